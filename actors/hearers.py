@@ -3,11 +3,10 @@
     hearers = Hearers(DECIDERS)
     for actor in hearers[type(message)]: ...
 
-The daemon, the simulator, the model checker and replay all go by it.  An actor hears every
-message of its classes, in the order of the journal.
+An actor hears every message of its classes, in the order of the journal.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable
 from typing import Any
 
 from regnal.actors.step import Decider
@@ -19,17 +18,12 @@ class Hearers(dict[type[Message], tuple[PartName, ...]]):
     """By the class of a message: the names of those who hear it, in the order in which
     they are given it."""
 
-    def __init__(self, deciders: Iterable[Decider[Any]] = ()) -> None:
+    def __init__(self, deciders: Iterable[Decider[Any]]) -> None:
         super().__init__()
-        self._hears = {decider.name: decider.hears for decider in deciders}
-
-    def add(self, name: PartName, hears: Sequence[type[Message]]) -> None:
-        """Somebody who is no decider hears these, too; after all others."""
-        self._hears[name] = tuple(hears)
-        self.clear()
+        self.deciders = {decider.name: decider for decider in deciders}
 
     def __missing__(self, word: type[Message]) -> tuple[PartName, ...]:
         hearers = self[word] = tuple(
-            name for name, words in self._hears.items() if issubclass(word, words)
+            name for name, one in self.deciders.items() if issubclass(word, one.hears)
         )
         return hearers

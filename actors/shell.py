@@ -1,78 +1,52 @@
-"""The shell: the one pykka actor that runs every decider.
+"""The shell: the pykka actor in which a daemon runs its member.
 
-It takes an envelope from the mailbox, calls the decider, has the step recorded
-and what was said sent (in that order, by the outlet), and goes on.  A decider
-that raises loses that message and nothing else: pykka would end the actor for
-good, since under `tell` nobody hears of the exception.
+It takes an envelope from the mailbox, lets the member hear it, has the turns recorded and
+what was said sent (in that order, by the outlet), and goes on.  One thread does so for all
+actors: a turn takes less time than it takes to wake another thread.
 """
 
 from queue import SimpleQueue
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 import pykka
 
-from regnal.actors.step import Decider, Step
-from regnal.messages.base import MemberName, Message
-from regnal.messages.envelope import Envelope, PartName
-
-S = TypeVar("S")
+from regnal.actors.member import Member, Turn, hear
+from regnal.messages.base import Message
+from regnal.messages.envelope import Envelope
 
 
 class Outlet(Protocol):
-    """Where a shell's steps go."""
+    """Where the turns go."""
 
-    def is_superseded(self, actor: PartName, heard: Envelope[Message]) -> bool:
+    def is_superseded(self, heard: Envelope[Message]) -> bool:
         """Whether a newer observation of the same kind waits in the mailbox; then
         the journal has been told that this one is skipped."""
         ...
 
-    def stepped(
-        self, actor: PartName, heard: Envelope[Message], step: Step[object]
-    ) -> None:
-        """Record the step, then send what it says."""
-        ...
-
-    def failed(
-        self,
-        actor: PartName,
-        heard: Envelope[Message],
-        error: Exception,
-        failures: int,
-    ) -> None:
-        """Record that the decider raised, for the `failures`th time in a row."""
+    def carry_out(self, heard: Envelope[Message], turns: tuple[Turn, ...]) -> None:
+        """Record the turns, then send what was said in them.  Never raises: pykka would
+        end the shell for good, and under `tell` nobody hears of it."""
         ...
 
 
-class Shell(pykka.ThreadingActor, Generic[S]):
-    """One decider with its mailbox and its thread."""
+class Shell(pykka.ThreadingActor):
+    """One member with its mailbox and its thread."""
 
     use_daemon_thread = True
 
-    def __init__(self, decider: Decider[S], member: MemberName, outlet: Outlet) -> None:
+    def __init__(self, member: Member, outlet: Outlet) -> None:
         super().__init__()
-        self._decider = decider
+        self._member = member
         self._outlet = outlet
-        self._state = decider.initial(member)
-        self._failures = 0
 
     @staticmethod
     def _create_actor_inbox() -> "SimpleQueue[Any]":
-        """pykka's own is written in Python: its lock wakes each actor once more for
+        """pykka's own is written in Python: its lock wakes the thread once more for
         every message."""
         return SimpleQueue()
 
-    def on_receive(self, envelope: Envelope[Message]) -> S:
-        """Hear one message.  The state is returned for those who `ask` (tests)."""
-        name = self._decider.name
-        if self._outlet.is_superseded(name, envelope):
-            return self._state
-        try:
-            step = self._decider.handle(self._state, envelope)
-        except Exception as error:  # noqa: BLE001 - the actor must outlive its mistakes
-            self._failures += 1
-            self._outlet.failed(name, envelope, error, self._failures)
-            return self._state
-        self._failures = 0
-        self._state = step.state
-        self._outlet.stepped(name, envelope, step)
-        return self._state
+    def on_receive(self, envelope: Envelope[Message]) -> None:
+        if self._outlet.is_superseded(envelope):
+            return
+        self._member, turns = hear(self._member, envelope)
+        self._outlet.carry_out(envelope, turns)

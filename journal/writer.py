@@ -126,6 +126,9 @@ class JournalWriter:
         self._bell: SimpleQueue[None] = SimpleQueue()
         """Rung when there is something to write or to answer."""
 
+        self._has_news = False
+        """Whether something waits for which it was not rung."""
+
         self._lock = threading.Lock()
         """Guards the next three."""
 
@@ -159,9 +162,17 @@ class JournalWriter:
         """Why the disk does not take records; None: it does."""
         return self._trouble
 
-    def message(self, envelope: Envelope[Message]) -> Kept:
-        """Record an observation or outcome, before it is delivered to anybody."""
-        return self._put(message_entry(envelope), envelope.hlc, None).wait(0)
+    def message(
+        self, envelope: Envelope[Message], *, more_follows: bool = False
+    ) -> Kept:
+        """Record an observation or outcome, before it is delivered to anybody.
+
+        `more_follows`: it is written with the next that somebody waits for, or at `go_on`.
+        """
+        kept = self._put(message_entry(envelope), envelope.hlc, None).wait(0)
+        if not more_follows:
+            self.go_on()
+        return kept
 
     def step(
         self,
@@ -177,6 +188,7 @@ class JournalWriter:
         `durable`: the step may change who accepts writes.
         """
         ticket = self.record_step(actor, heard, step, said, durable=durable)
+        self.go_on()
         return self.wait_for(ticket)
 
     def record_step(
@@ -189,7 +201,7 @@ class JournalWriter:
         durable: bool,
     ) -> Ticket:
         """As `step`, but the caller waits later, with `wait_for`: the bus does not
-        hold its lock for the time of a disk."""
+        hold its lock for the time of a disk.  Until then, or `go_on`, nothing is written."""
         self._tell_of_a_stuck_disk()
         if said:
             stamp = said[0].hlc, said[0].at
@@ -200,11 +212,20 @@ class JournalWriter:
 
     def wait_for(self, ticket: Ticket) -> Kept:
         """Wait until the step is kept as well as it must be, or patience ends."""
+        if ticket.is_open:
+            self.go_on()
         kept = ticket.wait(self._options.patience)
         if ticket.is_open:
             self._work.give_up()
             self._syncer.work.give_up()
         return kept
+
+    def go_on(self) -> None:
+        """Have written what was recorded so far.  To wake the writer costs more than a
+        record does, so that whoever has several wakes it once."""
+        if self._has_news:
+            self._has_news = False
+            self._bell.put(None)
 
     def wait_beyond(self, number: RecordNumber, timeout: Seconds) -> bool:
         """Wait until the chain has a record after `number`; whether it has."""
@@ -272,19 +293,23 @@ class JournalWriter:
                 self._loss.add(entry, hlc)
                 return NOT_RECORDED
             if self._loss.count:
-                self._hand_in(_Item(self._loss, 0, None))
+                self._queue_up(_Item(self._loss, 0, None))
                 self._loss = Loss()
             self._buffered += size
-            self._hand_in(_Item(entry, size, ticket))
+            self._queue_up(_Item(entry, size, ticket))
         return ticket or NOTHING_TO_WAIT_FOR
 
     def _hand_in(self, item: _Item | None) -> None:
+        self._queue_up(item)
+        self.go_on()
+
+    def _queue_up(self, item: _Item | None) -> None:
         """What an actor only learned is heard with the next record: most of what a quiet
         member's actors do is of that kind, and the writer sleeps through it."""
         self._queue.append(item)
         entry = item and item.entry
         if not isinstance(entry, StepEntry) or entry.body is not None:
-            self._bell.put(None)
+            self._has_news = True
 
     # What the writer's thread does.
 

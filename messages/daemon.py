@@ -4,6 +4,10 @@ from typing import ClassVar, Literal
 
 from regnal.messages.base import Command, Decision, MemberName, Observation
 
+SHELL = "shell"
+"""Stands for all actors where one is named: they have one mailbox.  In journals of 0.2.0 and
+before each had its own."""
+
 
 class DaemonStarted(Observation):
     """The first message of an incarnation."""
@@ -75,7 +79,7 @@ class ActorFailed(Observation):
 
 
 class ObservationSuperseded(Observation):
-    """A mailbox was behind: an observation was skipped for a newer one like it."""
+    """The mailbox was behind: an observation was skipped for a newer one like it."""
 
     kind: Literal["observation_superseded"] = "observation_superseded"
     actor: str

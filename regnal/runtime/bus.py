@@ -1,7 +1,7 @@
 """The bus: carries every message, in the order in which the journal has it.
 
-One lock makes numbering, recording and delivery one act, so that every actor
-hears messages in the order of the journal; that is what lets a replay repeat it.
+One lock makes numbering, recording and delivery one act, so that the member hears
+messages in the order of the journal; that is what lets a replay repeat it.
 Orders to bridges leave after the lock, and where they decide who writes, after
 the disk has them.
 """
@@ -11,19 +11,25 @@ import logging
 import threading
 import traceback
 from collections import deque
-from collections.abc import Callable, Sequence
-from typing import Protocol
+from collections.abc import Callable, Iterator
+from typing import Any, NamedTuple
 
 from regnal.actors.hearers import Hearers
-from regnal.actors.shell import Outlet
+from regnal.actors.member import Turn, started
+from regnal.actors.shell import Outlet, Shell
 from regnal.actors.step import Step
 from regnal.bridges.contract import Bridge
-from regnal.journal.stamps import Stamper
+from regnal.journal.waiting import Ticket
 from regnal.journal.writer import JournalWriter
-from regnal.messages.base import Command, Instant, Message
+from regnal.messages.base import Instant, Message
 from regnal.messages.cluster import ClusterObserved
-from regnal.messages.daemon import ActorFailed, ObservationSuperseded
-from regnal.messages.envelope import Envelope, PartName
+from regnal.messages.daemon import (
+    SHELL,
+    ActorFailed,
+    ObservationSuperseded,
+    ShutdownCompleted,
+)
+from regnal.messages.envelope import Envelope, MessageId, PartName
 from regnal.messages.host import ClockSkewSeen, MailboxAge
 from regnal.messages.postgres import PostgresObserved
 from regnal.runtime.other_clocks import OtherClocks
@@ -33,54 +39,55 @@ logger = logging.getLogger(__name__)
 SUPERSEDABLE = (PostgresObserved, ClusterObserved)
 """Observations that tell everything anew: of several waiting the last one counts."""
 
-
-class Mailbox(Protocol):
-    """An actor's address."""
-
-    def tell(self, message: Envelope[Message]) -> None: ...
-
+FAILURES_BEFORE_DEMOTION = 5
+"""Messages in a row that an actor may fail on before PostgreSQL is demoted."""
 
 Listener = Callable[[PartName, Envelope[Message], Step[object] | None], None]
 """Hears of every step (for the log); must be quick and never raise."""
 
 
+class _Recorded(NamedTuple):
+    """A step whose orders have yet to leave."""
+
+    actor: PartName
+    step: Step[object]
+    said: list[Envelope[Message]]
+    ticket: Ticket
+
+
 class Bus(Outlet):
-    """Delivers by class: whoever hears a message gets it, in order."""
+    """Delivers by class: to the member what one of its actors hears, to a bridge what it
+    performs."""
 
     def __init__(
-        self, journal: JournalWriter, stamper: Stamper, clocks: OtherClocks
+        self, journal: JournalWriter, clocks: OtherClocks, hearers: Hearers
     ) -> None:
         self._journal = journal
-        self._stamper = stamper
+        self._stamper = journal.stamper
         self._clocks = clocks
+        self._hearers = hearers
         self._lock = threading.Lock()
-        self._hearers = Hearers()
-        self._mailboxes: dict[PartName, Mailbox] = {}
-        self._bridges: dict[type[Command], Bridge] = {}
-        self._latest: dict[tuple[PartName, type[Message], PartName], str] = {}
-        self._waiting: dict[PartName, deque[Instant]] = {}
-        """When what each actor has yet to hear, or is hearing, was said; one thread
-        adds, one removes, and whoever looks takes no lock."""
+        self._shell: Any = None
+        self._bridges: dict[type[Message], Bridge] = {}
+        self._latest: dict[tuple[type[Message], PartName], MessageId] = {}
+        self._waiting: deque[Instant] = deque()
+        """When what the member has yet to hear, or is hearing, was said; whoever looks
+        takes no lock."""
+
+        self._failures: dict[PartName, int] = {}
+        """In a row, of the actors whose last turn failed."""
 
         self._listeners: list[Listener] = []
-        self.escalate: Callable[[PartName], None] = lambda actor: None
+        self.on_broken_actor: Callable[[PartName], None] = lambda actor: None
+        self.on_shutdown: Callable[[], None] = lambda: None
+        """Told when all actors have had their last word."""
 
-    def connect(
-        self,
-        actor: PartName,
-        hears: Sequence[type[Message]],
-        mailbox: Mailbox,
-        *,
-        takes_steps: bool = True,
-    ) -> None:
-        """Deliver these classes to the mailbox; before the first message only.
+    def start(self) -> None:
+        """The member begins to hear; before the first message."""
+        self._shell = Shell.start(started(self._hearers, self._stamper.member), self)
 
-        `takes_steps`: every message ends in a call of this outlet, as a shell does it.
-        """
-        if takes_steps:
-            self._waiting[actor] = deque()
-        self._hearers.add(actor, hears)
-        self._mailboxes[actor] = mailbox
+    def stop(self) -> None:
+        self._shell.stop(block=False)
 
     def attach(self, bridge: Bridge) -> None:
         """Deliver the bridge's commands to it; before the first message only."""
@@ -105,7 +112,8 @@ class Bus(Outlet):
                 # What others wrote came before this observation of it.
                 skews = self._clocks.learn(message.view)
             envelope = self._stamper.from_bridge(part, message, cause)
-            self._journal.message(envelope)
+            is_awaited = self._is_idle and bool(self._hearers[type(message)])
+            self._journal.message(envelope, more_follows=is_awaited)
             self._deliver(envelope)
         for listener in self._listeners:
             listener(part, envelope, None)
@@ -113,32 +121,55 @@ class Bus(Outlet):
             self.say("clocks", skew, envelope)
 
     def mailboxes(self) -> tuple[MailboxAge, ...]:
-        """What waits, of each actor that has not heard everything."""
-        now = self._stamper.clocks.boot()
-        ages = []
-        for actor, waiting in self._waiting.items():
-            with contextlib.suppress(IndexError):  # it was heard meanwhile
-                oldest = now - waiting[0]
-                ages.append(
-                    MailboxAge(actor=actor, waiting=len(waiting), oldest=oldest)
-                )
-        return tuple(ages)
-
-    def stepped(
-        self, actor: PartName, heard: Envelope[Message], step: Step[object]
-    ) -> None:
+        """What waits; nothing if the member has heard everything."""
         try:
-            self._record_and_send(actor, heard, step)
-        finally:
-            self._is_heard(actor)
+            oldest = self._stamper.clocks.boot() - self._waiting[0]
+        except IndexError:
+            return ()
+        return (MailboxAge(actor=SHELL, waiting=len(self._waiting), oldest=oldest),)
 
-    def _record_and_send(
+    def is_superseded(self, heard: Envelope[Message]) -> bool:
+        if not isinstance(heard.message, SUPERSEDABLE):
+            return False
+        with self._lock:
+            newer = self._latest[type(heard.message), heard.said_by]
+        if newer == heard.id:
+            return False
+        skipped = ObservationSuperseded(actor=SHELL, skipped=heard.id, newer=newer)
+        self.say("bus", skipped, heard)
+        self._waiting.popleft()
+        return True
+
+    def carry_out(self, heard: Envelope[Message], turns: tuple[Turn, ...]) -> None:
+        spoken: list[_Recorded] = []
+        for turn in turns:
+            with self._held_against(turn.actor, heard):
+                spoken += self._record(turn.actor, heard, turn.taken())
+                self._failures.pop(turn.actor, None)
+        # The orders of one actor need not wait for the disk with those of another.
+        for one in sorted(spoken, key=lambda one: one.ticket.is_durable):
+            with self._held_against(one.actor, heard):
+                self._send(heard, one)
+        self._waiting.popleft()
+        if self._is_idle:
+            self._journal.go_on()
+        if isinstance(heard.message, ShutdownCompleted):
+            self.on_shutdown()
+
+    @property
+    def _is_idle(self) -> bool:
+        """Whether the member has heard everything.  What it gets then it hears at once, and
+        the journal takes that together with the steps that follow."""
+        return not self._waiting
+
+    def _record(
         self, actor: PartName, heard: Envelope[Message], step: Step[object]
-    ) -> None:
+    ) -> tuple[_Recorded, ...]:
+        """Nothing, if there is nothing to send."""
         if not step.said and not step.facts:
-            # Nothing to send; but the journal's snapshots must know the state.
+            # The journal's snapshots must know the state all the same.
             self._journal.record_step(actor, heard, step, (), durable=False)
-            return
+            return ()
         with self._lock:
             said = self._stamper.from_actor(actor, heard, step)
             ticket = self._journal.record_step(
@@ -146,74 +177,51 @@ class Bus(Outlet):
             )
             for envelope in said:
                 self._deliver(envelope)
-        self._journal.wait_for(ticket)
-        for envelope in said:
-            self._order(envelope)
+        return (_Recorded(actor, step, said, ticket),)
+
+    def _send(self, heard: Envelope[Message], recorded: _Recorded) -> None:
+        self._journal.wait_for(recorded.ticket)
+        for envelope in recorded.said:
+            bridge = self._bridges.get(type(envelope.message))
+            if bridge is not None:
+                bridge.perform(envelope)  # type: ignore[arg-type]  # bridges name commands
         for listener in self._listeners:
-            listener(actor, heard, step)
-
-    def is_superseded(self, actor: PartName, heard: Envelope[Message]) -> bool:
-        if not isinstance(heard.message, SUPERSEDABLE):
-            return False
-        key = (actor, type(heard.message), heard.said_by)
-        with self._lock:
-            newer = self._latest.get(key, heard.id)
-        if newer == heard.id:
-            return False
-        skipped = ObservationSuperseded(actor=actor, skipped=heard.id, newer=newer)
-        self.say("bus", skipped, heard)
-        self._is_heard(actor)
-        return True
-
-    def failed(
-        self,
-        actor: PartName,
-        heard: Envelope[Message],
-        error: Exception,
-        failures: int,
-    ) -> None:
-        logger.error(
-            "Actor %s could not handle %s: %s; it goes on from its last state.",
-            actor,
-            heard.message.__class__.__name__,
-            error,
-            exc_info=error,
-        )
-        trouble = ActorFailed(
-            actor=actor,
-            heard=heard.id,
-            error=f"{type(error).__name__}: {error}",
-            traceback="".join(traceback.format_exception(error)),
-            failures=failures,
-        )
-        self.say(actor, trouble, heard)
-        self._is_heard(actor)
-        if failures >= FAILURES_BEFORE_DEMOTION:
-            self.escalate(actor)
+            listener(recorded.actor, heard, recorded.step)
 
     def _deliver(self, envelope: Envelope[Message]) -> None:
         word = type(envelope.message)
-        supersedable = word in SUPERSEDABLE
-        for actor in self._hearers[word]:
-            if supersedable:
-                self._latest[actor, word, envelope.said_by] = envelope.id
-            if actor in self._waiting:
-                self._waiting[actor].append(envelope.at)
-            self._mailboxes[actor].tell(envelope)
+        if not self._hearers[word]:
+            return
+        if word in SUPERSEDABLE:
+            self._latest[word, envelope.said_by] = envelope.id
+        self._waiting.append(envelope.at)
+        self._shell.tell(envelope)
 
-    def _is_heard(self, actor: PartName) -> None:
-        waiting = self._waiting.get(actor)
-        if waiting:  # empty: somebody asked the actor past the bus
-            waiting.popleft()
-
-    def _order(self, envelope: Envelope[Message]) -> None:
-        bridge = self._bridges.get(type(envelope.message))  # type: ignore[arg-type]
-        if bridge is not None:
-            bridge.perform(envelope)  # type: ignore[arg-type]
-
-
-FAILURES_BEFORE_DEMOTION = 5
-"""Messages in a row that an actor may fail on before PostgreSQL is demoted."""
+    @contextlib.contextmanager
+    def _held_against(
+        self, actor: PartName, heard: Envelope[Message]
+    ) -> Iterator[None]:
+        """What is raised in the block is that actor's failure; the others go on."""
+        try:
+            yield
+        except Exception as error:  # the edge of the shell's thread
+            logger.exception(
+                "Actor %s could not handle %s: %s; it goes on from its last state.",
+                actor,
+                type(heard.message).__name__,
+                error,
+            )
+            failures = self._failures[actor] = self._failures.get(actor, 0) + 1
+            trouble = ActorFailed(
+                actor=actor,
+                heard=heard.id,
+                error=f"{type(error).__name__}: {error}",
+                traceback="".join(traceback.format_exception(error)),
+                failures=failures,
+            )
+            self.say(actor, trouble, heard)
+            if failures >= FAILURES_BEFORE_DEMOTION:
+                self.on_broken_actor(actor)
 
 
 class PartVoice:

@@ -12,8 +12,8 @@ from collections.abc import Sequence
 from typing import Any
 
 from regnal.actors.deciders import DECIDERS
+from regnal.actors.hearers import Hearers
 from regnal.actors.postgres_supervisor.decider import POSTGRES_SUPERVISOR
-from regnal.actors.shell import Shell
 from regnal.bridges.backups.bridge import BackupsBridge
 from regnal.bridges.beats.bridge import BeatsBridge, Place
 from regnal.bridges.contract import Bridge
@@ -41,7 +41,7 @@ from regnal.journal.serving import ServedJournal
 from regnal.journal.stamps import boot_clock, wall_clock
 from regnal.journal.writer import JournalWriter
 from regnal.messages.base import Seconds
-from regnal.messages.daemon import DaemonStarted, ShutdownCompleted
+from regnal.messages.daemon import DaemonStarted
 from regnal.messages.incidents import IncidentsRecalled
 from regnal.messages.operations import DemotePostgres
 from regnal.messages.reasons import because
@@ -53,6 +53,7 @@ from regnal.runtime.explaining import Explainer
 from regnal.runtime.identity import boot_id, versions
 from regnal.runtime.incident_keeper import IncidentKeeper
 from regnal.runtime.journal_witness import JournalWitness
+from regnal.runtime.lane import Lane
 from regnal.runtime.memory import settle
 from regnal.runtime.narrator import Narrator
 from regnal.runtime.open_store import open_store
@@ -113,7 +114,7 @@ class Daemon:
         self._settings = effective.settings
         self._journal = open_journal(effective)
         self._clocks = OtherClocks(self._journal.stamper)
-        self._bus = Bus(self._journal, self._journal.stamper, self._clocks)
+        self._bus = Bus(self._journal, self._clocks, Hearers(DECIDERS))
         self._journal_directory = journal_options(effective).directory
         self._explainer = Explainer(
             self._journal_directory, past=observed_journals(effective)
@@ -176,18 +177,20 @@ class Daemon:
             self._http,
             self._postgres,
             self._dcs,
-            self._guard,
+            Lane(
+                "fencing",
+                self._guard,
+                WatchdogBridge(self._bus.voice("watchdog_device")),
+            ),
             BeatsBridge(
                 place_of(rest_options(effective)),
                 beat_key(effective),
                 self._bus.voice("beats"),
                 boot_clock,
             ),
-            WatchdogBridge(self._bus.voice("watchdog_device")),
             self._backups,
             configuration,
         )
-        self._shells: list[Any] = []
 
     def run(self) -> int:
         """Run until the end; returns the exit status.
@@ -197,13 +200,11 @@ class Daemon:
         self._refuse_a_second_of_our_name()
         settle_the_process()
         self._bus.listen(Narrator(self._settings.name))
-        self._bus.escalate = self._demote_for_a_broken_actor
-        self._start_actors()
+        self._bus.on_broken_actor = self._demote_for_a_broken_actor
+        self._bus.on_shutdown = self._process.end_in_order
         for bridge in self._bridges:
             self._bus.attach(bridge)
-        self._bus.connect(
-            "process", (ShutdownCompleted,), self._process, takes_steps=False
-        )
+        self._bus.start()
         self._say_who_we_are()
         for bridge in self._bridges:
             bridge.start()
@@ -234,12 +235,6 @@ class Daemon:
                 "of its own"
             )
 
-    def _start_actors(self) -> None:
-        for decider in DECIDERS:
-            shell: Any = Shell.start(decider, self._settings.name, self._bus)
-            self._bus.connect(decider.name, decider.hears, shell)
-            self._shells.append(shell)
-
     def _say_who_we_are(self) -> None:
         stamper = self._journal.stamper
         self._bus.say(
@@ -262,8 +257,7 @@ class Daemon:
             publisher.finish()  # all at once: one after the other they would take long
         for bridge in reversed(self._bridges):
             bridge.stop()
-        for shell in self._shells:
-            shell.stop(block=False)
+        self._bus.stop()
         self._journal.close()
 
     def _reconfigure(self, effective: Effective) -> None:

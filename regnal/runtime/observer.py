@@ -11,10 +11,10 @@ import signal
 import threading
 from collections.abc import Mapping
 from pathlib import Path
-from typing import Any, Literal
+from typing import Literal
 
 from regnal.actors.dcs_watcher.onlooker import ONLOOKER
-from regnal.actors.shell import Shell
+from regnal.actors.hearers import Hearers
 from regnal.bridges.contract import Bridge
 from regnal.bridges.dcs.contract import Reader
 from regnal.bridges.observing.daemon_watch import DaemonWatch
@@ -90,7 +90,7 @@ class Observer:
             journal_options(effective).options,
         )
         stamper = self._journal.stamper
-        self._bus = bus = Bus(self._journal, stamper, OtherClocks(stamper))
+        self._bus = bus = Bus(self._journal, OtherClocks(stamper), Hearers((ONLOOKER,)))
         self._store = StoreWatch(store, bus.voice("dcs"), boot_clock)
         self._publishers = publishers_of(
             effective, (settings.scope, settings.name), directory, self._journal
@@ -115,10 +115,9 @@ class Observer:
         began = ObservingBegan(
             member=name, scope=scope, boot_id=boot_id(), told_by=self._told_by
         )
+        self._bus.start()
         self._bus.say("process", began, None)
         self._bus.listen(self._look_for_settings)
-        onlooker: Any = Shell.start(ONLOOKER, name, self._bus)
-        self._bus.connect(ONLOOKER.name, ONLOOKER.hears, onlooker)
         for bridge in self._bridges:
             bridge.start()
         logger.info("Observing the cluster %s from the host of %s.", scope, name)
@@ -128,7 +127,7 @@ class Observer:
             publisher.finish()
         for bridge in reversed((*self._shown, *self._bridges)):
             bridge.stop()
-        onlooker.stop(block=False)
+        self._bus.stop()
         self._journal.close()
 
     def _showing(

@@ -5,8 +5,8 @@ import signal
 from collections.abc import Callable
 
 from regnal.bridges.contract import Voice
-from regnal.messages.base import Command, Message
-from regnal.messages.daemon import ExitDaemon, ShutdownCompleted, ShutdownRequested
+from regnal.messages.base import Command
+from regnal.messages.daemon import ExitDaemon, ShutdownRequested
 from regnal.messages.envelope import Envelope, PartName
 from regnal.messages.settings import LocalConfigurationChanged
 
@@ -23,7 +23,7 @@ class End:
 
 
 class ProcessBridge:
-    """See `bridges.contract.Bridge`; also the mailbox of `ShutdownCompleted`."""
+    """See `bridges.contract.Bridge`."""
 
     name: PartName = "process"
     performs: tuple[type[Command], ...] = (ExitDaemon,)
@@ -50,8 +50,7 @@ class ProcessBridge:
         """End at once with status 1; the guard fences PostgreSQL."""
         self._ends.put(End(1, message))
 
-    def tell(self, message: Envelope[Message]) -> None:
-        assert isinstance(message.message, ShutdownCompleted)
+    def end_in_order(self) -> None:
         self._ends.put(End(0, None))
 
     def wait_for_the_end(self, on_stop: Callable[[], None]) -> End:

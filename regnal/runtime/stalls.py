@@ -25,12 +25,12 @@ from regnal.messages.host import (
     StallNoticed,
 )
 
-NAP: Seconds = 0.25
-"""A nap with its look costs 80 microseconds of CPU, that is 0.02 s a minute."""
+NAP: Seconds = 0.5
+"""A nap with its look costs 80 to 250 microseconds of CPU, most of it for waking up."""
 
-STALL: Seconds = 1.0
-"""What is missing from a nap that is worth a word: a tenth of the shortest lease's
-safety margin would do no harm, and a busy machine is late by tenths of a second."""
+STALL: Seconds = 0.75
+"""What is missing from a nap that is worth a word, so that any stall of 1.25 s is told: a
+busy machine is late by tenths of a second."""
 
 STEP: Seconds = 0.5
 SLEW = 0.1

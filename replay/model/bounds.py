@@ -70,7 +70,7 @@ class Bounds:
     writes until the lease has ended; still only one of them can have a row acknowledged."""
 
     interleaved: bool = False
-    """Whether the actors of a member hear one message at a time, in any order, and
+    """Whether a member hears one message at a time, and
     not all that follows from a message before anything else happens."""
 
     symmetric: bool = True

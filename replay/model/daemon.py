@@ -5,14 +5,14 @@ the same happening to the same daemon is worked out once and remembered: differe
 orders of what happens to different members share it.
 """
 
-from collections import deque
-from collections.abc import Iterator, Sequence
-from math import ceil
+from collections.abc import Sequence
+from math import ceil, inf
 from typing import Any, NamedTuple, TypeVar
 
 from regnal.actors.dcs_watcher.decider import DCS_WATCHER
 from regnal.actors.election.table import ELECTION
 from regnal.actors.hearers import Hearers
+from regnal.actors.member import Member, hear, started
 from regnal.actors.postgres_supervisor.decider import POSTGRES_SUPERVISOR
 from regnal.actors.slot_manager.decider import SLOT_MANAGER
 from regnal.actors.step import Decider
@@ -21,7 +21,7 @@ from regnal.actors.takeover.decider import TAKEOVER
 from regnal.actors.watchdog.decider import WATCHDOG
 from regnal.messages.base import Command, MemberName, Message
 from regnal.messages.daemon import ShutdownCompleted
-from regnal.messages.envelope import Envelope, HybridTime, PartName
+from regnal.messages.envelope import Envelope, HybridTime
 from regnal.messages.timers import CancelTimer, SetTimer, TimerFired
 from regnal.replay.model.values import NOW, Token, Tokens, moved
 
@@ -49,8 +49,8 @@ class Mind(NamedTuple):
     states: tuple[Any, ...]
     """Of its deciders, in their order."""
 
-    boxes: tuple[tuple[Message, ...], ...]
-    """Their mailboxes; empty, where deliveries are not interleaved."""
+    mailbox: tuple[Message, ...]
+    """Empty, where all that follows from a message is heard at once."""
 
     timers: tuple[tuple[str, int], ...]
     """Name, and seconds until it fires."""
@@ -74,20 +74,18 @@ class Daemons:
         self, tokens: Tokens, deciders: Sequence[Decider[Any]], *, interleaved: bool
     ) -> None:
         self._tokens = tokens
-        self._deciders = tuple(deciders)
-        self._places = {decider.name: place for place, decider in enumerate(deciders)}
         self._hearers = Hearers(deciders)
         self._interleaved = interleaved
         self._heard: dict[tuple[Token[Mind], Token[Message]], Any] = {}
-        self._served: dict[tuple[Token[Mind], PartName], Any] = {}
+        self._served: dict[Token[Mind], Heard] = {}
         self._later: dict[tuple[Token[Mind], int], Token[Mind]] = {}
         self._values_later: dict[tuple[Token[Any], int], Token[Any]] = {}
         self.spoken: set[tuple[str, str]] = set()
         """Actor and rule: which of them the exploration has reached."""
 
     def new(self, member: MemberName) -> Token[Mind]:
-        states = tuple(decider.initial(member) for decider in self._deciders)
-        return self._tokens.of(Mind(states, ((),) * len(self._deciders), ()))
+        states = started(self._hearers, member).states
+        return self._tokens.of(Mind(tuple(states.values()), (), ()))
 
     def hear(self, mind: Token[Mind], message: Token[Message]) -> Heard:
         """A bridge says something; what the daemon then orders."""
@@ -96,17 +94,11 @@ class Daemons:
             known = self._heard[mind, message] = self._hear(mind.value, message.value)
         return known
 
-    def waiting(self, mind: Token[Mind]) -> Iterator[tuple[PartName, Message]]:
-        """What is first in the mailbox of each actor that has any."""
-        for actor, box in zip(self._places, mind.value.boxes, strict=True):
-            if box:
-                yield actor, box[0]
-
-    def serve(self, mind: Token[Mind], actor: PartName) -> Heard:
-        """This actor hears the first message in its mailbox."""
-        known = self._served.get((mind, actor))
+    def serve(self, mind: Token[Mind]) -> Heard:
+        """The member hears the first message in its mailbox."""
+        known = self._served.get(mind)
         if known is None:
-            known = self._served[mind, actor] = self._serve(mind.value, actor)
+            known = self._served[mind] = self._served_up_to(mind.value, 1)
         return known
 
     def later(self, mind: Token[Mind], seconds: int) -> Token[Mind]:
@@ -114,11 +106,11 @@ class Daemons:
         key = mind, seconds
         known = self._later.get(key)
         if known is None:
-            states, boxes, timers = mind.value
+            states, mailbox, timers = mind.value
             known = self._later[key] = self._tokens.of(
                 Mind(
                     moved(states, seconds),
-                    moved(boxes, seconds),
+                    moved(mailbox, seconds),
                     tuple((name, max(0, due - seconds)) for name, due in timers),
                 )
             )
@@ -136,61 +128,35 @@ class Daemons:
 
     def fire(self, mind: Token[Mind], name: str) -> Heard:
         """The timer of that name fires."""
-        states, boxes, timers = mind.value
+        timers = mind.value.timers
         left = tuple(timer for timer in timers if timer[0] != name)
-        without = self._tokens.of(Mind(states, boxes, left))
+        without = self._tokens.of(mind.value._replace(timers=left))
         fired: Message = TimerFired(name=name, due_at=NOW)
         return self.hear(without, self._tokens.of(fired))
 
     def _hear(self, mind: Mind, message: Message) -> Heard:
-        boxes = self._delivered(mind.boxes, message)
-        if self._interleaved:
-            return self._tokens.of(mind._replace(boxes=boxes)), (), ()
-        return self._run_to_completion(mind, message)
+        mind = self._delivered(mind, [message])
+        return self._served_up_to(mind, 0 if self._interleaved else inf)
 
-    def _run_to_completion(self, mind: Mind, message: Message) -> Heard:
-        """Everybody hears everything in the order in which it was said."""
+    def _served_up_to(self, mind: Mind, count: float) -> Heard:
+        """So many messages are heard, in the order in which they were said."""
         orders: list[Message] = []
         rules: list[tuple[str, str]] = []
-        waiting = deque([message])
-        while waiting:
-            heard = waiting.popleft()
-            for actor in self._hearers[type(heard)]:
-                mind, said = self._step(mind, actor, heard, rules)
-                waiting += said
-                orders += [one for one in said if isinstance(one, ORDERS)]
-        return self._tokens.of(mind), self._orders(orders), tuple(rules)
+        while mind.mailbox and count > 0:
+            count -= 1
+            mind, said = self._hear_the_first(mind, rules)
+            mind = self._delivered(mind, said)
+            orders += [one for one in said if isinstance(one, ORDERS)]
+        tokens = tuple(self._tokens.of(order) for order in orders)
+        return self._tokens.of(mind), tokens, tuple(rules)
 
-    def _serve(self, mind: Mind, actor: PartName) -> Heard:
-        place = self._places[actor]
-        box = mind.boxes[place]
-        mind = mind._replace(boxes=_with(mind.boxes, place, box[1:]))
-        rules: list[tuple[str, str]] = []
-        mind, said = self._step(mind, actor, box[0], rules)
-        boxes = mind.boxes
-        for message in said:
-            boxes = self._delivered(boxes, message)
-        orders = [one for one in said if isinstance(one, ORDERS)]
-        mind = mind._replace(boxes=boxes)
-        return self._tokens.of(mind), self._orders(orders), tuple(rules)
+    def _delivered(self, mind: Mind, said: list[Message]) -> Mind:
+        heard = (message for message in said if self._hearers[type(message)])
+        return mind._replace(mailbox=(*mind.mailbox, *heard))
 
-    def _delivered(
-        self, boxes: tuple[tuple[Message, ...], ...], message: Message
-    ) -> tuple[tuple[Message, ...], ...]:
-        hearers = self._hearers[type(message)]
-        return tuple(
-            (*box, message) if actor in hearers else box
-            for actor, box in zip(self._places, boxes, strict=True)
-        )
-
-    def _step(
-        self,
-        mind: Mind,
-        actor: PartName,
-        message: Message,
-        rules: list[tuple[str, str]],
+    def _hear_the_first(
+        self, mind: Mind, rules: list[tuple[str, str]]
     ) -> tuple[Mind, list[Message]]:
-        place = self._places[actor]
         envelope = Envelope(
             id="",
             hlc=STAMP,
@@ -198,30 +164,32 @@ class Daemons:
             said_by="",
             cause=None,
             trace=None,
-            message=message,
+            message=mind.mailbox[0],
         )
-        step = self._deciders[place].handle(mind.states[place], envelope)
-        if step.rule is not None:
-            self.spoken.add((actor, step.rule))
-            if not all(one.routine for one in step.said):
-                rules.append((actor, step.rule))
-        timers, said = mind.timers, []
-        for one in step.said:
-            if isinstance(one, SetTimer):
-                kept = (timer for timer in timers if timer[0] != one.name)
-                due = max(0, ceil(one.at - NOW))
-                timers = tuple(sorted((*kept, (one.name, due))))
-            elif isinstance(one, CancelTimer):
-                timers = tuple(timer for timer in timers if timer[0] != one.name)
-            else:
-                said.append(one)
-        # As if time had not passed: what no longer makes a difference is forgotten.
-        state = moved(step.state, 0)
-        return Mind(_with(mind.states, place, state), mind.boxes, timers), said
-
-    def _orders(self, orders: Sequence[Message]) -> Orders:
-        return tuple(self._tokens.of(order) for order in orders)
+        states = dict(zip(self._hearers.deciders, mind.states, strict=True))
+        _, turns = hear(Member(self._hearers, states), envelope)
+        said: list[Message] = []
+        for turn in turns:
+            step = turn.taken()
+            # As if time had not passed: what no longer makes a difference is forgotten.
+            states[turn.actor] = moved(step.state, 0)
+            said += step.said
+            if step.rule is not None:
+                self.spoken.add((turn.actor, step.rule))
+                if not all(one.routine for one in step.said):
+                    rules.append((turn.actor, step.rule))
+        timers = _timers_after(mind.timers, said)
+        others = [one for one in said if not isinstance(one, SetTimer | CancelTimer)]
+        return Mind(tuple(states.values()), mind.mailbox[1:], timers), others
 
 
-def _with(items: tuple[Any, ...], index: int, item: Any) -> tuple[Any, ...]:
-    return (*items[:index], item, *items[index + 1 :])
+def _timers_after(
+    timers: tuple[tuple[str, int], ...], said: list[Message]
+) -> tuple[tuple[str, int], ...]:
+    due = dict(timers)
+    for one in said:
+        if isinstance(one, SetTimer):
+            due[one.name] = max(0, ceil(one.at - NOW))
+        elif isinstance(one, CancelTimer):
+            due.pop(one.name, None)
+    return tuple(sorted(due.items()))

@@ -106,7 +106,7 @@ def check_fencing(scene: Scene, index: int) -> None:
     if host.daemon is None or host.frozen or not host.server.takes_writes:
         return
     mind = host.daemon.value
-    behind = any(mind.boxes) or any(due == 0 for _, due in mind.timers)
+    behind = bool(mind.mailbox) or any(due == 0 for _, due in mind.timers)
     # A daemon that has just started finds a guard that was armed before.
     leads = any(isinstance(s, Election) and s.has_lease for s in mind.states)
     stopping = any(isinstance(o.command.value, StopPostgres) for o in host.operations)

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from regnal.actors.hearers import Hearers
+from regnal.actors.member import hear, started
 from regnal.actors.step import Decider
 from regnal.journal.stamps import Clocks, Microseconds, Stamper
 from regnal.messages.base import Instant, MemberName, Message, Seconds
@@ -115,8 +116,8 @@ class Company:
                     self._members[index].end()
                 case Hears(member=index, message=message):
                     self._members[index].hear(moved(message, -self._passed))
-                case Serves(member=index, actor=actor):
-                    self._members[index].serve(actor)
+                case Serves(member=index):
+                    self._members[index].serve()
 
     def close(self) -> None:
         for member in self._members:
@@ -143,26 +144,25 @@ class RecordedDaemon:
     ) -> None:
         self._name = name
         self._recorder = recorder
-        self._deciders = {decider.name: decider for decider in deciders}
         self._hearers = Hearers(deciders)
         self._clocks = clocks
         self._interleaved = interleaved
         self._incarnation = 0
         self._runs = False
         self._stamper = Stamper(name, 0, clocks)
-        self._states: dict[PartName, Any] = {}
-        self._boxes: dict[PartName, deque[Envelope[Message]]] = {}
+        self._member = started(self._hearers, name)
+        self._mailbox: deque[Envelope[Message]] = deque()
         self._timers: dict[str, Envelope[Message]] = {}
 
     def begin(self) -> None:
         self._incarnation += 1
         self._runs = True
         self._stamper = Stamper(self._name, self._incarnation, self._clocks)
-        self._states = {n: d.initial(self._name) for n, d in self._deciders.items()}
-        self._boxes = {name: deque() for name in self._deciders}
+        self._member = started(self._hearers, self._name)
+        self._mailbox.clear()
         self._timers = {}
         self._recorder.begin(self._stamper, f"model-{self._name}")
-        started = DaemonStarted(
+        first = DaemonStarted(
             member=self._name,
             scope=SCOPE,
             incarnation=self._incarnation,
@@ -170,7 +170,7 @@ class RecordedDaemon:
             boot_id=f"model-{self._name}",
             pid=self._incarnation,
         )
-        self._recorder.message(self._envelope(started, None))
+        self._recorder.message(self._envelope(first, None))
 
     def end(self) -> None:
         """Killed, whatever it was: the journal is not sealed."""
@@ -185,35 +185,26 @@ class RecordedDaemon:
             cause = self._timers.pop(message.name, None)
         envelope = self._envelope(message, cause)
         self._recorder.message(envelope)
-        if self._interleaved:
-            self._deliver(envelope)
-            return
-        waiting = deque([envelope])
-        while waiting:
-            heard = waiting.popleft()
-            for actor in self._hearers[type(heard.message)]:
-                waiting += self._step(actor, heard)
+        self._deliver(envelope)
+        while self._mailbox and not self._interleaved:
+            self.serve()
 
-    def serve(self, actor: PartName) -> None:
-        """This actor hears what is first in its mailbox."""
-        for said in self._step(actor, self._boxes[actor].popleft()):
-            self._deliver(said)
+    def serve(self) -> None:
+        """The member hears what is first in its mailbox."""
+        heard = self._mailbox.popleft()
+        self._member, turns = hear(self._member, heard)
+        for turn in turns:
+            step = turn.taken()
+            said = self._stamper.from_actor(turn.actor, heard, step)
+            self._recorder.step(turn.actor, heard, step, said)
+            for one in said:
+                self._deliver(one)
+                if isinstance(one.message, SetTimer):
+                    self._timers[one.message.name] = one
 
     def _deliver(self, envelope: Envelope[Message]) -> None:
-        for actor in self._hearers[type(envelope.message)]:
-            self._boxes[actor].append(envelope)
-
-    def _step(
-        self, actor: PartName, heard: Envelope[Message]
-    ) -> list[Envelope[Message]]:
-        step = self._deciders[actor].handle(self._states[actor], heard)
-        self._states[actor] = step.state
-        said = self._stamper.from_actor(actor, heard, step)
-        self._recorder.step(actor, heard, step, said)
-        for one in said:
-            if isinstance(one.message, SetTimer):
-                self._timers[one.message.name] = one
-        return said
+        if self._hearers[type(envelope.message)]:
+            self._mailbox.append(envelope)
 
     def _envelope(
         self, message: Message, cause: Envelope[Message] | None

@@ -14,7 +14,6 @@ from regnal.bridges.dcs.key_commands import WriteCommand
 from regnal.messages.base import MemberName, Message
 from regnal.messages.cluster import StoreAnswered, StoreUnreachable
 from regnal.messages.daemon import ExitDaemon, ShutdownCompleted
-from regnal.messages.envelope import PartName
 from regnal.messages.fencing import ArmGuard, DisarmGuard, GuardArmed
 from regnal.messages.lease import LeaseCommand
 from regnal.messages.postgres import (
@@ -79,10 +78,9 @@ class Hears(NamedTuple):
 
 
 class Serves(NamedTuple):
-    """One of its actors hears what is first in its mailbox."""
+    """It hears what is first in its mailbox."""
 
     member: int
-    actor: PartName
 
 
 class Passes(NamedTuple):

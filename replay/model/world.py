@@ -433,12 +433,12 @@ class World:
                 yield Move("a timer fires", index, name), scene
         if host.probe is not None and host.probe.due_in == 0:
             yield self._probed(state, index)
-        for actor, message in self.around.daemons.waiting(host.daemon):
+        for message in _first(host.daemon.value.mailbox):
             scene = Scene(self.around, state)
-            scene.witnessed.append(Serves(index, actor))
-            scene.learned(index, self.around.daemons.serve(host.daemon, actor))
+            scene.witnessed.append(Serves(index))
+            scene.learned(index, self.around.daemons.serve(host.daemon))
             kind = type(message).model_fields["kind"].default
-            yield Move("an actor hears", index, f"{actor}: {kind}"), scene
+            yield Move("its actors hear", index, kind), scene
 
     def _watch(self, state: State, index: int) -> Iterator[Made]:
         host = state.hosts[index]

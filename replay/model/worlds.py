@@ -101,7 +101,7 @@ WORLDS: tuple[NamedWorld, ...] = (
     ),
     NamedWorld(
         "actors",
-        "the leader's PostgreSQL may crash; every actor hears message by message, with one"
+        "the leader's PostgreSQL may crash; a member hears message by message, with one"
         " overtaking",
         _bounds(
             faults=1,

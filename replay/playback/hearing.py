@@ -27,7 +27,7 @@ from regnal.journal.entries import number_of
 from regnal.journal.places import RecordNumber
 from regnal.journal.reader import Record
 from regnal.messages.base import MemberName, Message
-from regnal.messages.daemon import ActorFailed, ObservationSuperseded
+from regnal.messages.daemon import SHELL, ActorFailed, ObservationSuperseded
 from regnal.messages.envelope import Envelope, MessageId, PartName
 from regnal.messages.vocabulary import VOCABULARY
 
@@ -288,9 +288,9 @@ class Hearing:
                 box.is_doubtful = True
 
     def _skip(self, actor: PartName, skipped: MessageId) -> None:
-        box = self._mailboxes.get(actor)
-        if box is not None:
-            box.waiting = deque(w for w in box.waiting if w.envelope.id != skipped)
+        for name, box in self._mailboxes.items():
+            if actor in (name, SHELL):
+                box.waiting = deque(w for w in box.waiting if w.envelope.id != skipped)
 
     def _take_snapshot(self, record: Record) -> Iterator[Event]:
         """Where an actor stands: what it heard up to there need not be in the

@@ -13,6 +13,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple, TypeAlias
 
+from regnal.actors.member import take_turn
 from regnal.actors.step import Decider, Step
 from regnal.journal.chain_check import Damage
 from regnal.journal.decoding import Undecodable, state_of
@@ -108,7 +109,7 @@ class Player:
         if state is None:
             return None
         for envelope, _ in self.hearing.waiting(actor):
-            step, _ = decided(self._deciders[actor], state, envelope)
+            step = take_turn(self._deciders[actor], state, envelope).step
             if step is None or step.said or step.facts or step.rule is not None:
                 break
             state = step.state
@@ -137,7 +138,7 @@ class Player:
                 yield Passed(actor, event.recorded.record)
             return
         before = self.states[actor]
-        step, error = decided(self._deciders[actor], before, envelope)
+        _, step, error = take_turn(self._deciders[actor], before, envelope)
         if step is not None:
             self.states[actor] = step.state
         yield Replayed(
@@ -170,16 +171,6 @@ class Player:
             if replayed is None or is_doubtful or found:
                 self.states[actor] = recorded
         yield Restored(actor, record, recorded, replayed, found, is_doubtful)
-
-
-def decided(
-    decider: Decider[Any], state: Any, envelope: Envelope[Message]
-) -> tuple[Step[Any] | None, Exception | None]:
-    """What the decider makes of the message: a step, or what it raised."""
-    try:
-        return decider.handle(state, envelope), None
-    except Exception as error:  # noqa: BLE001 - a decider of any quality is judged
-        return None, error
 
 
 def play(

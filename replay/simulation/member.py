@@ -1,5 +1,6 @@
 """A simulated member: the real deciders, and bridges to the simulated world."""
 
+from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
@@ -8,11 +9,12 @@ from typing import Any
 from regnal.actors.hearers import Hearers
 from regnal.actors.incidents.decider import INCIDENTS
 from regnal.actors.incidents.memory import Memory
+from regnal.actors.member import Member, hear, started
 from regnal.actors.step import Decider, Step
 from regnal.journal.stamps import Clocks, Stamper, parse_hlc
 from regnal.messages.base import Command, Instant, MemberName, Message, Seconds
 from regnal.messages.daemon import ExitDaemon, ShutdownCompleted
-from regnal.messages.envelope import Envelope, PartName
+from regnal.messages.envelope import Envelope
 from regnal.messages.incidents import IncidentsRecalled
 from regnal.messages.timers import CancelTimer, SetTimer, TimerFired
 from regnal.replay.simulation.host import Host
@@ -20,7 +22,7 @@ from regnal.replay.simulation.recording import Recorder
 from regnal.replay.simulation.scheduler import Scheduler
 
 HANDLING = 0.0002
-"""Seconds until a mailbox is served; the same for all, so that order is kept."""
+"""Seconds until a message is heard; the same for all, so that order is kept."""
 
 
 CATCHES_UP_WITHIN: Seconds = 1.0
@@ -42,7 +44,7 @@ class Daemon:
 
     name: MemberName
     stamper: Stamper
-    states: dict[PartName, Any]
+    member: Member
     alive: bool = True
     frozen: bool = False
     frozen_at: Instant = 0.0
@@ -50,6 +52,10 @@ class Daemon:
     timers: dict[str, float] = field(default_factory=dict)
     backlog: list[Callable[[], None]] = field(default_factory=list)
     """What happened to a frozen daemon, for when it goes on."""
+
+    mailbox: deque[Envelope[Message]] = field(default_factory=deque)
+    waits_for_the_disk: bool = False
+    """Whether orders do, which decide who writes; nothing is heard meanwhile."""
 
     def is_late(self, now: Instant) -> bool:
         """Whether it is stopped, or has not yet heard all that came meanwhile."""
@@ -89,14 +95,13 @@ class SimulatedMember:
         self.steps: list[Recorded] = []
         self.exited: str | None = None
         self._scheduler = scheduler
-        self._deciders = {decider.name: decider for decider in deciders}
         self._perform = perform
         self._incarnation = 0
         self._last: Daemon | None = None
 
     def recall(self) -> IncidentsRecalled:
         """What the journal of the incarnation before remembers of incidents."""
-        state = self._last.states.get(INCIDENTS.name) if self._last else None
+        state = self._last.member.states.get(INCIDENTS.name) if self._last else None
         memory = state.memory if state is not None else Memory()
         return IncidentsRecalled(
             incidents=memory.incidents,
@@ -113,7 +118,7 @@ class SimulatedMember:
         self.daemon = self._last = Daemon(
             name=self.name,
             stamper=Stamper(self.name, self._incarnation, clocks),
-            states={n: d.initial(self.name) for n, d in self._deciders.items()},
+            member=started(self._hearers, self.name),
         )
         if self._recorder is not None:
             self._recorder.begin(self.daemon.stamper, self._host.boot_id)
@@ -191,37 +196,45 @@ class SimulatedMember:
         self._scheduler.after(delay, when_it_runs)
 
     def _deliver(self, daemon: Daemon, envelope: Envelope[Message]) -> None:
-        for actor in self._hearers[type(envelope.message)]:
-            self._scheduler.after(
-                HANDLING, partial(self._hear, daemon, actor, envelope)
-            )
+        if self._hearers[type(envelope.message)]:
+            daemon.mailbox.append(envelope)
+            self.later(daemon, HANDLING, partial(self._hear, daemon))
 
-    def _hear(
-        self, daemon: Daemon, actor: PartName, envelope: Envelope[Message]
-    ) -> None:
-        if not daemon.alive:
+    def _hear(self, daemon: Daemon) -> None:
+        """What is first in the mailbox, as the bus of a daemon has it heard."""
+        if daemon.waits_for_the_disk or not daemon.mailbox:
             return
-        if daemon.frozen:
-            daemon.backlog.append(lambda: self._hear(daemon, actor, envelope))
-            return
-        step = self._deciders[actor].handle(daemon.states[actor], envelope)
-        daemon.states[actor] = step.state
-        if step.said or step.facts:
-            self.steps.append(Recorded(actor, envelope, step))
-        said = daemon.stamper.from_actor(actor, envelope, step)
-        if self._recorder is not None:
-            self._recorder.step(actor, envelope, step, said)
-        for one in said:
-            self._deliver(daemon, one)
-        # Orders leave when the journal has the step, those that decide who writes when
-        # the disk has it.
-        delay = self._host.journal_delay if step.decides_who_writes else 0
+        envelope = daemon.mailbox.popleft()
+        daemon.member, turns = hear(daemon.member, envelope)
+        at_once: list[Envelope[Message]] = []
+        from_the_disk: list[Envelope[Message]] = []
+        for turn in turns:
+            step = turn.taken()
+            if step.said or step.facts:
+                self.steps.append(Recorded(turn.actor, envelope, step))
+            said = daemon.stamper.from_actor(turn.actor, envelope, step)
+            if self._recorder is not None:
+                self._recorder.step(turn.actor, envelope, step, said)
+            for one in said:
+                self._deliver(daemon, one)
+            waits = step.decides_who_writes and self._host.journal_delay
+            (from_the_disk if waits else at_once).extend(said)
+        self._send(daemon, at_once)
+        if from_the_disk:
+            daemon.waits_for_the_disk = True
+            go_on = partial(self._go_on, daemon, from_the_disk)
+            self.later(daemon, self._host.journal_delay, go_on)
+
+    def _go_on(self, daemon: Daemon, said: list[Envelope[Message]]) -> None:
+        """The disk has the steps that these were said in."""
+        daemon.waits_for_the_disk = False
+        self._send(daemon, said)
+        for _ in daemon.mailbox:
+            self.later(daemon, HANDLING, partial(self._hear, daemon))
+
+    def _send(self, daemon: Daemon, said: list[Envelope[Message]]) -> None:
         for order in said:
-            if not isinstance(order.message, ORDERS):
-                continue
-            if delay:
-                self._scheduler.after(delay, partial(self._order, daemon, order))
-            else:
+            if isinstance(order.message, ORDERS):
                 self._order(daemon, order)
 
     def _order(self, daemon: Daemon, envelope: Envelope[Any]) -> None:

@@ -542,7 +542,7 @@ class World:
         daemon = self.members[name].daemon
         if daemon is None or daemon.is_late(self.scheduler.now):
             return False
-        election = daemon.states["election"]
+        election = daemon.member.states["election"]
         return election.has_lease and not self.operators[name].is_told_to_stop
 
     def is_attentive(self, name: MemberName) -> bool:

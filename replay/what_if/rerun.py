@@ -19,6 +19,7 @@ from regnal.actors.election.learning import HEARTBEAT
 from regnal.actors.election.state import Election
 from regnal.actors.election.table import ELECTION
 from regnal.actors.hearers import Hearers
+from regnal.actors.member import take_turn
 from regnal.actors.step import Decider, Step
 from regnal.actors.watchdog.state import Watchdog
 from regnal.journal.entries import number_of
@@ -38,7 +39,6 @@ from regnal.replay.playback.player import (
     Player,
     Replayed,
     Restored,
-    decided,
 )
 from regnal.replay.what_if.assuming import Assuming, Probed
 from regnal.replay.what_if.changes import Changes, with_settings
@@ -88,8 +88,8 @@ class Rerun:
             member, self.outside, assuming, self.clockwork
         )
         self._down_members = DownMembers(member, world, self.outside, self.clockwork)
-        self._deciders = {decider.name: decider for decider in deciders}
         self._hearers = Hearers(deciders)
+        self._deciders = self._hearers.deciders
         self._world = world
         self._configuration = ahead.configuration
         self._runs = False
@@ -222,7 +222,7 @@ class Rerun:
             if self.end is not None or name not in self.states:
                 continue
             state = self.states[name]
-            then, _ = decided(self._deciders[name], state, was)
+            then = take_turn(self._deciders[name], state, was).step
             step = self._hear(name, now)
             if same_decision(then, step):
                 self.states[name] = with_settings(
@@ -380,7 +380,7 @@ class Rerun:
                 continue
             if waiting.envelope.at > until:
                 break
-            step, _ = decided(self._deciders[name], then, waiting.envelope)
+            step = take_turn(self._deciders[name], then, waiting.envelope).step
             if step is None or step.said or step.facts or step.rule:
                 break  # of this a record will tell
             now = self._in_place_of(waiting.envelope)
@@ -402,7 +402,7 @@ class Rerun:
         return self.outside.heard(recorded, self.moment(recorded.at))
 
     def _hear(self, actor: PartName, envelope: Envelope[Message]) -> Step[Any] | None:
-        step, _ = decided(self._deciders[actor], self.states[actor], envelope)
+        step = take_turn(self._deciders[actor], self.states[actor], envelope).step
         if step is not None:
             self.states[actor] = step.state
         return step

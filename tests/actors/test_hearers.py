@@ -3,7 +3,6 @@
 from regnal.actors.deciders import DECIDERS
 from regnal.actors.hearers import Hearers
 from regnal.messages.cluster import ClusterObserved
-from regnal.messages.daemon import ShutdownCompleted
 from regnal.messages.settings import ConfigurationApplied
 
 
@@ -12,10 +11,3 @@ def test_a_message_goes_to_those_who_hear_its_class_in_their_order() -> None:
     for word in (ClusterObserved, ConfigurationApplied):
         assert hearers[word] == tuple(d.name for d in DECIDERS if word in d.hears)
         assert hearers[word]
-
-
-def test_who_is_no_decider_hears_after_them() -> None:
-    hearers = Hearers(DECIDERS)
-    before = hearers[ShutdownCompleted]
-    hearers.add("process", (ShutdownCompleted,))
-    assert hearers[ShutdownCompleted] == (*before, "process")

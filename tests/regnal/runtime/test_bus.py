@@ -4,20 +4,24 @@ import threading
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from regnal.actors.shell import Shell
+from regnal.actors.hearers import Hearers
 from regnal.actors.step import Decider, Step
 from regnal.journal.reader import Record, scan
 from regnal.journal.stamps import Clocks, hlc_text, parse_hlc
 from regnal.journal.writer import JournalWriter
 from regnal.messages.base import Instant, Message
-from regnal.messages.cluster import ClusterObserved, StoreAnswered
+from regnal.messages.cluster import (
+    ClusterObserved,
+    StoreAnswered,
+    StoreUnreachable,
+)
+from regnal.messages.daemon import ShutdownRequested
 from regnal.messages.envelope import Envelope, HybridTime
 from regnal.messages.host import ClockSkewSeen, MailboxAge
-from regnal.runtime.bus import Bus
+from regnal.runtime.bus import FAILURES_BEFORE_DEMOTION, Bus
 from regnal.runtime.other_clocks import OtherClocks
 from tests.actors.builders import member, view
 from tests.journal.builders import IDENTITY
@@ -26,22 +30,24 @@ from tests.waiting import PATIENCE, wait_for
 NOW_US = 1_800_000_000_000_000
 
 
-@dataclass
-class Letters:
-    """A mailbox that keeps what it gets."""
+class Gate:
+    """What a decider waits at, as none should."""
 
-    got: list[Envelope[Message]] = field(default_factory=list)
-
-    def tell(self, message: Envelope[Message]) -> None:
-        self.got.append(message)
+    def __init__(self) -> None:
+        self.entered = threading.Event()
+        self.open = threading.Event()
 
 
 @dataclass
 class Running:
-    """A bus of pg1, at a moment that stands still until the test moves it."""
+    """A bus of pg1, at a moment that stands still until the test moves it.  Its one actor
+    keeps what it hears; another one fails at every signal."""
 
     directory: Path
     boot: Instant = 1000.0
+    got: list[Envelope[Message]] = field(default_factory=list)
+    gate: Gate = field(default_factory=Gate)
+    broken: list[str] = field(default_factory=list)
 
     def __post_init__(self) -> None:
         self.journal = JournalWriter(
@@ -50,9 +56,29 @@ class Running:
             (),
             clocks=Clocks(wall=lambda: NOW_US, boot=lambda: self.boot),
         )
-        stamper = self.journal.stamper
-        self.bus = Bus(self.journal, stamper, OtherClocks(stamper))
-        self.letters = Letters()
+        hears = (StoreAnswered, ShutdownRequested, ClusterObserved, ClockSkewSeen)
+        deciders = (
+            Decider("clumsy", (ShutdownRequested,), int, lambda member: 0, self._fail),
+            Decider("keeper", hears, int, lambda member: 0, self._keep),
+        )
+        clocks = OtherClocks(self.journal.stamper)
+        self.bus = Bus(self.journal, clocks, Hearers(deciders))
+        self.bus.on_broken_actor = self.broken.append
+        self.gate.open.set()
+        self.bus.start()
+
+    def _fail(self, state: int, envelope: Envelope[Message]) -> Step[int]:
+        raise ValueError("by mistake")
+
+    def _keep(self, heard: int, envelope: Envelope[Message]) -> Step[int]:
+        self.gate.entered.set()
+        assert self.gate.open.wait(PATIENCE)
+        self.got.append(envelope)
+        return Step(heard + 1)
+
+    def heard(self) -> list[Envelope[Message]]:
+        wait_for("all to be heard", lambda: not self.bus.mailboxes())
+        return self.got
 
     def said(self) -> list[Record]:
         """What the journal has of it, once it is closed."""
@@ -68,17 +94,18 @@ class Running:
 def running(tmp_path: Path) -> Iterator[Running]:
     made = Running(tmp_path / "journal")
     yield made
+    made.gate.open.set()
+    made.bus.stop()
     made.journal.close()
 
 
 def test_an_observation_is_stamped_later_than_what_it_shows(running: Running) -> None:
     theirs = HybridTime(NOW_US + 30_000_000, 4, "pg2")
     seen = ClusterObserved(view=view("pg1", member("pg2", hlc=hlc_text(theirs))))
-    running.bus.connect("election", (ClusterObserved,), running.letters)
 
     running.bus.say("dcs", seen, None)
 
-    (heard,) = running.letters.got
+    (heard,) = running.heard()
     assert heard.hlc > theirs
     assert heard.wall_us == NOW_US, "our own wall clock is still known"
     (record,) = running.said()
@@ -91,67 +118,57 @@ def test_a_wall_clock_that_differs_is_told_with_what_showed_it(
 ) -> None:
     theirs = hlc_text(HybridTime(NOW_US + 5_000_000, 0, "pg2"))
     seen = ClusterObserved(view=view(member("pg2", hlc=theirs)))
-    running.bus.connect("anybody", (ClockSkewSeen,), running.letters)
 
-    running.bus.say("dcs", seen, None)
-    running.bus.say("dcs", seen, None)
+    for _ in range(2):
+        running.bus.say("dcs", seen, None)
+        running.heard()
 
-    (told,) = running.letters.got
+    _, told, _ = running.got
     assert told.message == ClockSkewSeen(member="pg2", ahead=5.0)
     observed, skew, again = running.said()
     assert [r.fields["type"] for r in (observed, again)] == ["cluster_observed"] * 2
     assert skew.fields["cause"] == observed.fields["id"]
 
 
-class Gate:
-    """What a decider waits at, as none should."""
-
-    def __init__(self) -> None:
-        self.entered = threading.Event()
-        self.open = threading.Event()
-
-    def decider(self) -> Decider[int]:
-        """An actor that fails on the third message that it hears."""
-
-        def handle(heard: int, envelope: Envelope[Message]) -> Step[int]:
-            self.entered.set()
-            assert self.open.wait(PATIENCE)
-            if heard == 2:
-                raise ValueError("the third")
-            return Step(heard + 1, facts={"heard": heard + 1})
-
-        return Decider(
-            name="slow",
-            hears=(StoreAnswered, ClusterObserved),
-            state=int,
-            initial=lambda member: 0,
-            handle=handle,
-        )
+def test_what_waits_in_the_mailbox_is_seen_from_outside(running: Running) -> None:
+    gate, bus = running.gate, running.bus
+    gate.open.clear()
+    assert bus.mailboxes() == ()
+    for _ in range(3):
+        bus.say("dcs", StoreAnswered(), None)
+    assert gate.entered.wait(PATIENCE)
+    running.boot += 7.5
+    bus.say("dcs", StoreUnreachable(error="heard by none", unanswered_for=1), None)
+    assert bus.mailboxes() == (MailboxAge(actor="shell", waiting=3, oldest=7.5),)
+    gate.open.set()
+    assert len(running.heard()) == 3
 
 
-def test_what_waits_in_a_mailbox_is_seen_from_outside(running: Running) -> None:
-    gate, bus = Gate(), running.bus
-    shell: Any = Shell.start(gate.decider(), "pg1", bus)
-    bus.connect("slow", (StoreAnswered, ClusterObserved), shell)
-    try:
-        assert bus.mailboxes() == ()
-        for _ in range(3):
-            bus.say("dcs", StoreAnswered(), None)
-        assert gate.entered.wait(PATIENCE)
-        running.boot += 7.5
-        for _ in range(2):  # the first is superseded by the second
-            bus.say("dcs", ClusterObserved(view=view("pg1")), None)
-        (age,) = bus.mailboxes()
-        assert age == MailboxAge(actor="slow", waiting=5, oldest=7.5)
-        gate.open.set()
-        wait_for("all to be heard", lambda: not bus.mailboxes())
-    finally:
-        gate.open.set()
-        shell.stop()
-
-
-def test_a_part_that_takes_no_steps_is_never_late(running: Running) -> None:
-    running.bus.connect("process", (StoreAnswered,), running.letters, takes_steps=False)
+def test_of_observations_that_wait_the_last_is_heard(running: Running) -> None:
+    running.gate.open.clear()
     running.bus.say("dcs", StoreAnswered(), None)
-    assert running.letters.got
-    assert running.bus.mailboxes() == ()
+    for leader in ("pg1", "pg2"):
+        running.bus.say("dcs", ClusterObserved(view=view(leader=leader)), None)
+    running.gate.open.set()
+
+    _, newer = running.heard()
+    assert newer.message.view.leader_name == "pg2"
+    _, older, _, skipped = running.said()
+    assert skipped.fields["data"] == {
+        "actor": "shell",
+        "skipped": older.fields["id"],
+        "newer": newer.id,
+    }
+
+
+def test_an_actor_that_fails_keeps_no_other_from_hearing(running: Running) -> None:
+    for _ in range(FAILURES_BEFORE_DEMOTION):
+        assert running.broken == []
+        running.bus.say("dcs", ShutdownRequested(signal=15), None)
+        running.heard()
+
+    assert len(running.got) == FAILURES_BEFORE_DEMOTION
+    assert running.broken == ["clumsy"]
+    failed = [r.fields["data"] for r in running.said() if r.fields["from"] == "clumsy"]
+    assert [one["failures"] for one in failed] == [1, 2, 3, 4, 5]
+    assert "by mistake" in failed[0]["traceback"]

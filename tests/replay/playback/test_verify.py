@@ -232,12 +232,13 @@ def test_a_decider_that_raises_today_differs_and_the_rest_is_compared(
     assert result.differences[0].changes[0].replayed == "KeyError: 'store'"
 
 
-def test_a_superseded_observation_is_not_heard(tmp_path: Path) -> None:
+@pytest.mark.parametrize("actor", ["election", "shell"])
+def test_a_superseded_observation_is_not_heard(tmp_path: Path, actor: str) -> None:
     member = Member(tmp_path).open()
     first = member.enter(StoreUnreachable(error="read", unanswered_for=1.0))
     second = member.enter(StoreUnreachable(error="read", unanswered_for=2.0))
     member.mailbox.popleft()
-    skipped = ObservationSuperseded(actor="election", skipped=first.id, newer=second.id)
+    skipped = ObservationSuperseded(actor=actor, skipped=first.id, newer=second.id)
     member.enter(skipped, by="bus")
     member.hear()
     member.ledger.close()

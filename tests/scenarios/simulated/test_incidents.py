@@ -39,7 +39,7 @@ TO_SETTLE = 25.0
 def incidents(world: World, name: MemberName) -> dict[str, Incident]:
     daemon = world.members[name].daemon
     assert daemon is not None
-    memory = daemon.states["incidents"].memory
+    memory = daemon.member.states["incidents"].memory
     return {incident.name: incident for incident in memory.incidents}
 
 

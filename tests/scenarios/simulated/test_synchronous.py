@@ -104,7 +104,7 @@ def test_who_is_elected_by_what_it_knew_gives_the_lease_back() -> None:
     cut = frozenset((standby, STORE))
     run_until(
         world,
-        lambda: world.members[standby].daemon.states["election"].leader is None,
+        lambda: world.members[standby].daemon.member.states["election"].leader is None,
         1,
         "the standby to hear of it",
     )
