@@ -50,6 +50,8 @@ def probe_the_members_on_suspicion(
         return None
     if not view.cluster.is_initialized or view.paused or view.shutdown.asked:
         return None
+    if _leader_makes_way(view):
+        return None
     targets, race = probe_all(view), replace(view.race, probing=True)
     if now < view.observed_at + SEEN_FRESH_FOR:
         looks: tuple[ObservePostgres, ...] = ()
@@ -60,6 +62,17 @@ def probe_the_members_on_suspicion(
         said=(targets, *looks),
         facts={"leader": view.leader, "suspicious_since": view.race.suspicious_since},
     )
+
+
+def _leader_makes_way(view: Election) -> bool:
+    """Whether it was asked to, and so ends our stream on purpose.  One of ours hands the
+    lease to a successor, whom our questions would only hold up."""
+    cluster = view.cluster
+    request = cluster.failover if cluster else None
+    leader = cluster.leader_member if cluster else None
+    if request is None or request.scheduled_at is not None or leader is None:
+        return False
+    return leader.runs_regnal and leader.name in (request.leader, request.candidate)
 
 
 @known_as("wait_for_the_answers")

@@ -151,6 +151,9 @@ class Etcd3Store:
         self, member: MemberName, ttl: Seconds, deadline: Instant
     ) -> LeaseAnswer:
         def renew(held: Held) -> LeaseAnswer:
+            known = self._cache.keys.get(self._leader)
+            if known and known.value == member and known.session != f"{held.lease:x}":
+                return self._take_up(member, held, deadline)  # it was handed to us
             # The lease is alive; that the key still has our name is to be seen too.
             found, reply = self._keys.read(self._leader, deadline)
             return self._bind(Outcome(False, found, reply), member, held, deadline)
@@ -182,7 +185,8 @@ class Etcd3Store:
                 return LeaseAnswer(True, to, made.reply.asked_at)
             return LeaseAnswer(False, made.found and made.found.value, held.asked_at)
 
-        return self._with_lease(ttl, deadline, hand_over, 0.0)
+        # Clients wait meanwhile, and half a lease is long enough for the key to be taken.
+        return self._with_lease(ttl, deadline, hand_over, ttl / 2)
 
     def withdraw_hand_over(
         self, member: MemberName, to: MemberName, deadline: Instant
@@ -350,6 +354,12 @@ class Etcd3Store:
             return LeaseAnswer(False, found and found.value, held.asked_at)
         if found.lease == held.lease:
             return _held_by(member, held, seen.reply)
+        return self._take_up(member, held, deadline)
+
+    def _take_up(
+        self, member: MemberName, held: Held, deadline: Instant
+    ) -> LeaseAnswer:
+        """Put the key under our lease, if it has our name."""
         take = op_put(self._leader, member, held.lease)
         made = self._on_leader([if_value(self._leader, member)], [take], deadline)
         if made.is_made:

@@ -2,8 +2,10 @@
 
 import logging
 import struct
+from collections import deque
 from collections.abc import Mapping
 from pathlib import Path
+from typing import NamedTuple
 
 from regnal.bridges.postgres.disk.wal import (
     parse_lsn,
@@ -24,6 +26,7 @@ from regnal.messages.postgres import ControlData
 TIMEOUT: Seconds = 10.0
 """It reads one block; longer means that the disk hangs."""
 
+CONTROL_FILE = Path("global", "pg_control")
 STATE = struct.Struct("=QIIi")
 SEGMENT_SIZES = tuple(1 << bits for bits in range(20, 31))
 BLOCK_SIZES = tuple(1 << bits for bits in range(10, 17))
@@ -44,8 +47,42 @@ def read_control_data(options: PostgresOptions) -> ControlData | None:
     return control_data(fields, options.data_dir) if fields else None
 
 
+class _Answer(NamedTuple):
+    """What pg_controldata made of a control file."""
+
+    question: tuple[Path, bytes]
+    """The program, and what the file held."""
+
+    fields: Fields
+
+
+_last_answers: deque[_Answer] = deque(maxlen=1)
+"""Around a stop half a dozen threads ask about the same file, and each program that is
+started keeps the whole daemon waiting for its fork."""
+
+
 def read_fields(options: PostgresOptions) -> Fields:
     """Empty: the program did not work, which is logged."""
+    question = _question(options)
+    for answer in tuple(_last_answers):
+        if answer.question == question:
+            return answer.fields
+    fields = _ask_the_program(options)
+    if fields and question is not None and question == _question(options):
+        _last_answers.append(_Answer(question, fields))
+    return fields
+
+
+def _question(options: PostgresOptions) -> tuple[Path, bytes] | None:
+    """None: the program is to say what is wrong."""
+    try:
+        content = (options.data_dir / CONTROL_FILE).read_bytes()
+        return find_binary(options, "pg_controldata"), content
+    except (OSError, OperationError):
+        return None
+
+
+def _ask_the_program(options: PostgresOptions) -> Fields:
     try:
         program = find_binary(options, "pg_controldata")
         with CancelToken() as cancel:
@@ -73,7 +110,7 @@ def is_shut_down(data_dir: Path) -> bool:
     The state is the number after the identifier and two versions, since 8.0.
     """
     try:
-        with (data_dir / "global" / "pg_control").open("rb") as file:
+        with (data_dir / CONTROL_FILE).open("rb") as file:
             head = file.read(STATE.size)
     except OSError:
         return False

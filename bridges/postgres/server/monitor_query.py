@@ -91,6 +91,8 @@ def status_query(version: int) -> str:
         else "(SELECT slot_name FROM pg_catalog.pg_stat_wal_receiver)"
     )
     return f"""
+WITH settings AS (SELECT name, setting, boot_val, pending_restart, name = ANY(%s) AS is_asked
+ FROM pg_settings)
 SELECT json_build_object(
  'in_recovery', r,
  'started_at', to_char(pg_postmaster_start_time() AT TIME ZONE 'UTC', {TIME}),
@@ -111,8 +113,7 @@ SELECT json_build_object(
  'slots', ({_slots_query(version)}),
  'waiting_commits', ({WAITING}),
  'synchronous_standby_names', current_setting('synchronous_standby_names'),
- 'settings', (SELECT json_object_agg(name, setting)
-   FROM pg_settings WHERE name = ANY(%s)),
+ 'settings', (SELECT json_object_agg(name, setting) FROM settings WHERE is_asked),
  'pending_restart', ({_pending_query()}),
  'conninfo', CASE WHEN r THEN {conninfo} END,
  'primary_slot_name', CASE WHEN r THEN {slot} END
@@ -205,7 +206,7 @@ def _pending_query() -> str:
         "'old_value', current_setting(name), 'new_value', coalesce("
         "(SELECT f.setting FROM pg_file_settings AS f WHERE f.name = p.name"
         " ORDER BY f.seqno DESC LIMIT 1), p.boot_val)))"
-        " FROM pg_settings AS p WHERE p.pending_restart"
+        " FROM settings AS p WHERE p.pending_restart"
         # Written for standbys and taken out at promotion: no server that is not in
         # recovery misses them, and none must be restarted for them (P-CFG-14).
         " AND left(p.name, 15) <> 'recovery_target'"

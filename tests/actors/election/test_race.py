@@ -772,3 +772,16 @@ def test_a_leader_that_stops_for_a_switchover_is_not_waited_for() -> None:
     ):
         (probe,) = [said for said in decide(given).said if isinstance(said, ProbePeers)]
         assert {t.name: t.within for t in probe.targets}["pg2"] == within
+
+
+def test_nobody_is_asked_while_a_leader_of_ours_hands_over() -> None:
+    """Once its key is gone a race begins as ever."""
+    ours = with_cluster(STANDBY, *(member(name, hlc="x") for name in MEMBERS))
+    suspicious = replace(
+        ours, race=replace(ours.race, suspicious_since=NOW, peers_at=NOW - 9)
+    )
+    switching = asked(suspicious, leader="pg2", candidate="pg3")
+    assert decide(suspicious).rule == "probe_the_members_on_suspicion"
+    assert decide(switching).rule == "keep_following"
+    gone = with_cluster(switching, leader=None)
+    assert decide(gone).rule == "probe_the_members_on_suspicion"

@@ -1,0 +1,219 @@
+"""Where the time goes in a switchover and after a crash, by the members' journals.
+
+    python -m benchmarks.phases --rounds 15 [--mode quorum] [CHECKOUT ...]
+
+Three members on one etcd of three servers.  A phase lasts from one message in the journals to
+the next.  No client is connected meanwhile: on a small machine its attempts to connect take
+more of the processors than all daemons do.  Other checkouts are measured in the same way, and
+at last PostgreSQL alone, stopped, promoted and started by a script that waits for nothing else.
+"""
+
+import argparse
+import contextlib
+import json
+import os
+import signal
+import statistics
+import sys
+import tempfile
+import time
+from collections.abc import Callable, Iterator, Sequence
+from itertools import pairwise
+from pathlib import Path
+from typing import NamedTuple
+
+import psutil
+import psycopg2
+import urllib3
+
+from regnal.demo.cluster import Cluster, Document, Member
+from regnal.journal.stamps import boot_clock
+from tests.servers.members import (
+    Stage,
+    last_record,
+    postmaster_pid,
+    records,
+    stage,
+)
+from tests.servers.stores import STORES
+
+REST = 3.0
+"""Seconds after a round in which its echoes die away."""
+
+
+class Phase(NamedTuple):
+    name: str
+    ends_with: tuple[str, ...]
+    """The first of these messages."""
+
+
+SWITCHOVER = (
+    Phase("", ("stop_postgres",)),
+    Phase("PostgreSQL stops", ("shutdown_checkpointed", "postgres_stopped")),
+    Phase("the lease is handed over", ("acquire_leader",)),
+    Phase("the successor takes it", ("leader_acquired",)),
+    Phase("guard and `sync`", ("promote_postgres",)),
+    Phase("PostgreSQL is promoted", ("postgres_promoted",)),
+)
+CRASH = (
+    Phase("the end is noticed", ("postmaster_exited",)),
+    Phase("the store is asked", ("start_postgres",)),
+    Phase("PostgreSQL recovers", ("postgres_started",)),
+)
+
+
+def switch_over(cluster: Stage) -> list[float]:
+    leader = cluster.leader()
+    with _messages(cluster) as said:
+        body = json.dumps({"leader": leader.name})
+        url = cluster.cluster.url(leader, "switchover")
+        urllib3.request("POST", url, body=body, timeout=60)
+    return _lengths(None, SWITCHOVER, said)
+
+
+def crash(cluster: Stage) -> list[float]:
+    pid = postmaster_pid(cluster.leader())
+    with _messages(cluster) as said:
+        killed_at = boot_clock()
+        os.kill(pid, signal.SIGKILL)
+    return _lengths(killed_at, CRASH, said)
+
+
+@contextlib.contextmanager
+def _messages(cluster: Stage) -> Iterator[list[tuple[float, str]]]:
+    """When and what all members have said since the block began, once it has ended."""
+    cluster.sql(cluster.leader(), "INSERT INTO t SELECT generate_series(1, 1000)")
+    begins = {member: last_record(member) for member in cluster.members}
+    said: list[tuple[float, str]] = []
+    yield said
+    time.sleep(REST)
+    cluster.wait("a complete cluster", cluster.cluster.is_complete)
+    said += sorted(
+        (record.fields["at"], record.fields["type"])
+        for member, begin in begins.items()
+        for record in records(member)
+        if record.kind == "message" and record.n > begin
+    )
+
+
+def _lengths(
+    began: float | None, phases: Sequence[Phase], said: list[tuple[float, str]]
+) -> list[float]:
+    """`began`: None if the first phase only marks the beginning."""
+    ends = [] if began is None else [began]
+    for phase in phases:
+        since = ends[-1] if ends else 0.0
+        ends.append(
+            next(at for at, kind in said if kind in phase.ends_with and at >= since)
+        )
+    return [later - earlier for earlier, later in pairwise(ends)]
+
+
+def postgres_alone(cluster: Stage) -> tuple[float, float]:
+    """A crash and its recovery, then a stop and a promotion; the cluster is spent then."""
+    leader, standby = cluster.leader(), cluster.replicas()[0]
+    cluster.ctl("pause", "--wait")
+    for member in cluster.members:
+        cluster.cluster.stop_daemon(member)
+    postmaster = psutil.Process(postmaster_pid(leader))
+    command, user = postmaster.cmdline(), postmaster.uids().real
+    began = time.monotonic()
+    for process in (postmaster, *postmaster.children()):
+        process.kill()
+    _until(lambda: _has_ended(postmaster))
+    (leader.data / "postmaster.pid").unlink()
+    for lock in leader.directory.glob(".s.PGSQL.*.lock"):
+        lock.unlink()
+    with leader.log.open("ab") as log:
+        postmaster = psutil.Popen(command, user=user, cwd="/", stdout=log, stderr=log)
+    _until(lambda: _is_ready(leader))
+    recovered = time.monotonic() - began
+    time.sleep(2 * REST)  # until the standbys stream again
+    cluster.sql(leader, "CHECKPOINT")
+    address = cluster.cluster.connection_string_to(standby)
+    with contextlib.closing(psycopg2.connect(address)) as connection:
+        connection.autocommit = True
+        began = time.monotonic()
+        postmaster.send_signal(signal.SIGINT)
+        postmaster.wait()
+        cursor = connection.cursor()
+
+        def is_promoted() -> bool:
+            cursor.execute("SELECT pg_is_in_recovery() AND pg_promote(wait => false)")
+            return cursor.fetchall() == [(False,)]
+
+        _until(is_promoted, pause=0.005)
+        return time.monotonic() - began, recovered
+
+
+def _has_ended(process: psutil.Process) -> bool:
+    with contextlib.suppress(psutil.NoSuchProcess):
+        return bool(process.status() == psutil.STATUS_ZOMBIE)
+    return True
+
+
+def _is_ready(member: Member) -> bool:
+    with contextlib.suppress(FileNotFoundError):
+        return "ready" in (member.data / "postmaster.pid").read_text()
+    return False
+
+
+def _until(is_so: Callable[[], bool], pause: float = 0.002) -> None:
+    deadline = time.monotonic() + 60
+    while not is_so():
+        assert time.monotonic() < deadline
+        time.sleep(pause)
+
+
+@contextlib.contextmanager
+def cluster_of(checkout: Path, mode: str) -> Iterator[Stage]:
+    class OfTheCheckout(Cluster):
+        def program_of(self, member: Member) -> tuple[str, ...]:
+            path = f"PYTHONPATH={checkout}"
+            return ("env", path, sys.executable, "-m", "regnal", "run")
+
+    def amend(member: Member, document: Document) -> None:
+        dynamic = document["bootstrap"]["dcs"]
+        dynamic |= {"ttl": 30, "loop_wait": 10, "retry_timeout": 10}
+        if mode != "off":
+            dynamic |= {"synchronous_mode": mode, "takeover_after": 2}
+
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        STORES["etcd3"](Path(folder)) as store,
+        stage(store, amend, synchronous=mode != "off", kind=OfTheCheckout) as cluster,
+    ):
+        cluster.writer.stop()
+        cluster.sql(cluster.leader(), "CREATE TABLE t (n int)")
+        yield cluster
+
+
+def _print(title: str, names: Sequence[str], rounds: list[list[float]]) -> None:
+    print(f"  {title:28} {statistics.median(map(sum, rounds)) * 1000:5.0f} ms")
+    for name, took in zip(names, zip(*rounds, strict=True), strict=True):
+        print(f"    {name:26} {statistics.median(took) * 1000:5.0f}", flush=True)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("checkouts", nargs="*", type=Path, help="to compare with")
+    parser.add_argument("--rounds", type=int, default=15)
+    parser.add_argument("--mode", choices=("off", "on", "quorum"), default="off")
+    given = parser.parse_args()
+    alone = []
+    for checkout in (*given.checkouts, Path(__file__).parents[1]):
+        print(f"{checkout}, medians of {given.rounds}")
+        with cluster_of(checkout.absolute(), given.mode) as cluster:
+            switched = [switch_over(cluster) for _ in range(given.rounds)]
+            _print("switchover", [phase.name for phase in SWITCHOVER[1:]], switched)
+            crashed = [crash(cluster) for _ in range(given.rounds)]
+            _print("postmaster killed", [phase.name for phase in CRASH], crashed)
+            alone.append(list(postgres_alone(cluster)))
+    switches, crashes = zip(*alone, strict=True)
+    print(f"PostgreSQL alone, medians of {len(alone)}")
+    print(f"  {'switchover':28} {statistics.median(switches) * 1000:5.0f} ms")
+    print(f"  {'postmaster killed':28} {statistics.median(crashes) * 1000:5.0f} ms")
+
+
+if __name__ == "__main__":
+    main()
