@@ -5,7 +5,8 @@ an observation (a fact from outside), an outcome (what became of a command),
 a decision (what an actor concluded) or a command (an order to a bridge).
 """
 
-from typing import ClassVar, TypeAlias
+from collections.abc import Iterable
+from typing import ClassVar, Literal, NamedTuple, TypeAlias
 
 from pydantic import BaseModel, ConfigDict
 
@@ -38,6 +39,18 @@ JsonText: TypeAlias = str
 
 RequestId: TypeAlias = str
 """One request from outside, until it is answered."""
+
+
+def format_lsn(lsn: LSN) -> str:
+    """As PostgreSQL writes a position, such as `0/5000148`."""
+    return f"{lsn >> 32:X}/{lsn & 0xFFFFFFFF:X}"
+
+
+class LogLine(NamedTuple):
+    """What the log tells an operator."""
+
+    level: Literal["debug", "info", "warning", "error"]
+    text: str
 
 
 class Value(BaseModel):
@@ -74,6 +87,10 @@ class Message(Value):
     volatile_fields: ClassVar[frozenset[str]] = frozenset()
     """Fields in which two routine messages may differ and still be alike.  A
     dotted path leads into a value, `*` to each of a tuple: `view.members.*.hlc`."""
+
+    def logged(self) -> Iterable[LogLine]:
+        """What the log tells when it is said; mostly nothing."""
+        return ()
 
 
 class Observation(Message):

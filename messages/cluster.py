@@ -4,12 +4,14 @@ The bridge of each store translates its keys into these values; nothing of a
 particular store appears here.  Key layout and values: docs/contracts.md.
 """
 
+from collections.abc import Iterable
 from datetime import datetime
 from typing import ClassVar, Literal
 
 from regnal.messages.base import (
     LSN,
     JsonText,
+    LogLine,
     MemberName,
     Observation,
     Outcome,
@@ -370,12 +372,22 @@ class StoreUnreachable(Observation):
     unanswered_for: Seconds
     """Since the last answer of the store, whatever it was an answer to."""
 
+    def logged(self) -> Iterable[LogLine]:
+        yield LogLine(
+            "warning",
+            f"DCS is not accessible: {self.error}; see that it runs and that its address "
+            "in the configuration is right",
+        )
+
 
 class StoreAnswered(Observation):
     """The store answers again after it was unreachable."""
 
     kind: Literal["store_answered"] = "store_answered"
     told_as: ClassVar[str] = "the DCS answers again"
+
+    def logged(self) -> Iterable[LogLine]:
+        yield LogLine("info", "DCS is accessible again")
 
 
 class StoreWentBack(Observation):
@@ -396,6 +408,13 @@ class StoreWentBack(Observation):
 
     now: StorePosition
     """Of the view that follows."""
+
+    def logged(self) -> Iterable[LogLine]:
+        yield LogLine(
+            "warning",
+            "DCS shows older keys than it has shown: it was put back from a backup, came "
+            "back empty, or is another one",
+        )
 
 
 KeyName = Literal[

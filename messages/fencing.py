@@ -4,12 +4,14 @@ The guard is a process of its own that kills PostgreSQL when the lease ends; the
 hardware watchdog stands behind it.
 """
 
+from collections.abc import Iterable
 from typing import ClassVar, Literal, TypeAlias
 
 from regnal.messages.base import (
     Command,
     Decision,
     Instant,
+    LogLine,
     Observation,
     Outcome,
     Seconds,
@@ -18,6 +20,13 @@ from regnal.messages.reasons import Reason
 
 WatchdogDriver: TypeAlias = Literal["default", "testing"]
 """testing: a pipe or file, to which the timeout is written as a line."""
+
+SCHEDULES = {
+    "realtime": "it runs before all ordinary processes",
+    "preferred": "it has nice -20",
+    "normal": "it has to wait for the CPU like everybody: allow LimitRTPRIO=1",
+}
+"""What the guard was allowed; see deploy/systemd/regnal.service."""
 
 
 class ArmGuard(Command):
@@ -61,6 +70,16 @@ class GuardStarted(Observation):
     schedule: Literal["realtime", "preferred", "normal"] | None
     """preferred: nice -20.  None: as above."""
 
+    def logged(self) -> Iterable[LogLine]:
+        if self.taken_over:
+            yield LogLine("info", f"The guard of before goes on (pid {self.pid}).")
+            return
+        memory = "it may be swapped out: allow LimitMEMLOCK=32M"
+        if self.memory_locked:
+            memory = "its memory is locked"
+        schedule = SCHEDULES[self.schedule or "normal"]
+        yield LogLine("info", f"The guard runs (pid {self.pid}): {memory}, {schedule}.")
+
 
 class GuardArmed(Outcome):
     """The guard has a deadline, and had none before.  Not said of the orders that only
@@ -78,6 +97,13 @@ class GuardFailed(Outcome):
     told_as: ClassVar[str] = "the guard does not work: {error}"
     error: str
 
+    def logged(self) -> Iterable[LogLine]:
+        yield LogLine(
+            "error",
+            f"The guard does not work: {self.error}. What takes writes here could not be "
+            "fenced; see docs/safety.md.",
+        )
+
 
 class GuardFenced(Observation):
     """The guard killed PostgreSQL (told by its own small journal)."""
@@ -93,6 +119,14 @@ class GuardFenced(Observation):
 
     left: int = 0
     """Processes that did not end at once, since the kernel held them (state D)."""
+
+    def logged(self) -> Iterable[LogLine]:
+        hung = f"; {self.left} processes hung in the kernel" if self.left else ""
+        yield LogLine(
+            "warning",
+            f"The guard had to fence PostgreSQL (pid {self.postmaster_pid}): nobody "
+            f"renewed the lease in time; `regnal explain` tells why{hung}",
+        )
 
 
 class FencingWanted(Decision):
@@ -113,6 +147,12 @@ class FencingJudged(Decision):
     verdict: Literal["idle", "stands", "failed"]
     reason: Reason | None = None
     """Of `failed`."""
+
+    def logged(self) -> Iterable[LogLine]:
+        if self.verdict == "failed":
+            yield LogLine("error", f"This member must not lead: {self.reason}.")
+        else:
+            yield LogLine("debug", f"Fencing: {self.verdict}.")
 
 
 class CheckWatchdog(Command):
@@ -162,6 +202,13 @@ class WatchdogActivated(Outcome):
     timeout: Seconds
     """As the device reports it back: not longer than it was asked for."""
 
+    def logged(self) -> Iterable[LogLine]:
+        yield LogLine(
+            "info",
+            f"The watchdog resets this host {self.timeout:.0f} s after the last renewal "
+            "of the lease.",
+        )
+
 
 class WatchdogFailed(Outcome):
     """The device is missing, not writable, cannot be switched off again or refuses the
@@ -172,6 +219,9 @@ class WatchdogFailed(Outcome):
     routine: ClassVar[bool] = True
     error: str
 
+    def logged(self) -> Iterable[LogLine]:
+        yield LogLine("warning", f"The watchdog does not work: {self.error}.")
+
 
 class WatchdogNotUsable(Decision):
     """With these settings the watchdog would fire between two heartbeats (WDOG-02):
@@ -180,3 +230,11 @@ class WatchdogNotUsable(Decision):
     kind: Literal["watchdog_not_usable"] = "watchdog_not_usable"
     timeout: Seconds
     loop_wait: Seconds
+
+    def logged(self) -> Iterable[LogLine]:
+        yield LogLine(
+            "warning",
+            f"The watchdog is not used: its timeout of {self.timeout:.0f} s is not longer "
+            f"than loop_wait, {self.loop_wait:.0f} s; raise ttl or lower "
+            "watchdog.safety_margin.",
+        )

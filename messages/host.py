@@ -3,9 +3,14 @@
 A daemon that was absent cannot see what happened meanwhile; the kernel kept account.
 """
 
+from collections.abc import Iterable
 from typing import ClassVar, Literal
 
-from regnal.messages.base import Bytes, MemberName, Observation, Seconds, Value
+from regnal.messages.base import Bytes, LogLine, MemberName, Observation, Seconds, Value
+
+SKEW: Seconds = 1.0
+"""A difference of clocks that people should hear of; also how much it must change to be told
+again.  Hosts that ask NTP differ by milliseconds."""
 
 
 class KernelAccount(Value):
@@ -52,9 +57,25 @@ class KernelAccount(Value):
     io_pressure: Seconds | None = None
     """For which all tasks of the host waited for disks (PSI, `full`)."""
 
+    @property
+    def text(self) -> str:
+        """`ran 0.0 s, waited 30.9 s for a CPU, ...`, as far as it is known."""
+        told = (
+            (self.ran, "ran {:.1f} s"),
+            (self.waited, "waited {:.1f} s for a CPU"),
+            (self.blocked_on_io, "waited {:.1f} s for a disk"),
+            (self.major_faults, "read {:.0f} pages of its own from disk"),
+            (self.throttled, "held back {:.1f} s by its CPU quota"),
+            (self.frozen, "frozen {:.1f} s"),
+            (self.stolen, "hypervisor took {:.1f} s"),
+            (self.memory_pressure, "the host waited {:.1f} s for memory"),
+            (self.io_pressure, "{:.1f} s for disks"),
+        )
+        return ", ".join(text.format(one) for one, text in told if one is not None)
+
 
 class MailboxAge(Value):
-    """What waits in the mailbox of an actor."""
+    """What waits in a mailbox."""
 
     actor: str
     waiting: int
@@ -84,6 +105,22 @@ class StallNoticed(Observation):
     mailboxes: tuple[MailboxAge, ...]
     """Of the actors that have something to hear."""
 
+    def logged(self) -> Iterable[LogLine]:
+        beside = []
+        if self.suspended:
+            beside.append(f"suspended {self.suspended:.1f} s")
+        if self.continued:
+            beside.append("stopped by a signal")
+        if abs(self.wall_step) > SKEW:
+            beside.append(f"the wall clock moved by {self.wall_step:+.1f} s")
+        known = "; ".join((*beside, self.account.text))
+        yield LogLine(
+            "warning",
+            f"The daemon did not run for {self.missing:.1f} s ({known}). See who stops it, "
+            "its limits of CPU and memory, and the load of the host; `regnal explain` tells "
+            "what came of it.",
+        )
+
 
 class ClockStepped(Observation):
     """The wall clock was set while the daemon ran; that NTP lets it run a little
@@ -93,6 +130,14 @@ class ClockStepped(Observation):
     told_as: ClassVar[str] = "the wall clock was set by {step} s"
     step: Seconds
     """Negative: back."""
+
+    def logged(self) -> Iterable[LogLine]:
+        way = "forward" if self.step > 0 else "back"
+        yield LogLine(
+            "warning",
+            f"The wall clock was set {way} by {abs(self.step):.1f} s; see who did, and "
+            "that NTP runs.",
+        )
 
 
 class ClockSkewSeen(Observation):
@@ -106,9 +151,21 @@ class ClockSkewSeen(Observation):
     """At least so much, since a stamp is older than the moment it is seen; negative:
     behind.  Who cannot know how old a stamp is never says behind."""
 
+    def logged(self) -> Iterable[LogLine]:
+        clock = f"The wall clock of {self.member}"
+        if abs(self.ahead) <= SKEW:
+            yield LogLine("info", f"{clock} agrees with ours again.")
+            return
+        way = "ahead of" if self.ahead > 0 else "behind"
+        yield LogLine(
+            "warning",
+            f"{clock} is at least {abs(self.ahead):.1f} s {way} ours; see that NTP runs "
+            "on both hosts.",
+        )
+
 
 class ActorsLate(Observation):
-    """The daemon runs, but an actor does not get through its mailbox.  Told once, and
+    """The daemon runs, but its actors do not get through their mailbox.  Told once, and
     again when it is twice as late."""
 
     kind: Literal["actors_late"] = "actors_late"
@@ -117,6 +174,17 @@ class ActorsLate(Observation):
 
     account: KernelAccount
     """Since they were last in time."""
+
+    def logged(self) -> Iterable[LogLine]:
+        late = ", ".join(
+            f"{box.actor} has {box.waiting}, the oldest for {box.oldest:.1f} s"
+            for box in self.mailboxes
+        )
+        yield LogLine(
+            "warning",
+            f"Messages wait too long: {late}; {self.account.text}. See whether the "
+            "machine, or the disk of the journal, is overloaded.",
+        )
 
 
 class DiskRoom(Value):

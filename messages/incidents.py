@@ -5,12 +5,14 @@ for a heartbeat; *closed* when a person acknowledged it.  What somebody had want
 `notice`) needs nobody's acknowledgement and is kept for the history alone.
 """
 
+from collections.abc import Iterable
 from typing import Literal, TypeAlias
 
 from regnal.messages.base import (
     Command,
     Decision,
     Instant,
+    LogLine,
     MemberName,
     Observation,
     Outcome,
@@ -142,6 +144,14 @@ class IncidentOpened(Decision):
     text: str
     includes: tuple[IncidentName, ...]
 
+    def logged(self) -> Iterable[LogLine]:
+        name = self.incident
+        if self.weight == "notice":
+            yield LogLine("info", f"Incident {name}, as it was wanted: {self.text}")
+        else:
+            remedy = f"open until `regnalctl ack {name}`"
+            yield LogLine("warning", f"Incident {name}: {self.text}; {remedy}")
+
 
 class IncidentContinued(Decision):
     """Something more happened before it was settled."""
@@ -172,6 +182,11 @@ class IncidentSettled(Decision):
     settled: WallTime
     lasted: Seconds
 
+    def logged(self) -> Iterable[LogLine]:
+        yield LogLine(
+            "info", f"Incident {self.incident} is settled after {self.lasted:.1f} s"
+        )
+
 
 class IncidentAcknowledged(Decision):
     """A person has seen it: it is closed."""
@@ -184,6 +199,12 @@ class IncidentAcknowledged(Decision):
     at: WallTime
     comment: str | None
 
+    def logged(self) -> Iterable[LogLine]:
+        said = f": {self.comment}" if self.comment else ""
+        yield LogLine(
+            "info", f"Incident {self.incident} was acknowledged by {self.by}{said}"
+        )
+
 
 class IncidentLapsed(Decision):
     """Too many are open: this one, the oldest, is closed without anybody's word."""
@@ -191,6 +212,11 @@ class IncidentLapsed(Decision):
     kind: Literal["incident_lapsed"] = "incident_lapsed"
     incident: IncidentName
     at: WallTime
+
+    def logged(self) -> Iterable[LogLine]:
+        yield LogLine(
+            "warning", f"Incident {self.incident} is closed: too many are open"
+        )
 
 
 class OwnReign(Value):
@@ -256,6 +282,12 @@ class DropExplanation(Command):
     incident: IncidentName
 
 
+WANTED_CAUSES = frozenset(
+    {"switchover", "scheduled_switchover", "manual_failover", "leader_shut_down"}
+)
+"""Codes of `regnal explain --causes` that somebody had asked for."""
+
+
 class IncidentJudged(Outcome):
     """The explanation's verdict; see `IncidentVerdict`."""
 
@@ -268,6 +300,12 @@ class IncidentJudged(Outcome):
     author: str | None
     is_sure: bool = True
 
+    def logged(self) -> Iterable[LogLine]:
+        yield LogLine(
+            "info" if self.cause in WANTED_CAUSES else "warning",
+            f"Incident {self.incident}: {self.sentence} [{self.cause}]",
+        )
+
 
 class ExplanationFailed(Outcome):
     """No verdict: the explanation failed, or took too long."""
@@ -275,6 +313,13 @@ class ExplanationFailed(Outcome):
     kind: Literal["explanation_failed"] = "explanation_failed"
     incident: IncidentName
     error: str
+
+    def logged(self) -> Iterable[LogLine]:
+        yield LogLine(
+            "warning",
+            f"Incident {self.incident} could not be explained: {self.error}; try "
+            f"`regnalctl explain {self.incident}`",
+        )
 
 
 # What policy makes of the history (settings `min_time_between_failovers` and
@@ -293,12 +338,22 @@ class FailoverHeld(Decision):
 
     until: Instant
 
+    def logged(self) -> Iterable[LogLine]:
+        yield LogLine(
+            "warning",
+            "No automatic failover for a while (min_time_between_failovers), since "
+            f"{self.incident}; `regnalctl ack {self.incident}` or a manual failover ends that",
+        )
+
 
 class FailoverReleased(Decision):
     """Automatic failover is as usual again."""
 
     kind: Literal["failover_released"] = "failover_released"
     incident: IncidentName
+
+    def logged(self) -> Iterable[LogLine]:
+        yield LogLine("info", "Automatic failover is possible again")
 
 
 class CrashCounted(Decision):
@@ -319,9 +374,15 @@ class LeadershipBarred(Decision):
     incident: IncidentName
     reason: Reason
 
+    def logged(self) -> Iterable[LogLine]:
+        yield LogLine("error", f"I must not lead (crash_loop_limit): {self.reason}")
+
 
 class LeadershipAllowed(Decision):
     """It may lead again."""
 
     kind: Literal["leadership_allowed"] = "leadership_allowed"
     incident: IncidentName
+
+    def logged(self) -> Iterable[LogLine]:
+        yield LogLine("info", "I may lead again")

@@ -4,9 +4,10 @@ Said by `election` and `rest`, carried out by `postgres_supervisor`, which turns
 an intent into commands to the operator in the right order.
 """
 
+from collections.abc import Iterable
 from typing import ClassVar, Literal
 
-from regnal.messages.base import Decision, Instant, RequestId, Seconds
+from regnal.messages.base import Decision, Instant, LogLine, RequestId, Seconds
 from regnal.messages.postgres import ControlData, Upstream
 from regnal.messages.reasons import Reason
 
@@ -170,6 +171,11 @@ class PhaseChanged(Decision):
     control: ControlData | None = None
     """What pg_controldata said, where PostgreSQL is stopped."""
 
+    def logged(self) -> Iterable[LogLine]:
+        yield LogLine(
+            "info", f"PostgreSQL: {self.previous} -> {self.phase} ({self.state})"
+        )
+
 
 class IntentFulfilled(Decision):
     """What was wanted is so."""
@@ -188,6 +194,11 @@ class IntentFailed(Decision):
     reason: Reason
     request: RequestId | None = None
 
+    def logged(self) -> Iterable[LogLine]:
+        yield LogLine(
+            "warning", f"{self.intent.replace('_', ' ')} failed: {self.reason}"
+        )
+
 
 class IntentRefused(Decision):
     """A stronger intent is being carried out."""
@@ -196,6 +207,9 @@ class IntentRefused(Decision):
     intent: str
     reason: Reason
     request: RequestId | None = None
+
+    def logged(self) -> Iterable[LogLine]:
+        yield LogLine("info", f"{self.intent.replace('_', ' ')} refused: {self.reason}")
 
 
 SupervisorDecision = PhaseChanged | IntentFulfilled | IntentFailed | IntentRefused

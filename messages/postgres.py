@@ -4,6 +4,7 @@ The *monitor* observes on a connection of its own; the *operator* performs one
 command at a time and can be cancelled; neither waits for the other.
 """
 
+from collections.abc import Iterable
 from typing import ClassVar, Literal, TypeAlias
 
 from regnal.messages.base import (
@@ -12,6 +13,7 @@ from regnal.messages.base import (
     Command,
     Instant,
     JsonText,
+    LogLine,
     MemberName,
     Observation,
     Outcome,
@@ -596,6 +598,10 @@ class DataDirectoryRemoved(Outcome):
     kind: Literal["data_directory_removed"] = "data_directory_removed"
 
 
+OUTPUT_LOGGED = 500
+"""Characters of a failed program's last words; the journal has more."""
+
+
 class OperationFailed(Outcome):
     """The command could not be performed."""
 
@@ -607,6 +613,13 @@ class OperationFailed(Outcome):
     reason: Reason
     output: str = ""
     """The end of what the program printed, for the reader."""
+
+    def logged(self) -> Iterable[LogLine]:
+        said = (
+            f"; it said: {self.output.strip()[-OUTPUT_LOGGED:]}" if self.output else ""
+        )
+        command = self.command.replace("_", " ")
+        yield LogLine("warning", f"{command} failed: {self.reason}{said}")
 
 
 class OperationCancelled(Outcome):
@@ -717,6 +730,10 @@ class SlotChanged(Outcome):
     name: str
     change: SlotChange
 
+    def logged(self) -> Iterable[LogLine]:
+        if self.change != "advanced":
+            yield LogLine("info", f"Replication slot {self.name}: {self.change}")
+
 
 class SlotRefused(Outcome):
     """The slot could not be changed, e.g. because it is active."""
@@ -731,6 +748,12 @@ class SlotRefused(Outcome):
     cost_a_restart: bool = True
     """Of a copy: whether PostgreSQL may have been restarted for it.  True also where it
     was not told, in older journals."""
+
+    def logged(self) -> Iterable[LogLine]:
+        yield LogLine(
+            "warning",
+            f"Replication slot {self.name} is not {self.change}: {self.error}",
+        )
 
 
 class SynchronousStandbysRefused(Outcome):

@@ -3,6 +3,7 @@
 The commands and outcomes that change one slot are with PostgreSQL's others, in `postgres`.
 """
 
+from collections.abc import Iterable
 from typing import ClassVar, Literal
 
 from regnal.messages.base import (
@@ -10,10 +11,12 @@ from regnal.messages.base import (
     Bytes,
     Command,
     Decision,
+    LogLine,
     MemberName,
     Outcome,
     Seconds,
     Value,
+    format_lsn,
 )
 from regnal.messages.reasons import Reason
 
@@ -32,6 +35,14 @@ class SlotNamesClash(Decision):
     clashes: tuple[SlotNameClash, ...]
     """Empty: they are gone."""
 
+    def logged(self) -> Iterable[LogLine]:
+        for clash in self.clashes:
+            members = " and ".join(clash.members)
+            yield LogLine(
+                "error",
+                f"The members {members} share the replication slot {clash.slot}; rename one",
+            )
+
 
 class LogicalSlotsNotSupported(Decision):
     """PostgreSQL 10 and older cannot keep logical slots through a failover: these
@@ -40,6 +51,12 @@ class LogicalSlotsNotSupported(Decision):
     kind: Literal["logical_slots_not_supported"] = "logical_slots_not_supported"
     names: tuple[str, ...]
     server_version: int
+
+    def logged(self) -> Iterable[LogLine]:
+        names = ", ".join(self.names)
+        yield LogLine(
+            "error", f"Logical slots need PostgreSQL 11, and are not created: {names}"
+        )
 
 
 class LogicalSlotMismatched(Decision):
@@ -52,6 +69,13 @@ class LogicalSlotMismatched(Decision):
 
     configured: str
 
+    def logged(self) -> Iterable[LogLine]:
+        yield LogLine(
+            "warning",
+            f"Replication slot {self.name} is {self.found}, and {self.configured} is "
+            "configured; it is left alone. Drop it, or correct `slots`",
+        )
+
 
 class LogicalSlotLost(Decision):
     """WAL that the slot's consumer had not read is gone: it is made anew, and the consumer
@@ -59,6 +83,13 @@ class LogicalSlotLost(Decision):
 
     kind: Literal["logical_slot_lost"] = "logical_slot_lost"
     name: str
+
+    def logged(self) -> Iterable[LogLine]:
+        yield LogLine(
+            "error",
+            f"Logical slot {self.name} lost WAL that its consumer had not read, and is "
+            "made anew: the consumer lacks changes, and must begin anew",
+        )
 
 
 class LeaderSlot(Value):
@@ -136,6 +167,15 @@ class LogicalSlotsJudged(Decision):
     slots: tuple[SlotJudgement, ...]
     """All of them, by name."""
 
+    def logged(self) -> Iterable[LogLine]:
+        for slot in self.slots:
+            name = f"Logical slot {slot.name}"
+            if slot.reason is None:
+                yield LogLine("info", f"{name} is safe to use after a failover")
+            else:
+                at_risk = f"{name} would not survive a failover now: {slot.reason}"
+                yield LogLine("warning", at_risk)
+
 
 class InheritedSlot(Value):
     """A logical slot that a new leader offers to its consumer."""
@@ -154,6 +194,21 @@ class LogicalSlotsInherited(Decision):
 
     kind: Literal["logical_slots_inherited"] = "logical_slots_inherited"
     slots: tuple[InheritedSlot, ...]
+
+    def logged(self) -> Iterable[LogLine]:
+        for slot in self.slots:
+            if slot.reason is not None:
+                yield LogLine(
+                    "error",
+                    f"The consumer of logical slot {slot.name} may lack changes; compare, "
+                    f"or let it begin anew: {slot.reason}",
+                )
+            elif slot.goes_on_at is not None:
+                yield LogLine(
+                    "info",
+                    f"Logical slot {slot.name} goes on at {format_lsn(slot.goes_on_at)}: its "
+                    "consumer gets again what it had after that",
+                )
 
 
 class AlterSlot(Command):

@@ -6,6 +6,7 @@ changes, the leader can acknowledge nothing, wherever it is and whatever it beli
 and one of them has every row that was acknowledged.  That one takes its place.
 """
 
+from collections.abc import Iterable
 from typing import ClassVar, Literal
 
 from regnal.messages.base import (
@@ -13,6 +14,7 @@ from regnal.messages.base import (
     Command,
     Decision,
     Instant,
+    LogLine,
     MemberName,
     Observation,
     Outcome,
@@ -80,6 +82,20 @@ class TakeoversJudged(Decision):
 
     reason: Reason | None
     """Why they may not; None: they may."""
+
+    def logged(self) -> Iterable[LogLine]:
+        if self.reason is None:
+            yield LogLine(
+                "info",
+                "Standbys may take over once they have not heard this leader for "
+                f"{self.after:g} s",
+            )
+        else:
+            yield LogLine(
+                "warning",
+                "takeover_after has no effect, and standbys wait for the end of the lease: "
+                f"{self.reason}",
+            )
 
 
 # A standby.

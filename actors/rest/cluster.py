@@ -9,7 +9,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from regnal.actors.rest.document import object_of
-from regnal.messages.base import LSN, JsonText
+from regnal.messages.base import LSN, JsonText, format_lsn
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.settings import Settings
 
@@ -127,12 +127,7 @@ def _address(conn_url: str | None) -> dict[str, Any]:
 def _distance(prefix: str, lsn: LSN | None, head: LSN) -> dict[str, Any]:
     if lsn is None:
         return {f"{prefix}lag": UNKNOWN, f"{prefix}lsn": UNKNOWN}
-    return {f"{prefix}lag": max(0, head - lsn), f"{prefix}lsn": lsn_text(lsn)}
-
-
-def lsn_text(lsn: LSN) -> str:
-    """As PostgreSQL writes a position, such as `0/5000148`."""
-    return f"{lsn >> 32:X}/{lsn & 0xFFFFFFFF:X}"
+    return {f"{prefix}lag": max(0, head - lsn), f"{prefix}lsn": format_lsn(lsn)}
 
 
 def history_document(view: ClusterView) -> JsonText:

@@ -13,8 +13,7 @@ from regnal.bridges.postgres.disk.conf_syntax import (
     without_assignments,
 )
 from regnal.bridges.postgres.disk.recovery_settings import ALL_NAMES
-from regnal.bridges.postgres.disk.wal import format_lsn
-from regnal.messages.base import LSN, Timeline
+from regnal.messages.base import LSN, Timeline, format_lsn
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,7 +18,7 @@ from regnal.messages import (
     slots,
     store,
 )
-from regnal.messages.base import LSN, Message
+from regnal.messages.base import Message, format_lsn
 from regnal.messages.cluster import KeyRefused, KeyUnconfirmed
 from regnal.messages.postgres import Upstream
 from regnal.messages.reasons import Reason
@@ -168,7 +168,7 @@ def command_attributes(message: Message) -> Attributes:
         ):
             found[naming.SLOT] = name
         case lease.HandOverLeader(to=to, last_lsn=lsn):
-            found |= {naming.LEADER: to, naming.POSITION: lsn_text(lsn)}
+            found |= {naming.LEADER: to, naming.POSITION: format_lsn(lsn)}
         case callbacks.RunCallback(action=action, role=role):
             found |= {naming.OUTCOME: action, naming.ROLE: role}
         case _:
@@ -213,7 +213,7 @@ def answer_of(outcome: Message) -> CommandResult:
     found: Attributes = {}
     match outcome:
         case postgres.PostgresPromoted(timeline=timeline, lsn=lsn):
-            found = {naming.TIMELINE: timeline, naming.POSITION: lsn_text(lsn)}
+            found = {naming.TIMELINE: timeline, naming.POSITION: format_lsn(lsn)}
         case postgres.PostgresStarted(postmaster_pid=pid):
             found = {naming.PID: pid}
         case postgres.CheckpointDone(timeline=timeline):
@@ -227,7 +227,7 @@ def answer_of(outcome: Message) -> CommandResult:
         case postgres.PostgresCloned(method=method):
             found = {naming.METHOD: method}
         case postgres.SynchronousStandbysSet(lsn=lsn):
-            found = {naming.POSITION: lsn_text(lsn)}
+            found = {naming.POSITION: format_lsn(lsn)}
         case postgres.SlotChanged(change=change):
             found = {naming.OUTCOME: change}
         case lease.LeaseRefused(holder=holder):
@@ -280,16 +280,11 @@ def _failure(outcome: Message) -> tuple[str, str] | None:
             return None
 
 
-def lsn_text(lsn: LSN) -> str:
-    """As PostgreSQL writes it."""
-    return f"{lsn >> 32:X}/{lsn & 0xFFFFFFFF:X}"
-
-
 def _divergence(checked: postgres.DivergenceChecked) -> Attributes:
     found: Attributes = {
         naming.DIVERGENCE: checked.verdict,
         naming.TIMELINE: checked.local_timeline,
-        naming.POSITION: lsn_text(checked.local_lsn),
+        naming.POSITION: format_lsn(checked.local_lsn),
     }
     if checked.lost_commits is not None:
         found[naming.LOST_COMMITS] = checked.lost_commits

@@ -1,5 +1,8 @@
 """The narrator: tells the log what was decided, in the words that monitoring knows.
 
+A message says itself how it is told (`Message.logged`), and so does a rule of election
+(`logged_as`); here is when, and by which logger.
+
 One line per heartbeat (docs/contracts.md 10), one per decision of election.  A decision
 has the rule's name as its field `rule`, which is also its name in the journal and in
 `explain`: in plain text it ends the line (`... rule=promote_with_the_lease`), so that
@@ -18,42 +21,22 @@ from regnal.actors.step import Step
 from regnal.messages.base import Command, Decision, MemberName, Message
 from regnal.messages.cluster import (
     ClusterObserved,
-    StoreAnswered,
-    StoreUnreachable,
-    StoreWentBack,
 )
 from regnal.messages.envelope import Envelope, PartName
 from regnal.messages.fencing import (
-    FencingJudged,
-    GuardFailed,
-    GuardFenced,
-    GuardStarted,
     WatchdogActivated,
     WatchdogFailed,
     WatchdogNotUsable,
 )
-from regnal.messages.host import (
-    ActorsLate,
-    ClockSkewSeen,
-    ClockStepped,
-    StallNoticed,
-)
-from regnal.messages.incidents import ExplanationFailed, IncidentJudged
-from regnal.messages.operations import IntentFailed, IntentRefused, PhaseChanged
 from regnal.messages.postgres import (
-    OperationFailed,
     PostgresObserved,
     SlotChanged,
     SlotRefused,
 )
 from regnal.messages.probes import PeersProbed
 from regnal.messages.reasons import Reason
-from regnal.messages.settings import ConfigurationApplied
-from regnal.messages.takeover import TakeoversJudged
+from regnal.messages.settings import ConfigurationApplied, Settings
 from regnal.messages.timers import TimerFired
-from regnal.runtime.fencing_narrator import FencingMessage, tell_of_fencing
-from regnal.runtime.host_narrator import tell_of_host
-from regnal.runtime.incident_narrator import tell_of_incident
 from regnal.runtime.name_narrator import NameNarrator
 from regnal.runtime.peer_narrator import PeerNarrator
 from regnal.runtime.slot_narrator import SlotNarrator
@@ -62,14 +45,24 @@ logger = logging.getLogger(__name__)
 
 HEARTBEAT = "heartbeat"
 
+LOGGERS = {
+    "regnal.messages.fencing": "regnal.runtime.fencing_narrator",
+    "regnal.messages.host": "regnal.runtime.host_narrator",
+    "regnal.messages.incidents": "regnal.runtime.incident_narrator",
+    "regnal.messages.slots": "regnal.runtime.slot_narrator",
+}
+"""By the subject of a message; ours tells of the others.  People have these names in
+`log.loggers`."""
+
+LEVELS = logging.getLevelNamesMapping()
+
 
 class Narrator:
     """A listener of the bus."""
 
     def __init__(self, member: MemberName) -> None:
         self._member = member
-        self._synchronous = False
-        self._watchdog_required = False
+        self._settings: Settings | None = None
         self._watchdog_trouble: Message | None = None
         self._last_rule = ""
         self._reason: object = None
@@ -82,84 +75,48 @@ class Narrator:
     def __call__(
         self, part: PartName, heard: Envelope[Message], step: Step[object] | None
     ) -> None:
-        if step is None:
-            self._tell(heard.message)
-            return
-        if isinstance(step.state, Election):
+        if step is not None and isinstance(step.state, Election):
             self._tell_of_election(heard, step, step.state)
-        elif part == "postgres_supervisor":
-            self._tell_of_postgres(step)
-        elif part == "watchdog":
-            for message in step.said:
-                if isinstance(message, WatchdogNotUsable | FencingJudged):
-                    tell_of_fencing(message, required=self._watchdog_required)
-        elif part == "sync_standby_manager":
-            for message in step.said:
-                if isinstance(message, TakeoversJudged):
-                    tell_of_takeovers(message)
-        elif part == "incidents":
-            for message in step.said:
-                tell_of_incident(message)
-        elif part == "slot_manager":
-            for message in step.said:
-                self._slots.tell(message)
+        for message in (heard.message,) if step is None else step.said:
+            self._look_into(message)
+            news = self._news_in(message)
+            if news is not None:
+                self._tell(news)
 
-    def _tell(self, message: Message) -> None:
+    def _look_into(self, message: Message) -> None:
+        """What several messages tell together."""
+        is_synchronous = self._settings is not None and self._settings.is_synchronous
         match message:
+            case ConfigurationApplied():
+                self._settings = message.settings
             case ClusterObserved(view=view):
                 self._peers.see(view)
-                if self._synchronous:
+                if is_synchronous:
                     self._names.see(view)
             case PostgresObserved(status=status):
-                if self._synchronous and status.in_recovery is False:
+                if is_synchronous and status.in_recovery is False:
                     self._names.hear(status)
-            case StoreUnreachable(error=error):
-                logger.warning(
-                    "DCS is not accessible: %s; see that it runs and that its address "
-                    "in the configuration is right",
-                    error,
-                )
-            case StoreAnswered():
-                logger.info("DCS is accessible again")
-            case StoreWentBack():
-                logger.warning(
-                    "DCS shows older keys than it has shown: it was put back from a "
-                    "backup, came back empty, or is another one"
-                )
             case PeersProbed():
                 self._peers.hear(message)
-            case (
-                GuardStarted()
-                | GuardFailed()
-                | GuardFenced()
-                | WatchdogActivated()
-                | WatchdogFailed()
-            ):
-                self._tell_of_fencing(message)
-            case OperationFailed(command=command, reason=reason, output=output):
-                logger.warning(
-                    "%s failed: %s%s",
-                    command.replace("_", " "),
-                    reason,
-                    f"; it said: {output.strip()[-OUTPUT_SHOWN:]}" if output else "",
-                )
-            case StallNoticed() | ActorsLate() | ClockStepped() | ClockSkewSeen():
-                tell_of_host(message)
-            case IncidentJudged() | ExplanationFailed():
-                tell_of_incident(message)
-            case SlotChanged() | SlotRefused():
-                self._slots.tell(message)
-            case ConfigurationApplied(settings=settings):
-                self._synchronous = settings.is_synchronous
-                self._watchdog_required = settings.watchdog_mode == "required"
 
-    def _tell_of_fencing(self, message: FencingMessage) -> None:
-        """The same trouble of a watchdog, found at each heartbeat, is told once."""
-        if isinstance(message, WatchdogFailed) and message == self._watchdog_trouble:
-            return
-        if isinstance(message, WatchdogFailed | WatchdogActivated):
-            self._watchdog_trouble = message
-        tell_of_fencing(message, required=self._watchdog_required)
+    def _news_in(self, message: Message) -> Message | None:
+        """None: it has none, as the same trouble of a watchdog at each heartbeat."""
+        if not isinstance(message, WatchdogFailed | WatchdogActivated):
+            return self._slots.news_in(message)
+        before, self._watchdog_trouble = self._watchdog_trouble, message
+        is_repeated = isinstance(message, WatchdogFailed) and message == before
+        return None if is_repeated else message
+
+    def _tell(self, message: Message) -> None:
+        for line in message.logged():
+            level = "debug" if self._interests_nobody(message) else line.level
+            _logger_of(message).log(LEVELS[level.upper()], "%s", line.text)
+
+    def _interests_nobody(self, message: Message) -> bool:
+        """P-LOG-06: the troubles of a watchdog that is not required."""
+        if not isinstance(message, WatchdogFailed | WatchdogNotUsable):
+            return False
+        return self._settings is None or self._settings.watchdog_mode != "required"
 
     def _tell_of_election(
         self, heard: Envelope[Message], step: Step[object], knows: Election
@@ -214,32 +171,13 @@ class Narrator:
             return f"no action. I am ({self._member}), a secondary, and nobody leads"
         return RESULTS.get(rule, rule.replace("_", " ")).format(**values)
 
-    def _tell_of_postgres(self, step: Step[object]) -> None:
-        for message in step.said:
-            match message:
-                case IntentFailed(intent=intent, reason=reason):
-                    logger.warning("%s failed: %s", intent.replace("_", " "), reason)
-                case IntentRefused(intent=intent, reason=reason):
-                    logger.info("%s refused: %s", intent.replace("_", " "), reason)
-                case PhaseChanged(phase=phase, previous=previous, state=state):
-                    logger.info("PostgreSQL: %s -> %s (%s)", previous, phase, state)
 
+def _logger_of(message: Message) -> logging.Logger:
+    subject = type(message).__module__
+    if isinstance(message, SlotChanged | SlotRefused):
+        subject = "regnal.messages.slots"
+    return logging.getLogger(LOGGERS.get(subject, __name__))
 
-def tell_of_takeovers(judged: TakeoversJudged) -> None:
-    if judged.reason is None:
-        logger.info(
-            "Standbys may take over once they have not heard this leader for %g s",
-            judged.after,
-        )
-        return
-    logger.warning(
-        "takeover_after has no effect, and standbys wait for the end of the lease: %s",
-        judged.reason,
-    )
-
-
-OUTPUT_SHOWN = 500
-"""Characters of a failed program's last words; the journal has more."""
 
 AT_ONCE = names_of(leave_the_race_to_a_better_one, refuse_an_unusable_data_directory)
 """Rules that order nothing, and are told when they speak and not at the next heartbeat:

@@ -18,11 +18,7 @@ from regnal.journal.stamps import MAXIMUM_DRIFT, Stamper, hlc_text, parse_hlc
 from regnal.messages.base import Instant, MemberName, Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.messages.envelope import HybridTime
-from regnal.messages.host import ClockSkewSeen
-
-SKEW: Seconds = 1.0
-"""A difference that people should hear of; also how much it must change to be told
-again.  Hosts that ask NTP differ by milliseconds."""
+from regnal.messages.host import SKEW, ClockSkewSeen
 
 SKEW_PAUSE: Seconds = 60.0
 """A member's clock is told of at most this often, however it jumps."""

@@ -5,8 +5,7 @@ reached and where the new timeline left it; until then only what it last wrote d
 or showed, is known.
 """
 
-from regnal.bridges.postgres.disk.wal import format_lsn
-from regnal.messages.base import LSN, Bytes, Seconds
+from regnal.messages.base import LSN, Bytes, Seconds, format_lsn
 from regnal.replay.evidence.evidence import Happening
 from regnal.replay.evidence.unwritten import stopping_at
 from regnal.replay.explaining.acknowledging import Acknowledged, acknowledged

@@ -4,8 +4,7 @@ import json
 from collections.abc import Callable, Mapping
 from typing import Any
 
-from regnal.bridges.postgres.disk.wal import format_lsn
-from regnal.messages.base import Seconds
+from regnal.messages.base import Seconds, format_lsn
 from regnal.messages.reasons import sentence
 from regnal.messages.takeover import ReceivingStopped
 from regnal.messages.vocabulary import VOCABULARY

@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Literal
 
-from regnal.bridges.postgres.disk.wal import format_lsn
+from regnal.messages.base import format_lsn
 from regnal.replay.evidence.wall import clock_text
 from regnal.replay.explaining.story import (
     Author,

@@ -5,6 +5,7 @@ from typing import Any
 
 from pydantic_core import to_json
 
+from regnal.messages.base import format_lsn
 from regnal.replay.playback.rebuild import ActorState, Rebuilt
 from regnal.replay.rendering.text import Style, plain
 
@@ -70,12 +71,8 @@ def _postgres(seen: dict[str, Any]) -> str:
         told.append(f"timeline {status['timeline']}")
     for name in ("write_lsn", "received_lsn", "replayed_lsn"):
         if status[name] is not None:
-            told.append(f"{name.removesuffix('_lsn')} {_lsn(status[name])}")
+            told.append(f"{name.removesuffix('_lsn')} {format_lsn(status[name])}")
     return ", ".join(told)
-
-
-def _lsn(value: int) -> str:
-    return f"{value >> 32:X}/{value & 0xFFFFFFFF:X}"
 
 
 def _actor(actor: ActorState, style: Style, *, is_full: bool) -> Sequence[str]:

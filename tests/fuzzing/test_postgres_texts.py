@@ -30,7 +30,7 @@ from regnal.bridges.postgres.disk.control_data import (
     parse_fields,
 )
 from regnal.bridges.postgres.disk.timeline_history import parse_history
-from regnal.bridges.postgres.disk.wal import format_lsn, parse_lsn
+from regnal.bridges.postgres.disk.wal import parse_lsn
 from regnal.bridges.postgres.guc.description import parse_descriptions
 from regnal.bridges.postgres.guc.rules import parse_rules
 from regnal.bridges.postgres.guc.values import parse_number
@@ -44,6 +44,7 @@ from regnal.bridges.postgres.standby.lost_commits import (
     is_commit,
     record_end_in,
 )
+from regnal.messages.base import format_lsn
 from tests.fuzzing.hostile import (
     NUMBERS,
     TEXTS,

@@ -10,16 +10,11 @@ import time
 from regnal.bridges.postgres.copies.own_end import OwnEnd, find_own_end
 from regnal.bridges.postgres.copies.record_comparison import in_last_file, read_before
 from regnal.bridges.postgres.disk.timeline_history import parse_history
-from regnal.bridges.postgres.disk.wal import (
-    format_lsn,
-    segment_name,
-    segment_size,
-    wal_directory,
-)
+from regnal.bridges.postgres.disk.wal import segment_name, segment_size, wal_directory
 from regnal.bridges.postgres.server.archive_calls import ArchiveHangs
 from regnal.bridges.postgres.server.archiving import fetch_file, restore_command
 from regnal.bridges.postgres.server.operation import Operation
-from regnal.messages.base import Seconds
+from regnal.messages.base import Seconds, format_lsn
 
 FETCHED = "regnal.archived.tmp"
 FETCHED_WITHIN: Seconds = 10.0

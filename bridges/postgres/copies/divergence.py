@@ -16,7 +16,6 @@ from regnal.bridges.postgres.disk.divergence_note import (
     note_divergence,
     noted_divergence,
 )
-from regnal.bridges.postgres.disk.wal import format_lsn
 from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.server.operation import Operation
 from regnal.bridges.postgres.standby.lost_commits import end_beyond, read_own_wal
@@ -26,7 +25,7 @@ from regnal.bridges.postgres.standby.upstream_history import (
     ask_history,
     ask_upstream,
 )
-from regnal.messages.base import LSN, Seconds, Timeline
+from regnal.messages.base import LSN, Seconds, Timeline, format_lsn
 from regnal.messages.cluster import HistoryLine
 from regnal.messages.postgres import CheckDivergence, DivergenceChecked, Upstream
 from regnal.messages.reasons import because

@@ -15,7 +15,6 @@ from regnal.bridges.postgres.copies.own_end import OwnEnd
 from regnal.bridges.postgres.copies.record_link import NEEDED, follows_on_ours
 from regnal.bridges.postgres.disk.wal import (
     LONG_PAGE_HEADER,
-    format_lsn,
     segment_name,
     segment_size,
     wal_directory,
@@ -24,7 +23,7 @@ from regnal.bridges.postgres.server.connections import SessionFailed, StatementF
 from regnal.bridges.postgres.server.operation import Operation
 from regnal.bridges.postgres.standby.lost_commits import read_own_wal
 from regnal.bridges.postgres.standby.other_servers import connect_upstream
-from regnal.messages.base import LSN, Bytes, Seconds, Timeline
+from regnal.messages.base import LSN, Bytes, Seconds, Timeline, format_lsn
 from regnal.messages.postgres import Upstream
 
 COMPARED: Bytes = 1 << 16

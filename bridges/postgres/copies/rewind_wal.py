@@ -9,12 +9,7 @@ import time
 
 from regnal.bridges.postgres.copies.divergence import switch_point
 from regnal.bridges.postgres.copies.own_end import find_own_end
-from regnal.bridges.postgres.disk.wal import (
-    format_lsn,
-    segment_name,
-    segment_size,
-    wal_directory,
-)
+from regnal.bridges.postgres.disk.wal import segment_name, segment_size, wal_directory
 from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.server.archiving import has_file, restore_command
 from regnal.bridges.postgres.server.connections import SessionFailed, StatementFailed
@@ -25,7 +20,7 @@ from regnal.bridges.postgres.standby.upstream_history import (
     UpstreamSilent,
     ask_history,
 )
-from regnal.messages.base import LSN, Seconds, Timeline
+from regnal.messages.base import LSN, Seconds, Timeline, format_lsn
 from regnal.messages.postgres import RewindPostgres, Upstream
 from regnal.messages.reasons import because
 

@@ -41,10 +41,6 @@ def parse_lsn(text: str) -> LSN:
     return (int(match[1], 16) << 32) + int(match[2], 16)
 
 
-def format_lsn(lsn: LSN) -> str:
-    return f"{lsn >> 32:X}/{lsn & 0xFFFFFFFF:X}"
-
-
 def segment_name(timeline: Timeline, lsn: LSN, segment_size: Bytes) -> str:
     """Name of the WAL file that holds the byte at `lsn`."""
     segments_per_id = (1 << 32) // segment_size

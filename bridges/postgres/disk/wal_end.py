@@ -18,7 +18,6 @@ from regnal.bridges.postgres.disk.control_data import read_control_data
 from regnal.bridges.postgres.disk.timeline_history import parse_history
 from regnal.bridges.postgres.disk.wal import (
     SEGMENT,
-    format_lsn,
     parse_lsn,
     read_first_page,
     segment_name,
@@ -33,7 +32,7 @@ from regnal.bridges.postgres.programs.programs import (
     run_program,
 )
 from regnal.bridges.postgres.standby.lost_commits import says_nothing_follows
-from regnal.messages.base import LSN, Bytes, Seconds, Timeline
+from regnal.messages.base import LSN, Bytes, Seconds, Timeline, format_lsn
 
 READ_WITHIN: Seconds = 60.0
 """For pg_waldump: it usually reads two files, in a tenth of a second."""

@@ -2,10 +2,9 @@
 
 from dataclasses import dataclass
 
-from regnal.bridges.postgres.disk.wal import format_lsn
 from regnal.bridges.postgres.programs.programs import CancelToken
 from regnal.bridges.postgres.server.connections import Row, Session, StatementFailed
-from regnal.messages.base import Seconds
+from regnal.messages.base import Seconds, format_lsn
 from regnal.messages.postgres import (
     AdvanceSlot,
     CreateSlot,

@@ -14,7 +14,6 @@ from pathlib import Path
 
 from regnal.bridges.postgres.disk.wal import (
     SEGMENT,
-    format_lsn,
     parse_lsn,
     segment_name,
     wal_directory,
@@ -27,7 +26,7 @@ from regnal.bridges.postgres.programs.programs import (
     run_program,
 )
 from regnal.bridges.postgres.server.operation import Operation
-from regnal.messages.base import LSN, Bytes, Seconds, Timeline
+from regnal.messages.base import LSN, Bytes, Seconds, Timeline, format_lsn
 
 COUNT_WITHIN: Seconds = 5.0
 """By so much a count may delay a rewind."""

@@ -13,7 +13,7 @@ from regnal.actors.known.early_takeover import early_takeover
 from regnal.cli.ctl.settings import ClusterSettings
 from regnal.cli.table import Column, Row, column, yaml_flow
 from regnal.cli.trouble import trouble_of
-from regnal.messages.base import LSN
+from regnal.messages.base import LSN, format_lsn
 from regnal.messages.cluster import ClusterView, MemberView
 
 MEGABYTE = 1024 * 1024
@@ -149,9 +149,7 @@ def _lag(leader: LSN | None, member: LSN | None) -> int | None:
 
 
 def lsn_text(lsn: LSN | None) -> str:
-    if not lsn:
-        return "unknown"
-    return f"{lsn >> 32:X}/{lsn & 0xFFFFFFFF:X}"
+    return format_lsn(lsn) if lsn else "unknown"
 
 
 def member_address(member: MemberView) -> tuple[str, int] | None:

@@ -6,8 +6,7 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
-from regnal.bridges.postgres.disk.wal import format_lsn
-from regnal.messages.base import Seconds
+from regnal.messages.base import Seconds, format_lsn
 from regnal.replay.evidence.wall import clock_text
 from regnal.replay.explaining.story import Moment, Reference
 from regnal.replay.explaining.words import INSTANTS, sentence_of

@@ -29,7 +29,7 @@ from regnal.messages.postgres import ObservePostgres, ReplicationEnded
 from regnal.messages.probes import PeersProbed, PeerStatus, ProbePeers
 from regnal.messages.reasons import because
 from regnal.messages.requests import Caller, FailsafePosted
-from tests.actors.builders import acquired, configured, seen, tags
+from tests.actors.builders import acquired, configured, member, seen, tags
 from tests.actors.election.views import (
     LEADER,
     MEMBERS,

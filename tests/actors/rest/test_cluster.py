@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from regnal.actors.rest.cluster import lsn_text
+from regnal.messages.base import format_lsn
 from regnal.messages.cluster import (
     FailoverRequest,
     FailsafeMember,
@@ -254,7 +254,7 @@ def test_config(stored: str | None, shown: str | None) -> None:
 
 
 def test_positions_are_written_as_postgresql_does() -> None:
-    assert lsn_text((0x16 << 32) + 0xB374D848) == "16/B374D848"
+    assert format_lsn((0x16 << 32) + 0xB374D848) == "16/B374D848"
 
 
 def test_logical_slots_that_a_failover_would_lose_are_shown() -> None:

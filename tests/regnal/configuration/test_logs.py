@@ -216,7 +216,12 @@ def test_loggers_of_a_release_are_still_there(release: str) -> None:
     """LOG-01: or what logs the same today is meant."""
     names = (RELEASED / release / "loggers.txt").read_text().split()
     meant = levels_of_ours((name, 10) for name in names)
-    assert [n for n in meant if not hasattr(importlib.import_module(n), "logger")] == []
+    of_modules = meant.keys() - narrator.LOGGERS.values()
+    assert [
+        name
+        for name in of_modules
+        if not hasattr(importlib.import_module(name), "logger")
+    ] == []
 
 
 def test_heartbeats_are_silenced_as_with_the_peer(

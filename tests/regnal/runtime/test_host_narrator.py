@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from regnal.messages.base import Message
 from regnal.messages.host import (
     ActorsLate,
     ClockSkewSeen,
@@ -13,7 +14,8 @@ from regnal.messages.host import (
     MailboxAge,
     StallNoticed,
 )
-from regnal.runtime.host_narrator import HostMessage, tell_of_host
+from regnal.runtime.narrator import Narrator
+from tests.actors.builders import envelope
 
 STALLS = Path(__file__).parents[2] / "data" / "stalls"
 ACCOUNT = KernelAccount(ran=0.25, over=4.0, cpus=2)
@@ -68,14 +70,15 @@ def stall(name: str) -> StallNoticed:
     ],
 )
 def test_one_line_says_what_to_look_at(
-    message: HostMessage,
+    message: Message,
     level: int,
     parts: list[str],
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     caplog.set_level(logging.INFO)
-    tell_of_host(message)
+    Narrator("pg1")("host", envelope(message), None)
     (line,) = caplog.records
+    assert line.name == "regnal.runtime.host_narrator"
     assert line.levelno == level
     for part in parts:
         assert part in line.getMessage()

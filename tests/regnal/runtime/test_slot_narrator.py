@@ -18,12 +18,18 @@ from regnal.messages.slots import (
     SlotNameClash,
     SlotNamesClash,
 )
-from regnal.runtime.slot_narrator import SlotNarrator
+from regnal.runtime.narrator import Narrator
+from tests.actors.builders import envelope
 
 
 @pytest.fixture(autouse=True)
 def every_line(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO, "regnal")
+
+
+def telling():
+    narrator = Narrator("pg1")
+    return lambda message: narrator("postgres", envelope(message), None)
 
 
 def refused(error: str) -> SlotRefused:
@@ -43,20 +49,20 @@ def test_what_is_refused_at_every_heartbeat_is_told_once(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     """P-SLOT-19."""
-    narrator = SlotNarrator()
+    tell = telling()
     for pid in (411, 411, 5023):
-        narrator.tell(refused(f"it is active for process {pid}"))
+        tell(refused(f"it is active for process {pid}"))
     assert caplog.messages == [
         "Replication slot x is not dropped: it is active for process 411"
     ]
-    narrator.tell(refused("the disk is full"))
-    narrator.tell(SlotChanged(name="x", change="dropped"))
-    narrator.tell(refused("the disk is full"))
+    tell(refused("the disk is full"))
+    tell(SlotChanged(name="x", change="dropped"))
+    tell(refused("the disk is full"))
     assert len(caplog.messages) == 4
 
 
 def test_an_advance_is_no_news(caplog: pytest.LogCaptureFixture) -> None:
-    SlotNarrator().tell(SlotChanged(name="x", change="advanced"))
+    telling()(SlotChanged(name="x", change="advanced"))
     assert caplog.messages == []
 
 
@@ -64,12 +70,12 @@ def test_what_changed_about_a_failover_is_told(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     """P-SLOT-22."""
-    narrator = SlotNarrator()
-    narrator.tell(judged(cdc="SLOT_LOST", feed=None))
-    narrator.tell(judged(cdc=None, feed=None))
-    narrator.tell(judged(cdc="SLOT_NOT_KNOWN", feed="SLOT_ROWS_NOT_KEPT"))
-    narrator.tell(judged(cdc=None, feed=None))
-    narrator.tell(judged(feed=None))
+    tell = telling()
+    tell(judged(cdc="SLOT_LOST", feed=None))
+    tell(judged(cdc=None, feed=None))
+    tell(judged(cdc="SLOT_NOT_KNOWN", feed="SLOT_ROWS_NOT_KEPT"))
+    tell(judged(cdc=None, feed=None))
+    tell(judged(feed=None))
     assert caplog.messages == [
         f"Logical slot cdc would not survive a failover now: {because('SLOT_LOST')}",
         "Logical slot feed is safe to use after a failover",
@@ -133,7 +139,7 @@ def test_what_changed_about_a_failover_is_told(
 def test_who_must_know_is_told(
     message: Message, level: int, part: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    SlotNarrator().tell(message)
+    telling()(message)
     (record,) = caplog.records
     assert record.levelno == level
     assert part in record.getMessage()

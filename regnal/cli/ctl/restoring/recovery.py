@@ -27,9 +27,9 @@ from regnal.bridges.postgres.disk.control_data import (
 )
 from regnal.bridges.postgres.disk.controlled_parameters import NEEDED_BY_STANDBY
 from regnal.bridges.postgres.disk.recovery_settings import TARGETS
-from regnal.bridges.postgres.disk.wal import format_lsn, parse_lsn, wal_directory
+from regnal.bridges.postgres.disk.wal import parse_lsn, wal_directory
 from regnal.cli.ctl.backups.beside import LOOK_EVERY, STOPS_WITHIN, Beside
-from regnal.messages.base import LSN, Seconds, Timeline
+from regnal.messages.base import LSN, Seconds, Timeline, format_lsn
 from regnal.messages.postgres import ControlData
 
 PROMOTED_WITHIN: Seconds = 600.0

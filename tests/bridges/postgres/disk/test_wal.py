@@ -8,12 +8,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from regnal.bridges.postgres.disk.wal import (
-    format_lsn,
     parse_lsn,
     read_record_length,
     record_end,
     segment_name,
 )
+from regnal.messages.base import format_lsn
 
 SEGMENT = 16 * 1024 * 1024
 PAGE = 8192

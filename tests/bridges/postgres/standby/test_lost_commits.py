@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from regnal.bridges.postgres.disk.wal import format_lsn, parse_lsn
+from regnal.bridges.postgres.disk.wal import parse_lsn
 from regnal.bridges.postgres.standby import lost_commits
 from regnal.bridges.postgres.standby.lost_commits import (
     end_of_files,
@@ -17,6 +17,7 @@ from regnal.bridges.postgres.standby.lost_commits import (
     record_end_in,
     says_nothing_follows,
 )
+from regnal.messages.base import format_lsn
 from regnal.messages.postgres import (
     CheckDivergence,
     CheckpointDone,
