@@ -176,6 +176,20 @@ class FailoverRequest(Value):
         return self.due is not None and self.due <= wall_us / 1e6
 
 
+class FirstStandbys(Value):
+    """Those for all of whom the commits of a new leader wait, from its first on.  None of them
+    need have streamed from it yet; one that has what the leader began with may take over."""
+
+    names: tuple[MemberName, ...]
+    takeover_after: Seconds
+    former_leader: MemberName | None
+    """Whose history the leader goes on with; None: its own."""
+
+    timeline: Timeline
+    lsn: LSN
+    """All that was acknowledged before its promotion is in the WAL up to here."""
+
+
 class SyncState(Value):
     """The `sync` key.  Without a leader it restricts nobody."""
 
@@ -186,6 +200,20 @@ class SyncState(Value):
     takeover_after: Seconds | None = None
     """Regnal's own: the standbys may take over from a leader that is silent for so long.
     None: only when its lease has ended."""
+
+    first_standbys: FirstStandbys | None = None
+    """Regnal's own, from before a promotion until `standbys` names somebody."""
+
+    @property
+    def for_takeovers(self) -> "SyncState | None":
+        """The key as a takeover goes by it; None: it allows none."""
+        first = self.first_standbys
+        if first is None:
+            return self if self.takeover_after is not None else None
+        after = first.takeover_after
+        return self.model_copy(
+            update={"standbys": first.names, "quorum": 0, "takeover_after": after}
+        )
 
     def allows(self, member: MemberName) -> bool:
         """Whether an automatic failover may go to `member` (case-insensitive)."""

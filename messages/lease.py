@@ -86,7 +86,8 @@ class WithdrawHandOver(Command):
 
 
 class TakeOverLeader(Command):
-    """Take the lease from a leader whose standbys have promised to receive nothing more.
+    """Take the lease from a leader whose standbys have promised to receive nothing more, or
+    back from a member that was handed it and has not claimed `sync`.
 
     In one transaction, which is refused unless the leader key has the name of `leader` and
     `sync` the revision that the promises name: our name in the one, and nobody but us

@@ -676,18 +676,23 @@ class SetSynchronousStandbys(Command):
     kind: Literal["set_synchronous_standbys"] = "set_synchronous_standbys"
     value: str
     timeout: Seconds
+    before_promotion: bool = False
+    """Whether a standby is asked, too, whether commits will wait once it is promoted."""
 
 
 class SynchronousStandbysSet(Outcome):
     kind: Literal["synchronous_standbys_set"] = "synchronous_standbys_set"
     value: str
     lsn: LSN
-    """Where the primary's WAL was when the value was in force."""
+    """Where its WAL ended when the value was in force."""
 
     commits_wait: bool | None = None
     """Whether a commit was seen waiting for these standbys.  PostgreSQL begins with it
     later than sessions show the value: after a promotion, as late as the end of its
-    checkpoint.  None: not known, as on a standby, or nobody is waited for."""
+    checkpoint.  None: not known, or nobody is waited for.
+
+    Of a standby that was asked before its promotion: whether they are certain to, and it has
+    no WAL behind `lsn`."""
 
 
 class CreateSlot(Command):

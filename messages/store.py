@@ -9,6 +9,7 @@ from typing import ClassVar, Literal
 from regnal.messages.base import Command, Instant, JsonText, MemberName, Seconds
 from regnal.messages.cluster import (
     FailsafeMember,
+    FirstStandbys,
     HistoryLine,
     LeaderStatus,
     Revision,
@@ -101,6 +102,7 @@ class WriteSync(Command):
 
     deadline: Instant
     takeover_after: Seconds | None = None
+    first_standbys: FirstStandbys | None = None
     """See `SyncState`."""
 
 

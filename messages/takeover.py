@@ -21,7 +21,7 @@ from regnal.messages.base import (
     Seconds,
     Value,
 )
-from regnal.messages.cluster import Revision
+from regnal.messages.cluster import FirstStandbys, Revision
 from regnal.messages.probes import ProbeTarget
 from regnal.messages.reasons import Reason
 
@@ -42,14 +42,19 @@ class SendBeats(Command):
     binding: bool
     """Whether PostgreSQL is ended in time if too few answer, since they may take over."""
 
+    revision: Revision | None = None
+    """Of the `/sync` that lets them, which the guard names in its last word; None: it has
+    none to say."""
+
     @property
     def unbound(self) -> "SendBeats":
         """Orders that are alike in this go on from each other: what was heard counts."""
-        return self.model_copy(update={"binding": False})
+        return self.model_copy(update={"binding": False, "revision": None})
 
 
 class StopBeats(Command):
-    """Nobody can take over any more, and PostgreSQL ends with the lease alone."""
+    """Nobody can take over any more, or PostgreSQL takes no writes any more while `/sync` is
+    as it is: the guard says its last word, and goes by the lease alone."""
 
     kind: Literal["stop_beats"] = "stop_beats"
 
@@ -98,6 +103,14 @@ class TakeoversJudged(Decision):
             )
 
 
+class FirstStandbysChosen(Decision):
+    """We are about to be promoted: the claim of `/sync` may name these."""
+
+    kind: Literal["first_standbys_chosen"] = "first_standbys_chosen"
+    first: FirstStandbys | None
+    """None: nobody is certain to be waited for, and to hear us."""
+
+
 # A standby.
 
 
@@ -131,6 +144,16 @@ class LeaderFellSilent(Observation):
     revision: Revision
     last_beat_at: Instant | None
     """None: none came since we listen."""
+
+
+class LeaderEnded(Observation):
+    """The last word of its guard: PostgreSQL has ended there, and takes no writes while
+    `/sync` has this revision.  Nobody has to wait for its silence."""
+
+    kind: Literal["leader_ended"] = "leader_ended"
+    told_as: ClassVar[str] = "the guard of {leader} said that its PostgreSQL had ended"
+    leader: MemberName
+    revision: Revision
 
 
 class LeaderHeardAgain(Observation):

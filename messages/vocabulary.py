@@ -240,7 +240,9 @@ from regnal.messages.store import (
 from regnal.messages.synchronous import StandbyNamesFound
 from regnal.messages.takeover import (
     BeatsBegun,
+    FirstStandbysChosen,
     IgnoreBeats,
+    LeaderEnded,
     LeaderFellSilent,
     LeaderHeardAgain,
     ListenForLeader,
@@ -474,6 +476,8 @@ _WORDS: tuple[type[Message], ...] = (
     StandbysHeard,
     ListenForLeader,
     IgnoreBeats,
+    FirstStandbysChosen,
+    LeaderEnded,
     LeaderFellSilent,
     LeaderHeardAgain,
     TellStance,

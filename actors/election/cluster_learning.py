@@ -1,6 +1,6 @@
 """How election learns from another look at the store."""
 
-from regnal.actors.election.knowledge import Lease, Race, Requests
+from regnal.actors.election.knowledge import Lease, Race, Requests, Takeover
 from regnal.actors.election.state import Election
 from regnal.actors.facts import know
 from regnal.actors.known.cluster_memory import (
@@ -39,6 +39,7 @@ def learn_cluster(
         known_members=with_those_that_vanished(view.known_members, cluster),
         lease=_learn_of_the_lease(view, cluster, memory, envelope.at),
         race=_learn_of_the_race(view, cluster, envelope.at),
+        takeover=_learn_of_the_claim(view, cluster),
         requests=_learn_of_requests(view, cluster, envelope),
         following=replace(view.following, look_due=look_due),
         creation=replace(view.creation, seen_initialized=initialized),
@@ -117,6 +118,18 @@ def _learn_of_the_race(view: Election, cluster: ClusterView, now: Instant) -> Ra
         may_try_at=None,
         awaits_since=race.awaits_since if leader == view.member else None,
     )
+
+
+def _learn_of_the_claim(view: Election, cluster: ClusterView) -> Takeover:
+    """See `Unclaimed`.  In a pause a person may promote whom they like."""
+    unclaimed, sync = view.takeover.unclaimed, cluster.sync
+    if unclaimed is None:
+        return view.takeover
+    is_as_it_was = sync is not None and sync.revision == unclaimed.sync_revision
+    is_between_us = cluster.leader_name in (view.member, unclaimed.to)
+    if is_as_it_was and is_between_us and not view.paused:
+        return view.takeover
+    return replace(view.takeover, unclaimed=None)
 
 
 def _learn_of_requests(

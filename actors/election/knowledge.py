@@ -15,6 +15,7 @@ from regnal.messages.base import (
     RequestId,
     Seconds,
 )
+from regnal.messages.cluster import FirstStandbys, Revision
 from regnal.messages.frozen import replace
 from regnal.messages.incidents import IncidentName
 from regnal.messages.lease import LeaseAction
@@ -77,6 +78,16 @@ class Reinitialize:
     request: RequestId
     force: bool
     from_leader: bool
+
+
+@dataclass(frozen=True, slots=True)
+class Unclaimed:
+    """We handed the lease over, and `sync` is still ours: nobody was promoted since."""
+
+    to: MemberName
+    sync_revision: Revision
+    until: Instant
+    """When the successor has had its time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,6 +216,18 @@ class Takeover:
 
     due: TakeoverDue | None = None
     """From whom we may take over now, as far as the standbys go; None: from nobody."""
+
+    is_heard: bool = False
+    """Whether enough standbys answer beats that this daemon has ordered."""
+
+    unclaimed: Unclaimed | None = None
+    """None: there is no lease that we could take back."""
+
+    first_standbys: FirstStandbys | None = None
+    """Whom our claim of `sync` is to name; None: nobody."""
+
+    first_standbys_by: Instant | None = None
+    """Until when the claim waits to hear of them; None: it does not."""
 
 
 @dataclass(frozen=True, slots=True)

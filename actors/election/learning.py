@@ -17,6 +17,7 @@ from regnal.actors.known.lease import OF_THE_LEASE
 from regnal.messages.base import Instant, Message
 from regnal.messages.cluster import (
     ClusterObserved,
+    FirstStandbys,
     KeyRefused,
     KeyUnconfirmed,
     KeyWritten,
@@ -50,6 +51,7 @@ from regnal.messages.requests import (
 )
 from regnal.messages.settings import ConfigurationApplied, Settings
 from regnal.messages.takeover import (
+    FirstStandbysChosen,
     PromiseFound,
     ReceiveAgain,
     ReceivingGoesOn,
@@ -107,8 +109,13 @@ def _learn(view: Election, message: Message, now: Instant) -> Election:
                 view,
                 race=replace(view.race, probing=False, peers=peers, peers_at=asked_at),
             )
-        case StandbysHeard(write_until=until):
-            return replace(view, takeover=replace(view.takeover, write_until=until))
+        case StandbysHeard(heard=heard, write_until=until):
+            takeover = replace(
+                view.takeover, write_until=until, is_heard=heard != "few"
+            )
+            return replace(view, takeover=takeover)
+        case FirstStandbysChosen(first=first):
+            return _learn_of_first_standbys(view, first, now)
         case StopReceiving() | PromiseFound():
             return replace(view, takeover=replace(view.takeover, has_promised=True))
         case ReceivingGoesOn() | ReceiveAgain():
@@ -151,6 +158,16 @@ def _learn(view: Election, message: Message, now: Instant) -> Election:
             )
         case _:
             return learn_of_postgres(_learn_of_keys(view, message, now), message, now)
+
+
+def _learn_of_first_standbys(
+    view: Election, first: FirstStandbys | None, now: Instant
+) -> Election:
+    by = view.takeover.first_standbys_by
+    if by is None or now >= by:
+        return view  # the claim has not waited for them
+    takeover = replace(view.takeover, first_standbys=first, first_standbys_by=None)
+    return replace(view, takeover=takeover)
 
 
 def _learn_of_fencing(

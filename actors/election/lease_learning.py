@@ -1,7 +1,8 @@
 """How election learns of its lease: three answers, yes, no and unknown."""
 
+from regnal.actors.election.knowledge import Takeover
 from regnal.actors.election.state import Election
-from regnal.actors.known.lease import lease_known, prolonged_by_all
+from regnal.actors.known.lease import BEGINS_OR_ENDS, lease_known, prolonged_by_all
 from regnal.messages.base import Instant, MemberName, Message
 from regnal.messages.frozen import replace
 from regnal.messages.lease import (
@@ -18,8 +19,14 @@ from regnal.messages.probes import FailsafeAnswered
 ASK_AGAIN_AFTER = 0.5
 """Seconds until a key that the store refused is asked for again."""
 
+FIRST_STANDBYS_WITHIN = 0.5
+"""Seconds for which a promotion waits to hear who may take over right after it.  It takes
+a tenth or two, unless that standby does not answer."""
+
 
 def learn_of_lease(view: Election, message: Message, now: Instant) -> Election:
+    if isinstance(message, BEGINS_OR_ENDS):
+        view = replace(view, takeover=_with_another_lease(view, message, now))
     lease = lease_known(view.lease, message, view.settings)
     match message:
         case LeaderAcquired():
@@ -35,6 +42,8 @@ def learn_of_lease(view: Election, message: Message, now: Instant) -> Election:
                     refused=False,
                     renewal_due=False,
                     renewal_failed=False,
+                    handed_to=None,
+                    handed_at=None,
                 ),
                 failsafe=replace(view.failsafe, active=False, asked=False),
                 race=replace(
@@ -104,6 +113,14 @@ def learn_of_lease(view: Election, message: Message, now: Instant) -> Election:
             return replace(view, failsafe=failsafe, lease=lease)
         case _:
             return view
+
+
+def _with_another_lease(view: Election, message: Message, now: Instant) -> Takeover:
+    """First standbys are chosen for one lease."""
+    is_used = view.settings is not None and view.settings.takeover_after is not None
+    awaits = is_used and isinstance(message, LeaderAcquired) and view.is_standby
+    by = now + FIRST_STANDBYS_WITHIN if awaits else None
+    return replace(view.takeover, first_standbys=None, first_standbys_by=by)
 
 
 def _learn_refusal(

@@ -7,7 +7,7 @@ daemon is stopped.
 
 from collections.abc import Mapping
 
-from regnal.actors.election.knowledge import Switchover
+from regnal.actors.election.knowledge import Switchover, Unclaimed
 from regnal.actors.election.probe import probe_all
 from regnal.actors.election.state import LOOK_EVERY, STREAM_WITHIN, Election
 from regnal.actors.election.successors import candidates_for, enough_voters, successor
@@ -102,6 +102,7 @@ def _pass_the_lease_on(
             lease=replace(
                 view.lease, asking="hand_over", handed_to=chosen, handed_at=now
             ),
+            takeover=replace(view.takeover, unclaimed=_unclaimed(view, chosen, now)),
         ),
         said=(
             HandOverLeader(
@@ -114,6 +115,20 @@ def _pass_the_lease_on(
         ),
         facts=facts,
     )
+
+
+def _unclaimed(view: Election, chosen: MemberName, now: Instant) -> Unclaimed | None:
+    """None: we cannot take it back.  Whom a person named for a failover claims `sync`
+    whatever that says."""
+    sync, switchover = (
+        view.cluster.sync if view.cluster else None,
+        view.requests.switchover,
+    )
+    if sync is None or sync.leader != view.member or sync.takeover_after is None:
+        return None
+    if switchover is None or switchover.asked_by_failover:
+        return None
+    return Unclaimed(chosen, sync.revision, until=now + sync.takeover_after)
 
 
 def give_the_switchover_up_after_a_crash(

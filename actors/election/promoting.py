@@ -29,15 +29,12 @@ def leave_a_lease_that_sync_does_not_allow(
     view: Election, now: Instant
 ) -> Conclusion[Election] | None:
     """SYNC-15: what we were elected by was older than `sync` is.  Others have led or been
-    chosen since, and may have rows that we lack; we had not heard of it."""
+    chosen since, and may have rows that we lack; we had not heard of it.  Or who handed
+    the lease to us has taken it back (TAKE-14)."""
     settings = view.settings
-    if settings is None or not settings.is_synchronous or not view.race.is_elected:
+    if settings is None or not settings.is_synchronous:
         return None
-    if not is_about_to_promote(view, now):
-        return None
-    own = own_place(ranked_candidates(view), view)
-    is_allowed = own is None or own.verdict.code != "CANDIDATE_NOT_SYNCHRONOUS"
-    if is_allowed and has_the_votes(view, now):
+    if not is_about_to_promote(view, now) or _sync_allows_our_lease(view, now):
         return None
     assert view.cluster is not None
     return Conclusion(
@@ -45,6 +42,25 @@ def leave_a_lease_that_sync_does_not_allow(
         said=(give_the_lease_back(view, now),),
         facts={"sync": view.cluster.sync},
     )
+
+
+def _sync_allows_our_lease(view: Election, now: Instant) -> bool:
+    if not view.race.is_elected:
+        return not (_was_handed(view) and view.is_outside_the_sync_key)
+    own = own_place(ranked_candidates(view), view)
+    is_allowed = own is None or own.verdict.code != "CANDIDATE_NOT_SYNCHRONOUS"
+    return is_allowed and has_the_votes(view, now)
+
+
+def wait_for_the_first_standbys(
+    view: Election, now: Instant
+) -> Conclusion[Election] | None:
+    """TAKE-13: were we lost right after the promotion, nobody could take our place unless
+    the claim names them."""
+    by = view.takeover.first_standbys_by
+    if by is None or now >= by or not is_about_to_promote(view, now):
+        return None
+    return Conclusion(view)
 
 
 def claim_the_sync_key(view: Election, now: Instant) -> Conclusion[Election] | None:
@@ -56,7 +72,10 @@ def claim_the_sync_key(view: Election, now: Instant) -> Conclusion[Election] | N
         return None
     if view.race.claiming_sync:
         return Conclusion(view)
-    sync = cluster.sync
+    sync, first = cluster.sync, view.takeover.first_standbys
+    if first is not None:
+        # The former leader's last records may have come since they were chosen.
+        first = first.model_copy(update={"lsn": max(first.lsn, view.position)})
     return Conclusion(
         replace(view, race=replace(view.race, claiming_sync=True)),
         said=(
@@ -66,6 +85,7 @@ def claim_the_sync_key(view: Election, now: Instant) -> Conclusion[Election] | N
                 quorum=0,
                 if_revision=view.sync_revision,
                 deadline=now + settings.retry_timeout,
+                first_standbys=first,
             ),
         ),
         facts={"sync": sync},
@@ -278,4 +298,10 @@ def _sync_is_ours(view: Election) -> bool:
     sync = view.cluster.sync if view.cluster else None
     if sync is None or not view.race.sync_is_claimed:
         return False
-    return sync.leader == view.member and not sync.standbys
+    if sync.leader != view.member or sync.standbys:
+        return False
+    written, chosen = sync.first_standbys, view.takeover.first_standbys
+    if written is None or chosen is None:
+        return written == chosen
+    as_chosen = written.model_copy(update={"lsn": chosen.lsn})
+    return as_chosen == chosen and written.lsn >= chosen.lsn

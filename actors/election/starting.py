@@ -49,6 +49,19 @@ def _starts_too_long(view: Election, now: Instant) -> bool:
     return took >= view.settings.primary_start_timeout
 
 
+def wait_until_nobody_may_take_over(
+    view: Election, now: Instant
+) -> Conclusion[Election] | None:
+    """Law 1: `sync` still lets our standbys take over, as a daemon before us has written it,
+    and no guard would end PostgreSQL before they do.  It is being written anew."""
+    sync = view.cluster.sync if view.cluster else None
+    if sync is None or sync.leader != view.member or sync.for_takeovers is None:
+        return None
+    if view.takeover.is_heard or not may_start_again(view, now):
+        return None
+    return Conclusion(view, facts={"sync": sync})
+
+
 def start_the_primary_again(
     view: Election, now: Instant
 ) -> Conclusion[Election] | None:

@@ -98,6 +98,7 @@ from regnal.messages.requests import (
 from regnal.messages.service import ServerKilled, ServiceObserved
 from regnal.messages.settings import ConfigurationApplied
 from regnal.messages.takeover import (
+    FirstStandbysChosen,
     PromiseFound,
     ReceiveAgain,
     ReceivingGoesOn,
@@ -122,6 +123,7 @@ RULES: tuple[Rule[Election], ...] = (
     planned_change.leave_postgres_alone_when_paused,
     planned_change.hand_the_lease_over,
     planned_change.give_the_switchover_up_after_a_crash,
+    takeover.take_back_an_unclaimed_lease,
     planned_change.withdraw_an_unanswered_hand_over,
     leaving.let_commits_do_without_us,
     planned_change.stop_postgres_for_the_shutdown,
@@ -154,6 +156,7 @@ RULES: tuple[Rule[Election], ...] = (
     promoting.leave_a_lease_that_sync_does_not_allow,
     promoting.wait_for_the_last_record,
     promoting.leave_a_lease_without_the_last_record,
+    promoting.wait_for_the_first_standbys,
     promoting.claim_the_sync_key,
     fencing.wait_for_fencing_before_the_promotion,
     promoting.promote_with_the_lease,
@@ -207,6 +210,7 @@ RULES: tuple[Rule[Election], ...] = (
     policy.wait_until_the_crash_is_counted,
     fencing.want_fencing_before_the_start,
     standby_cluster.start_the_standby_leader,
+    starting.wait_until_nobody_may_take_over,
     starting.start_the_primary_again,
     starting.release_the_lease_of_a_dead_primary,
     starting.stay_down_until_another_leads,
@@ -247,6 +251,7 @@ UNEVENTFUL = ROUTINE | {
         following.wait_for_the_supervisor,
         race.wait_for_the_answers,
         promoting.wait_for_the_last_record,
+        promoting.wait_for_the_first_standbys,
         planned_change.wait_until_a_candidate_streams,
     ),
 }
@@ -386,6 +391,7 @@ ELECTION = Decider(
         LeadershipBarred,
         LeadershipAllowed,
         StandbysHeard,
+        FirstStandbysChosen,
         StopReceiving,
         ReceivingGoesOn,
         ReceiveAgain,

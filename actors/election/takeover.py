@@ -5,6 +5,7 @@ the leader; the guard, how many of ours still hear us.
 """
 
 from regnal.actors.election.lease import demote
+from regnal.actors.election.planned_change import clear_failover
 from regnal.actors.election.state import Election
 from regnal.actors.rule_list import Conclusion, logged_as
 from regnal.messages.base import Instant
@@ -68,4 +69,41 @@ def take_over_from_a_silent_leader(
             ),
         ),
         facts={"leader": due.leader, "sync": cluster.sync, "position": view.position},
+    )
+
+
+@logged_as("trying to take the leader lock back from {leader}, which does not use it")
+def take_back_an_unclaimed_lease(
+    view: Election, now: Instant
+) -> Conclusion[Election] | None:
+    """TAKE-14: our successor is promoted only after it has claimed `sync`.  As long as the
+    store shows that it has not, it has taken no writes, and we have all that there is."""
+    unclaimed, cluster, settings = view.takeover.unclaimed, view.cluster, view.settings
+    if unclaimed is None or cluster is None or settings is None:
+        return None
+    if now < unclaimed.until or view.has_lease or view.lease.asking:
+        return None
+    if view.leader != unclaimed.to or view.store_lost_at is not None:
+        return None
+    if view.paused or view.shutdown.asked or view.is_barred:
+        return None
+    is_asked_for = cluster.failover is not None
+    return Conclusion(
+        replace(
+            view,
+            lease=replace(view.lease, asking="take_over"),
+            takeover=replace(view.takeover, unclaimed=None),
+            requests=replace(view.requests, clearing_failover=is_asked_for),
+        ),
+        said=(
+            TakeOverLeader(
+                member=view.member,
+                leader=unclaimed.to,
+                sync_revision=unclaimed.sync_revision,
+                ttl=settings.ttl,
+                deadline=now + settings.retry_timeout,
+            ),
+            *((clear_failover(view, now),) if is_asked_for else ()),
+        ),
+        facts={"handed_to": unclaimed.to, "sync": cluster.sync},
     )

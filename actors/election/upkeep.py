@@ -140,7 +140,10 @@ def next_moment(view: Election, now: Instant) -> Instant | None:
         view.reading.answer_by,
         view.leaving.until,
         view.takeover.write_until,
+        view.takeover.first_standbys_by,
     ]
+    if view.takeover.unclaimed is not None:
+        moments.append(view.takeover.unclaimed.until)
     if now - view.following.told_at < STREAM_WITHIN:
         moments.append(view.following.looked_at + LOOK_EVERY)
     if view.lease.until is not None and view.settings is not None:

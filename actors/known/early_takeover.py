@@ -16,11 +16,10 @@ class EarlyTakeover(NamedTuple):
 
 def early_takeover(view: ClusterView) -> EarlyTakeover:
     """For a cluster whose configuration has `takeover_after`."""
-    leader, sync = view.leader_member, view.sync
+    leader, sync = view.leader_member, view.sync and view.sync.for_takeovers
     if view.leader is None:
         return EarlyTakeover(None, "nobody leads")
-    is_of_leader = sync is not None and sync.leader == view.leader.name
-    if sync is not None and is_of_leader and sync.takeover_after is not None:
+    if sync is not None and sync.leader == view.leader.name:
         return EarlyTakeover(sync.takeover_after)
     if leader is None or not leader.runs_regnal:
         return EarlyTakeover(None, f"{view.leader.name} does not run Regnal")

@@ -19,12 +19,12 @@ from regnal.messages.lease import (
 from regnal.messages.probes import FailsafeAnswered
 from regnal.messages.settings import Settings
 
+BEGINS_OR_ENDS = (LeaderAcquired, LeaderReleased, LeaderHandedOver, LeaseRefused)
+"""After these the lease is another one than before, or none."""
+
 LEASE_HEARS: tuple[type[Message], ...] = (
-    LeaderAcquired,
+    *BEGINS_OR_ENDS,
     LeaderRenewed,
-    LeaderReleased,
-    LeaderHandedOver,
-    LeaseRefused,
     LeaseUnconfirmed,
 )
 """What an actor hears to know whether this member has the lease."""

@@ -3,8 +3,8 @@
 It chooses standbys (`choice`), and moves the `sync` key and PostgreSQL's
 synchronous_standby_names towards that choice, one change at a time, each only when
 the one before is answered, and only in an order that keeps the law at the top of
-`plan`.  Before a promotion election claims the key for itself alone; after it
-this manager takes over.
+`plan`.  Before a promotion election claims the key for itself alone, but for its
+`first_standbys`; after it this manager takes over.
 
 RULES (in `rules`) are asked from top to bottom; the first that has something to
 say speaks.
@@ -13,7 +13,7 @@ say speaks.
 from regnal.actors.known.lease import LEASE_HEARS
 from regnal.actors.rule_list import Rule, first_that_applies
 from regnal.actors.step import Decider, Step
-from regnal.actors.sync_standby_manager import early_takeover
+from regnal.actors.sync_standby_manager import early_takeover, first_standbys
 from regnal.actors.sync_standby_manager.learning import learn
 from regnal.actors.sync_standby_manager.rules import (
     delete_the_key_when_the_mode_is_off,
@@ -90,6 +90,7 @@ RULES: tuple[Rule[SyncManager], ...] = (
     take_the_next_step,
     delete_the_key_when_the_mode_is_off,
     restore_the_users_value,
+    first_standbys.ask_whether_commits_will_wait,
     prepare_a_standby_for_promotion,
     look_for_standbys,
     watch_a_standby_that_owes,

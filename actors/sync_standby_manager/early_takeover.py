@@ -7,32 +7,35 @@ the guard is let go only when the store has granted a key that does not say so.
 
 A leader that reaches the store, and is not heard, writes the key long before anybody acts
 by it, and nothing is lost but the quick failover.  Any other change of the key says it no
-more either, so that guard and standbys always go by the same names.
+more either, unless the beats that the guard is bound to will do for it, too (`beats`).
 
 Where one silent standby is enough to be replaced by, which is so if it is the only one, its
 loss must not cost the leader its life: then the silence is longer, so that the store has time
 to be asked, though it may have lost a node with that standby.
 """
 
-from collections.abc import Iterable
-
+from regnal.actors.known.lease_margins import step_down_lead
 from regnal.actors.rule_list import Conclusion, Rule
+from regnal.actors.sync_standby_manager import first_standbys
+from regnal.actors.sync_standby_manager.beats import (
+    beats_for,
+    covers,
+    targets_among,
+    wished_after,
+)
 from regnal.actors.sync_standby_manager.rules import Said, write_the_key
 from regnal.actors.sync_standby_manager.state import (
     UNKNOWN_REVISION,
     EarlyTakeover,
     SyncManager,
+    electors_of,
 )
 from regnal.messages.base import Instant, Seconds
 from regnal.messages.frozen import replace
-from regnal.messages.probes import ProbeTarget
 from regnal.messages.reasons import Reason, because
 from regnal.messages.sender_names import sender_key
 from regnal.messages.store import ReadCluster
 from regnal.messages.takeover import SendBeats, StopBeats, TakeoversJudged
-
-PATIENCE_WITH_ONE = 1.5
-"""By how many times `takeover_after` the only standby must miss us before it takes over."""
 
 REST: Seconds = 5.0
 """After standbys did not answer, until they are let take over again."""
@@ -58,7 +61,7 @@ def forbid_the_takeover(manager: SyncManager, now: Instant) -> Said:
         return None  # the store has refused it: it is being read
     wished = wished_beats(manager)
     is_wished = _is_ordered(manager, wished)
-    says_so = manager.key.takeover_after is not None
+    says_so = manager.key.for_takeovers is not None
     if is_wished and says_so and takeover.heard != "few":
         return None
     is_silent = takeover.order is not None and takeover.heard == "few"
@@ -83,7 +86,7 @@ def _is_ordered(manager: SyncManager, wished: SendBeats | None) -> bool:
         return False
     if manager.is_stepping_down and not settings.paused:
         return settings.takeover_after is not None
-    return wished == order.unbound
+    return wished == order.unbound or _covers_the_key(manager, wished)
 
 
 def _ask_whether_the_store_answers(manager: SyncManager, now: Instant) -> Said:
@@ -104,7 +107,9 @@ def stop_the_beats(manager: SyncManager, now: Instant) -> Said:
     """A standby takes no writes, and claims the key before it does.  Its guard may have beaten
     for an earlier daemon, and would end PostgreSQL once it is promoted."""
     takeover, settings = manager.takeover, manager.settings
-    is_standby = manager.phase == "standby"
+    is_standby = manager.phase == "standby" or _has_stepped_down(manager, now)
+    if is_standby and (manager.is_being_promoted or first_standbys.candidates(manager)):
+        return None
     may_beat = takeover.may_beat
     if may_beat is None:
         is_used = settings is not None and settings.takeover_after is not None
@@ -117,6 +122,17 @@ def stop_the_beats(manager: SyncManager, now: Instant) -> Said:
         return None
     stopped = replace(manager, takeover=EarlyTakeover(may_beat=False))
     return Conclusion(stopped, said=(StopBeats(),))
+
+
+def _has_stepped_down(manager: SyncManager, now: Instant) -> bool:
+    """Whether PostgreSQL has ended for want of a lease, and is on its way to be a standby,
+    which may take long."""
+    until, settings = manager.lease.until, manager.settings
+    if manager.intent != "follow_leader" or manager.phase in ("primary", "stopping"):
+        return False
+    if until is None or settings is None or not manager.takeover.may_be_taken:
+        return False
+    return until - now <= step_down_lead(settings, None, manager.lease.ttl)
 
 
 def send_beats_to_the_standbys(manager: SyncManager, now: Instant) -> Said:
@@ -141,6 +157,21 @@ def bind_the_guard(manager: SyncManager, now: Instant) -> Said:
     return _order(manager, wished.model_copy(update={"binding": True}), now)
 
 
+def follow_the_key_with_the_guard(manager: SyncManager, now: Instant) -> Said:
+    """The key allows the takeover: the guard hears of its revision, and of standbys that have
+    joined.  It stays bound meanwhile."""
+    takeover, key, wished = manager.takeover, manager.key, wished_beats(manager)
+    if key is None or wished is None or not _covers_the_key(manager, wished):
+        return None
+    if not takeover.is_bound or takeover.heard == "few" or manager.writing is not None:
+        return None
+    order = wished.model_copy(update={"binding": True, "revision": key.revision})
+    if key.revision == UNKNOWN_REVISION or order == takeover.order:
+        return None
+    bound_anew = replace(takeover, order=order, is_bound=False)
+    return Conclusion(replace(manager, takeover=bound_anew), said=(order,))
+
+
 def allow_the_takeover(manager: SyncManager, now: Instant) -> Said:
     """PostgreSQL is sure to end before the standbys act."""
     takeover, wished, electors = (
@@ -148,7 +179,13 @@ def allow_the_takeover(manager: SyncManager, now: Instant) -> Said:
         wished_beats(manager),
         manager.electors,
     )
-    if wished is None or electors is None or takeover.may_be_taken:
+    if wished is None or electors is None or not electors.names:
+        return None
+    if not manager.is_primary or manager.key is None or takeover.order is None:
+        return None
+    if takeover.order.unbound != wished:
+        return None
+    if takeover.may_be_taken and manager.key.takeover_after in (None, wished.after):
         return None
     if not takeover.is_bound or takeover.heard != "all" or manager.is_waiting:
         return None
@@ -170,6 +207,8 @@ def tell_whether_standbys_may_take_over(manager: SyncManager, now: Instant) -> S
         return None
     if not manager.is_primary or manager.is_waiting or manager.electors is None:
         return None
+    if manager.first_standbys is not None:
+        return None  # for a moment only
     takeover, after = manager.takeover, settings.takeover_after
     reason = None if takeover.may_be_taken else _hindrance(manager, now)
     if reason is None and not takeover.may_be_taken:
@@ -206,6 +245,9 @@ RULES: tuple[Rule[SyncManager], ...] = (
     stop_the_beats,
     send_beats_to_the_standbys,
     bind_the_guard,
+    first_standbys.name_the_first_standbys,
+    first_standbys.do_without_first_standbys,
+    follow_the_key_with_the_guard,
     allow_the_takeover,
     tell_whether_standbys_may_take_over,
 )
@@ -215,56 +257,36 @@ RULES: tuple[Rule[SyncManager], ...] = (
 def wished_beats(manager: SyncManager) -> SendBeats | None:
     """To whom beats are to go; None: nobody shall take over from us before the lease
     has ended."""
-    electors, after = manager.electors, _wished_after(manager)
-    if after is None or electors is None or not electors.names:
+    first = first_standbys.candidates(manager) or manager.first_standbys
+    if first is not None and manager.phase in ("standby", "promoting"):
+        return beats_for(manager, first)
+    electors = first or manager.electors
+    if electors is None or not manager.is_primary:
         return None
-    if manager.unsettled or len(manager.doubtful) > 0:
+    if manager.unsettled or len(manager.doubtful) > 0 or not manager.is_protected:
         return None
-    if not manager.is_protected:
-        return None
-    targets = _targets(manager, electors.names)
-    if len(targets) < len(electors.names):
-        return None  # a member of the peer cannot promise anything
-    return SendBeats(
-        to=targets,
-        needed=len(electors.names) - electors.quorum,
-        after=after * (1 if electors.quorum else PATIENCE_WITH_ONE),
-        binding=False,
-    )
+    return beats_for(manager, electors)
 
 
 def _beats_beforehand(manager: SyncManager) -> SendBeats | None:
     """To whom streams from a leader that nobody may take over from yet: once `/sync` names
     them it is known that they hear us."""
-    electors, after = manager.electors, _wished_after(manager)
-    if after is None or electors is None or electors.names:
+    electors, after = manager.electors, wished_after(manager)
+    if after is None or electors is None or electors.names or not manager.is_primary:
         return None
-    targets = _targets(manager, sorted(one.key for one in manager.standbys))
+    targets = targets_among(manager, sorted(one.key for one in manager.standbys))
     if not targets:
         return None
     return SendBeats(to=targets, needed=1, after=after, binding=False)
 
 
-def _wished_after(manager: SyncManager) -> Seconds | None:
-    """`takeover_after`; None: it is not set, or is not for us to see to."""
-    settings = manager.settings
-    if settings is None or settings.paused or not manager.is_primary:
-        return None
-    if not settings.is_synchronous or not settings.guard:
-        return None
-    return settings.takeover_after
-
-
-def _targets(manager: SyncManager, names: Iterable[str]) -> tuple[ProbeTarget, ...]:
-    """Those of them that can hear beats."""
-    cluster = manager.cluster
-    members = {sender_key(one.name): one for one in cluster.members} if cluster else {}
-    found = [members.get(name) for name in names]
-    return tuple(
-        ProbeTarget(name=member.name, api_url=member.api_url)
-        for member in found
-        if member is not None and member.api_url and member.runs_regnal
-    )
+def _covers_the_key(manager: SyncManager, beats: SendBeats | None) -> bool:
+    """Whether these beats would do for what the key allows now."""
+    key = manager.key.for_takeovers if manager.key else None
+    electors = electors_of(key, manager.member)
+    if beats is None or key is None or key.takeover_after is None or electors is None:
+        return False
+    return covers(beats, electors, key.takeover_after)
 
 
 def _order(

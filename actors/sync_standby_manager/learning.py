@@ -1,7 +1,7 @@
 """How the manager of synchronous standbys learns; nothing is decided here."""
 
 from regnal.actors.facts import know
-from regnal.actors.known.lease import LEASE_HEARS
+from regnal.actors.known.lease import BEGINS_OR_ENDS, LEASE_HEARS
 from regnal.actors.known.standby_names import (
     NOBODY,
     StandbyNames,
@@ -11,10 +11,11 @@ from regnal.actors.sync_standby_manager.plan import Electors
 from regnal.actors.sync_standby_manager.silence import Silence, silences
 from regnal.actors.sync_standby_manager.state import (
     UNKNOWN_REVISION,
+    Promotion,
     SyncManager,
     electors_of,
 )
-from regnal.messages.base import Instant, Message, Seconds
+from regnal.messages.base import LSN, Instant, Message, Seconds
 from regnal.messages.cluster import (
     ClusterObserved,
     ClusterView,
@@ -27,6 +28,7 @@ from regnal.messages.cluster import (
 )
 from regnal.messages.envelope import Envelope
 from regnal.messages.frozen import replace
+from regnal.messages.lease import LeaderAcquired
 from regnal.messages.operations import PhaseChanged
 from regnal.messages.postgres import (
     PostgresObserved,
@@ -77,6 +79,8 @@ def _learn(
     before: SyncManager, manager: SyncManager, message: Message, now: Instant
 ) -> SyncManager:
     if isinstance(message, LEASE_HEARS):
+        if isinstance(message, BEGINS_OR_ENDS):
+            manager = _with_another_lease(manager, message)
         catching_up = manager.is_catching_up and manager.has_lease
         return replace(manager, is_catching_up=catching_up)
     match message:
@@ -119,6 +123,20 @@ def _learn(
             return _learn_of_postgres(before, manager, message, now)
 
 
+def _with_another_lease(manager: SyncManager, message: Message) -> SyncManager:
+    """First standbys are chosen for one lease.  Those that the key has count all the same."""
+    settings = manager.settings
+    is_used = settings is not None and settings.takeover_after is not None
+    is_due = (
+        is_used and isinstance(message, LeaderAcquired) and manager.phase != "primary"
+    )
+    return replace(
+        manager,
+        promotion=Promotion() if is_due else None,
+        takeover=replace(manager.takeover, first=()),
+    )
+
+
 def _is_late(view: ClusterView, known: ClusterView | None) -> bool:
     """Whether something is missing in it that we know already.  The store's bridge tells no
     such view; the law of `plan` would break by one, so that it does not rest on that."""
@@ -134,6 +152,8 @@ def _learn_cluster(
 ) -> SyncManager:
     known, view = manager, manager.cluster
     assert view is not None
+    if view.sync is not None and view.sync.leader not in (None, manager.member):
+        known = replace(known, former_key=view.sync)
     if _has_started(before, view):
         known = replace(known, look_until=now + ARRIVES_WITHIN, look_due=True)
     if _same(manager.key, view.sync):
@@ -164,8 +184,10 @@ def _learn_cluster(
 def _noted_takeover(manager: SyncManager) -> SyncManager:
     """An earlier life of this daemon may have let our standbys take over."""
     key, takeover = manager.key, manager.takeover
-    if key is None or key.takeover_after is None or key.leader != manager.member:
+    if key is None or key.for_takeovers is None or key.leader != manager.member:
         return manager
+    if manager.phase == "standby" and not manager.is_being_promoted:
+        return manager  # it claims the key before it takes writes
     return replace(
         manager, takeover=replace(takeover, may_be_taken=True, may_beat=True)
     )
@@ -206,7 +228,7 @@ def _learn_of_key(manager: SyncManager, message: Message, now: Instant) -> SyncM
             may_be_taken = key is not None and key.takeover_after is not None
             return replace(
                 answered,
-                takeover=replace(manager.takeover, may_be_taken=may_be_taken),
+                takeover=replace(manager.takeover, may_be_taken=may_be_taken, first=()),
                 key=key,
                 key_is_seen=_same(key, manager.key),
                 key_written_at=now,
@@ -237,26 +259,13 @@ def _learn_of_postgres(
         case PhaseChanged(phase=phase):
             begins = phase == "primary" and before.phase != "primary"
             known = replace(manager, is_catching_up=False, look_due=begins)
+            if phase == "primary":
+                known = replace(known, promotion=None)
             return _forget(known) if phase in ("stopped", "absent") else known
         case PostmasterExited():
             return _forget(manager)
         case PostgresPromoted(lsn=lsn) if manager.postgres is not None:
-            # What was in force before counts from here: a standby has no position of
-            # its own to count from.  Whether commits wait by it is not seen yet.
-            # The key was claimed just before: nobody can take over from us yet.
-            names_members = manager.value is not None and manager.value.are_members
-            return replace(
-                manager,
-                postgres=manager.postgres.model_copy(update={"senders": ()}),
-                since_lsn=lsn,
-                doubtful=(NOBODY,) if names_members else manager.doubtful,
-                ask_again_at=now,
-                followers_until=now + FOLLOWS_WITHIN,
-                key_written_at=now,
-                takeover=replace(manager.takeover, may_be_taken=False),
-                # Those who followed the former leader stream from us in a moment.
-                look_until=now + ARRIVES_WITHIN,
-            )
+            return _learn_of_the_promotion(manager, lsn, now)
         case SynchronousStandbysSet():
             return _learn_that_it_is_set(manager, message, now)
         case SynchronousStandbysRefused(value=value) if manager.setting is not None:
@@ -269,14 +278,43 @@ def _learn_of_postgres(
             return manager
 
 
+def _learn_of_the_promotion(
+    manager: SyncManager, lsn: LSN, now: Instant
+) -> SyncManager:
+    """What was in force before counts from here: a standby has no position of its own to
+    count from.  The key was claimed just before: nobody but our first standbys can take over."""
+    assert manager.postgres is not None
+    promotion = manager.promotion
+    is_certain = promotion is not None and promotion.lsn is not None
+    names_members = manager.value is not None and manager.value.are_members
+    may_be_taken = manager.first_standbys is not None
+    return replace(
+        manager,
+        postgres=manager.postgres.model_copy(update={"senders": ()}),
+        since_lsn=lsn,
+        doubtful=(NOBODY,) if names_members and not is_certain else manager.doubtful,
+        ask_again_at=now,
+        followers_until=now + FOLLOWS_WITHIN,
+        key_written_at=now,
+        takeover=replace(manager.takeover, may_be_taken=may_be_taken),
+        # Those who followed the former leader stream from us in a moment.
+        look_until=now + ARRIVES_WITHIN,
+    )
+
+
 def _learn_that_it_is_set(
     manager: SyncManager, outcome: SynchronousStandbysSet, now: Instant
 ) -> SyncManager:
     """Sessions and WAL senders go by the value.  Commits may not do so yet: as long as
     none was seen waiting, each may be acknowledged without any standby."""
     alone = outcome.commits_wait is False
+    promotion = manager.promotion
+    if promotion is not None:
+        is_certain = outcome.commits_wait and outcome.value == promotion.asked
+        promotion = replace(promotion, lsn=outcome.lsn if is_certain else None)
     return replace(
         manager,
+        promotion=promotion,
         setting=None,
         value=parse_standby_names(outcome.value),
         value_text=outcome.value,
@@ -309,6 +347,7 @@ def _forget(manager: SyncManager) -> SyncManager:
     """PostgreSQL ended: what will be in force next is read when it runs again."""
     return replace(
         manager,
+        promotion=None,
         value=None,
         value_text=None,
         since_lsn=None,
@@ -377,6 +416,7 @@ def _learn_status(manager: SyncManager, status: PostgresStatus) -> SyncManager:
         value_text=text,
         since_lsn=status.write_lsn,
         doubtful=_doubtful_beside(manager, value, status),
+        promotion=manager.promotion and replace(manager.promotion, lsn=None),
         looking_twice=False,
         is_found=True,
     )

@@ -5,7 +5,9 @@ from typing import TypeAlias
 
 from regnal.actors.known.standby_names import NOBODY, PLACEHOLDER, standby_names
 from regnal.actors.rule_list import Conclusion, known_as
+from regnal.actors.sync_standby_manager.beats import carried_over
 from regnal.actors.sync_standby_manager.choice import VERSION_9_6
+from regnal.actors.sync_standby_manager.first_standbys import candidates
 from regnal.actors.sync_standby_manager.learning import LOOK
 from regnal.actors.sync_standby_manager.plan import (
     Electors,
@@ -77,8 +79,13 @@ def take_the_next_step(manager: SyncManager, now: Instant) -> Said:
     if manager.awaits_followers(now) and not situation.wanted:
         return _make_sure_that_commits_wait(manager, now, facts)
     match next_change(situation):
+        case WriteKey(electors=electors) if not electors.names and (
+            _awaits_the_first_standbys(manager, situation.wanted, now)
+        ):
+            return None
         case WriteKey(electors=electors, why=why):
-            return write_the_key(manager, electors, now, why, facts)
+            after = carried_over(manager, electors)
+            return write_the_key(manager, electors, now, why, facts, after)
         case SetValue(value=value) if value == manager.value and (
             now < manager.ask_again_at
         ):
@@ -87,6 +94,16 @@ def take_the_next_step(manager: SyncManager, now: Instant) -> Said:
             return _set(manager, spelled_value(manager, value), why, facts)
         case None:
             return None
+
+
+def _awaits_the_first_standbys(
+    manager: SyncManager, wanted: tuple[str, ...], now: Instant
+) -> bool:
+    """Whether one of them streams, and will be in the key when it has caught up."""
+    first = manager.first_standbys
+    if first is None or now >= manager.followers_until:
+        return False
+    return any(name in wanted for name in first.names)
 
 
 def _make_sure_that_commits_wait(
@@ -143,6 +160,8 @@ def prepare_a_standby_for_promotion(manager: SyncManager, now: Instant) -> Said:
     those who will follow it: so its first commits are not on one host alone."""
     settings = manager.settings
     if settings is None or not settings.is_synchronous or not manager.is_standby:
+        return None
+    if manager.first_standbys is not None or candidates(manager) is not None:
         return None
     wanted = PLACEHOLDER if settings.synchronous_mode_strict else ""
     if manager.is_about_to_lead:
@@ -258,7 +277,7 @@ def write_the_key(
     facts: Mapping[str, object],
     takeover_after: Seconds | None = None,
 ) -> Conclusion[SyncManager]:
-    """Any change of the key takes back that the standbys may take over."""
+    """Without `takeover_after` it takes back that standbys may take over."""
     assert manager.settings is not None
     standbys = tuple(sorted(spelled(manager, name) for name in electors.names))
     wanted = SyncState(

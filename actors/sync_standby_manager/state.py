@@ -62,6 +62,23 @@ class EarlyTakeover:
     ordered_at: Instant = 0.0
     """When the guard was told to whom to send."""
 
+    first: tuple[str, ...] = ()
+    """Whom election was told to name as our first standbys, as PostgreSQL compares names."""
+
+
+@dataclass(frozen=True, slots=True)
+class Promotion:
+    """What is prepared since our standby has the lease (`first_standbys`)."""
+
+    is_open: bool = True
+    """Whether election has yet to hear who our first standbys are."""
+
+    asked: str | None = None
+    """The value of which PostgreSQL was asked whether commits will wait by it."""
+
+    lsn: LSN | None = None
+    """Where its WAL ended when it said that they will; None: it has not."""
+
 
 @dataclass(frozen=True, slots=True)
 class SyncManager(Facts):
@@ -150,6 +167,12 @@ class SyncManager(Facts):
     takeover: EarlyTakeover = field(default_factory=EarlyTakeover)
     """Whether our standbys may take over from us."""
 
+    promotion: Promotion | None = None
+    """None: none is prepared."""
+
+    former_key: SyncState | None = None
+    """The last that was another leader's; None: none was seen."""
+
     @property
     def is_primary(self) -> bool:
         """Whether it is for us to choose."""
@@ -205,6 +228,15 @@ class SyncManager(Facts):
         return self.has_lease and self.is_standby
 
     @property
+    def is_being_promoted(self) -> bool:
+        """Whether our standby may come to take writes by a claim that names first standbys,
+        though perhaps a daemon before us has ordered that."""
+        if self.takeover.first:
+            return True
+        leads = self.cluster is not None and self.cluster.leader_name == self.member
+        return leads and self.first_standbys is not None
+
+    @property
     def followers_to_be(self) -> tuple[str, ...]:
         """The standbys that run, and will stream from us once we lead, as PostgreSQL compares
         names.  Whoever led before us may be gone, or needs longer."""
@@ -236,6 +268,15 @@ class SyncManager(Facts):
         return electors_of(self.key, self.member)
 
     @property
+    def first_standbys(self) -> Electors | None:
+        """Who may take over from us by the claim of the key, though it names nobody else;
+        None: nobody may."""
+        names, key = self.takeover.first, self.key
+        if not names and key and key.first_standbys and key.leader == self.member:
+            names = tuple(sorted(map(sender_key, key.first_standbys.names)))
+        return Electors(names) if names else None
+
+    @property
     def standbys(self) -> tuple[Standby, ...]:
         """Members that stream from us, and confirm what they have."""
         if self.postgres is None or self.cluster is None:
@@ -257,7 +298,8 @@ class SyncManager(Facts):
         """Whether whoever may take over from us has all that is acknowledged."""
         if self.settings is None or self.postgres is None or self.cluster is None:
             return False
-        return is_safe(self.situation().certain(self.value), self.electors)
+        electors = self.first_standbys or self.electors
+        return is_safe(self.situation().certain(self.value), electors)
 
     @property
     def synchronous(self) -> frozenset[str]:
@@ -312,7 +354,11 @@ class SyncManager(Facts):
         electors = self.electors
         quorum = by_quorum(self.settings, self.postgres)
         standbys = self.standbys
-        current = electors.names if electors else ()
+        first = self.first_standbys
+        current = (
+            *(electors.names if electors else ()),
+            *(first.names if first else ()),
+        )
         wanted, count = wanted_standbys(
             self.candidates if quorum else standbys,
             self.settings,
@@ -321,7 +367,7 @@ class SyncManager(Facts):
         )
         since = self.since_lsn
         return SyncSituation(
-            keys=(electors, *self.unsettled),
+            keys=(electors, *self.unsettled, *((first,) if first else ())),
             values=(self.value, *self.doubtful),
             wanted=tuple(sorted(sender_key(name) for name in wanted)),
             count=count,

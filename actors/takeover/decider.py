@@ -15,6 +15,7 @@ from regnal.messages.operations import PhaseChanged
 from regnal.messages.postgres import PostgresObserved
 from regnal.messages.settings import ConfigurationApplied
 from regnal.messages.takeover import (
+    LeaderEnded,
     LeaderFellSilent,
     LeaderHeardAgain,
     PromiseFound,
@@ -41,6 +42,7 @@ TAKEOVER = Decider(
         PhaseChanged,
         PostgresObserved,
         LeaderFellSilent,
+        LeaderEnded,
         LeaderHeardAgain,
         StanceHeard,
         ReceivingStopped,

@@ -1,12 +1,14 @@
 """How a standby learns of its leader's silence; nothing is decided here."""
 
 from regnal.actors.facts import know
-from regnal.actors.takeover.state import Promise, Takeover
+from regnal.actors.known.upstreams import host_and_port
+from regnal.actors.takeover.state import Promise, Stream, Takeover
 from regnal.messages.base import Message
 from regnal.messages.frozen import replace
 from regnal.messages.operations import Phase, PhaseChanged
-from regnal.messages.postgres import PostgresObserved
+from regnal.messages.postgres import PostgresObserved, PostgresStatus
 from regnal.messages.takeover import (
+    LeaderEnded,
     LeaderFellSilent,
     LeaderHeardAgain,
     PromiseFound,
@@ -23,11 +25,15 @@ def learn(before: Takeover, message: Message) -> Takeover:
         case PhaseChanged(phase=phase):
             return _learn_phase(known, phase)
         case PostgresObserved(status=status) if status.server_version:
-            return replace(known, server_version=status.server_version)
-        case LeaderFellSilent(leader=leader, revision=revision):
+            streamed = _streamed(known, status)
+            return replace(
+                known, server_version=status.server_version, streamed=streamed
+            )
+        case LeaderFellSilent() | LeaderEnded():
             listening = known.listening
             is_meant = listening is not None and (
-                (listening.leader, listening.revision) == (leader, revision)
+                (listening.leader, listening.revision)
+                == (message.leader, message.revision)
             )
             return replace(known, is_silent=known.is_silent or is_meant)
         case LeaderHeardAgain(leader=leader):
@@ -41,11 +47,24 @@ def learn(before: Takeover, message: Message) -> Takeover:
             return _learn_of_our_promise(known, message)
 
 
+def _streamed(known: Takeover, status: PostgresStatus) -> Stream | None:
+    receiver = status.receiver
+    if receiver is None or status.replication_state != "streaming":
+        return known.streamed
+    sender = receiver.sender_host, str(receiver.sender_port)
+    for member in known.cluster.members if known.cluster else ():
+        host, port = host_and_port(member.conn_url or "")
+        if (host.strip("[]"), port) == sender:
+            return Stream(member.name, status.timeline)
+    return None
+
+
 def _learn_phase(known: Takeover, phase: Phase) -> Takeover:
     """Other data end somewhere else."""
-    if phase not in OTHER_DATA or known.promise is None:
+    if phase not in OTHER_DATA:
         return known
-    return replace(known, promise=replace(known.promise, end=None))
+    promise = known.promise and replace(known.promise, end=None)
+    return replace(known, promise=promise, streamed=None)
 
 
 OTHER_DATA: tuple[Phase, ...] = (

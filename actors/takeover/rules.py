@@ -8,7 +8,8 @@ the takeover only while `/sync` has the revision that the promises name, and a p
 ends only when it has another: there is no time in it.
 
 Whom `/sync` names has received from this very leader since: what it has is a beginning of
-the leader's WAL, and whoever has more has all that the others have.
+the leader's WAL, and whoever has more has all that the others have.  The first standbys of a
+new leader need not have, and show otherwise that they lack nothing (`has_the_beginning`).
 """
 
 from regnal.actors.rule_list import Conclusion
@@ -149,7 +150,7 @@ def take_over(known: Takeover, now: Instant) -> Conclusion[Takeover] | None:
     if not known.can_promise or known.due == key.revision:
         return None
     promised = [other for other in known.others if other.says == "promised"]
-    if not has_the_votes(end, promised, key):
+    if not has_the_votes(end, promised, key) or not has_the_beginning(known, end, key):
         return None
     better = [other for other in promised if _is_better_placed(other, end, known)]
     facts = {"end": end, "promised": promised, "sync": key}
@@ -175,6 +176,17 @@ def has_the_votes(end: LSN, promised: list[Stance], key: SyncState) -> bool:
     """Whether `quorum` others in the key have promised, and are not ahead."""
     level = [one for one in promised if one.lsn <= end]
     return len(level) >= key.quorum
+
+
+def has_the_beginning(known: Takeover, end: LSN, key: SyncState) -> bool:
+    """Whether we have all that was acknowledged before the leader's promotion.  What it
+    acknowledged since, each of its first standbys has confirmed."""
+    first, streamed = key.first_standbys, known.streamed
+    if first is None:
+        return True
+    if streamed is None or streamed.member not in (key.leader, first.former_leader):
+        return False  # our positions may be those of another history
+    return streamed.timeline >= first.timeline and end >= first.lsn
 
 
 RULES = (

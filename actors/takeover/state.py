@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from regnal.actors.facts import Facts
-from regnal.messages.base import LSN, Instant, MemberName
+from regnal.messages.base import LSN, Instant, MemberName, Timeline
 from regnal.messages.cluster import Revision, SyncState
 from regnal.messages.operations import Phase
 from regnal.messages.probes import ProbeTarget
@@ -28,10 +28,21 @@ class Promise:
 
 
 @dataclass(frozen=True, slots=True)
+class Stream:
+    """From whom our standby receives WAL, and of which timeline."""
+
+    member: MemberName
+    timeline: Timeline
+
+
+@dataclass(frozen=True, slots=True)
 class Takeover(Facts):
     """The key that lets us take over, the silence, and who has promised what."""
 
     server_version: int = 0
+    streamed: Stream | None = None
+    """When it was last seen to stream; None: it was not, or from no member."""
+
     listening: ListenForLeader | None = None
     """Whom we were told to listen for last; None: nobody, or it is to be said anew."""
 
@@ -64,8 +75,8 @@ class Takeover(Facts):
     def key(self) -> SyncState | None:
         """`/sync`, while it lets us take over from the leader; None: it does not."""
         cluster = self.cluster
-        sync = cluster.sync if cluster else None
-        if cluster is None or sync is None or sync.takeover_after is None:
+        sync = cluster.sync.for_takeovers if cluster and cluster.sync else None
+        if cluster is None or sync is None:
             return None
         if sync.leader is None or sync.leader != cluster.leader_name:
             return None

@@ -20,7 +20,7 @@ from typing import NamedTuple, TypeAlias
 from pydantic import ValidationError
 
 from regnal.bridges.contract import Clock, Voice
-from regnal.bridges.guard.bridge import beat_address
+from regnal.bridges.guard.bridge import beat_address, revision_word
 from regnal.bridges.guard.guard_process import (
     BEATS_PER_SILENCE,
     PACKET,
@@ -31,6 +31,7 @@ from regnal.messages.base import Command, Instant, MemberName, Seconds
 from regnal.messages.envelope import Envelope, PartName
 from regnal.messages.takeover import (
     IgnoreBeats,
+    LeaderEnded,
     LeaderFellSilent,
     LeaderHeardAgain,
     ListenForLeader,
@@ -129,6 +130,8 @@ class BeatsBridge:
         after = self._listening.message.after if self._listening else None
         if after is not None:
             pauses.append(after / BEATS_PER_SILENCE)
+        if after is not None and not self._is_silent:
+            pauses.append(max(0.0, self._heard_at + after - self._clock()))
         if self._telling is not None:
             pauses.append(max(0.0, self._tell_at - self._clock()))
         return min(pauses, default=None)
@@ -198,6 +201,8 @@ class BeatsBridge:
             word, _, rest = (opened(self.key, packet) or "").partition(" ")
             if word == "beat":
                 self._answer(heard, sender, rest)
+            elif word == "ended":
+                self._hear_the_last_word(rest)
             elif word == "stance":
                 self._hear(rest)
 
@@ -215,6 +220,16 @@ class BeatsBridge:
         word = "missed" if self._is_silent else "heard"
         with contextlib.suppress(OSError):
             heard.sendto(sealed(self.key, f"{word} {number}"), sender)
+
+    def _hear_the_last_word(self, word: str) -> None:
+        """Of another `sync` it says nothing: that leader may take writes again."""
+        order = self._listening
+        if order is None or order.message.revision is None or self._is_silent:
+            return
+        leader, revision = order.message.leader, order.message.revision
+        if word == f"{revision_word(revision)} {leader.encode().hex()}":
+            self._is_silent = True
+            self._voice.say(LeaderEnded(leader=leader, revision=revision), order)
 
     def _miss_the_leader(self, late_by: Seconds) -> None:
         order = self._listening

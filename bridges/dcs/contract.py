@@ -15,6 +15,7 @@ from regnal.messages.base import Instant, JsonText, MemberName, Seconds
 from regnal.messages.cluster import (
     ClusterView,
     FailsafeMember,
+    FirstStandbys,
     HistoryLine,
     LeaderStatus,
     Revision,
@@ -75,6 +76,8 @@ class SyncDraft(NamedTuple):
     quorum: int
     takeover_after: Seconds | None = None
     """None: the standbys wait for the end of the lease."""
+
+    first_standbys: FirstStandbys | None = None
 
 
 class Reader(Protocol):

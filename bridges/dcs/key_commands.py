@@ -114,7 +114,13 @@ def _write(store: Store, command: WriteCommand, view: ClusterView | None) -> Key
             )
             return store.write_failover(draft, revision, deadline)
         case WriteSync(leader=leader, standbys=standbys, if_revision=revision):
-            sync = SyncDraft(leader, standbys, command.quorum, command.takeover_after)
+            sync = SyncDraft(
+                leader,
+                standbys,
+                command.quorum,
+                command.takeover_after,
+                command.first_standbys,
+            )
             return store.write_sync(sync, revision, deadline)
         case DeleteSync(if_revision=revision):
             return store.delete_sync(revision, deadline)

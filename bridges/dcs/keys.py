@@ -11,6 +11,8 @@ from functools import lru_cache
 from math import inf
 from typing import Any, NamedTuple
 
+from pydantic import ValidationError
+
 from regnal.bridges.dcs.contract import FailoverDraft, SyncDraft
 from regnal.bridges.dcs.json_values import (
     clean,
@@ -26,6 +28,7 @@ from regnal.messages.cluster import (
     ClusterView,
     FailoverRequest,
     FailsafeMember,
+    FirstStandbys,
     HistoryLine,
     LeaderStatus,
     LeaderView,
@@ -146,6 +149,8 @@ def sync_document(draft: SyncDraft) -> JsonText:
     }
     if draft.takeover_after is not None:
         fields["takeover_after"] = draft.takeover_after
+    if draft.first_standbys is not None:
+        fields["first_standbys"] = draft.first_standbys.model_dump()
     return compact(fields)
 
 
@@ -208,7 +213,18 @@ def _sync(key: StoredKey | None) -> SyncState | None:
         quorum=(number_of(data.get("quorum")) or 0) if leader else 0,
         revision=key.revision,
         takeover_after=_takeover_after(data.get("takeover_after")),
+        first_standbys=_first_standbys(data.get("first_standbys")),
     )
+
+
+def _first_standbys(value: Any) -> FirstStandbys | None:
+    """What is not whole lets nobody take over."""
+    if not isinstance(value, dict) or not _takeover_after(value.get("takeover_after")):
+        return None
+    try:
+        return FirstStandbys.model_validate(value)
+    except ValidationError:
+        return None
 
 
 def _takeover_after(value: Any) -> float | None:

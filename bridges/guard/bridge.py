@@ -24,6 +24,7 @@ from regnal.bridges.guard.connection import (
 from regnal.bridges.guard.hearing import QUIET_AFTER, STOPS_AFTER, judged
 from regnal.bridges.guard.record import GuardRecord
 from regnal.messages.base import Command, Instant, MemberName, Message, Seconds
+from regnal.messages.cluster import Revision
 from regnal.messages.envelope import Envelope, PartName
 from regnal.messages.fencing import (
     ArmGuard,
@@ -46,6 +47,9 @@ ATTEMPTS = 3
 
 PAUSE: Seconds = 0.5
 """Between two attempts."""
+
+FIRST_LOOK: Seconds = 0.002
+"""At the standbys, after another order about beats: a promotion may wait for their answer."""
 
 RETRY_EVERY: Seconds = 2.0
 """After it was said that the guard does not work."""
@@ -97,6 +101,9 @@ class GuardBridge:
 
         self._heard_at: Instant = 0.0
         """When the youngest beat was sent that enough of them answered, as last seen."""
+
+        self._haste: Seconds = math.inf
+        """Until the next look at them, as long as not all have answered a new order."""
 
         self._is_armed = False
         self._has_failed = False
@@ -229,7 +236,7 @@ class GuardBridge:
                 if word is not None:
                     self._connection.ask(word)
                     self._beats_are_given = True
-                    self._heard = None
+                    self._heard, self._haste = None, FIRST_LOOK
                     if isinstance(order.message, SendBeats):
                         said.append(BeatsBegun(binding=order.message.binding))
                     else:
@@ -253,6 +260,7 @@ class GuardBridge:
                 str(order.needed),
                 "1" if order.binding else "0",
                 repr(since),
+                "-" if order.revision is None else revision_word(order.revision),
                 self._beats_from[1].hex() or "00",
                 self._beats_from[0].encode().hex() or "00",
                 *(beat_address(target.api_url) for target in order.to),
@@ -268,6 +276,7 @@ class GuardBridge:
         found = self._connection.heard()
         self._heard_at = found.youngest
         heard = judged(order, found, self._clock())
+        self._haste = math.inf if heard.heard == "all" else self._haste * 1.5
         if heard != self._heard:
             self._heard = heard
             said.append(heard)
@@ -310,7 +319,7 @@ class GuardBridge:
             return RETRY_EVERY
         order = self._beats.message if self._beats else None
         if isinstance(order, SendBeats):
-            pause = order.after / guard_process.BEATS_PER_SILENCE
+            pause = min(order.after / guard_process.BEATS_PER_SILENCE, self._haste)
             # What is to be done when too few answer has little time.
             quiet_in = self._heard_at + order.after * QUIET_AFTER - self._clock()
             return min(pause, quiet_in) if quiet_in > 0 else pause
@@ -340,6 +349,11 @@ def _word(order: ArmGuard | DisarmGuard) -> str:
     end = order.deadline if order.lease_until is None else order.lease_until
     verb = "keep" if order.unless_armed else "arm"
     return f"{verb} {order.deadline!r} {end!r} {order.postmaster_pid or 0}"
+
+
+def revision_word(revision: Revision) -> str:
+    """As the guard's last word has it."""
+    return str(revision).encode().hex() or "00"
 
 
 def beat_address(api_url: str) -> str:

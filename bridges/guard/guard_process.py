@@ -10,12 +10,12 @@ nobody to fence.  The protocol is one packet per word on a Unix socket (SEQPACKE
                            END is when the lease ends, PID the postmaster (0: unknown)
     keep DEADLINE END PID  the same, unless armed already
     disarm                 fence nobody
-    beats AFTER NEEDED BINDING SINCE KEY NAME HOST/PORT ...
-                           send beats to these standbys, from the member NAME.  While BINDING is 1, whoever is
-                           armed also fences before NEEDED of them have not answered for
-                           AFTER seconds: the others may take over then.  SINCE is when
-                           they answered last, as far as is known
-    silence                send none
+    beats AFTER NEEDED BINDING SINCE REVISION KEY NAME HOST/PORT ...
+                           send beats to these standbys, from the member NAME.  While
+                           BINDING is 1, whoever is armed also fences before NEEDED of them
+                           have not answered for AFTER seconds: the others may take over
+                           then.  SINCE is when they answered last, as far as is known
+    silence                say the last word, and send none
     heard                  when the youngest beat was sent that NEEDED have answered, the
                            same of all, and whether one says that it misses us
     hello                  who is there: PROTOCOL and our pid
@@ -23,6 +23,10 @@ nobody to fence.  The protocol is one packet per word on a Unix socket (SEQPACKE
 and each is answered `ok ...` or `error TEXT`.  Whoever connects last is obeyed: that
 is how a restarted daemon takes the guard over, without a moment unguarded.  `disarm`
 means the same in every protocol there will be, so that any daemon can end any guard.
+
+The last word tells the standbys that PostgreSQL has ended, and stays so while `sync` has
+REVISION (`-`: there is none to say): they need not wait for our silence.  It is said, too, after
+PostgreSQL was fenced, and when it is gone and no daemon is left to start it.
 
 When nobody is connected any more it ends as soon as there is nothing left to fence; on
 SIGTERM without waiting whether something turns up.
@@ -42,7 +46,7 @@ import time
 from _blake2 import blake2b  # hashlib would bring OpenSSL along
 from collections.abc import Iterator, Sequence
 
-PROTOCOL = "3"
+PROTOCOL = "4"
 CLOCK_BOOTTIME = 7
 TFD_TIMER_ABSTIME = 1
 MCL_CURRENT_AND_FUTURE = 3
@@ -77,6 +81,15 @@ SEAL = 16
 
 BEATS_PER_SILENCE = 8
 """Sent in the time after which a standby may take over."""
+
+FIRST_PAUSE = 0.005
+"""Seconds, doubled with each of the first beats: a promotion may wait for an answer."""
+
+LAST_WORDS = 3
+"""Datagrams; if all are lost the standbys wait for our silence."""
+
+GONE_FOR = 0.05
+"""Seconds without a daemon and without a server, after which the standbys are told."""
 
 ENDS_AFTER = 7 / 8
 """Of that time, from the youngest beat that enough standbys answered."""
@@ -119,6 +132,8 @@ class Standbys:
         self._heard = [heard_at] * count
         self._misses = [False] * count
         self._sent: dict[int, float] = {}
+        self.has_ended = False
+        """Whether they were told that PostgreSQL has: it is too late for ever."""
 
     @property
     def youngest(self) -> float:
@@ -145,6 +160,16 @@ class Standbys:
         """Seconds between two beats."""
         return self._after / BEATS_PER_SILENCE
 
+    @property
+    def next_pause(self) -> float:
+        """Seconds from the beat that was sent last to the next."""
+        return min(self.pause, FIRST_PAUSE * 2.0 ** len(self._sent))
+
+    def end(self) -> None:
+        """They may take over from now on, whatever they have answered or still do."""
+        self.has_ended = True
+        self._heard = [0.0] * len(self._heard)
+
     def know(self, standby: int, before: "Standbys", as_number: int) -> None:
         """What is known of a standby that an earlier order had beats sent to, too."""
         self._heard[standby] = max(self._heard[standby], before._heard[as_number])
@@ -157,7 +182,7 @@ class Standbys:
 
     def answered(self, standby: int, number: int, *, hears: bool) -> None:
         at = self._sent.get(number)
-        if at is None:
+        if at is None or self.has_ended:
             return
         self._misses[standby] = not hears
         if hears:
@@ -178,6 +203,9 @@ class Beats:
         `HOST/PORT`.  Raises OSError and ValueError."""
         self.standbys = standbys
         self.order = order
+        self.revision = "-"
+        """In hexadecimal digits, for the last word."""
+
         self._targets = tuple(targets)
         self._key, self._name = bytes.fromhex(who[0]), who[1]
         self._next_at = 0.0
@@ -216,12 +244,24 @@ class Beats:
         at = now()
         if at < self._next_at:
             return
-        self._next_at = at + self.standbys.pause
         if silent:
+            self._next_at = at + self.standbys.pause
             return
         self._number += 1
         self.standbys.sent(self._number, at)
-        packet = sealed(self._key, f"beat {self._number} {self._name}")
+        self._next_at = at + self.standbys.next_pause
+        self._send(f"beat {self._number} {self._name}")
+
+    def say_the_last_word(self) -> None:
+        """Once, and only where it is known which `sync` lets them take over."""
+        if self.revision == "-" or self.standbys.has_ended:
+            return
+        self.standbys.end()
+        for _ in range(LAST_WORDS):
+            self._send(f"ended {self.revision} {self._name}")
+
+    def _send(self, text: str) -> None:
+        packet = sealed(self._key, text)
         for one in self._sockets:
             try:  # noqa: SIM105 - contextlib would be one more import
                 one.send(packet)
@@ -387,10 +427,21 @@ class Guard:
             case ["disarm"]:
                 self._disarm()
                 return b"ok"
-            case ["beats", after, needed, binding, since, key, name, *targets]:
-                order = after, needed, binding, since
+            case [
+                "beats",
+                after,
+                needed,
+                binding,
+                since,
+                revision,
+                key,
+                name,
+                *targets,
+            ]:
+                order = after, needed, binding, since, revision
                 return self._beat(order, (key, name), targets)
             case ["silence"]:
+                self._say_the_last_word()
                 self._be_silent()
                 return b"ok"
             case ["heard"] if self._beats is not None:
@@ -437,14 +488,17 @@ class Guard:
 
     def _beat(
         self,
-        order: tuple[str, str, str, str],
+        order: tuple[str, str, str, str, str],
         who: tuple[str, str],
         targets: list[str],
     ) -> bytes:
-        """The same order but for BINDING and SINCE goes on where it was."""
-        after, needed, binding, since = order
+        """The same order but for BINDING, SINCE and REVISION goes on where it was."""
+        after, needed, binding, since, revision = order
+        has_ended = self._beats is not None and self._beats.standbys.has_ended
+        if has_ended and binding == "1":
+            return b"ok"  # the last word stands until nobody may take over
         same = " ".join((after, needed, *who, *targets))
-        if self._beats is None or self._beats.order != same:
+        if self._beats is None or self._beats.order != same or has_ended:
             try:
                 silence, heard_at = float(after), float(since)
                 if not (0 < silence < FARTHEST and 0 < int(needed) <= len(targets)):
@@ -452,7 +506,7 @@ class Guard:
                 standbys = Standbys(len(targets), int(needed), silence, heard_at)
                 beats = Beats(who, targets, standbys, same)
             except ValueError:
-                return b"error beats AFTER NEEDED BINDING SINCE KEY NAME HOST/PORT"
+                return b"error beats AFTER NEEDED BINDING SINCE REVISION KEY NAME HOST/PORT"
             except OSError as error:
                 return f"error {error.strerror}".encode()
             if self._beats is not None:
@@ -460,7 +514,12 @@ class Guard:
             self._be_silent()
             self._beats = beats
         self._is_bound = binding == "1"
+        self._beats.revision = revision
         return b"ok"
+
+    def _say_the_last_word(self) -> None:
+        if self._beats is not None and self._is_bound:
+            self._beats.say_the_last_word()
 
     def _be_silent(self) -> None:
         if self._beats is not None:
@@ -471,14 +530,17 @@ class Guard:
 
     def has_nothing_to_fence(self, patience: float) -> bool:
         """Whether no server was there for so long, now that nobody gives orders."""
-        if not self.is_armed:
+        if not self.is_armed and not self._is_bound:
             return True
         if self._find() or self._is_any_server_there():
             self._vacant_since = None
-            return False
+            return not self.is_armed
         if self._vacant_since is None:
             self._vacant_since = now()
-        return now() >= self._vacant_since + patience
+        if self._is_bound and now() < self._vacant_since + GONE_FOR:
+            return False
+        self._say_the_last_word()
+        return not self.is_armed or now() >= self._vacant_since + patience
 
     def _is_any_server_there(self) -> bool:
         """One that has written no pid file yet, or a backend without its postmaster."""
@@ -503,6 +565,7 @@ class Guard:
         # Armed first: whatever the search meets, the deadline stands.
         self._deadline, self._end = instants
         self._ordered_at = now()
+        self._vacant_since = None
         self._alarm.set(max(instants[0], 0.001))
         # Held open while PostgreSQL certainly is the one that we know: at the
         # deadline nobody else can be hit.
@@ -572,6 +635,8 @@ class Guard:
         if patience <= 0 or not postmaster.has_ended(patience):
             family = _kill_family(postmaster)
         left = self._sweep(postmaster, family, now())
+        if not left:
+            self._say_the_last_word()
         self._write_down(postmaster.pid, deadline, began_at, left)
         for target in (postmaster, *family):
             target.close()
@@ -743,7 +808,7 @@ def serve(listener: socket.socket, guard: Guard) -> None:
         # are instants, so an order cannot be worth more than when it was given.
         pause = None if connection else LOOK_AGAIN
         if beating is not None:
-            pause = min(LOOK_AGAIN, beating.due_in)
+            pause = min(LOOK_AGAIN if connection else GONE_FOR, beating.due_in)
         for fd, _ in poll.poll(None if pause is None else pause * 1000):
             if fd == listener.fileno():
                 newer = _accept(listener)

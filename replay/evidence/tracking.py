@@ -79,6 +79,7 @@ MARKED = frozenset(
         "postmaster_exited",
         "replication_ended",
         "leader_fell_silent",
+        "leader_ended",
         "receiving_stopped",
         "takeover_due",
         "postgres_started",

@@ -157,7 +157,7 @@ def _heard_until(evidence: Evidence, reign: Reign) -> Moment | None:
     if due is None or due.data.get("leader") != reign.holder:
         return None
     silent = evidence.last(due.moment - DEFAULT_TTL, due.moment, "leader_fell_silent")
-    if silent is None:
+    if silent is None or silent.data.get("revision") != due.data.get("revision"):
         return None
     allowed = evidence.settings(silent.member, silent.moment).get("takeover_after")
     return silent.moment - float(allowed or TAKEOVER_AFTER)

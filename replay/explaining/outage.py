@@ -14,6 +14,7 @@ NOTICED_BY = (
     "backend_crashed",
     "replication_ended",
     "leader_fell_silent",
+    "leader_ended",
     "leader_lost",
     "shutdown_requested",
     "demote_postgres",

@@ -32,6 +32,7 @@ from regnal.messages.postgres import (
     RestartPostgres,
     RewindPostgres,
     RunPrePromote,
+    SetSynchronousStandbys,
     StartPostgres,
     StopPostgres,
     SynchronousStandbysSet,
@@ -107,13 +108,17 @@ def answer(command: Command, server: Server) -> Message:
     raise AssertionError(command)
 
 
-def standbys_set(value: str, server: Server) -> SynchronousStandbysSet:
-    """The answer to `SetSynchronousStandbys`, once PostgreSQL was told to read its files."""
-    asks = bool(value) and server.role == "primary"
+def standbys_set(
+    command: SetSynchronousStandbys, server: Server
+) -> SynchronousStandbysSet:
+    """The answer, once PostgreSQL was told to read its files."""
+    waits = None
+    if command.value and server.role == "primary":
+        waits = server.commits_wait
+    elif command.before_promotion and server.received_lsn is not None:
+        waits = server.commits_wait or None
     return SynchronousStandbysSet(
-        value=value,
-        lsn=server.lsn,
-        commits_wait=server.commits_wait if asks else None,
+        value=command.value, lsn=server.lsn, commits_wait=waits
     )
 
 

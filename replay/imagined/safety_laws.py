@@ -77,6 +77,9 @@ def law_of_takeover(
 ) -> str | None:
     """Law 4, when the store replaces a leader whose lease has not ended.  `sync`: the key
     that it then replaces, too; `promised`: who receives nothing while that is in force."""
+    if sync is not None and sync.leader == name:
+        return None  # whom it has handed the lease to was not promoted
+    sync = sync and (sync.for_takeovers or sync)
     voters = sync.standbys if sync else ()
     count = len([one for one in promised if one in voters])
     if sync is None or count <= sync.quorum:
@@ -137,9 +140,10 @@ def law_of_electors(
     `value` is the leader's synchronous_standby_names: `count` of `named` must have a
     row before it is acknowledged.
     """
-    if not key.standbys:
+    voters = (key.for_takeovers or key).standbys
+    if not voters:
         return None
-    together = {name.lower() for name in (*key.standbys, *named)}
+    together = {name.lower() for name in (*voters, *named)}
     if len(together) > key.quorum + count:
         return f"law 4: {value!r} lets rows be acknowledged that /sync does not protect"
     having = sum(has_everything(name) for name in key.standbys)

@@ -131,6 +131,7 @@ def written(command: WriteCommand, revision: int) -> Any:
                 quorum=quorum,
                 revision=revision,
                 takeover_after=command.takeover_after,
+                first_standbys=command.first_standbys,
             )
         case WriteHistory(lines=lines):
             return lines

@@ -12,6 +12,7 @@ from typing import NamedTuple
 from regnal.bridges.guard.guard_process import Standbys
 from regnal.bridges.guard.hearing import QUIET_AFTER, Heard, judged
 from regnal.messages.base import MemberName
+from regnal.messages.cluster import Revision
 from regnal.messages.takeover import (
     ListenForLeader,
     SendBeats,
@@ -52,6 +53,9 @@ class Beats(NamedTuple):
     are_answered_late: bool = False
     """Whether answers may be on their way, to beats from before something was lost."""
 
+    has_ended: bool = False
+    """Whether the guard has said its last word."""
+
 
 class Ear(NamedTuple):
     """What a daemon hears of leaders, and of other standbys."""
@@ -66,6 +70,11 @@ class Ear(NamedTuple):
     def leader(self) -> MemberName | None:
         """Whose beats it answers; None: nobody's."""
         return self.listening.value.leader if self.listening else None
+
+    @property
+    def revision(self) -> Revision | None:
+        """Of the `/sync` by which it may take over; None: it may not."""
+        return self.listening.value.revision if self.listening else None
 
     @property
     def is_open(self) -> bool:
@@ -92,8 +101,10 @@ class Ear(NamedTuple):
 
 def begun(order: Token[SendBeats], known: Beats | None) -> Beats:
     """What is sent by this order.  What was heard of a standby is remembered."""
+    if known is not None and known.has_ended and order.value.binding:
+        return known._replace(is_heeded=True, told=None)
     if known is not None and known.order.value.unbound == order.value.unbound:
-        return known._replace(order=order, is_heeded=True, told=None)
+        return known._replace(order=order, is_heeded=True, told=None, has_ended=False)
     limit = ceil(order.value.after)
     heard = {one.name: one for one in known.answers} if known is not None else {}
     answers = []
@@ -102,6 +113,13 @@ def begun(order: Token[SendBeats], known: Beats | None) -> Beats:
         answers.append(one._replace(age=min(one.age, limit)))
     are_lost = known is not None and known.are_lost
     return Beats(order, tuple(answers), are_lost=are_lost)
+
+
+def at_an_end(beats: Beats) -> Beats:
+    """After the last word it is as if nobody had answered for long."""
+    limit = ceil(beats.order.value.after)
+    answers = tuple(one._replace(age=limit) for one in beats.answers)
+    return beats._replace(answers=answers, told=None, has_ended=True)
 
 
 def later(beats: Beats, seconds: int, heard: frozenset[MemberName]) -> Beats:

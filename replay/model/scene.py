@@ -31,6 +31,7 @@ from regnal.messages.store import ReadCluster
 from regnal.messages.takeover import (
     BeatsBegun,
     IgnoreBeats,
+    LeaderEnded,
     ListenForLeader,
     PromiseFound,
     ReceiveAgain,
@@ -44,13 +45,14 @@ from regnal.replay.imagined.keys import Keys
 from regnal.replay.imagined.operator import standbys_set
 from regnal.replay.imagined.postgres import control_of, is_acknowledged
 from regnal.replay.imagined.store import StoreCommand
-from regnal.replay.model.beats import Ear, begun, must_end
+from regnal.replay.model.beats import Ear, at_an_end, begun, must_end
 from regnal.replay.model.daemon import Daemons, Heard
 from regnal.replay.model.operator import OPERATIONS
 from regnal.replay.model.postgres import (
     Server,
     ended,
     has_diverged,
+    names_read,
     status,
 )
 from regnal.replay.model.state import Host, Operation, Probe, Request, State
@@ -298,6 +300,20 @@ class Scene:
             control=control_of(self.hosts[index].server),
         )
 
+    def say_the_last_word(self, index: int) -> None:
+        """Of its guard, to all that would hear a beat: PostgreSQL has ended."""
+        beats = self.hosts[index].beats
+        revision = beats.order.value.revision if beats else None
+        if beats is None or revision is None or beats.has_ended:
+            return
+        ended = LeaderEnded(leader=self.around.names[index], revision=revision)
+        for standby, host in enumerate(self.hosts):
+            ear, is_meant = host.ear, host.ear.revision == revision
+            if is_meant and not ear.is_silent and self.hears(standby, index):
+                self.change(standby, ear=ear._replace(is_silent=True))
+                self.event(standby, ended)
+        self.change(index, beats=at_an_end(beats))
+
     # The store.
 
     def change_keys(self, **fields: Any) -> None:
@@ -355,14 +371,15 @@ class Scene:
                 self._read(index)
             case ProbePeers():
                 self._probe(index, order, command)
-            case SetSynchronousStandbys(value=value):
-                self._set_standbys(index, value)
+            case SetSynchronousStandbys():
+                self._set_standbys(index, command)
             case CancelOperation():
                 self._cancel(index)
             case SendBeats(binding=binding):
                 self.change(index, beats=begun(order, host.beats))  # type: ignore[arg-type]
                 self.tell(index, BeatsBegun(binding=binding))
             case StopBeats():
+                self.say_the_last_word(index)
                 self.change(index, beats=None)
                 self.tell(index, StandbysHeard(heard="few", write_until=None))
             case ListenForLeader():
@@ -418,13 +435,15 @@ class Scene:
         due_in = 0 if there else ceil(command.timeout)
         self.change(index, probe=Probe(order, 0, due_in))  # type: ignore[arg-type]
 
-    def _set_standbys(self, index: int, value: str) -> None:
-        """Commits go by it when the checkpointer has read it, which is a move of its own."""
+    def _set_standbys(self, index: int, command: SetSynchronousStandbys) -> None:
+        """Commits go by it when the checkpointer has read it, which is a move of its own;
+        before a promotion it is waited for."""
         server = self.hosts[index].server
         if server.phase != "up":
             return
-        self.server(index, server._replace(synchronous_standby_names=value))
-        self.tell(index, standbys_set(value, self.hosts[index].server))
+        server = server._replace(synchronous_standby_names=command.value)
+        self.server(index, names_read(server) if command.before_promotion else server)
+        self.tell(index, standbys_set(command, self.hosts[index].server))
         self.observe(index)
 
     def _cancel(self, index: int) -> None:

@@ -74,13 +74,21 @@ def silence_dues(around: Surroundings, state: State) -> Iterator[int]:
 def _guard(around: Surroundings, state: State, index: int) -> Iterator[Made]:
     """It has its deadline from its standbys, too, as long as it is armed."""
     host = state.hosts[index]
-    if host.beats is None or host.guard is None or not host.server.running:
+    if host.beats is None:
+        return
+    is_vacant = host.daemon is None and not host.server.running
+    if is_vacant and host.beats.order.value.revision and not host.beats.has_ended:
+        scene = Scene(around, state)
+        scene.say_the_last_word(index)
+        yield Move("the guard says that PostgreSQL has ended", index), scene
+    if host.guard is None or not host.server.running:
         return
     if around.ends_in_time and must_end(host.beats):
         scene = Scene(around, state)
         check_silence(scene, index)
         scene.change(index, guard=None)
         scene.crash(index)
+        scene.say_the_last_word(index)
         yield Move("the guard ends PostgreSQL before standbys take over", index), scene
 
 

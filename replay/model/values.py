@@ -54,6 +54,7 @@ FORGOTTEN_AFTER: dict[str, float] = {
     "must_lead_by": 0,
     "ask_again_at": 0,
     "answer_by": 0,
+    "first_standbys_by": 0,
     "wake_at": 0,
     "until": 0,
     "lease_until": 0,
@@ -91,6 +92,7 @@ ROUNDED_UP = frozenset(
         "may_try_at",
         "look_until",
         "ask_again_at",
+        "first_standbys_by",
     }
 )
 """Limits within a second: time passes in whole seconds, so that the next one counts."""

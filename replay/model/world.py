@@ -409,6 +409,7 @@ class World:
             check_fencing(scene, index)
             scene.change(index, guard=None)
             scene.crash(index)
+            scene.say_the_last_word(index)
             yield Move("the guard's deadline passes", index), scene
 
     def _bridges(self, state: State, index: int) -> Iterator[Made]:

@@ -15,6 +15,7 @@ from regnal.messages.envelope import Envelope
 from regnal.messages.takeover import (
     BeatsBegun,
     IgnoreBeats,
+    LeaderEnded,
     LeaderFellSilent,
     LeaderHeardAgain,
     ListenForLeader,
@@ -83,6 +84,7 @@ class SimulatedBeats:
                 begun = BeatsBegun(binding=order.binding)
                 self._member.say(daemon, "guard", begun, envelope)
             case StopBeats():
+                self.say_the_last_word()
                 self._beating = None
                 silence = StandbysHeard(heard="few", write_until=None)
                 self._member.say(daemon, "guard", silence, envelope)
@@ -94,6 +96,23 @@ class SimulatedBeats:
         """The guard ends: with its host, or since nobody needs it any more."""
         self._beating = None
 
+    def say_the_last_word(self) -> None:
+        """PostgreSQL has ended."""
+        beating, me = self._beating, self._member.name
+        if beating is None or beating.order.revision is None:
+            return
+        if beating.standbys.has_ended:
+            return
+        beating.standbys.end()
+        ended = LeaderEnded(leader=me, revision=beating.order.revision)
+        for target in beating.order.to:
+            self._send(me, target.name, partial(self._end_is_heard, target.name, ended))
+
+    def _end_is_heard(self, name: MemberName, ended: LeaderEnded) -> None:
+        ear = self._ears.get(name)
+        if ear is not None:
+            ear.hear_the_last_word(ended)
+
     def look(self) -> None:
         """A guard that could not run sees first whether it is late."""
         if self._beating is not None:
@@ -101,7 +120,11 @@ class SimulatedBeats:
 
     def _obey(self, order: SendBeats) -> None:
         known = self._beating
-        if known is not None and known.order.unbound == order.unbound:
+        has_ended = known is not None and known.standbys.has_ended
+        if known is not None and has_ended and order.binding:
+            known.told = None
+            return
+        if known is not None and known.order.unbound == order.unbound and not has_ended:
             known.order, known.told = order, None
             return
         standbys = Standbys(len(order.to), order.needed, order.after, 0.0)
@@ -117,9 +140,13 @@ class SimulatedBeats:
         if self._beating is not beating:
             return
         scheduler, me = self._world.scheduler, self._member.name
-        scheduler.after(beating.standbys.pause, lambda: self._beat(beating))
+        sends = self._world.hosts[me].runs and not beating.is_too_late(scheduler.now)
+        pause = beating.standbys.next_pause if sends else beating.standbys.pause
+        scheduler.after(pause, lambda: self._beat(beating))
         if not self._world.hosts[me].runs:
             return
+        if self._member.daemon is None and not self._world.postgres[me].running:
+            self.say_the_last_word()
         if not self._is_needed(beating):
             self.end()
             return
@@ -238,6 +265,14 @@ class SimulatedEar:
             self._is_heard_again = True
             self._member.say(self._daemon, "beats", LeaderHeardAgain(leader=leader))
         return not self._is_silent
+
+    def hear_the_last_word(self, ended: LeaderEnded) -> None:
+        order = self._listening
+        if not self._runs or order is None or self._is_silent:
+            return
+        if (order.leader, order.revision) == (ended.leader, ended.revision):
+            self._is_silent = True
+            self._member.say(self._daemon, "beats", ended)
 
     def _miss(self, order: ListenForLeader) -> None:
         scheduler = self._world.scheduler

@@ -7,6 +7,7 @@ from regnal.messages.cluster import Revision
 from regnal.messages.envelope import Envelope
 from regnal.messages.postgres import (
     AdvanceSlot,
+    CheckpointPostgres,
     CreateSlot,
     DropSlot,
     ObservePostgres,
@@ -62,8 +63,8 @@ class SimulatedTuner:
         match envelope.message:
             case ObservePostgres():
                 self._later(LOOK, lambda: self._observe(envelope))
-            case SetSynchronousStandbys(value=value):
-                self._later(RELOAD, lambda: self._set_standbys(value, envelope))
+            case SetSynchronousStandbys() as order:
+                self._later(RELOAD, lambda: self._set_standbys(order, envelope))
             case CreateSlot() | DropSlot() | AdvanceSlot():
                 self._later(LOOK, lambda: self._change_slot(envelope))
             case StopReceiving() as command:
@@ -88,21 +89,28 @@ class SimulatedTuner:
     def _observe(self, envelope: Envelope[Command]) -> None:
         self._world.observe(self._member.name, envelope)
 
-    def _set_standbys(self, value: str, envelope: Envelope[Command]) -> None:
-        server = self._world.postgres[self._member.name]
+    def _set_standbys(
+        self, order: SetSynchronousStandbys, envelope: Envelope[Command]
+    ) -> None:
+        server, value = self._world.postgres[self._member.name], order.value
         if not server.is_open:
             refused = SynchronousStandbysRefused(value=value, error="simulated")
             self._say(refused, envelope)
             return
         server.synchronous_standby_names = value
-        server.read_standby_names()
+        # A standby whose checkpoints are slow is in the middle of a restartpoint.
+        is_slow = CheckpointPostgres in self._world.hosts[self._member.name].extra
+        if not (order.before_promotion and is_slow):
+            server.read_standby_names()
         is_seen = server.commits_wait or not value or server.role == "standby"
         delay = 0.0 if is_seen else LOOKED_FOR
-        self._later(delay, lambda: self._tell_of_standbys(value, envelope))
+        self._later(delay, lambda: self._tell_of_standbys(order, envelope))
 
-    def _tell_of_standbys(self, value: str, envelope: Envelope[Command]) -> None:
+    def _tell_of_standbys(
+        self, order: SetSynchronousStandbys, envelope: Envelope[Command]
+    ) -> None:
         server = self._world.postgres[self._member.name]
-        self._say(standbys_set(value, server), envelope)
+        self._say(standbys_set(order, server), envelope)
         self._observe(envelope)
 
     def _promise(self, command: StopReceiving) -> None:

@@ -705,6 +705,7 @@ class World:
             late_by=now - (deadline if due_at is None else due_at),
         )
         self.kill_postgres(name)
+        self.beats[name].say_the_last_word()
         self._tell_of_a_fence(name)
 
     def _end_for_silence(self, name: MemberName, deadline: Instant) -> None:

@@ -109,6 +109,8 @@ from regnal.messages.slots import (
 )
 from regnal.messages.takeover import (
     BeatsBegun,
+    FirstStandbysChosen,
+    LeaderEnded,
     LeaderFellSilent,
     LeaderHeardAgain,
     PromiseFound,
@@ -317,6 +319,8 @@ ANYTHING: tuple[Message, ...] = (
     StandbysHeard(heard="all", write_until=None),
     StandbysHeard(heard="few", write_until=0),
     LeaderFellSilent(leader="pg2", revision=1, last_beat_at=None),
+    LeaderEnded(leader="pg2", revision=1),
+    FirstStandbysChosen(first=None),
     LeaderHeardAgain(leader="pg2"),
     StanceHeard(
         stance=Stance(member="pg3", leader="pg2", revision=1, says="promised", lsn=1)

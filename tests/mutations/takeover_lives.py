@@ -33,6 +33,15 @@ MODES: tuple[Mapping[str, object], ...] = (
 """Over the settings above: one of two standbys must confirm each commit, always the same one,
 or both."""
 
+SUCCESSION = (
+    "leader_acquired",
+    "set_synchronous_standbys",
+    "write_sync",
+    "promote_postgres",
+    "postgres_promoted",
+)
+"""Moments in the first second of a new leader."""
+
 Silence = Callable[[random.Random], tuple[str, ...]]
 
 
@@ -133,6 +142,52 @@ def a_switchover_is_struck(chance: random.Random) -> tuple[str, ...]:
     )
 
 
+def its_successor_is_struck(chance: random.Random) -> tuple[str, ...]:
+    """Between the lease and the moment at which all standbys are in its key; perhaps the
+    standby that would be the first was behind."""
+    before = chance.choice(
+        (
+            ("1 switchover -",),
+            ("1 switchover -",),
+            (f"1 kill_host @primary {chance.uniform(1, 40):.2f}",),
+            (
+                f"0 cut_pair @primary,{chance.choice(('@standby', '@last'))} 9",
+                f"1 kill_host @primary {chance.uniform(1, 40):.2f}",
+            ),
+        )
+    )
+    aim = chance.choice(SUCCESSION)
+    kind = chance.choice(
+        (
+            "kill_host",
+            "kill_host",
+            "freeze_daemon",
+            "cut_off",
+            "kill_daemon",
+            "suspend_host",
+        )
+    )
+    slow = chance.choice(("slow_checkpoint", "late_promotion", "slow_disk", None, None))
+    return (
+        *((f"0 {slow} @standby 30 {chance.uniform(1, 5):.2f}",) if slow else ()),
+        *before,
+        f"1:{aim} {kind} @sender {_span(chance)}",
+    )
+
+
+def it_ends_for_certain(chance: random.Random) -> tuple[str, ...]:
+    """Its guard is there to say so, and its daemon comes back sooner or later."""
+    kind = chance.choice(("kill_daemon", "freeze_daemon", "cut_from_store"))
+    at = round(chance.uniform(0, 2), 2)
+    then = chance.choice(
+        ("kill_postgres @primary", f"cut_from_peers @primary {_span(chance)}")
+    )
+    return (
+        f"0 {kind} @primary {at + chance.choice((_span(chance), 18)):.2f}",
+        f"{at} {then}",
+    )
+
+
 SILENCES: tuple[Silence, ...] = (
     cut_off,
     cut_off_without_its_daemon,
@@ -144,6 +199,8 @@ SILENCES: tuple[Silence, ...] = (
     one_standby_is_behind,
     packets_are_lost,
     a_switchover_is_struck,
+    its_successor_is_struck,
+    it_ends_for_certain,
 )
 
 

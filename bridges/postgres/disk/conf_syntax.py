@@ -13,6 +13,9 @@ _ASSIGNMENT = re.compile(
         \s*(?:\#.*)?$""",
     re.VERBOSE,
 )
+_NO_COMMENT = re.compile(r"^[^\S\n]*[^#\s].*", re.MULTILINE)
+"""Few lines of the file that initdb leaves say anything."""
+
 _ESCAPES = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}
 
 
@@ -40,7 +43,7 @@ def assignments_text(settings: Mapping[str, str]) -> str:
 def parse_assignments(text: str) -> dict[str, str]:
     """Name (lower case) to value; the last one counts.  Includes are not followed."""
     found: dict[str, str] = {}
-    for line in text.split("\n"):  # not splitlines: it divides at other characters too
+    for line in _NO_COMMENT.findall(text):
         assignment = _parse_line(line)
         if assignment is not None:
             found[assignment[0]] = assignment[1]

@@ -275,5 +275,10 @@ def _synchronous_standbys(
 ) -> str | None:
     if given is not None or not options.synchronous_mode or role != "primary":
         return given
+    return written_standby_names(options)
+
+
+def written_standby_names(options: PostgresOptions) -> str | None:
+    """None: the file has none."""
     text = read_file(main_file(options)) or ""
     return parse_assignments(text).get("synchronous_standby_names")

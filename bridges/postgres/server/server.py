@@ -90,8 +90,8 @@ class Server:
         end of its promotion, until it is told."""
 
         self.commits_wait = False
-        """Whether commits wait for synchronous standbys, as far as was seen since the last
-        promotion."""
+        """Whether commits wait for synchronous standbys, or will after a promotion, as far as
+        was seen of the postmaster that runs."""
 
         self.archive_hangs = False
         """Whether PostgreSQL waited for restore_command in vain: the files do without it
@@ -156,7 +156,7 @@ class Server:
     def note_promotion(self) -> None:
         """The postmaster that runs has been promoted, which is not told yet."""
         postmaster = self.postmaster()
-        self.commits_wait = self.archive_hangs = self.archive_differs = False
+        self.archive_hangs = self.archive_differs = False
         with self.telling:
             self._promoted = postmaster
 
@@ -187,7 +187,7 @@ class Server:
     def _remember(self, postmaster: Postmaster) -> Postmaster:
         if postmaster == self._postmaster:
             return self._postmaster  # it has ended, and its pid file is still there
-        self._postmaster = postmaster
+        self._postmaster, self.commits_wait = postmaster, False
         self.recovery_conf = read_recovery_conf(self.options)
         self.on_postmaster(postmaster)
         return postmaster

@@ -97,7 +97,8 @@ def _write(server: Server, role: Role, upstream: Upstream | None) -> tuple[str, 
         role,
         upstream,
         server_version=major_version(options),
-        control=read_fields(options),
+        # They matter to the arguments of a start alone, and take a program to read.
+        control=None if _runs(server) else read_fields(options),
         synchronous_standby_names=_synchronous_standby_names(server),
         may_receive=server.promise is None,
         synchronized_slots=server.intent.synchronized_slots
@@ -164,7 +165,16 @@ def _synchronous_standby_names(server: Server) -> str | None:
     names = server.intent.synchronous_standby_names
     if names == "" and not server.options.synchronous_mode:
         return None
+    is_found = names is None and server.options.synchronous_mode
+    if is_found and _runs(server):
+        # A daemon before us may have ordered its promotion, and counted on them.
+        return config_files.written_standby_names(server.options)
     return names
+
+
+def _runs(server: Server) -> bool:
+    postmaster = server.postmaster()
+    return postmaster is not None and postmaster.is_running
 
 
 def _loaded_at(session: Session, cancel: CancelToken) -> object:

@@ -13,6 +13,7 @@ from regnal.bridges.postgres.server.commit_waits import do_commits_wait
 from regnal.bridges.postgres.server.connections import Session
 from regnal.bridges.postgres.server.server import Intent, Server
 from regnal.bridges.postgres.standby.applying import reload_files, rewrite_configuration
+from regnal.bridges.postgres.standby.checkpointer import has_read_the_files
 from regnal.messages.base import LSN, Seconds
 from regnal.messages.postgres import SetSynchronousStandbys, SynchronousStandbysSet
 from regnal.messages.reasons import because
@@ -53,6 +54,8 @@ def set_synchronous_standbys(
         return dataclasses.replace(intent, synchronous_standby_names=command.value)
 
     _end_strangers(session, command.value, cancel)
+    if not command.value:
+        server.commits_wait = False
     is_written = server.intent.synchronous_standby_names == command.value
     if not is_written or not _is_in_force(server, session, command.value, cancel):
         server.intend(change)
@@ -66,6 +69,9 @@ def set_synchronous_standbys(
     if command.value and not _is_in_recovery(session, cancel):
         waits = do_commits_wait(session, cancel)
         server.commits_wait = waits is not False
+    elif command.before_promotion and _knows_its_end(session, cancel):
+        server.commits_wait = has_read_the_files(session, cancel)
+        waits = server.commits_wait or None
     lsn = _flushed(
         get_session(), cancel
     )  # the other session's commit may go on waiting
@@ -139,7 +145,8 @@ def _is_in_force(
         return False
     senders = session.query(
         "SELECT application_name, sync_priority FROM pg_stat_replication"
-        " WHERE state IN ('streaming', 'catchup')",
+        # Those of a standby let no commit go on, and begin anew with its promotion.
+        " WHERE state IN ('streaming', 'catchup') AND NOT pg_is_in_recovery()",
         timeout=ANSWER_TIMEOUT,
         cancel=cancel,
     )
@@ -153,11 +160,22 @@ def _is_in_recovery(session: Session, cancel: CancelToken) -> bool:
     return bool(rows[0][0])
 
 
+def _knows_its_end(session: Session, cancel: CancelToken) -> bool:
+    """A standby asks for more WAL only when it has replayed what is on its disk."""
+    rows = session.query(
+        "SELECT pg_last_wal_receive_lsn() IS NOT NULL",
+        timeout=ANSWER_TIMEOUT,
+        cancel=cancel,
+    )
+    return bool(rows[0][0])
+
+
 def _flushed(session: Session, cancel: CancelToken) -> LSN:
     """Every commit that was acknowledged by the rule before is in the WAL up to
     here."""
     rows = session.query(
-        "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn()"
+        "SELECT CASE WHEN pg_is_in_recovery()"
+        " THEN greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn())"
         " ELSE pg_current_wal_flush_lsn() END::text",
         timeout=ANSWER_TIMEOUT,
         cancel=cancel,

@@ -1,19 +1,24 @@
-"""Election and takeovers before the end of a lease (TAKE-03, TAKE-06)."""
+"""Election and takeovers before the end of a lease (TAKE-03, TAKE-06, TAKE-13, TAKE-14)."""
 
 from dataclasses import replace
 
 import pytest
 
+from regnal.actors.election import promoting, starting
 from regnal.actors.election import takeover as rules
-from regnal.actors.election.knowledge import Failsafe, Fencing, Takeover
+from regnal.actors.election.knowledge import Failsafe, Fencing, Takeover, Unclaimed
+from regnal.messages.cluster import FirstStandbys
 from regnal.messages.lease import LeaderAcquired, LeaseRefused, TakeOverLeader
 from regnal.messages.operations import DemotePostgres
 from regnal.messages.reasons import because
-from regnal.messages.takeover import StandbysHeard, TakeoverDue
+from regnal.messages.store import WriteSync
+from regnal.messages.takeover import FirstStandbysChosen, StandbysHeard, TakeoverDue
+from tests.actors.builders import seen
 from tests.actors.election.views import (
     CRASHED,
     LEADER,
     NOW,
+    RACER,
     STANDBY,
     Case,
     check_that_it_is_silent,
@@ -33,7 +38,42 @@ HEIR = replace(
 
 MISSED = replace(LEADER, takeover=Takeover(write_until=NOW - 0.1))
 
+USED = {"synchronous_mode": "quorum", "takeover_after": 2.0}
+ACQUIRED = LeaderAcquired(member="pg1", valid_until=NOW + 30)
+ELECTED = with_settings(with_cluster(RACER, sync=sync("pg2", "pg1")), **USED)
+PREPARING = decide(ELECTED, ACQUIRED).state
+"""pg1 has just got the lease."""
+
+FIRST = FirstStandbys(
+    names=("pg3",), takeover_after=3.0, former_leader="pg2", timeline=1, lsn=800
+)
+
+OUR_KEY = sync("pg1", "pg2", "pg3", quorum=1).model_copy(update={"takeover_after": 2.0})
+HANDED = replace(
+    with_settings(with_cluster(STANDBY, sync=OUR_KEY), **USED),
+    takeover=Takeover(unclaimed=Unclaimed("pg2", sync_revision=3, until=NOW)),
+)
+"""pg1 has handed the lease to pg2, which has had its time."""
+
+TAKEN_FROM = with_settings(with_cluster(CRASHED, sync=OUR_KEY), **USED)
+"""The daemon before this one has let the standbys take over."""
+
 SPEAKS = {
+    "TAKE-13: the manager has not said who they are": Case(
+        promoting.wait_for_the_first_standbys, PREPARING
+    ),
+    "TAKE-14: the successor has not claimed the key": Case(
+        rules.take_back_an_unclaimed_lease,
+        HANDED,
+        said=(
+            TakeOverLeader(
+                member="pg1", leader="pg2", sync_revision=3, ttl=30, deadline=NOW + 10
+            ),
+        ),
+    ),
+    "law 1: no guard would end it in time": Case(
+        starting.wait_until_nobody_may_take_over, TAKEN_FROM
+    ),
     "law 1: the standbys may take over soon": Case(
         rules.step_down_before_the_standbys_take_over,
         MISSED,
@@ -44,6 +84,44 @@ SPEAKS = {
     ),
 }
 SILENT = {
+    "TAKE-13: not for ever": Case(
+        promoting.wait_for_the_first_standbys, PREPARING, at=NOW + 0.5
+    ),
+    "TAKE-13: there are none": Case(
+        promoting.wait_for_the_first_standbys,
+        PREPARING,
+        when=FirstStandbysChosen(first=None),
+    ),
+    "TAKE-13: without takeovers": Case(
+        promoting.wait_for_the_first_standbys,
+        with_settings(ELECTED, synchronous_mode="quorum"),
+        when=ACQUIRED,
+    ),
+    "TAKE-14: it has time yet": Case(
+        rules.take_back_an_unclaimed_lease, HANDED, at=NOW - 0.1
+    ),
+    "TAKE-14: it has claimed the key": Case(
+        rules.take_back_an_unclaimed_lease,
+        HANDED,
+        when=seen(
+            "pg1",
+            "pg2",
+            leader="pg2",
+            sync=sync("pg2").model_copy(update={"revision": 4}),
+        ),
+    ),
+    "PAUSE-01: it may be promoted by hand": Case(
+        rules.take_back_an_unclaimed_lease, with_settings(HANDED, **USED, paused=True)
+    ),
+    "the standbys hear this daemon's guard": Case(
+        starting.wait_until_nobody_may_take_over,
+        TAKEN_FROM,
+        when=StandbysHeard(heard="all", write_until=NOW + 1),
+    ),
+    "the key allows it no more": Case(
+        starting.wait_until_nobody_may_take_over,
+        with_cluster(TAKEN_FROM, sync=sync("pg1", "pg2", "pg3", quorum=1)),
+    ),
     "law 1: they hear us yet": Case(
         rules.step_down_before_the_standbys_take_over,
         replace(LEADER, takeover=Takeover(write_until=NOW + 0.1)),
@@ -107,3 +185,18 @@ def test_a_takeover_that_the_store_refuses_is_not_asked_for_again() -> None:
     refused = decide(asked, LeaseRefused(action="take_over", holder="pg3"))
     assert refused.state.takeover.due is None
     assert refused.state.lease.asking is None
+
+
+def test_the_claim_names_the_first_standbys_and_all_that_we_have() -> None:
+    """TAKE-13: the former leader's last records may have come after they were chosen."""
+    step = decide(PREPARING, FirstStandbysChosen(first=FIRST))
+    (claim,) = (one for one in step.said if isinstance(one, WriteSync))
+    assert claim.standbys == ()
+    assert claim.first_standbys == FIRST.model_copy(update={"lsn": 900})
+
+
+def test_first_standbys_that_come_too_late_are_not_named() -> None:
+    """The manager has given up on them by the time that the claim is written again."""
+    step = decide(PREPARING, FirstStandbysChosen(first=FIRST), at=NOW + 1)
+    (claim,) = (one for one in step.said if isinstance(one, WriteSync))
+    assert claim.first_standbys is None

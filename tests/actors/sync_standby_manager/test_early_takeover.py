@@ -143,7 +143,8 @@ def test_the_guard_stays_bound_while_nobody_knows_what_the_key_says() -> None:
     assert told.hear(ALL).state.takeover.may_be_taken
 
 
-def test_any_other_change_of_the_key_forbids_it_too() -> None:
+def test_a_key_for_which_the_beats_would_not_do_forbids_it() -> None:
+    """TAKE-16: pg3 may go on answering, while pg2 alone takes over."""
     gone = streams("pg2", value=VALUE)
     told = armed().hear(gone, in_force('ANY 1 ("pg2")'))
     (change,) = told.of(WriteSync)
@@ -192,7 +193,8 @@ def test_whoever_wants_it_is_told_why_it_is_not_so(
 
 
 def test_and_that_it_is() -> None:
-    judged = [m for m in armed().all_said if isinstance(m, TakeoversJudged)]
+    told = armed().hear(BeatsBegun(binding=True))
+    judged = [m for m in told.all_said if isinstance(m, TakeoversJudged)]
     assert judged == [TakeoversJudged(after=2.0, reason=None)]
 
 
@@ -255,3 +257,27 @@ def test_who_streams_from_a_new_leader_is_asked_whether_it_hears_us_at_once() ->
     assert [target.name for target in early.to] == ["pg2"]
     assert not early.binding
     assert not told.hear(BeatsBegun(binding=False), ALL).of(SendBeats)
+
+
+def test_the_guard_is_told_which_key_its_last_word_is_of() -> None:
+    """TAKE-15"""
+    (order,) = armed().of(SendBeats)
+    assert (order.binding, order.revision) == (True, 5)
+
+
+def test_a_leader_that_has_stepped_down_lets_its_guard_say_so() -> None:
+    """TAKE-15: it may be long until its PostgreSQL is a standby."""
+    told = armed().hear(phase("stopping", intent=FOLLOW), at=129.0)
+    assert not told.of(StopBeats)
+    assert told.hear(phase("stopped", intent=FOLLOW)).of(StopBeats)
+
+
+def test_a_standby_that_joins_leaves_no_moment_without_a_takeover() -> None:
+    """TAKE-16: who has ended PostgreSQL for want of pg2 has done so for want of both."""
+    one = "ANY 1 (pg2)"
+    told = leading("pg2", sync=key("pg2"), value=one, settings=ON, members=members())
+    told = told.hear(BeatsBegun(binding=False), ALL, BeatsBegun(binding=True))
+    told = told.hear(written(5), BeatsBegun(binding=True))
+    (joined,) = told.hear(streams("pg2", "pg3", value=one)).of(WriteSync)
+    assert (joined.standbys, joined.quorum) == (("pg2", "pg3"), 1)
+    assert joined.takeover_after == 3.0

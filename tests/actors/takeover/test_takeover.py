@@ -10,9 +10,11 @@ import pytest
 from regnal.actors.takeover.decider import TAKEOVER
 from regnal.actors.takeover.state import Takeover
 from regnal.messages.base import Message
-from regnal.messages.cluster import ClusterObserved, SyncState
+from regnal.messages.cluster import ClusterObserved, FirstStandbys, SyncState
+from regnal.messages.postgres import WalReceiver
 from regnal.messages.takeover import (
     IgnoreBeats,
+    LeaderEnded,
     LeaderFellSilent,
     LeaderHeardAgain,
     ListenForLeader,
@@ -256,3 +258,57 @@ def test_another_leader_than_the_keys_is_no_matter_of_it() -> None:
     told = following(SILENT, says("pg3", "misses"))
     told = told.hear(cluster(leader="pg4"), says("pg4", "misses"))
     assert not told.of(StopReceiving)
+
+
+@pytest.mark.parametrize(("revision", "is_missed"), [(7, True), (6, False)])
+def test_the_last_word_is_as_good_as_a_silence(revision: int, is_missed: bool) -> None:
+    """TAKE-15: but of another key it says nothing."""
+    told = following(LeaderEnded(leader="pg1", revision=revision))
+    assert bool(told.of(TellStance)) is is_missed
+
+
+def first_standby(source: str, timeline: int, lsn: int) -> Told[Takeover]:
+    """pg1 has followed pg4 as leader, and is lost at once; we streamed from `source`."""
+    first = FirstStandbys(
+        names=("pg2",), takeover_after=3.0, former_leader="pg4", timeline=2, lsn=900
+    )
+    receiver = WalReceiver(
+        status="streaming",
+        sender_host=source,
+        sender_port=5432,
+        slot_name="pg2",
+        latest_end_lsn=lsn,
+    )
+    return following(
+        standby(receiver=receiver, timeline=timeline),
+        SILENT,
+        ReceivingStopped(leader="pg1", revision=7, lsn=lsn),
+        standbys=(),
+        quorum=0,
+        takeover_after=None,
+        first_standbys=first,
+    )
+
+
+@pytest.mark.parametrize(("source", "timeline"), [("pg4", 2), ("pg1", 2), ("pg1", 3)])
+def test_a_first_standby_that_has_what_the_leader_began_with_takes_over(
+    source: str, timeline: int
+) -> None:
+    """TAKE-13"""
+    assert first_standby(source, timeline, 900).of(TakeoverDue)
+
+
+@pytest.mark.parametrize(
+    ("source", "timeline", "lsn"),
+    [
+        pytest.param("pg4", 2, 899, id="behind"),
+        pytest.param("pg4", 1, 950, id="on an older timeline"),
+        pytest.param("pg3", 2, 950, id="of another's history"),
+        pytest.param("elsewhere", 2, 950, id="of no member's"),
+    ],
+)
+def test_one_that_may_lack_something_does_not(
+    source: str, timeline: int, lsn: int
+) -> None:
+    """TAKE-13"""
+    assert not first_standby(source, timeline, lsn).of(TakeoverDue)

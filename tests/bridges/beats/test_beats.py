@@ -1,6 +1,8 @@
 """Guards send beats to standbys, which answer, and notice when none come (TAKE-01, TAKE-06)."""
 
+import math
 import socket
+import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -16,6 +18,7 @@ from regnal.messages.fencing import ArmGuard, DisarmGuard
 from regnal.messages.probes import ProbeTarget
 from regnal.messages.takeover import (
     BeatsBegun,
+    LeaderEnded,
     LeaderFellSilent,
     LeaderHeardAgain,
     ListenForLeader,
@@ -27,7 +30,7 @@ from regnal.messages.takeover import (
     TellStance,
 )
 from tests.bridges.guard.pretending import Said, end, ends, order, postmaster
-from tests.waiting import FOREVER, wait_for
+from tests.waiting import FOREVER, PATIENCE, wait_for
 
 KEY = b"the cluster's"
 HOME = "127.0.0.1"
@@ -56,6 +59,15 @@ def test_a_beat_counts_from_when_it_was_sent_by_as_many_as_are_needed() -> None:
     assert standbys.youngest == 12.0
     standbys.answered(2, 99, hears=True)  # never sent
     assert standbys.is_missed
+
+
+def test_after_the_last_word_no_answer_lets_postgres_take_writes() -> None:
+    """TAKE-15"""
+    standbys = Standbys(count=1, needed=1, after=2.0, heard_at=10.0)
+    standbys.sent(1, at=11.0)
+    standbys.end()
+    standbys.answered(0, 1, hears=True)
+    assert standbys.end_at < 10.0
 
 
 def test_who_has_answered_is_known_whoever_else_is_to_hear_us() -> None:
@@ -241,6 +253,84 @@ def test_a_leader_that_hears_nobody_is_not_heard_when_postgres_must_have_ended(
         guard.perform(order(beats.model_copy(update={"binding": True})))
         wait_for("the guard", lambda: BeatsBegun(binding=True) in said.messages)
         assert packets_until_silence(standby, most=5) < 5
+
+
+def bound_to_one(
+    make: Make, ports: list[int], guard: GuardBridge, said: Said, revision: int = 7
+) -> Said:
+    """What a standby hears that would miss its leader in an hour, by the key 7."""
+    standby = Said()
+    make(standby).perform(order(listen(after=3600.0)))
+    beats = SendBeats(to=(at(ports[0]),), needed=1, after=3600.0, binding=False)
+    guard.perform(order(beats))
+    all_hear = StandbysHeard(heard="all", write_until=None)
+    wait_for("an answer", lambda: all_hear in said.messages)
+    bound = beats.model_copy(update={"binding": True, "revision": revision})
+    guard.perform(order(bound))
+    wait_for("the guard", lambda: BeatsBegun(binding=True) in said.messages)
+    return standby
+
+
+@pytest.fixture
+def server(data: Path) -> Iterator[subprocess.Popen[bytes]]:
+    process = postmaster(data)
+    yield process
+    end(process)
+
+
+ENDED = LeaderEnded(leader="pg1", revision=7)
+
+
+@pytest.mark.server
+def test_a_guard_that_has_fenced_says_so(
+    make: Make,
+    ports: list[int],
+    guard: GuardBridge,
+    said: Said,
+    server: subprocess.Popen[bytes],
+) -> None:
+    """TAKE-15: afterwards."""
+    standby = bound_to_one(make, ports, guard, said)
+    due = ArmGuard(deadline=now(), lease_until=now() + 9, postmaster_pid=server.pid)
+    guard.perform(order(due))
+    wait_for("the last word", lambda: ENDED in standby.messages)
+    assert server.poll() is not None
+
+
+@pytest.mark.server
+def test_so_does_one_that_is_left_alone_when_postgres_is_gone(
+    make: Make,
+    ports: list[int],
+    data: Path,
+    said: Said,
+    server: subprocess.Popen[bytes],
+) -> None:
+    """TAKE-15"""
+    record = data.with_name("guard.jsonl")
+    guard = GuardBridge(data, record, said, now, beats_from=("pg1", KEY))
+    guard.start()
+    until = now() + PATIENCE
+    arm = ArmGuard(deadline=until, lease_until=until + 1, postmaster_pid=server.pid)
+    guard.perform(order(arm))
+    standby = bound_to_one(make, ports, guard, said)
+    guard.stop()
+    assert ENDED not in standby.messages
+    end(server)
+    wait_for("the last word", lambda: ENDED in standby.messages)
+
+
+@pytest.mark.server
+def test_the_last_word_of_another_key_is_not_listened_to(
+    make: Make, ports: list[int], guard: GuardBridge, said: Said
+) -> None:
+    """TAKE-15: that leader may take writes again."""
+    standby = bound_to_one(make, ports, guard, said, revision=6)
+    guard.perform(order(StopBeats()))
+    wait_for("the guard", lambda: guard.write_until() == math.inf)
+    stance = Stance(member="pg2", leader="pg1", revision=7, says="hears", lsn=0)
+    make(Said()).perform(order(TellStance(to=(at(ports[0]),), stance=stance, every=1)))
+    wait_for("what was sent later", lambda: heard(standby, StanceHeard))
+    assert not heard(standby, LeaderEnded)
 
 
 def packets_until_silence(standby: socket.socket, most: int) -> int:

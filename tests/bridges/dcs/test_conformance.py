@@ -27,6 +27,7 @@ from regnal.messages.cluster import (
     ClusterObserved,
     ClusterView,
     FailsafeMember,
+    FirstStandbys,
     HistoryLine,
     LeaderStatus,
     SlotPosition,
@@ -629,6 +630,23 @@ def test_what_is_carried_out_late_takes_no_lock_from_a_daemon_started_since(
     view = again.read(soon(), consistent=True)
     assert (view.leader_name, view.status) == ("ours", None)
     assert again.hand_over_leader("ours", "theirs", status, TTL, soon()).granted
+
+
+def test_first_standbys_are_read_as_they_were_written(
+    member_store: OpenStore, store_name: str
+) -> None:
+    """TAKE-13"""
+    if not STORES[store_name].takes_over:
+        pytest.skip("nobody takes over there")
+    store = member_store("ours")
+    first = FirstStandbys(
+        names=("pg2",), takeover_after=3.0, former_leader=None, timeline=2, lsn=900
+    )
+    assert store.acquire_leader("ours", TTL, soon()).granted
+    store.write_sync(SyncDraft("ours", (), 0, None, first), None, soon())
+    seen = store.read(soon(), consistent=True).sync
+    assert seen is not None
+    assert (seen.standbys, seen.first_standbys) == ((), first)
 
 
 def test_a_takeover_changes_both_keys_or_none(

@@ -1,0 +1,137 @@
+"""The first standbys of a new leader: who may take over from it before any streams from it.
+
+The claim of `/sync` lets nobody else lead, since nobody is known to have what the new leader
+will acknowledge.  Before the promotion that can be made certain of some standbys: PostgreSQL
+is seen to be ready to wait for all of them, and the guard is bound to their answers.  Then
+election names them in its claim (TAKE-13), and they count like standbys in the key until it is
+written again: nothing is set by which a commit could do without them.
+"""
+
+from regnal.actors.known.standby_names import standby_names
+from regnal.actors.rule_list import Conclusion
+from regnal.actors.sync_standby_manager.beats import beats_for, targets_among
+from regnal.actors.sync_standby_manager.plan import Electors
+from regnal.actors.sync_standby_manager.state import (
+    Promotion,
+    SyncManager,
+    spelled,
+    spelled_value,
+)
+from regnal.messages.base import Instant
+from regnal.messages.cluster import FirstStandbys
+from regnal.messages.frozen import replace
+from regnal.messages.postgres import SetSynchronousStandbys
+from regnal.messages.sender_names import look_alike, sender_key
+from regnal.messages.takeover import FirstStandbysChosen, SendBeats
+
+
+def candidates(manager: SyncManager) -> Electors | None:
+    """Who are being made our first standbys; None: nobody is, or not any more.
+
+    Those come first whom the former leader had in its key: they were there a moment ago.
+    """
+    promotion, cluster, settings = manager.promotion, manager.cluster, manager.settings
+    if promotion is None or not promotion.is_open or not manager.is_about_to_lead:
+        return None
+    if cluster is None or settings is None or manager.first_standbys is not None:
+        return None
+    if look_alike(member.name for member in cluster.members):
+        return None  # a commit that waits for one may be confirmed by another
+    former = manager.former_key
+    hearing = {one.name for one in targets_among(manager, manager.followers_to_be)}
+    able = [m for m in cluster.members if m.name in hearing and m.tags.may_lead]
+    able.sort(
+        key=lambda member: (
+            former is None or not former.allows(member.name),
+            -member.tags.sync_priority,
+            -member.tags.failover_priority,
+            member.name,
+        )
+    )
+    chosen = able[: max(settings.synchronous_node_count, 1)]
+    electors = Electors(tuple(sorted(sender_key(member.name) for member in chosen)))
+    return electors if beats_for(manager, electors) is not None else None
+
+
+def ask_whether_commits_will_wait(
+    manager: SyncManager, now: Instant
+) -> Conclusion[SyncManager] | None:
+    """For all of them, from the first commit on."""
+    first, promotion = candidates(manager), manager.promotion
+    if first is None or promotion is None or manager.settings is None:
+        return None
+    text = _value(manager, first)
+    if promotion.asked == text or manager.is_waiting:
+        return None
+    order = SetSynchronousStandbys(
+        value=text, timeout=manager.settings.retry_timeout, before_promotion=True
+    )
+    asking = Promotion(asked=text)
+    return Conclusion(
+        replace(manager, setting=text, promotion=asking, restore_due=True),
+        said=(order,),
+        facts={"value": manager.value_text},
+    )
+
+
+def name_the_first_standbys(
+    manager: SyncManager, now: Instant
+) -> Conclusion[SyncManager] | None:
+    """Commits will wait for them, and PostgreSQL is sure to end before they take over."""
+    first, promotion, takeover = (
+        candidates(manager),
+        manager.promotion,
+        manager.takeover,
+    )
+    if first is None or promotion is None or promotion.lsn is None:
+        return None
+    order = takeover.order
+    if promotion.asked != _value(manager, first) or manager.setting is not None:
+        return None
+    if order is None or order.unbound != beats_for(manager, first):
+        return None
+    if not takeover.is_bound or takeover.heard != "all":
+        return None
+    named = replace(takeover, first=first.names, may_be_taken=True)
+    return _told(replace(manager, takeover=named), _described(manager, first, order))
+
+
+def do_without_first_standbys(
+    manager: SyncManager, now: Instant
+) -> Conclusion[SyncManager] | None:
+    """There are none, or PostgreSQL is not certain to wait for them: the promotion need not."""
+    promotion = manager.promotion
+    if promotion is None or not promotion.is_open or not manager.is_about_to_lead:
+        return None
+    is_answered = promotion.asked is not None and manager.setting is None
+    if candidates(manager) is not None and not (is_answered and promotion.lsn is None):
+        return None
+    return _told(manager, None)
+
+
+def _value(manager: SyncManager, first: Electors) -> str:
+    return spelled_value(manager, standby_names(first.names, len(first.names)))
+
+
+def _described(
+    manager: SyncManager, first: Electors, order: SendBeats
+) -> FirstStandbys:
+    assert manager.postgres is not None
+    assert manager.promotion is not None
+    assert manager.promotion.lsn is not None
+    return FirstStandbys(
+        names=tuple(spelled(manager, name) for name in first.names),
+        takeover_after=order.after,
+        former_leader=manager.former_key.leader if manager.former_key else None,
+        timeline=manager.postgres.end_timeline,
+        lsn=manager.promotion.lsn,
+    )
+
+
+def _told(manager: SyncManager, first: FirstStandbys | None) -> Conclusion[SyncManager]:
+    assert manager.promotion is not None
+    return Conclusion(
+        replace(manager, promotion=replace(manager.promotion, is_open=False)),
+        said=(FirstStandbysChosen(first=first),),
+        facts={"value": manager.value_text},
+    )
