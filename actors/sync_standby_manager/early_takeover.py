@@ -257,7 +257,9 @@ RULES: tuple[Rule[SyncManager], ...] = (
 def wished_beats(manager: SyncManager) -> SendBeats | None:
     """To whom beats are to go; None: nobody shall take over from us before the lease
     has ended."""
-    first = first_standbys.candidates(manager) or manager.first_standbys
+    first = first_standbys.candidates(manager)
+    if first is None and (manager.phase != "standby" or manager.is_being_promoted):
+        first = manager.first_standbys
     if first is not None and manager.phase in ("standby", "promoting"):
         return beats_for(manager, first)
     electors = first or manager.electors

@@ -71,6 +71,8 @@ Start = Literal[
     "unattended",
     "leaving",
     "silent",
+    "handed",
+    "succeeded",
 ]
 """Where an exploration begins.
 
@@ -85,6 +87,8 @@ diverged: the former leader is gone with a row that nobody else has, another lea
 unattended: the daemon of the leader is frozen.
 leaving: the same in the middle of a switchover, as its PostgreSQL is about to be stopped.
 silent: the leader cannot be reached, the others are as uneven, and about to miss it.
+handed: a switchover has just put the lease in another member's name.
+succeeded: that member has just been promoted, and nobody has streamed from it.
 """
 
 
@@ -111,6 +115,10 @@ def beginning(world: World, start: Start) -> State:
         state = _frozen(world, _about_to_leave(world, state))
     elif start == "silent":
         state = _missed(world, _uneven(world, state))
+    elif start == "handed":
+        state = _handed_over(world, state)
+    elif start == "succeeded":
+        state = _promoted(world, _handed_over(world, state))
     return _bounded(world, state)
 
 
@@ -136,6 +144,19 @@ def _about_to_leave(world: World, state: State) -> State:
     _, scene = next(wishes(around, bounds, state._replace(wishes=1)))
     state = scene.done()
     while not state.hosts[0].operations:
+        state, _ = step_by_default(world, state)
+    return state
+
+
+def _handed_over(world: World, state: State) -> State:
+    former, state = state.keys.holder, _about_to_leave(world, state)
+    while state.keys.holder == former:
+        state, _ = step_by_default(world, state)
+    return state
+
+
+def _promoted(world: World, state: State) -> State:
+    while not any(host.server.role == "primary" for host in state.hosts[1:]):
         state, _ = step_by_default(world, state)
     return state
 

@@ -139,6 +139,18 @@ WORLDS: tuple[NamedWorld, ...] = (
         _bounds(**TAKEOVER, kinds=WITH_SILENCE, wishes=1, wished=("switchover",)),
     ),
     NamedWorld(
+        "takeover-handed",
+        "a switchover has just handed the lease over, which may be taken back; one fault",
+        _bounds(**TAKEOVER, kinds=WITH_SILENCE),
+        "handed",
+    ),
+    NamedWorld(
+        "takeover-succeeded",
+        "the successor has just been promoted, and its first standby may take over; one fault",
+        _bounds(**TAKEOVER, kinds=WITH_SILENCE),
+        "succeeded",
+    ),
+    NamedWorld(
         "takeover-from-all",
         "both standbys must confirm, so that either may take over; any one fault at any moment",
         _bounds(**TAKEOVER_FROM_ALL, kinds=WITH_SILENCE),

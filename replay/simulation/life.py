@@ -20,6 +20,7 @@ from regnal.messages.base import Instant, MemberName, Seconds
 from regnal.replay.simulation.faults import Schedule, last_end
 from regnal.replay.simulation.laws import LawBroken
 from regnal.replay.simulation.leaderless import Leaderless
+from regnal.replay.simulation.scheduler import TimeStandsStill
 from regnal.replay.simulation.world import World
 
 BEGINNING: Seconds = 30.0
@@ -113,6 +114,8 @@ def live(life: Life, journals: Path | None = None) -> Lived:
             broken = "liveness"
     except LawBroken as error:
         broken, why = "safety", str(error)
+    except TimeStandsStill as error:
+        broken, why = "liveness", str(error)
     except OSError:
         raise
     except Exception as error:  # noqa: BLE001 - a decider's mistake is what we look for

@@ -8,6 +8,13 @@ from regnal.messages.base import Instant, Seconds
 
 Event = Callable[[], None]
 
+MOST_AT_ONCE = 100_000
+"""Events at one instant; a hundred members that start have some thousands."""
+
+
+class TimeStandsStill(Exception):
+    """Each event brings on another at the same instant, as when two rules undo each other."""
+
 
 class Scheduler:
     """Runs events one after the other; the same seed gives the same run."""
@@ -31,9 +38,18 @@ class Scheduler:
         return self.chance.uniform(least, most)
 
     def run_until(self, instant: Instant, after_each: Event) -> None:
-        """Run all events up to `instant`, and `after_each` after every one."""
+        """Run all events up to `instant`, and `after_each` after every one.
+
+        Raises TimeStandsStill.
+        """
+        at_once = 0
         while self._events and self._events[0][0] <= instant:
-            self.now, _, event = heapq.heappop(self._events)
+            at, _, event = heapq.heappop(self._events)
+            at_once, self.now = at_once + 1 if at == self.now else 1, at
+            if at_once > MOST_AT_ONCE:
+                raise TimeStandsStill(
+                    f"{at:.3f}: messages follow each other without end"
+                )
             event()
             after_each()
         self.now = max(self.now, instant)

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 
 from regnal.demo.cluster import SYNCHRONOUS, Member
 from tests.faults.disks import OwnDisks
-from tests.faults.lab import Lab, let_all_go_on
+from tests.faults.lab import Lab, StoreName, let_all_go_on
 
 
 @dataclass
@@ -42,14 +42,15 @@ class Arena:
         }
         return next((one for one in self.members if one.name in names), None)
 
-    def switch_over(self) -> None:
-        """Ask for a switchover, and do not wait for it: the fault comes meanwhile."""
+    def switch_over(self) -> Member:
+        """Ask for a switchover to that one, and do not wait: the fault comes meanwhile."""
         leader, candidate = self.leader(), self.replicas()[0]
         standby = self.synchronous_standby() or candidate
         words = ("--leader", leader.name, "--candidate", standby.name, "--force")
         threading.Thread(
             target=self.lab.cluster.ctl, args=("switchover", *words), daemon=True
         ).start()
+        return standby
 
     def let_go_on(self) -> None:
         """The end of every fault: all that can run runs again."""
@@ -74,4 +75,5 @@ class Fault:
     expected: frozenset[str]
     """What `explain` may call the cause of the outage; empty: there need be none."""
 
-    needs_slow_dcs: bool = False
+    stores: tuple[StoreName, ...] = ("etcd3", "zookeeper", "raft")
+    """On which it can be played."""

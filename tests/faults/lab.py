@@ -1,16 +1,13 @@
-"""The laboratory: three members on hosts of their own, with three etcd or with Raft.
+"""The laboratory: three members on hosts of their own, with three servers of a store or Raft.
 
 What befalls them is made here as it would be outside: power is cut with the network,
 links lose packets without a word, disks are small, memory is short.
 """
 
 import contextlib
-import json
 import os
 import shutil
 import signal
-import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator
@@ -34,180 +31,16 @@ from regnal.journal.places import segments
 from regnal.replay.explaining.explain import Investigation
 from regnal.replay.explaining.story import Story
 from tests.faults.network import Network, NetworkHost
-from tests.servers.etcd import BINARY as ETCD
+from tests.faults.stores import FAULTS, EtcdOnHosts, StoreOnHosts, ZooKeeperOnHosts
 from tests.servers.members import EmbeddedRaft, Stage
 
 TTL, LOOP_WAIT, RETRY_TIMEOUT = 20, 2, 5
 KEEP = "REGNAL_KEEP_LABS"
 """Set this variable to keep logs and journals, to see why a test failed."""
 
-CLIENT_PORT, PEER_PORT = 2379, 2380
-BEHIND_PROXY = 12379
-"""Where etcd listens if a proxy that can delay stands in front of it."""
+StoreName = Literal["etcd3", "zookeeper", "raft"]
 
-FAULTS = Path(__file__).parent
 READY_WITHIN = 30.0
-
-
-class EtcdOnHosts:
-    """Three etcd servers, or as many as are wanted, each on a host of its own."""
-
-    def __init__(
-        self,
-        folder: Path,
-        network: Network,
-        *,
-        size: int = 3,
-        may_be_slow: bool = False,
-    ) -> None:
-        self.hosts = [network.add(f"etcd{number + 1}") for number in range(size)]
-        self._folder = folder
-        self._processes: dict[str, subprocess.Popen[bytes]] = {}
-        self._proxies: list[subprocess.Popen[bytes]] = []
-        self._may_be_slow = may_be_slow
-        self._delay = folder / "etcd.delay"
-
-    @property
-    def urls(self) -> list[str]:
-        return [f"{host.address}:{CLIENT_PORT}" for host in self.hosts]
-
-    def start(self) -> None:
-        for host in self.hosts:
-            self._start(host)
-            if self._may_be_slow:
-                self._start_proxy(host)
-
-    @property
-    def _peers(self) -> str:
-        return ",".join(
-            f"{host.name}=http://{host.address}:{PEER_PORT}" for host in self.hosts
-        )
-
-    def _start(self, host: NetworkHost) -> None:
-        port = BEHIND_PROXY if self._may_be_slow else CLIENT_PORT
-        with (self._folder / f"{host.name}.log").open("ab") as log:
-            self._processes[host.name] = subprocess.Popen(
-                [
-                    *host.enter(),
-                    str(ETCD),
-                    f"--name={host.name}",
-                    f"--data-dir={self._folder / host.name}",
-                    f"--listen-client-urls=http://{host.address}:{port}",
-                    f"--advertise-client-urls=http://{host.address}:{CLIENT_PORT}",
-                    f"--listen-peer-urls=http://{host.address}:{PEER_PORT}",
-                    f"--initial-advertise-peer-urls=http://{host.address}:{PEER_PORT}",
-                    f"--initial-cluster={self._peers}",
-                    "--initial-cluster-state=new",
-                    "--unsafe-no-fsync",
-                    "--log-level=warn",
-                    "--heartbeat-interval=100",
-                    "--election-timeout=1000",
-                ],
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-            )
-
-    def _start_proxy(self, host: NetworkHost) -> None:
-        program = [sys.executable, "-I", str(FAULTS / "delaying_proxy.py")]
-        ports = [str(CLIENT_PORT), str(BEHIND_PROXY)]
-        with (self._folder / f"{host.name}.proxy.log").open("ab") as log:
-            self._proxies.append(
-                subprocess.Popen(
-                    [*host.enter(), *program, host.address, *ports, str(self._delay)],
-                    stdin=subprocess.DEVNULL,
-                    stdout=log,
-                    stderr=log,
-                )
-            )
-
-    def signal(self, number: signal.Signals, count: int | None = None) -> None:
-        """To the first `count` servers; None: to all."""
-        for host in self.hosts[:count]:
-            self._processes[host.name].send_signal(number)
-
-    def kill(self, count: int) -> None:
-        """SIGKILL to the first `count` servers."""
-        for host in self.hosts[:count]:
-            self._kill(host)
-
-    def kill_leader(self) -> None:
-        """SIGKILL to the server that the others follow."""
-        found = json.loads(self.ctl("endpoint", "status", "--write-out=json"))
-        for host, status in zip(self.hosts, found, strict=True):
-            if status["Status"]["leader"] == status["Status"]["header"]["member_id"]:
-                self._kill(host)
-
-    def _kill(self, host: NetworkHost) -> None:
-        self._processes[host.name].kill()
-        self._processes[host.name].wait()
-
-    def delay(self, seconds: float, client: str = "") -> None:
-        """Hold back all that clients, or the one at this address, ask and hear; needs
-        `may_be_slow`."""
-        assert self._may_be_slow
-        self._delay.write_text(f"{seconds} {client}".strip())
-
-    def lose_data(self) -> None:
-        """Every server is killed, and begins with nothing when it is started again."""
-        self.kill(len(self.hosts))
-        for host in self.hosts:
-            shutil.rmtree(self._folder / host.name)
-
-    def back_up(self) -> None:
-        self.ctl(
-            "snapshot", "save", str(self._folder / "backup"), servers=self.urls[:1]
-        )
-
-    def put_back(self) -> None:
-        """Every server is killed, and begins with the last backup when it is started
-        again."""
-        self.lose_data()
-        for host in self.hosts:
-            self.ctl(
-                "snapshot",
-                "restore",
-                str(self._folder / "backup"),
-                f"--name={host.name}",
-                f"--data-dir={self._folder / host.name}",
-                f"--initial-cluster={self._peers}",
-                f"--initial-advertise-peer-urls=http://{host.address}:{PEER_PORT}",
-            )
-
-    def let_go_on(self) -> None:
-        """Every server runs, and at once."""
-        self._delay.unlink(missing_ok=True)
-        for host in self.hosts:
-            if self._processes[host.name].poll() is not None:
-                self._start(host)
-        self.signal(signal.SIGCONT)
-
-    def delete_leader_key(self, scope: str) -> None:
-        """As a person with etcdctl would."""
-        self.ctl("del", f"/service/{scope}/leader")
-
-    def ctl(self, *words: str, servers: list[str] | None = None) -> str:
-        """`servers`: the ones to ask; None: all."""
-        done = subprocess.run(
-            [
-                *self.hosts[0].enter(),
-                shutil.which("etcdctl") or str(Path(str(ETCD)).with_name("etcdctl")),
-                f"--endpoints={','.join(servers or self.urls)}",
-                *words,
-            ],
-            env={**os.environ, "ETCDCTL_API": "3"},
-            capture_output=True,
-            text=True,
-            check=True,
-            timeout=20,
-        )
-        return done.stdout
-
-    def stop(self) -> None:
-        for process in (*self._proxies, *self._processes.values()):
-            process.send_signal(signal.SIGCONT)
-            process.kill()
-            process.wait()
 
 
 @dataclass
@@ -217,7 +50,9 @@ class Lab:
     stage: Stage
     network: Network
     hosts: dict[str, NetworkHost]
-    etcd: EtcdOnHosts | None
+    store: StoreOnHosts | None
+    """None: the members have Raft in them."""
+
     directory: Path
     clocks: dict[str, Path] = field(default_factory=dict)
     """By member: the file that says by how many seconds its clock is wrong."""
@@ -229,8 +64,18 @@ class Lab:
         return self.stage.cluster
 
     @property
+    def servers(self) -> StoreOnHosts:
+        assert self.store is not None, "this needs a store with servers of its own"
+        return self.store
+
+    @property
+    def etcd(self) -> EtcdOnHosts:
+        assert isinstance(self.store, EtcdOnHosts), "this needs etcd"
+        return self.store
+
+    @property
     def dcs_hosts(self) -> list[NetworkHost]:
-        return self.etcd.hosts if self.etcd is not None else []
+        return self.store.hosts if self.store is not None else []
 
     def others(self, member: Member) -> list[NetworkHost]:
         return [host for name, host in self.hosts.items() if name != member.name]
@@ -245,6 +90,16 @@ class Lab:
         """Its power fails: nobody is told, and nothing of it runs on."""
         self.hosts[member.name].unplug()
         self.cluster.kill(member)
+
+    def part(self, member: Member) -> None:
+        """From everybody, clients included."""
+        self.hosts[member.name].unplug()
+
+    def stop_host(self, member: Member) -> None:
+        """As a hypervisor does it: nothing runs, and nobody is told."""
+        for pid in processes_of(member):
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGSTOP)
 
     def return_host(self, member: Member) -> None:
         self.network.heal()
@@ -291,7 +146,7 @@ class ClusterOf(Cluster):
 
 @contextlib.contextmanager
 def laboratory(
-    store: Literal["etcd3", "raft"] = "etcd3",
+    store: StoreName = "etcd3",
     amend: Amend = as_it_is,
     *,
     synchronous: bool = False,
@@ -311,18 +166,21 @@ def laboratory(
             endings.callback(shutil.rmtree, directory, ignore_errors=True)
         network = endings.enter_context(Network())
         hosts = {name: network.add(name) for name in ("pg1", "pg2", "pg3")}
-        etcd = None
+        servers: StoreOnHosts | None = None
         if store == "etcd3":
-            etcd = EtcdOnHosts(directory, network, may_be_slow=may_be_slow)
-            etcd.start()
-            endings.callback(etcd.stop)
+            servers = EtcdOnHosts(directory, network, may_be_slow=may_be_slow)
+        elif store == "zookeeper":
+            servers = ZooKeeperOnHosts(directory, network)
+        if servers is not None:
+            servers.start()
+            endings.callback(servers.stop)
 
         clocks = {name: directory / f"{name}.clock" for name in hosts}
 
         def amend_all(member: Member, document: Document) -> None:
-            if etcd is not None:
+            if servers is not None:
                 del document["raft"]
-                document["etcd3"] = {"hosts": etcd.urls}
+                document[store] = {"hosts": servers.urls}
             amend(member, document)
 
         plan = Plan(
@@ -345,7 +203,7 @@ def laboratory(
             else ClusterOf(program, plan, amend_all)
         )
         stage = Stage(cluster, EmbeddedRaft(), Writer(cluster.connection_string()))
-        lab = Lab(stage, network, hosts, etcd, directory, clocks)
+        lab = Lab(stage, network, hosts, servers, directory, clocks)
         endings.callback(cluster.stop)
         endings.callback(let_all_go_on, lab)
         for member in cluster.members:
@@ -370,8 +228,8 @@ def let_all_go_on(lab: Lab) -> None:
     lab.network.heal()
     for clock in lab.clocks.values():
         clock.unlink(missing_ok=True)
-    if lab.etcd is not None:
-        lab.etcd.let_go_on()
+    if lab.store is not None:
+        lab.store.let_go_on()
     for member in lab.stage.members:
         for pid in processes_of(member):
             with contextlib.suppress(ProcessLookupError):

@@ -21,6 +21,7 @@ import time
 from collections.abc import Iterator, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
+from typing import get_args
 
 import psycopg2
 
@@ -41,7 +42,7 @@ from tests.faults.checkers import (
 )
 from tests.faults.disks import own_disks
 from tests.faults.history import Follower
-from tests.faults.lab import LOOP_WAIT, Lab, laboratory, wait_a_little
+from tests.faults.lab import LOOP_WAIT, Lab, StoreName, laboratory, wait_a_little
 from tests.faults.server_logs import stretches_of
 from tests.faults.standstill import restore_command
 from tests.faults.trouble import FAULTS, by_name
@@ -297,6 +298,7 @@ def running(
     seed: int,
     evidence: Path,
     *,
+    store: StoreName = "etcd3",
     quorum: bool = False,
     lease: float | None = None,
     takeover_after: float | None = None,
@@ -323,6 +325,7 @@ def running(
     with (
         own_disks() as disks,
         laboratory(
+            store,
             amend=amend_all,
             synchronous=mode == "sync",
             prepare=disks.prepare,
@@ -371,6 +374,7 @@ def main() -> int:
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
     parser.add_argument("--mode", choices=("sync", "async"), default="sync")
+    parser.add_argument("--store", choices=get_args(StoreName), default="etcd3")
     parser.add_argument("--seed", type=int, default=1)
     parser.add_argument("--minutes", type=float, help="no new round after so long")
     parser.add_argument("--rounds", type=int, help="default: each fault once")
@@ -388,20 +392,25 @@ def main() -> int:
     parser.add_argument("--keep", action="store_true", help="that of good rounds too")
     parser.add_argument("--json", type=Path, help="write the rounds there as well")
     asked = parser.parse_args()
+    possible = [fault for fault in FAULTS if asked.store in fault.stores]
     try:
-        chosen = [by_name(name) for name in asked.fault or ()] or list(FAULTS)
+        chosen = [by_name(name) for name in asked.fault or ()] or possible
         if asked.seconds is not None:
             chosen = [replace(fault, seconds=asked.seconds) for fault in chosen]
     except KeyError as error:
         names = "\n  ".join(fault.name for fault in FAULTS)
         parser.error(f"there is no fault {error}; there are:\n  {names}")
+    for fault in chosen:
+        if asked.store not in fault.stores:
+            parser.error(f"{fault.name!r} needs --store {' or '.join(fault.stores)}")
     limit = asked.rounds or (10**6 if asked.minutes else len(chosen))
     end = time.monotonic() + 60 * asked.minutes if asked.minutes else float("inf")
-    print(f"mode {asked.mode}, seed {asked.seed}\n{HEAD}", flush=True)  # noqa: T201
+    print(f"{asked.store}, mode {asked.mode}, seed {asked.seed}\n{HEAD}", flush=True)  # noqa: T201
     with running(
         asked.mode,
         asked.seed,
         asked.evidence,
+        store=asked.store,
         quorum=asked.quorum,
         lease=asked.lease,
         takeover_after=asked.takeover_after,

@@ -35,7 +35,6 @@ def restore_command(member: Member) -> str:
 
 def slow_way_of_leader(arena: Arena) -> None:
     """The others reach the store as ever."""
-    assert arena.lab.etcd is not None
     host = arena.lab.hosts[arena.leader().name]
     arena.lab.etcd.delay(SLOW_WAY, host.address)
 
@@ -83,13 +82,11 @@ def restart_standbys_and_kill_host(arena: Arena) -> None:
 
 
 def empty_store(arena: Arena) -> None:
-    assert arena.lab.etcd is not None
     arena.lab.etcd.lose_data()
 
 
 def restore_store(arena: Arena) -> None:
     """As it was before the last switchover."""
-    assert arena.lab.etcd is not None
     arena.lab.etcd.back_up()
     former = arena.leader()
     arena.switch_over()

@@ -192,7 +192,6 @@ def test_the_leader_is_cut_off_from_the_members(lab: Lab) -> None:
 
 def test_the_dcs_is_down(lab: Lab) -> None:
     leader, before = lab.stage.leader(), time.monotonic()
-    assert lab.etcd is not None
     lab.etcd.signal(signal.SIGSTOP)
     lab.stage.wait("the end of writing", lambda: not lab.stage.accepts_writes(leader))
     wait_a_little(3)
@@ -207,7 +206,6 @@ def test_the_dcs_is_down(lab: Lab) -> None:
 
 def test_the_leader_key_is_deleted(lab: Lab) -> None:
     leader = lab.stage.leader()
-    assert lab.etcd is not None
     lab.etcd.delete_leader_key("demo")
     wait_a_little(3)
     lab.stage.wait_until_complete()

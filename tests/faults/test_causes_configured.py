@@ -116,7 +116,6 @@ def test_the_dcs_is_slow() -> None:
     """It answers now and then, and mostly too late."""
     with laboratory() as lab:
         leader = lab.stage.leader()
-        assert lab.etcd is not None
         for _ in range(3):
             lab.etcd.signal(signal.SIGSTOP)
             wait_a_little(6.5)

@@ -24,7 +24,6 @@ def test_a_leader_that_was_cut_off_does_not_trust_what_it_knew() -> None:
     """TAKE-08, law 4: another led meanwhile, and is gone with its only standby."""
     with laboratory(amend=let_standbys_take_over, synchronous=True) as lab:
         stage, etcd = lab.stage, lab.etcd
-        assert etcd is not None
         former = stage.leader()
         wait_until_it_may_be_replaced(stage, former, 0)
         lab.cut_from_dcs(former)

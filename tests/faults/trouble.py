@@ -13,9 +13,9 @@ from collections.abc import Callable
 import psycopg2
 
 from regnal.demo.cluster import SCOPE, processes_of
-from tests.faults import standstill
+from tests.faults import standstill, succession
 from tests.faults.arena import Arena, Fault
-from tests.faults.lab import wait_a_little
+from tests.faults.lab import Lab, wait_a_little
 from tests.servers.members import postmaster_pid
 
 MEGABYTES_OF_WAL = (
@@ -52,10 +52,7 @@ def kill_host(arena: Arena) -> None:
 
 
 def stop_host(arena: Arena) -> None:
-    """As a hypervisor does it: nothing runs, and nobody is told."""
-    for pid in processes_of(arena.leader()):
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(pid, signal.SIGSTOP)
+    arena.lab.stop_host(arena.leader())
 
 
 def stall_host(arena: Arena) -> None:
@@ -83,9 +80,8 @@ def lose_some_packets_and_host(arena: Arena) -> None:
 
 def kill_host_and_its_dcs_node(arena: Arena) -> None:
     """Where each host has a member and a node of the DCS: it is the one that leads."""
-    assert arena.lab.etcd is not None
     leader = arena.leader()
-    arena.lab.etcd.kill_leader()
+    arena.lab.servers.kill_leader()
     arena.lab.lose_host(leader)
 
 
@@ -130,8 +126,7 @@ def kill_hosts_in_turn(arena: Arena) -> None:
 
 
 def part_leader(arena: Arena) -> None:
-    """From everybody, clients included."""
-    arena.lab.hosts[arena.leader().name].unplug()
+    arena.lab.part(arena.leader())
 
 
 def cut_from_dcs(arena: Arena) -> None:
@@ -225,29 +220,24 @@ def kill_replica_then_leader(arena: Arena) -> None:
 
 
 def freeze_replica(arena: Arena) -> None:
-    for pid in processes_of(arena.replicas()[0]):
-        with contextlib.suppress(ProcessLookupError):
-            os.kill(pid, signal.SIGSTOP)
+    arena.lab.stop_host(arena.replicas()[0])
 
 
 def stop_dcs(count: int) -> Callable[[Arena], None]:
     def stop(arena: Arena) -> None:
-        assert arena.lab.etcd is not None
-        arena.lab.etcd.signal(signal.SIGSTOP, count)
+        arena.lab.servers.signal(signal.SIGSTOP, count)
 
     return stop
 
 
 def kill_dcs(count: int) -> Callable[[Arena], None]:
     def kill(arena: Arena) -> None:
-        assert arena.lab.etcd is not None
-        arena.lab.etcd.kill(count)
+        arena.lab.servers.kill(count)
 
     return kill
 
 
 def slow_dcs(arena: Arena) -> None:
-    assert arena.lab.etcd is not None
     arena.lab.etcd.delay(0.9)
 
 
@@ -303,6 +293,10 @@ LOST = frozenset({"host_lost"})
 CUT = frozenset({"leader_cut_off_from_dcs", "leader_not_heard"})
 SWITCHED = frozenset({"switchover"})
 ANYTHING = frozenset[str]()
+DOWN = frozenset({"dcs_down"})
+
+ETCD = ("etcd3",)
+WITH_SERVERS = ("etcd3", "zookeeper")
 
 FAULTS: tuple[Fault, ...] = (
     Fault("postmaster killed", kill_postmaster, 5, frozenset({"postgres_killed"})),
@@ -311,7 +305,9 @@ FAULTS: tuple[Fault, ...] = (
     Fault("host killed", kill_host, 28, LOST),
     Fault("host stopped", stop_host, 30, LOST | {"daemon_frozen"}),
     Fault("host stalls for 1 s", stall_host, 2, ANYTHING),
-    Fault("host and DCS leader killed", kill_host_and_its_dcs_node, 28, LOST),
+    Fault(
+        "host and DCS leader killed", kill_host_and_its_dcs_node, 28, LOST, WITH_SERVERS
+    ),
     Fault("switched over, host killed", kill_host_after_switchover, 28, LOST),
     Fault("standby down, host killed", kill_host_without_a_standby, 28, LOST),
     Fault("standby cloned, host killed", kill_host_while_cloning, 28, LOST),
@@ -319,12 +315,12 @@ FAULTS: tuple[Fault, ...] = (
     Fault("every tenth packet is lost", lose_some_packets, 25, ANYTHING),
     Fault("packets lost, host killed", lose_some_packets_and_host, 28, LOST),
     Fault("leader parted from all", part_leader, 28, CUT),
-    Fault("leader cut from DCS", cut_from_dcs, 28, CUT),
+    Fault("leader cut from DCS", cut_from_dcs, 28, CUT, WITH_SERVERS),
     Fault("leader cut from members", cut_from_members, 25, ANYTHING),
     Fault("leader reached by clients only", cut_from_all_but_clients, 28, CUT),
     Fault("what leader says is lost", lose_what_leader_says, 28, CUT),
     Fault("what leader hears is lost", lose_what_leader_hears, 28, CUT),
-    Fault("replies of DCS are lost", lose_replies_of_dcs, 28, CUT),
+    Fault("replies of DCS are lost", lose_replies_of_dcs, 28, CUT, WITH_SERVERS),
     Fault("replica parted from all", part_replica, 20, ANYTHING),
     Fault("sync standby parted", part_synchronous_standby, 20, ANYTHING),
     Fault("sync standby's postgres killed", kill_synchronous_standby, 8, ANYTHING),
@@ -344,19 +340,21 @@ FAULTS: tuple[Fault, ...] = (
         LOST | {"no_eligible_candidate"},
     ),
     Fault("replica frozen", freeze_replica, 20, ANYTHING),
-    Fault("one DCS node stopped", stop_dcs(1), 12, ANYTHING),
-    Fault("two DCS nodes stopped 7 s", stop_dcs(2), 7, ANYTHING),
-    Fault("two DCS nodes stopped", stop_dcs(2), 25, frozenset({"dcs_down"})),
-    Fault("one DCS node killed", kill_dcs(1), 12, ANYTHING),
-    Fault("two DCS nodes killed", kill_dcs(2), 20, frozenset({"dcs_down"})),
-    Fault("DCS slowed by 0.9 s", slow_dcs, 25, ANYTHING, needs_slow_dcs=True),
+    Fault("one DCS node stopped", stop_dcs(1), 12, ANYTHING, WITH_SERVERS),
+    Fault("two DCS nodes stopped 7 s", stop_dcs(2), 7, ANYTHING, WITH_SERVERS),
+    Fault("two DCS nodes stopped", stop_dcs(2), 25, DOWN, WITH_SERVERS),
+    Fault("one DCS node killed", kill_dcs(1), 12, ANYTHING, WITH_SERVERS),
+    Fault("two DCS nodes killed", kill_dcs(2), 20, DOWN, WITH_SERVERS),
+    Fault("DCS slowed by 0.9 s", slow_dcs, 25, ANYTHING, ETCD),
     Fault("leader's clock jumps", jump_clock, 12, ANYTHING),
     Fault("all clocks jump", jump_all_clocks, 12, ANYTHING),
     Fault("disk stuck", freeze_disk, 30, ANYTHING),
     Fault("disk stuck for a minute", freeze_disk, 60, ANYTHING),
     Fault("postgres frozen 15 s", standstill.freeze_postgres, 15, ANYTHING),
     Fault("postgres frozen", standstill.freeze_postgres, 60, ANYTHING),
-    Fault("leader's way to DCS slow", standstill.slow_way_of_leader, 60, ANYTHING),
+    Fault(
+        "leader's way to DCS slow", standstill.slow_way_of_leader, 60, ANYTHING, ETCD
+    ),
     Fault("archive hung, host killed", standstill.hang_archive_and_kill_host, 60, LOST),
     Fault(
         "query on standbys, host killed",
@@ -370,16 +368,31 @@ FAULTS: tuple[Fault, ...] = (
         40,
         LOST,
     ),
-    Fault("DCS comes back empty", standstill.empty_store, 30, ANYTHING),
-    Fault("DCS restored", standstill.restore_store, 30, ANYTHING),
+    Fault("DCS comes back empty", standstill.empty_store, 30, ANYTHING, ETCD),
+    Fault("DCS restored", standstill.restore_store, 30, ANYTHING, ETCD),
     Fault("disk full", fill_disk, 25, frozenset({"disk_full"})),
     Fault("switchover", switch_over, 8, SWITCHED),
     Fault(
         "switchover, daemon frozen", switch_over_and(freeze_any_daemon), 28, ANYTHING
     ),
     Fault("switchover, host killed", switch_over_and(kill_any_host), 28, ANYTHING),
-    Fault("switchover, DCS stopped", switch_over_and(stop_dcs(2)), 12, ANYTHING),
-    Fault("switchover, clients only", switch_over_and(cut_from_dcs), 28, ANYTHING),
+    Fault("successor killed", succession.strike(Lab.lose_host), 28, ANYTHING),
+    Fault("successor parted", succession.strike(Lab.part), 28, ANYTHING),
+    Fault("successor stopped", succession.strike(Lab.stop_host), 28, ANYTHING),
+    Fault(
+        "switchover, DCS stopped",
+        switch_over_and(stop_dcs(2)),
+        12,
+        ANYTHING,
+        WITH_SERVERS,
+    ),
+    Fault(
+        "switchover, clients only",
+        switch_over_and(cut_from_dcs),
+        28,
+        ANYTHING,
+        WITH_SERVERS,
+    ),
 )
 
 

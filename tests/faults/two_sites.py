@@ -22,8 +22,9 @@ import psycopg2
 from regnal.demo.binaries import postgres_directory, unprivileged_user
 from regnal.demo.cluster import Amend, Cluster, Document, Member, Plan, as_it_is
 from regnal.demo.writer import Writer
-from tests.faults.lab import KEEP, LOOP_WAIT, RETRY_TIMEOUT, TTL, EtcdOnHosts
+from tests.faults.lab import KEEP, LOOP_WAIT, RETRY_TIMEOUT, TTL
 from tests.faults.network import Network, NetworkHost
+from tests.faults.stores import EtcdOnHosts
 from tests.servers.members import PATIENCE
 
 PASSWORD = "the-same-at-both-sites"

@@ -12,7 +12,8 @@ from regnal.actors.election import starting as election_starting
 from regnal.actors.election import table as election
 from regnal.actors.election import takeover as election_takeover
 from regnal.actors.rule_list import Conclusion
-from regnal.actors.sync_standby_manager import early_takeover
+from regnal.actors.sync_standby_manager import early_takeover, first_standbys
+from regnal.actors.sync_standby_manager import learning as manager_learning
 from regnal.actors.takeover import decider as takeover
 from regnal.actors.takeover import rules
 from regnal.actors.takeover.state import Takeover
@@ -144,7 +145,11 @@ def _allow_unbound(real: Callable[..., Any], manager: Any, now: Instant) -> Any:
 def _without_the_guard(table: tuple[Any, ...]) -> tuple[Any, ...]:
     """Rules by which the key allows what the guard knows nothing of."""
     allow = partial(_allow_unbound, early_takeover.allow_the_takeover)
-    kept = (early_takeover.bind_the_guard, early_takeover.allow_the_takeover)
+    kept = (
+        early_takeover.bind_the_guard,
+        early_takeover.follow_the_key_with_the_guard,
+        early_takeover.allow_the_takeover,
+    )
     return (*(rule for rule in table if rule not in kept), allow)
 
 
@@ -170,6 +175,44 @@ def _answered_now(
     """The answer counts from when it comes."""
     if hears:
         standbys._heard[standby] = max(standbys._sent.values())
+
+
+# A new leader.
+
+
+def _take_for_certain(learn: Any) -> Any:
+    def learned(manager: Any, outcome: Any, now: Instant) -> Any:
+        if manager.promotion is not None and manager.phase == "standby":
+            outcome = outcome.model_copy(update={"commits_wait": True})
+        return learn(manager, outcome, now)
+
+    return learned
+
+
+def _first_without_the_guard(table: tuple[Any, ...]) -> tuple[Any, ...]:
+    """The guard is bound for standbys in the key alone."""
+
+    def bind(manager: Any, now: Instant) -> Any:
+        is_first = manager.phase != "primary"
+        return None if is_first else early_takeover.bind_the_guard(manager, now)
+
+    def name(manager: Any, now: Instant) -> Any:
+        bound = replace(manager, takeover=replace(manager.takeover, is_bound=True))
+        said = first_standbys.name_the_first_standbys(bound, now)
+        if said is None:
+            return None
+        unbound = replace(said.state.takeover, is_bound=False)
+        return replace(said, state=replace(said.state, takeover=unbound))
+
+    changed = {
+        early_takeover.bind_the_guard: bind,
+        first_standbys.name_the_first_standbys: name,
+    }
+    return tuple(changed.get(rule, rule) for rule in table)
+
+
+def _without(where: Any, rule: Any) -> Patch:
+    return Patch(where, "RULES", lambda table: tuple(r for r in table if r is not rule))
 
 
 NO_DEADLINE = Patch(Standbys, "end_at", lambda _: property(lambda _: float("inf")))
@@ -256,8 +299,27 @@ TAKEOVERS: tuple[Mutant, ...] = (
         (Patch(early_takeover, "wished_beats", _let_one_answer_do),),
         _world_of_all("cut_from_store", "cut_pair"),
     ),
+    Mutant(
+        "let a first standby take over that lacks the beginning",
+        (always(rules, "has_the_beginning", True),),
+        _world("kill_host"),
+        begins="silent",
+    ),
 )
 """Each breaks a safety law."""
+
+TOO_DEEP: dict[str, tuple[Patch, ...]] = {
+    "name first standbys before the guard is bound": (
+        Patch(early_takeover, "RULES", _first_without_the_guard),
+    ),
+    "name first standbys that commits may not wait for": (
+        Patch(manager_learning, "_learn_that_it_is_set", _take_for_certain),
+    ),
+    "start a primary that an earlier daemon let be taken over from": (
+        _without(election, election_starting.wait_until_nobody_may_take_over),
+    ),
+}
+"""For the simulator alone: the model checker does not get so far in its 8,000 states."""
 
 TAKEOVER_LIVENESS: tuple[Mutant, ...] = (
     Mutant(

@@ -20,7 +20,7 @@ from tests.mutations.takeover_lives import (
     SILENCES,
     silent_life,
 )
-from tests.mutations.takeover_mutants import TAKEOVERS
+from tests.mutations.takeover_mutants import TAKEOVERS, TOO_DEEP
 
 pytestmark = pytest.mark.heavy
 
@@ -54,10 +54,31 @@ SHOWN_BY = {
             "48.1 mute @primary 30",
         )
     ),
+    "let a first standby take over that lacks the beginning": Struck(
+        (*ONE_IS_BEHIND, "44:promote_postgres kill_host @sender 40")
+    ),
+    "name first standbys before the guard is bound": Struck(
+        (
+            "44 switchover -",
+            "44:postgres_promoted freeze_daemon @sender 30",
+            "44:postgres_promoted cut_off @sender 30",
+        )
+    ),
+    "name first standbys that commits may not wait for": Struck(
+        (
+            "43 slow_checkpoint @standby 30 5",
+            "43 slow_checkpoint @last 30 5",
+            "44 switchover -",
+            "44:promote_postgres cut_off @sender 30",
+        )
+    ),
+    "start a primary that an earlier daemon let be taken over from": Struck(
+        ("44 kill_host @primary 1", "44:start_postgres cut_off @sender 30")
+    ),
 }
 """The others need what the simulator does not have, such as a leader that nothing ends."""
 
-PATCHES = {mutant.name: mutant.patches for mutant in TAKEOVERS}
+PATCHES = {mutant.name: mutant.patches for mutant in TAKEOVERS} | TOO_DEEP
 
 
 def lived(struck: Struck, mode: Mapping[str, object] = MODES[0]) -> Lived:
@@ -65,9 +86,15 @@ def lived(struck: Struck, mode: Mapping[str, object] = MODES[0]) -> Lived:
     return live(Life(NAMES, struck.seed, schedule, {**SETTINGS, **mode}))
 
 
-@pytest.mark.parametrize("name", SHOWN_BY)
+@pytest.mark.parametrize(
+    "name",
+    [
+        pytest.param(name, marks=pytest.mark.slow) if name in TOO_DEEP else name
+        for name in SHOWN_BY
+    ],
+)
 def test_the_simulator_catches_it(name: str) -> None:
-    """Laws 1, 2 and 4 (TAKE-01, TAKE-03, TAKE-06)."""
+    """Laws 1, 2 and 4 (TAKE-01, TAKE-03, TAKE-06, TAKE-13)."""
     sound = lived(SHOWN_BY[name])
     assert not sound.is_broken, sound.why
     with patched(*PATCHES[name]):
@@ -93,6 +120,30 @@ def test_so_is_one_that_is_lost_in_the_middle_of_a_switchover(moment: str) -> No
     told = lived(Struck(("100 switchover -", f"100:{moment} kill_host @sender 60")))
     assert not told.is_broken, told.why
     assert max(outage.duration for outage in told.outages) < 2 * AFTER
+
+
+@pytest.mark.parametrize(
+    "moment",
+    [
+        "leader_acquired",
+        "postgres_promoted",
+        pytest.param("set_synchronous_standbys", marks=pytest.mark.slow),
+        pytest.param("write_sync", marks=pytest.mark.slow),
+        pytest.param("promote_postgres", marks=pytest.mark.slow),
+    ],
+)
+def test_and_its_successor_in_any_phase(moment: str) -> None:
+    """TAKE-13, TAKE-14"""
+    told = lived(Struck(("44 switchover -", f"44:{moment} kill_host @sender 30")))
+    assert not told.is_broken, told.why
+    assert max(outage.duration for outage in told.outages) < 2.5 * AFTER
+
+
+def test_nobody_waits_for_the_silence_of_one_that_has_ended_for_certain() -> None:
+    """TAKE-15"""
+    told = lived(Struck(("44 kill_daemon @primary 30", "45 kill_postgres @primary")))
+    assert not told.is_broken, told.why
+    assert (told.promotions, told.outages) == (1, ())
 
 
 def test_standbys_can_take_over_from_a_new_leader_within_two_seconds() -> None:

@@ -45,6 +45,12 @@ QUICK_START = (
 """Of a server that lives for seconds, and whose data nobody misses."""
 
 
+def java_command(configuration: Path, *properties: str) -> list[str]:
+    server = "org.apache.zookeeper.server.quorum.QuorumPeerMain"
+    java = (str(JAVA), *QUICK_START, *properties)
+    return [*java, "-cp", str(LIBRARY), server, str(configuration)]
+
+
 class ZooKeeperServer(ServerProcess):
     """One server: a process, its ports and its data."""
 
@@ -147,15 +153,7 @@ class ZooKeeperEnsemble:
             ]
         configuration = server.folder / "zoo.cfg"
         configuration.write_text("".join(f"{line}\n" for line in lines))
-        command = [
-            str(JAVA),
-            *QUICK_START,
-            *self._properties,
-            "-cp",
-            str(LIBRARY),
-            "org.apache.zookeeper.server.quorum.QuorumPeerMain",
-            str(configuration),
-        ]
+        command = java_command(configuration, *self._properties)
         with server.log.open("ab") as log:
             server.process = subprocess.Popen(
                 command, stdin=subprocess.DEVNULL, stdout=log, stderr=log

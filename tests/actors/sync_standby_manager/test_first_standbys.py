@@ -118,6 +118,20 @@ def test_who_does_not_lead_after_all_lets_its_guard_go() -> None:
     assert told.hear(LeaderReleased(member="pg1")).of(StopBeats)
 
 
+def test_a_claim_of_an_earlier_life_makes_no_standby_send_beats() -> None:
+    """Its host was lost after the claim, and its lease has ended since."""
+    claim = key(at=2).model_copy(update={"first_standbys": FIRST})
+    told = begun(
+        SYNC_STANDBY_MANAGER,
+        configured(synchronous_mode="quorum", takeover_after=2.0),
+        seen(*members(), leader=None, sync=claim),
+        phase("standby"),
+        standby(),
+        standby(),
+    )
+    assert not [said for said in told.all_said if isinstance(said, SendBeats)]
+
+
 def test_the_key_goes_on_to_allow_the_takeover_when_it_names_them() -> None:
     (named,) = promoted().hear(streams("pg3", value="pg3")).of(WriteSync)
     assert (named.standbys, named.takeover_after) == (("pg3",), 3.0)

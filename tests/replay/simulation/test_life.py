@@ -10,6 +10,7 @@ from regnal.replay.playback.verify import verify_journal
 from regnal.replay.simulation.faults import in_order, parse_fault
 from regnal.replay.simulation.laws import LawBroken
 from regnal.replay.simulation.life import Life, live
+from regnal.replay.simulation.scheduler import Scheduler, TimeStandsStill
 from regnal.replay.simulation.world import World
 
 pytestmark = pytest.mark.heavy
@@ -98,3 +99,14 @@ def test_a_member_that_may_not_be_mended_is_stranded_and_no_failure() -> None:
     assert not lived.is_broken, lived.why
     assert len(lived.stranded) == 1
     assert lived.lost > 0
+
+
+def test_events_that_never_let_time_pass_end_the_run() -> None:
+    scheduler = Scheduler(seed=1)
+
+    def again() -> None:
+        scheduler.after(0, again)
+
+    scheduler.at(3, again)
+    with pytest.raises(TimeStandsStill, match=r"^3\.000"):
+        scheduler.run_until(4, lambda: None)

@@ -1,0 +1,239 @@
+"""The servers of a store, each on a host of its own in the laboratory's network."""
+
+import json
+import os
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+from abc import ABC, abstractmethod
+from pathlib import Path
+
+from tests.faults.network import Network, NetworkHost
+from tests.servers.etcd import BINARY as ETCD
+from tests.servers.zookeeper import java_command
+
+CLIENT_PORT, PEER_PORT, ELECTION_PORT = 2379, 2380, 2381
+BEHIND_PROXY = 12379
+"""Where etcd listens if a proxy that can delay stands in front of it."""
+
+FAULTS = Path(__file__).parent
+
+
+class StoreOnHosts(ABC):
+    def __init__(self, folder: Path, hosts: list[NetworkHost]) -> None:
+        self.hosts = hosts
+        self._folder = folder
+        self._processes: dict[str, subprocess.Popen[bytes]] = {}
+
+    @abstractmethod
+    def _command(self, host: NetworkHost) -> list[str]: ...
+
+    @abstractmethod
+    def _leads(self, host: NetworkHost) -> bool: ...
+
+    @property
+    def urls(self) -> list[str]:
+        return [f"{host.address}:{CLIENT_PORT}" for host in self.hosts]
+
+    def start(self) -> None:
+        for host in self.hosts:
+            self._start(host)
+
+    def _start(self, host: NetworkHost) -> None:
+        with (self._folder / f"{host.name}.log").open("ab") as log:
+            self._processes[host.name] = subprocess.Popen(
+                [*host.enter(), *self._command(host)],
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+            )
+
+    def signal(self, number: signal.Signals, count: int | None = None) -> None:
+        """To the first `count` servers; None: to all."""
+        for host in self.hosts[:count]:
+            self._processes[host.name].send_signal(number)
+
+    def kill(self, count: int) -> None:
+        """SIGKILL to the first `count` servers."""
+        for host in self.hosts[:count]:
+            self._kill(host)
+
+    def kill_leader(self) -> None:
+        """SIGKILL to the server that the others follow."""
+        self._kill(next(host for host in self.hosts if self._leads(host)))
+
+    def _kill(self, host: NetworkHost) -> None:
+        self._processes[host.name].kill()
+        self._processes[host.name].wait()
+
+    def let_go_on(self) -> None:
+        """Every server runs, and at once."""
+        for host in self.hosts:
+            if self._processes[host.name].poll() is not None:
+                self._start(host)
+        self.signal(signal.SIGCONT)
+
+    def stop(self) -> None:
+        self.kill(len(self.hosts))
+
+
+class EtcdOnHosts(StoreOnHosts):
+    """Three etcd servers, or as many as are wanted, each on a host of its own."""
+
+    def __init__(
+        self,
+        folder: Path,
+        network: Network,
+        *,
+        size: int = 3,
+        may_be_slow: bool = False,
+    ) -> None:
+        super().__init__(folder, [network.add(f"etcd{n + 1}") for n in range(size)])
+        self._proxies: list[subprocess.Popen[bytes]] = []
+        self._may_be_slow = may_be_slow
+        self._delay = folder / "etcd.delay"
+
+    def start(self) -> None:
+        super().start()
+        for host in self.hosts if self._may_be_slow else ():
+            self._start_proxy(host)
+
+    @property
+    def _peers(self) -> str:
+        return ",".join(
+            f"{host.name}=http://{host.address}:{PEER_PORT}" for host in self.hosts
+        )
+
+    def _command(self, host: NetworkHost) -> list[str]:
+        port = BEHIND_PROXY if self._may_be_slow else CLIENT_PORT
+        return [
+            str(ETCD),
+            f"--name={host.name}",
+            f"--data-dir={self._folder / host.name}",
+            f"--listen-client-urls=http://{host.address}:{port}",
+            f"--advertise-client-urls=http://{host.address}:{CLIENT_PORT}",
+            f"--listen-peer-urls=http://{host.address}:{PEER_PORT}",
+            f"--initial-advertise-peer-urls=http://{host.address}:{PEER_PORT}",
+            f"--initial-cluster={self._peers}",
+            "--initial-cluster-state=new",
+            "--unsafe-no-fsync",
+            "--log-level=warn",
+            "--heartbeat-interval=100",
+            "--election-timeout=1000",
+        ]
+
+    def _start_proxy(self, host: NetworkHost) -> None:
+        program = [sys.executable, "-I", str(FAULTS / "delaying_proxy.py")]
+        ports = [str(CLIENT_PORT), str(BEHIND_PROXY)]
+        with (self._folder / f"{host.name}.proxy.log").open("ab") as log:
+            self._proxies.append(
+                subprocess.Popen(
+                    [*host.enter(), *program, host.address, *ports, str(self._delay)],
+                    stdin=subprocess.DEVNULL,
+                    stdout=log,
+                    stderr=log,
+                )
+            )
+
+    def _leads(self, host: NetworkHost) -> bool:
+        asked = [f"{host.address}:{CLIENT_PORT}"]
+        (found,) = json.loads(self.ctl("endpoint", "status", "-w=json", servers=asked))
+        return found["Status"]["leader"] == found["Status"]["header"]["member_id"]
+
+    def delay(self, seconds: float, client: str = "") -> None:
+        """Hold back all that clients, or the one at this address, ask and hear; needs
+        `may_be_slow`."""
+        assert self._may_be_slow
+        self._delay.write_text(f"{seconds} {client}".strip())
+
+    def lose_data(self) -> None:
+        """Every server is killed, and begins with nothing when it is started again."""
+        self.kill(len(self.hosts))
+        for host in self.hosts:
+            shutil.rmtree(self._folder / host.name)
+
+    def back_up(self) -> None:
+        self.ctl(
+            "snapshot", "save", str(self._folder / "backup"), servers=self.urls[:1]
+        )
+
+    def put_back(self) -> None:
+        """Every server is killed, and begins with the last backup when it is started
+        again."""
+        self.lose_data()
+        for host in self.hosts:
+            self.ctl(
+                "snapshot",
+                "restore",
+                str(self._folder / "backup"),
+                f"--name={host.name}",
+                f"--data-dir={self._folder / host.name}",
+                f"--initial-cluster={self._peers}",
+                f"--initial-advertise-peer-urls=http://{host.address}:{PEER_PORT}",
+            )
+
+    def let_go_on(self) -> None:
+        self._delay.unlink(missing_ok=True)
+        super().let_go_on()
+
+    def delete_leader_key(self, scope: str) -> None:
+        """As a person with etcdctl would."""
+        self.ctl("del", f"/service/{scope}/leader")
+
+    def ctl(self, *words: str, servers: list[str] | None = None) -> str:
+        """`servers`: the ones to ask; None: all."""
+        done = subprocess.run(
+            [
+                *self.hosts[0].enter(),
+                shutil.which("etcdctl") or str(Path(str(ETCD)).with_name("etcdctl")),
+                f"--endpoints={','.join(servers or self.urls)}",
+                *words,
+            ],
+            env={**os.environ, "ETCDCTL_API": "3"},
+            capture_output=True,
+            text=True,
+            check=True,
+            timeout=20,
+        )
+        return done.stdout
+
+    def stop(self) -> None:
+        for proxy in self._proxies:
+            proxy.kill()
+            proxy.wait()
+        super().stop()
+
+
+class ZooKeeperOnHosts(StoreOnHosts):
+    """Three servers that miss each other after a second, as those of etcd do."""
+
+    def __init__(self, folder: Path, network: Network) -> None:
+        super().__init__(folder, [network.add(f"zk{n}") for n in (1, 2, 3)])
+
+    def _command(self, host: NetworkHost) -> list[str]:
+        data = self._folder / host.name
+        data.mkdir(exist_ok=True)
+        (data / "myid").write_text(f"{self.hosts.index(host) + 1}\n")
+        lines = (
+            "tickTime=200",
+            "initLimit=50",
+            "syncLimit=5",
+            "maxSessionTimeout=60000",
+            "admin.enableServer=false",
+            f"dataDir={data}",
+            f"clientPort={CLIENT_PORT}",
+            f"clientPortAddress={host.address}",
+            *(
+                f"server.{number}={one.address}:{PEER_PORT}:{ELECTION_PORT}"
+                for number, one in enumerate(self.hosts, 1)
+            ),
+        )
+        (data / "zoo.cfg").write_text("".join(f"{line}\n" for line in lines))
+        return java_command(data / "zoo.cfg")
+
+    def _leads(self, host: NetworkHost) -> bool:
+        with socket.create_connection((host.address, CLIENT_PORT), 5) as connection:
+            connection.sendall(b"srvr")
+            return b"Mode: leader" in connection.makefile("rb").read()

@@ -1,0 +1,31 @@
+"""Faults that befall the successor of a switchover, in any phase of its promotion."""
+
+import time
+from collections.abc import Callable
+
+from regnal.demo.cluster import Member
+from tests.faults.arena import Arena
+from tests.faults.lab import Lab, wait_a_little
+from tests.waiting import PATIENCE
+
+LOOK_EVERY = 0.005
+
+
+def strike(harm: Callable[[Lab, Member], None]) -> Callable[[Arena], None]:
+    """Phases are told by the files of PostgreSQL, which are the same with any daemon."""
+
+    def struck(arena: Arena) -> None:
+        former = arena.leader()
+        successor = arena.switch_over()
+        stopped, promoted = (
+            former.data / "postmaster.pid",
+            successor.data / "standby.signal",
+        )
+        file = arena.chance.choice((stopped, promoted))
+        end = time.monotonic() + PATIENCE
+        while file.exists() and time.monotonic() < end:
+            time.sleep(LOOK_EVERY)
+        wait_a_little(arena.chance.uniform(0, 0.5))
+        harm(arena.lab, successor)
+
+    return struck
