@@ -39,6 +39,9 @@ def candidates(manager: SyncManager) -> Electors | None:
         return None  # a commit that waits for one may be confirmed by another
     former = manager.former_key
     hearing = {one.name for one in targets_among(manager, manager.followers_to_be)}
+    hearing -= {
+        former.leader if former else None
+    }  # its key may still say that it follows
     able = [m for m in cluster.members if m.name in hearing and m.tags.may_lead]
     able.sort(
         key=lambda member: (

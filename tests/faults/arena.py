@@ -77,3 +77,6 @@ class Fault:
 
     stores: tuple[StoreName, ...] = ("etcd3", "zookeeper", "raft")
     """On which it can be played."""
+
+    may_rebuild: bool = False
+    """Whether a member may be left that no rewind helps, and whose data may be removed."""

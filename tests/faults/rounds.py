@@ -63,6 +63,8 @@ RECOVERY_LIMIT = 90.0
 LOG_TOLERANCE = 0.05
 """Seconds by which lines of two servers' logs may be late."""
 
+REBUILD = "postgresql.remove_data_directory_on_diverged_timelines"
+
 ROWS = "SELECT id FROM regnal_rows"
 
 
@@ -106,6 +108,7 @@ class Run:
         self._keeps_all = keep
         self._history = Follower(lab.directory / "history.jsonl")
         self._known_lost: set[int] = set()
+        self._may_rebuild = False
         self.rounds: list[Round] = []
 
     @contextlib.contextmanager
@@ -136,6 +139,7 @@ class Run:
 
     def play(self, fault: Fault) -> Round:
         self._lab.stage.wait("a healthy cluster", self._is_healthy, RECOVERY_LIMIT)
+        self._allow_rebuilding(is_allowed=fault.may_rebuild)
         wait_a_little(SETTLE)
         began, began_wall = time.monotonic(), time.time()
         leader = self._lab.stage.leader()
@@ -160,6 +164,12 @@ class Run:
         if self._keeps_all or not one.is_good:
             self._keep(one)
         return one
+
+    def _allow_rebuilding(self, *, is_allowed: bool) -> None:
+        if is_allowed != self._may_rebuild:
+            self._may_rebuild = is_allowed
+            setting = f"{REBUILD}={str(is_allowed).lower()}"
+            self._lab.stage.ctl("edit-config", "--force", "-s", setting)
 
     def _is_healthy(self) -> bool:
         """Complete, and rows were acknowledged in the last second."""

@@ -4,14 +4,14 @@ import time
 from collections.abc import Callable
 
 from regnal.demo.cluster import Member
-from tests.faults.arena import Arena
+from tests.faults.arena import Arena, Fault
 from tests.faults.lab import Lab, wait_a_little
 from tests.waiting import PATIENCE
 
 LOOK_EVERY = 0.005
 
 
-def strike(harm: Callable[[Lab, Member], None]) -> Callable[[Arena], None]:
+def fault(name: str, harm: Callable[[Lab, Member], None]) -> Fault:
     """Phases are told by the files of PostgreSQL, which are the same with any daemon."""
 
     def struck(arena: Arena) -> None:
@@ -28,4 +28,5 @@ def strike(harm: Callable[[Lab, Member], None]) -> Callable[[Arena], None]:
         wait_a_little(arena.chance.uniform(0, 0.5))
         harm(arena.lab, successor)
 
-    return struck
+    # The next leader may not have heard of its timeline, and begin one of the same number.
+    return Fault(name, struck, 28, frozenset(), may_rebuild=True)

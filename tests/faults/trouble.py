@@ -376,9 +376,9 @@ FAULTS: tuple[Fault, ...] = (
         "switchover, daemon frozen", switch_over_and(freeze_any_daemon), 28, ANYTHING
     ),
     Fault("switchover, host killed", switch_over_and(kill_any_host), 28, ANYTHING),
-    Fault("successor killed", succession.strike(Lab.lose_host), 28, ANYTHING),
-    Fault("successor parted", succession.strike(Lab.part), 28, ANYTHING),
-    Fault("successor stopped", succession.strike(Lab.stop_host), 28, ANYTHING),
+    succession.fault("successor killed", Lab.lose_host),
+    succession.fault("successor parted", Lab.part),
+    succession.fault("successor stopped", Lab.stop_host),
     Fault(
         "switchover, DCS stopped",
         switch_over_and(stop_dcs(2)),

@@ -111,12 +111,9 @@ class ZooKeeperLock:
             if (found.value, sync.value) == (member, alone):
                 # An earlier attempt of ours was made after all.
                 return self.renew(member, ttl, deadline)
-            leads = (found.value, found.version) == (leader, 0)
-            if not leads or sync.version != sync_revision:
+            if found.value != leader or sync.version != sync_revision:
                 return LeaseAnswer(False, found.value, seen.asked_at)
-            steps = partial(
-                self._replace, member, owner=found.owner, alone=alone, sync=sync
-            )
+            steps = partial(self._replace, member, key=found, alone=alone, sync=sync)
             made = self._change(connection, steps, deadline)
             if is_made(made.results[0]):
                 return _granted(member, ttl, made)
@@ -298,13 +295,13 @@ class ZooKeeperLock:
         ]
 
     def _replace(
-        self, member: MemberName, own: int, *, owner: int, alone: str, sync: Node
+        self, member: MemberName, own: int, *, key: Node, alone: str, sync: Node
     ) -> Sequence[Step]:
-        """The key and the token of `owner`, and what `sync` says."""
+        """The key, also one that was handed over, its token, and what `sync` says."""
         return [
             lambda made: made.set_data(self._sync, alone.encode(), sync.version),
-            lambda made: made.delete(self._token(owner)),
-            lambda made: made.delete(self._path, 0),
+            lambda made: made.delete(self._token(key.owner)),
+            lambda made: made.delete(self._path, key.version),
             *self._take(member, own),
         ]
 

@@ -48,6 +48,7 @@ from regnal.bridges.postgres.standby.other_servers import (
 )
 from regnal.messages.base import Bytes, Seconds
 from regnal.messages.postgres import (
+    ControlData,
     OperationProgressed,
     PostgresRewound,
     RewindPostgres,
@@ -90,7 +91,7 @@ def rewind(operation: Operation, command: RewindPostgres) -> PostgresRewound:
     refuse_without_room(options.data_dir)
     archive_ready_files(options, operation.cancel)
     control = read_control_data(options)
-    if control is None or not control.was_shut_down_cleanly:
+    if control is None or not _tells_where_it_ends(control):
         recover(operation, None)
         archive_ready_files(options, operation.cancel)
     # pg_rewind takes restore_command from the files of a standby.
@@ -106,6 +107,13 @@ def rewind(operation: Operation, command: RewindPostgres) -> PostgresRewound:
     forget_divergence(options)
     _let_the_source_write(operation, command, account)
     return PostgresRewound()
+
+
+def _tells_where_it_ends(control: ControlData) -> bool:
+    """Before version 16 pg_rewind takes the timeline of the last checkpoint for ours, also where
+    a standby has replayed into a newer one.  A crash recovery ends with a checkpoint there."""
+    is_newer = control.min_recovery_end_timeline > control.timeline
+    return control.was_shut_down_cleanly and not is_newer
 
 
 def _run_until_it_succeeds(

@@ -47,11 +47,12 @@ NOBODY = (FirstStandbysChosen(first=None),)
 
 def members(**of_the_others: Any) -> tuple[MemberView, ...]:
     others = (member(name, **{"hlc": "1", **of_the_others}) for name in ("pg2", "pg3"))
-    return (member("pg1", hlc="1"), *others, member("pg9", hlc="1", role="primary"))
+    return (member("pg1", hlc="1"), *others, member("pg9", hlc="1"))
 
 
 def elected(count: int = 1, **of_the_others: Any) -> Told[SyncManager]:
-    """The standby pg1 has just taken the lease of pg9, in whose key pg2 was not."""
+    """The standby pg1 has just taken the lease of pg9, in whose key pg2 was not.  pg9 was
+    lost before it could say that it leads."""
     former = key("pg1", "pg3", leader="pg9", quorum=1)
     return begun(
         SYNC_STANDBY_MANAGER,

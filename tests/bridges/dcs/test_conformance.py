@@ -649,6 +649,28 @@ def test_first_standbys_are_read_as_they_were_written(
     assert (seen.standbys, seen.first_standbys) == ((), first)
 
 
+@pytest.mark.parametrize("is_taken_up", [False, True])
+def test_a_lease_that_was_handed_over_is_taken_back(
+    member_store: OpenStore, store_name: str, is_taken_up: bool
+) -> None:
+    """TAKE-14: and its successor can claim nothing afterwards."""
+    if not STORES[store_name].takes_over:
+        pytest.skip("nobody takes over there")
+    ours, theirs = member_store("ours"), member_store("theirs")
+    assert ours.acquire_leader("ours", TTL, soon()).granted
+    ours_alone = SyncDraft("ours", ("theirs",), 0, 2.0)
+    revision = ours.write_sync(ours_alone, None, soon()).revision
+    assert ours.hand_over_leader("ours", "theirs", STATUS, TTL, soon()).granted
+    if is_taken_up:
+        assert theirs.acquire_leader("theirs", TTL, soon()).granted
+
+    assert ours.take_over_leader("ours", "theirs", revision, TTL, soon()).granted
+
+    assert not theirs.acquire_leader("theirs", TTL, soon()).granted
+    assert not theirs.write_sync(SyncDraft("theirs", (), 0), revision, soon()).written
+    assert ours.renew_leader("ours", TTL, soon()).granted
+
+
 def test_a_takeover_changes_both_keys_or_none(
     member_store: OpenStore, store_name: str
 ) -> None:

@@ -511,6 +511,48 @@ def test_a_rewind_recovers_a_crashed_server_itself(pair: tuple[Driven, Driven]) 
 
 @needs_every_program
 @pytest.mark.server
+def test_who_ended_before_its_first_checkpoint_as_primary_is_wound_back(
+    pair: tuple[Driven, Driven], new_member: NewMember
+) -> None:
+    """RWD-08: it has been a standby since, and its control file names two timelines."""
+    first, second = pair
+    sql(first.options, "CREATE TABLE t (a int)")
+    third = new_member.copy(first, "pg3")
+    third.do(start_standby(first), PostgresStarted)
+    third.observe_until(streams, "streamed")
+    first.do(STOP_FAST, PostgresStopped)
+    third.do(STOP_FAST, PostgresStopped)
+    ((checkpointer,),) = sql(
+        second.options,
+        "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'",
+    )
+    os.kill(checkpointer, signal.SIGSTOP)
+    try:
+        second.do(PROMOTE, PostgresPromoted)
+        sql(second.options, "INSERT INTO t VALUES (42)")
+        third.do(start_standby(second), PostgresStarted)
+        third.wait_until(lambda: sql(third.options, "TABLE t") == [(42,)])
+        third.do(PROMOTE, PostgresPromoted)
+        sql(second.options, "INSERT INTO t VALUES (43)")
+        os.kill(second.observe().postmaster_pid, signal.SIGQUIT)
+    finally:
+        os.kill(checkpointer, signal.SIGKILL)
+    second.observe_until(lambda status: status.process == "absent", "ended")
+    second.do(
+        StartPostgres(role="standby", upstream=None, timeout=60.0), PostgresStarted
+    )
+    second.do(STOP_FAST, PostgresStopped)
+    third.do(CHECKPOINT, CheckpointDone)
+
+    second.do(rewind(third), PostgresRewound)
+
+    second.do(start_standby(third), PostgresStarted)
+    second.observe_until(streams, "streamed")
+    assert sql(second.options, "TABLE t") == [(42,)]
+
+
+@needs_every_program
+@pytest.mark.server
 def test_a_rewind_fetches_from_the_archive_what_it_misses(
     new_member: NewMember, playground: Path
 ) -> None:
