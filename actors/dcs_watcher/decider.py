@@ -133,7 +133,7 @@ def _observed(
     failsafe = watcher.failsafe
     if before is None or before.failsafe != view.failsafe:
         failsafe = view.failsafe
-    keep_history = watcher.history_due or view.history is None
+    keep_history = watcher.history_due or view.history is None or watcher.lacks_history
     return replace(
         watcher,
         store_answers=True,

@@ -104,14 +104,14 @@ def _of_leader(told: LastTold, leader: str | None) -> tuple[Message, ...]:
 
 
 def write_the_history(watcher: DcsWatcher, now: Instant) -> Said:
-    """After a promotion, and again if the key vanished (ELEC-21, ELEC-23)."""
+    """After a promotion, and again if the key vanished or went back (ELEC-21, ELEC-23)."""
     settings, view = watcher.own.settings, watcher.cluster
     if settings is None or not _leads(watcher) or not watcher.may_ask("history"):
         return None
     lines = watcher.history
     if view is not None and _began_anew(watcher):
         lines = ()
-    elif not watcher.history_due and not _history_vanished(watcher):
+    elif not watcher.history_due and not watcher.lacks_history:
         return None
     lines = shortened(lines or (), settings.max_timelines_history)
     return Conclusion(
@@ -132,11 +132,6 @@ def _began_anew(watcher: DcsWatcher) -> bool:
         and status.timeline == 1
         and not watcher.history_due
     )
-
-
-def _history_vanished(watcher: DcsWatcher) -> bool:
-    view = watcher.cluster
-    return view is not None and view.history is None and bool(watcher.history)
 
 
 def write_the_configuration_again(watcher: DcsWatcher, now: Instant) -> Said:

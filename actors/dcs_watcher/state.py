@@ -94,3 +94,16 @@ class DcsWatcher:
     def may_ask(self, key: str) -> bool:
         """Whether a write of the key is neither under way nor was just answered."""
         return not self.ended and key not in self.asked and key not in self.resting
+
+    @property
+    def lacks_history(self) -> bool:
+        """Whether the key is gone, or ends before the timeline that our primary writes on: what
+        a former leader wrote may come late."""
+        view, status = self.cluster, self.own.postgres
+        if view is None or not self.history:
+            return False
+        if view.history is None:
+            return True
+        if status is None or not status.is_primary:
+            return False
+        return view.timeline < status.timeline == self.history[-1].timeline + 1

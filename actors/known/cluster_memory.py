@@ -67,6 +67,8 @@ def learn(
         if not _shows_less(past, cluster, memory.went_back):
             return _of_the_present(memory, cluster)
         return replace(memory, lost_at=now, remnant=cluster, went_back=False)
+    if _is_as_it_was(past, cluster):
+        return _of_the_present(memory, cluster)
     if is_synchronous and past.sync is not None and not _sync_is_new(memory, cluster):
         return memory
     if _is_led_again(memory, cluster) or not _shows_less(past, cluster, False):
@@ -128,6 +130,12 @@ def _shows_less(past: ClusterView, cluster: ClusterView, went_back: bool) -> boo
     return cluster.leader_name != past.leader_name or _says(cluster.sync) != _says(
         past.sync
     )
+
+
+def _is_as_it_was(past: ClusterView, cluster: ClusterView) -> bool:
+    """Nothing was lost: a former leader's history came late, and was written over."""
+    is_same = (cluster.leader, cluster.sync) == (past.leader, past.sync)
+    return is_same and not _shows_less(past, cluster, False)
 
 
 def _says(sync: SyncState | None) -> tuple[object, ...] | None:

@@ -66,6 +66,12 @@ def test_what_the_store_has_lost_is_as_it_was(shown: ClusterView) -> None:
     assert known.leader == shown.leader
 
 
+def test_a_history_that_came_late_is_no_loss_once_it_is_written_over() -> None:
+    late = NOW.model_copy(update={"history": ()})
+    assert after(NOW, late).lost_at is not None
+    assert after(NOW, late, NOW).lost_at is None
+
+
 def test_who_writes_sync_names_what_the_store_has() -> None:
     assert after(NOW, BEFORE).sync_revision == 6
     assert after(NOW, EMPTY).sync_revision is None

@@ -463,7 +463,9 @@ def test_a_promotion_writes_the_history_with_time_and_name() -> None:
         ),
     )
     assert write.deadline == 210.5
-    assert told.hear(KeyWritten(key="history", revision=2), BEAT).of(WriteHistory) == ()
+    shown = seen("pg2", leader="pg2", history=write.lines)
+    told = told.hear(KeyWritten(key="history", revision=2), shown, BEAT)
+    assert told.of(WriteHistory) == ()
 
 
 def test_a_history_without_an_answer_is_written_again_at_the_next_beat() -> None:
@@ -487,6 +489,14 @@ def test_a_wiped_history_is_written_again_by_the_lock_holder_alone() -> None:
     assert told.hear(seen("pg1", history=None)).of(WriteHistory)[0].lines == stored
     released = told.hear(LeaderReleased(member="pg1"))
     assert released.hear(seen("pg1", history=None)).of(WriteHistory) == ()
+
+
+def test_so_is_one_that_a_former_leader_wrote_too_late() -> None:
+    """ELEC-21."""
+    ours = PROMOTED.history
+    told = LEADER.hear(primary(timeline=3), seen("pg1", history=ours))
+    (write,) = told.hear(seen("pg1", history=ours[:1])).of(WriteHistory)
+    assert write.lines == ours
 
 
 def test_timeline_one_has_no_history() -> None:
