@@ -511,6 +511,7 @@ def test_a_rewind_recovers_a_crashed_server_itself(pair: tuple[Driven, Driven]) 
 
 @needs_every_program
 @pytest.mark.server
+@pytest.mark.slow
 def test_who_ended_before_its_first_checkpoint_as_primary_is_wound_back(
     pair: tuple[Driven, Driven], new_member: NewMember
 ) -> None:

@@ -49,6 +49,7 @@ def test_the_first_commit_waits(pair: tuple[Driven, Driven]) -> None:
     say_yes_and_keep_it(pair[1])
 
 
+@pytest.mark.slow
 def test_also_in_the_middle_of_a_restartpoint(pair: tuple[Driven, Driven]) -> None:
     primary, standby = pair
     sql(
