@@ -56,7 +56,7 @@ SWITCHOVER = (
     Phase("PostgreSQL is promoted", ("postgres_promoted",)),
 )
 CRASH = (
-    Phase("the end is noticed", ("postmaster_exited",)),
+    Phase("the end is noticed", ("postmaster_exited", "withdraw_primary")),
     Phase("the store is asked", ("start_postgres",)),
     Phase("PostgreSQL recovers", ("postgres_started",)),
 )
