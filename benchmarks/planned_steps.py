@@ -5,7 +5,7 @@
 `regnal pooler` leads the PgBouncer for both products.  Patroni's daemons do not ask to hold
 clients.  For comparison clients go by HAProxy, too, and to the members themselves, by a
 connection string that names all three.  Four clients keep their connection and look at every
-answer.
+answer; through the PgBouncer `pgbench` runs besides.
 """
 
 import argparse
@@ -27,6 +27,7 @@ import psycopg2
 import yaml
 
 from benchmarks.against_peer import DEFAULT, USER, Etcd, Members, Product, wait_for
+from benchmarks.pgbench import under_pgbench
 from regnal.demo.cluster import free_ports
 
 CLIENTS = 4
@@ -246,12 +247,13 @@ def main() -> None:
                 try:
                     with pooled(members, etcd) as dsn:
                         rounds = given.rounds if is_ours else given.others
-                        found = steps(members, dsn, rounds, members.switchover)
-                        tell(f"{name}, PgBouncer with regnal pooler", *found)
-                        if is_ours and given.rolls:
-                            rolled = partial(roll, members)
-                            found = steps(members, dsn, given.rolls, rolled)
-                            tell("regnalctl roll restart, the same way", *found)
+                        with under_pgbench(dsn):
+                            found = steps(members, dsn, rounds, members.switchover)
+                            tell(f"{name}, PgBouncer with regnal pooler", *found)
+                            if is_ours and given.rolls:
+                                rolled = partial(roll, members)
+                                found = steps(members, dsn, given.rolls, rolled)
+                                tell("regnalctl roll restart, the same way", *found)
                     with balanced(members) as dsn:
                         found = steps(members, dsn, given.others, members.switchover)
                         tell(f"{name}, HAProxy", *found)

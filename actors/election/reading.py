@@ -1,6 +1,6 @@
-"""The store is read before a server that ended is started again.
+"""The store is read where a decision must not rest on a watch that may be late.
 
-Somebody may have stopped it in a pause of which we have not heard yet.
+A server that has ended may have been stopped in a pause of which we have not heard yet.
 """
 
 from regnal.actors.election.state import Election
@@ -20,11 +20,7 @@ def read_the_store_before_a_start(
     """PostgreSQL ended unasked: is the configuration still the one that we know?"""
     if not view.reading.is_due or not _may_be_started(view):
         return None
-    reading = replace(view.reading, is_due=False, answer_by=now + READ_WITHIN)
-    return Conclusion(
-        replace(view, reading=reading),
-        said=(ReadCluster(deadline=now + READ_WITHIN),),
-    )
+    return _read(view, now)
 
 
 def wait_for_the_store_before_a_start(
@@ -35,6 +31,28 @@ def wait_for_the_store_before_a_start(
     if answer_by is None or now >= answer_by or not _may_be_started(view):
         return None
     return None if _is_up_to_date(view) else Conclusion(view)
+
+
+def read_since(
+    view: Election, moment: Instant, now: Instant
+) -> Conclusion[Election] | None:
+    """None: the store was asked at `moment` or later, and has answered."""
+    answer_by = view.reading.answer_by
+    if answer_by is None or answer_by < moment + READ_WITHIN:
+        return _read(view, now)
+    if view.reading.is_answered:
+        return None
+    return Conclusion(view) if now < answer_by else _read(view, now)
+
+
+def _read(view: Election, now: Instant) -> Conclusion[Election]:
+    answer_by = now + READ_WITHIN
+    reading = replace(
+        view.reading, is_due=False, answer_by=answer_by, is_answered=False
+    )
+    return Conclusion(
+        replace(view, reading=reading), said=(ReadCluster(deadline=answer_by),)
+    )
 
 
 def _may_be_started(view: Election) -> bool:

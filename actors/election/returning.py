@@ -6,6 +6,7 @@ that; it writes the keys anew.  Whoever has no data asks the others first.
 
 from regnal.actors.election.race import stay_out
 from regnal.actors.election.ranking import may_race
+from regnal.actors.election.reading import read_since
 from regnal.actors.election.state import Election
 from regnal.actors.rule_list import Conclusion
 from regnal.messages.base import Instant, MemberName, Seconds
@@ -84,7 +85,7 @@ def let_members_with_data_begin(
         return None  # who has data objects while we create ours, too
     until = view.race.leader_gone_at + OTHERS_SHOW_WITHIN
     if now >= until:
-        return None
+        return read_since(view, until, now)  # a watch may be late with their keys
     race = replace(view.race, may_try_at=until)
     return Conclusion(replace(view, race=race), facts={"until": until})
 

@@ -49,6 +49,8 @@ def take_over_from_a_silent_leader(
         return None
     if cluster.sync.revision != due.revision or view.store_lost_at is not None:
         return None
+    if view.memory.lost_at is not None:
+        return None  # KNOW-06: keys from a backup give no right to lead
     if view.has_lease or view.lease.asking or now < view.failed.retry_at:
         return None
     if view.paused or view.shutdown.asked or not settings.tags.may_lead:

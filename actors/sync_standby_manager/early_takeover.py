@@ -23,6 +23,7 @@ from regnal.actors.sync_standby_manager.beats import (
     targets_among,
     wished_after,
 )
+from regnal.actors.sync_standby_manager.plan import NO_ELECTORS
 from regnal.actors.sync_standby_manager.rules import Said, write_the_key
 from regnal.actors.sync_standby_manager.state import (
     UNKNOWN_REVISION,
@@ -69,6 +70,8 @@ def forbid_the_takeover(manager: SyncManager, now: Instant) -> Said:
         return _ask_whether_the_store_answers(manager, now)
     if takeover.heard == "few":
         takeover = replace(takeover, rest_until=now + REST)
+    if manager.is_primary and manager.value is not None and not manager.is_protected:
+        electors = NO_ELECTORS  # somebody else has named them: we do not confirm that
     return write_the_key(
         replace(manager, takeover=takeover),
         electors,

@@ -89,7 +89,7 @@ def _learn(
         case StoreWentBack() if manager.cluster is not None:
             # What it shows from now on is older, and holds.
             forgotten = manager.cluster.model_copy(update={"position": None})
-            return replace(manager, cluster=forgotten)
+            return replace(manager, cluster=forgotten, store_went_back=True)
         case ClusterObserved():
             known = _noted_takeover(_learn_cluster(before.cluster, manager, now))
             if known.takeover.asked_at is None:
@@ -152,6 +152,9 @@ def _learn_cluster(
 ) -> SyncManager:
     known, view = manager, manager.cluster
     assert view is not None
+    if manager.store_went_back:
+        of_the_past = None if view.sync == manager.key else view.sync
+        known = replace(known, store_went_back=False, key_of_the_past=of_the_past)
     if view.sync is not None and view.sync.leader not in (None, manager.member):
         known = replace(known, former_key=view.sync)
     if _has_started(before, view):
@@ -230,6 +233,7 @@ def _learn_of_key(manager: SyncManager, message: Message, now: Instant) -> SyncM
                 answered,
                 takeover=replace(manager.takeover, may_be_taken=may_be_taken, first=()),
                 key=key,
+                key_of_the_past=None,
                 key_is_seen=_same(key, manager.key),
                 key_written_at=now,
                 key_is_stale=False,

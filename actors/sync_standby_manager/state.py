@@ -98,6 +98,12 @@ class SyncManager(Facts):
     key_is_stale: bool = False
     """Whether the store refused a change of it: it is not what we think."""
 
+    store_went_back: bool = False
+    """Whether the store was found to be older, and has not shown its keys since."""
+
+    key_of_the_past: SyncState | None = None
+    """What a backup of the store has brought back in place of the key that we knew."""
+
     read_due: bool = False
     """Whether the message just heard is a reason to read the store."""
 
@@ -264,7 +270,10 @@ class SyncManager(Facts):
 
     @property
     def electors(self) -> Electors | None:
-        """What the key says while we lead; None: nothing of us (P-SYNC-09)."""
+        """What the key says while we lead; None: nothing of us (P-SYNC-09), or of another
+        time: those whom it names may lack what was acknowledged since (KNOW-06)."""
+        if self.key == self.key_of_the_past:
+            return None
         return electors_of(self.key, self.member)
 
     @property

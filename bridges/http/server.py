@@ -180,7 +180,7 @@ class Server:
                 logger.warning("The renewed certificate is not used: %s", error)
                 refused = found
                 continue
-            if options is self._options:
+            if options is self._options and self._servers:
                 former = self._servers
                 await self._serve_on(self._listeners, context)
                 await _close(former)
@@ -188,6 +188,7 @@ class Server:
 
     async def _end(self) -> None:
         await _close(self._servers)
+        self._servers = []  # a certificate that is just being read opens no new ones
         for connection in tuple(self._connections):
             connection.abort()
 

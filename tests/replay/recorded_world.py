@@ -74,7 +74,7 @@ def record_takeover(directory: Path) -> Path:
 
     Today's deciders wrote these journals, so that they replay to the same.
     """
-    world = RecordedWorld(directory, ("pg1", "pg2", "pg3"), seed=3)
+    world = RecordedWorld(directory, ("pg1", "pg2", "pg3"), seed=1)
     world.begin_traffic()
     world.start()
     world.run(45)

@@ -5,10 +5,12 @@ from dataclasses import replace
 import pytest
 
 from regnal.actors.election import returning as rules
+from regnal.actors.election.reading import READ_WITHIN
+from regnal.actors.step import Step
 from regnal.messages.candidacy import CandidacyJudged
-from regnal.messages.cluster import StorePosition
+from regnal.messages.cluster import ClusterObserved, StorePosition
 from regnal.messages.lease import AcquireLeader
-from regnal.messages.store import TakeInitialize
+from regnal.messages.store import ReadCluster, TakeInitialize
 from tests.actors.builders import member
 from tests.actors.election.views import (
     FOUNDER,
@@ -103,5 +105,18 @@ def test_a_new_cluster_waits_for_no_more_than_a_second() -> None:
     """KNOW-05, BOOT-01."""
     waiting = decide(AT_FIRST).state
     assert waiting.wake_at == NOW + 0.5
-    begun = decide(waiting, at=NOW + 0.5)
-    assert any(isinstance(m, TakeInitialize) for m in begun.said)
+    reading = decide(waiting, at=NOW + 0.5)
+    assert _kinds(reading) == [ReadCluster]
+    answer = ClusterObserved(view=waiting.cluster)
+    assert TakeInitialize in _kinds(decide(reading.state, answer, at=NOW + 0.51))
+
+
+def test_a_store_that_does_not_answer_is_not_taken_for_one_without_a_cluster() -> None:
+    """KNOW-05."""
+    reading = decide(decide(AT_FIRST).state, at=NOW + 0.5).state
+    assert _kinds(decide(reading, at=NOW + 1)) == []
+    assert _kinds(decide(reading, at=NOW + 0.5 + READ_WITHIN)) == [ReadCluster]
+
+
+def _kinds(step: Step) -> list[type]:
+    return [type(m) for m in step.said if isinstance(m, ReadCluster | TakeInitialize)]

@@ -133,6 +133,10 @@ SILENT = {
         rules.take_over_from_a_silent_leader,
         replace(HEIR, takeover=Takeover(due=DUE.model_copy(update={"revision": 2}))),
     ),
+    "KNOW-06: the keys are from a backup": Case(
+        rules.take_over_from_a_silent_leader,
+        replace(HEIR, memory=replace(HEIR.memory, lost_at=NOW)),
+    ),
     "P-FSAFE-06: we left the lease to it": Case(
         rules.take_over_from_a_silent_leader,
         replace(HEIR, failsafe=Failsafe(promised_until=NOW + 1)),

@@ -6,7 +6,13 @@ import pytest
 
 from regnal.actors.sync_standby_manager.decider import SYNC_STANDBY_MANAGER
 from regnal.actors.sync_standby_manager.state import SyncManager
-from regnal.messages.cluster import KeyRefused, KeyUnconfirmed, SyncState
+from regnal.messages.cluster import (
+    KeyRefused,
+    KeyUnconfirmed,
+    StorePosition,
+    StoreWentBack,
+    SyncState,
+)
 from regnal.messages.lease import LeaderHandedOver
 from regnal.messages.operations import Phase
 from regnal.messages.store import ReadCluster, WriteSync
@@ -281,3 +287,25 @@ def test_a_standby_that_joins_leaves_no_moment_without_a_takeover() -> None:
     (joined,) = told.hear(streams("pg2", "pg3", value=one)).of(WriteSync)
     assert (joined.standbys, joined.quorum) == (("pg2", "pg3"), 1)
     assert joined.takeover_after == 3.0
+
+
+def test_standbys_that_a_backup_of_the_store_names_are_not_written_again() -> None:
+    """KNOW-06: that commits wait for them now says nothing of those in between."""
+    now, before = (StorePosition(revision=revision) for revision in (9, 4))
+    told = leading("pg2", sync=key("pg2", at=8), value="pg2")
+    told = told.hear(
+        StoreWentBack(before=now, now=before),
+        seen(*members(), sync=key("pg2", at=3), position=before),
+    )
+    (claim,) = told.of(WriteSync)
+    assert (claim.standbys, claim.if_revision) == ((), 3)
+
+
+def test_who_forbids_the_takeover_confirms_no_names_that_protect_nothing() -> None:
+    """KNOW-06: a daemon that has just begun does not know that the key is of the past."""
+    old = key("pg2", at=7).model_copy(update={"takeover_after": 3.0})
+    value = 'ANY 1 ("pg3")'
+    told = leading("pg3", sync=key("pg3"), value=value, settings=ON, members=members())
+    told = told.hear(BeatsBegun(binding=False), ALL, seen(*members(), sync=old))
+    (forbidden,) = told.of(WriteSync)
+    assert (forbidden.standbys, forbidden.takeover_after) == ((), None)

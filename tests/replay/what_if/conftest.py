@@ -18,7 +18,7 @@ def takeover(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def lagging(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """As `takeover`, but nobody has streamed from pg1 for its last 20 seconds."""
     directory = tmp_path_factory.mktemp("lagging")
-    world = RecordedWorld(directory, NAMES, seed=3)
+    world = RecordedWorld(directory, NAMES, seed=1)
     world.begin_traffic()
     world.start()
     world.run(25)
@@ -36,7 +36,7 @@ def lagging(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def lost_store(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The DCS is gone from 45 s on, until the leader has stepped down."""
     directory = tmp_path_factory.mktemp("lost_store")
-    world = RecordedWorld(directory, NAMES, seed=3)
+    world = RecordedWorld(directory, NAMES, seed=1)
     world.begin_traffic()
     world.start()
     world.run(45)
@@ -51,7 +51,7 @@ def lost_store(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def unguarded(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """As `takeover`, in a cluster without guards, and sooner."""
     directory = tmp_path_factory.mktemp("unguarded")
-    world = RecordedWorld(directory, NAMES, seed=6, guard=False)
+    world = RecordedWorld(directory, NAMES, seed=1, guard=False)
     world.begin_traffic()
     world.start()
     world.run(15)

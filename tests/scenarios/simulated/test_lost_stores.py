@@ -7,6 +7,8 @@ import pytest
 
 from regnal.actors.deciders import DECIDERS
 from regnal.replay.imagined.keys import Keys
+from regnal.replay.simulation.faults import in_order, parse_fault
+from regnal.replay.simulation.life import Life, live
 from regnal.replay.simulation.world import World
 from tests.scenarios.simulated.builders import (
     assert_at_rest,
@@ -126,3 +128,32 @@ def test_a_daemon_that_starts_beside_a_restored_store_asks_who_led_later() -> No
     world.run(60)
     assert_at_rest(world)
     assert world.has_everything(primary_of(world))
+
+
+@pytest.mark.parametrize(
+    ("seed", "faults"),
+    [
+        pytest.param(
+            5000050,
+            ("31.1 restore_store 60 40.4", "71.1 cut_pair @primary,@sync 38.1"),
+            id="KNOW-06: the backup lets a standby take over that has left sync",
+        ),
+        pytest.param(
+            5000071,
+            (
+                "38.91 suspend_host @primary 60",
+                "126.54 empty_store 34",
+                "126.54 replace_host @sync 20.5654",
+                "138.74 slow_watch 58 4.7",
+            ),
+            id="KNOW-05: the watch of a newcomer is late",
+        ),
+    ],
+)
+def test_no_law_breaks_where_standbys_take_over(
+    seed: int, faults: tuple[str, ...]
+) -> None:
+    settings = {"synchronous_mode": "on", "takeover_after": 2}
+    schedule = in_order(map(parse_fault, faults))
+    lived = live(Life(("pg1", "pg2", "pg3"), seed, schedule, settings))
+    assert not lived.is_broken, lived.why

@@ -95,7 +95,7 @@ def test_a_leader_that_was_cut_off_does_not_trust_what_it_knew() -> None:
 def test_who_is_elected_by_what_it_knew_gives_the_lease_back() -> None:
     """SYNC-15, law 4: a standby was cut off from the store while nobody led.  The leader
     came back and chose another; both are gone when the store answers again."""
-    world = synchronous(seed=4)
+    world = synchronous(seed=3)
     old = primary_of(world)
     (standby,) = standbys_of(world)
     (other,) = others(world, old, standby)

@@ -1,0 +1,55 @@
+"""`pgbench` as a load beside a measurement, and what its clients notice."""
+
+import contextlib
+import signal
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+from regnal.demo.binaries import postgres_directory
+
+CLIENTS = 4
+RATE = 100
+"""Transactions a second, of all clients together."""
+
+A_DAY = 86400
+
+
+@contextlib.contextmanager
+def under_pgbench(dsn: str) -> Iterator[None]:
+    """Runs its usual transactions for as long as the block lasts, and prints how they went.
+
+    A client of pgbench does not try again: its first error ends it.
+    """
+    program = postgres_directory() / "pgbench"
+    subprocess.run([program, "--initialize", dsn], capture_output=True, check=True)
+    with tempfile.TemporaryDirectory() as folder:
+        options = (f"--client={CLIENTS}", f"--rate={RATE}", f"--time={A_DAY}", "--log")
+        process = subprocess.Popen(
+            [program, *options, dsn],
+            cwd=folder,
+            stdout=subprocess.DEVNULL,
+            stderr=subprocess.PIPE,
+            text=True,
+        )
+        try:
+            yield
+        finally:
+            # For pgbench that is the end of its time: it finishes, and writes its log.
+            process.send_signal(signal.SIGALRM)
+            _, complaints = process.communicate()
+        took = [seconds for log in Path(folder).iterdir() for seconds in _lengths(log)]
+    errors = complaints.count("error: client")
+    print(
+        f"{'pgbench meanwhile':44} longest wait: {max(took):.2f} s;"
+        f" {errors} errors in {len(took)} transactions",
+        flush=True,
+    )
+
+
+def _lengths(log: Path) -> Iterator[float]:
+    """Seconds of each transaction, without the time for which it was behind its schedule."""
+    for line in log.read_text().splitlines():
+        _, _, latency, _, _, _, lag = line.split()
+        yield (int(latency) - int(lag)) / 1e6
