@@ -44,7 +44,7 @@ def replace_a_server_that_nobody_can_use(
         step=MISSING[view.service.misses],
     )
     facts = {"reason": reason, "successors": [member.name for member in successors]}
-    if view.is_standby_cluster:
+    if view.phase == "standby":
         assert view.settings is not None
         # It takes no writes, and need not be ended.
         lease = replace(view.lease, asking="release")
@@ -101,7 +101,11 @@ def _is_of_no_use(view: Election, now: Instant) -> bool:
     settings, service = view.settings, view.service
     if settings is None or settings.frozen_after <= 0 or service.misses is None:
         return False
-    if view.phase != view.leading_phase or now > service.heard_at + HEARD_WITHIN:
+    # A lease may find a standby that stands still, and is never promoted then.
+    is_unpromoted = view.phase == "standby" and view.busy != "become_primary"
+    if view.phase != view.leading_phase and not is_unpromoted:
+        return False
+    if now > service.heard_at + HEARD_WITHIN:
         return False
     return service.silent_for >= settings.frozen_after
 

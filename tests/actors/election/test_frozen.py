@@ -56,6 +56,12 @@ SPEAKS = {
         when=STILL,
         said=(ReleaseLeader,),
     ),
+    "WAIT-05: so does who has the lease, and could not be promoted": Case(
+        rules.replace_a_server_that_nobody_can_use,
+        replace(STANDBY, lease=LEADER.lease, cluster=LEADER.cluster),
+        when=STILL,
+        said=(ReleaseLeader,),
+    ),
     "WAIT-05: whoever stopped it is heard before who watched it": Case(
         rules.let_another_lead_after_a_freeze,
         replace(
@@ -102,6 +108,13 @@ SPEAKS = {
 }
 
 SILENT = {
+    "law 1: a promotion that was ordered may yet happen": Case(
+        rules.replace_a_server_that_nobody_can_use,
+        replace(
+            STANDBY, lease=LEADER.lease, cluster=LEADER.cluster, busy="become_primary"
+        ),
+        when=STILL,
+    ),
     "a stall of 15 s": Case(
         rules.replace_a_server_that_nobody_can_use,
         LEADER,
