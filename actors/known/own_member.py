@@ -299,6 +299,8 @@ def learn(own: OwnMember, message: Message) -> OwnMember:
 
 def _learn(before: OwnMember, own: OwnMember, message: Message) -> OwnMember:
     match message:
+        case DemotePostgres(reason=reason) if reason.code == "SWITCHOVER":
+            return own  # clients are served during its checkpoints, which may be long
         case DemotePostgres():
             return replace(own, demoting=own.server == "primary")
         case LeaveAnnounced():
@@ -424,11 +426,13 @@ def _changed(own: OwnMember, changed: PhaseChanged) -> OwnMember:
         server = "primary" if changed.phase == "primary" else "standby"
     settled = changed.phase in ("standby", "absent")
     again = changed.phase == "primary" and changed.intent != "demote_postgres"
+    ends = changed.phase == "stopping" and changed.intent == "demote_postgres"
+    demoting = own.demoting or (ends and server == "primary")
     return replace(
         own,
         state=changed.state,
         server=server,
-        demoting=own.demoting and not settled and not again,
+        demoting=demoting and not settled and not again,
         checkpoint_due=own.checkpoint_due if server == "primary" else None,
         postgres=_updated(own, process="absent")
         if changed.phase == "stopped"

@@ -231,7 +231,6 @@ class Rest:
             own.role == "primary"
             and own.phase not in ("stopping", "stopped", "restarting", "starting")
             and not own.demoting
-            and not own.leaving
             and own.clients_miss is None
             and own.postgres is not None
             and own.postgres.process in ("accepting", "unresponsive")

@@ -44,9 +44,9 @@ class Request:
     has_certificate: bool = False
     """Whether the client showed a certificate that we could verify."""
 
-    is_costly: bool = False
-    """Whether the answer costs so much that it must end with the client: who has sent
-    all and closes its half of the connection is taken to have left."""
+    ends_with_client: bool = False
+    """Whether the answer is costly or waited for, and nobody else has a use for it: who has
+    sent all and closes its half of the connection is taken to have left."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -229,7 +229,7 @@ class Connection(asyncio.Protocol):
         while self._waiting and self._task is None and self._is_open:
             request = self._waiting.popleft()
             found = self._application.respond(request)
-            self._ends_with_client = request.is_costly
+            self._ends_with_client = request.ends_with_client
             if isinstance(found, Rendered | Response | bytes):
                 self._send(found, request.method, keep_alive=request.keep_alive)
                 continue

@@ -105,6 +105,9 @@ class PoolerDesk:
                     told = await word
         except TimeoutError:
             told = {}
+        except asyncio.CancelledError:
+            self._forget(pooler)  # it has hung up: no stop shall wait for it
+            raise
         finally:
             pooler.word, pooler.asked_at = None, time.monotonic()
         return Response(200, json.dumps(told).encode(), JSON)
@@ -124,7 +127,7 @@ class PoolerDesk:
                 self._tell(self._poolers[name], _hold(order))
         until = time.monotonic() + HOLD_WITHIN + GRACE
         try:
-            while len(order.answers) < len(present) and time.monotonic() < until:
+            while self._awaits_answers(order, present) and time.monotonic() < until:
                 wait(LOOK_EVERY)
         except BaseException:
             self.release()
@@ -179,6 +182,17 @@ class PoolerDesk:
         word, pooler.word = pooler.word, None
         if word is not None:
             word.get_loop().call_soon_threadsafe(_settle, word, told)
+
+    def _awaits_answers(self, order: _Order, asked: list[str]) -> bool:
+        with self._lock:
+            return any(
+                name in self._poolers and name not in order.answers for name in asked
+            )
+
+    def _forget(self, pooler: _Pooler) -> None:
+        with self._lock:
+            if self._poolers.get(pooler.report.name) is pooler:
+                del self._poolers[pooler.report.name]
 
     def _forget_the_gone(self) -> None:
         oldest = time.monotonic() - GONE_AFTER

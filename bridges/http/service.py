@@ -240,6 +240,7 @@ class Service:
         if split(request.target)[0] == "sigterm" and request.method == "POST":
             return self._guarded(request, _sigterm())
         if split(request.target)[0] == "poolers" and request.method == "POST":
+            request.ends_with_client = True
             return self._guarded(request, self._hear_pooler(request))
         route = writes.route_of(request)
         if route is None:
@@ -255,7 +256,7 @@ class Service:
             case "events":
                 return self._tell_events(request, query)
             case "explain":
-                request.is_costly = True
+                request.ends_with_client = True
                 return self._explain(query)
             case "poolers":
                 return self._list_poolers()

@@ -129,7 +129,7 @@ class Window:
                 return refusal
             if name == "events":
                 return self._events.answer(query, request.headers)
-            request.is_costly = True
+            request.ends_with_client = True
             return await explain(self._explainer, self._sight.incidents(), query)
         except Exception:  # the edge: a question must not end the server
             logger.exception("Could not answer %s %s.", request.method, request.target)

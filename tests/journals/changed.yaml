@@ -318,3 +318,18 @@
       { 285: show_our_member, 327: tell_what_changed+show_our_member, 352: show_our_member, 389: show_our_member, 514: show_our_member }
     db97242/disk_full_data/0002:
       { 314: show_our_member }
+
+- why: >-
+    A leader that stops in good order stays the primary for load balancers during its
+    checkpoints (REST-47).
+  actor: rest
+  records:
+    0.1.0-fencing/pg1: { 495: null, 502: null, 512: null }
+    0.1.0-fencing/pg3: { 774: null, 787: null, 795: null, 798: null, 805: null }
+
+- why: >-
+    For the same reason its member key calls it demoted only when PostgreSQL is told to stop.
+  actor: dcs_watcher
+  records:
+    0.1.0-fencing/pg1: { 492: show_our_member }
+    db97242/switchover_rest/0002: { 289: show_our_member }

@@ -3,6 +3,7 @@
 import signal
 import subprocess
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -14,6 +15,7 @@ from regnal.cli.records.journal import journal_command
 from regnal.demo.cluster import Amend, Document, Member
 from regnal.journal.verification import verify
 from regnal.replay.sources.case import opened
+from tests.bridges.postgres.servers import standing_still
 from tests.replay.sources.cases import lines_in
 from tests.scenarios.ends import acquired_at, fencings
 from tests.scenarios.journals import assert_explained
@@ -254,3 +256,22 @@ def stop_postgres(member: Member) -> None:
 
 def tags(cluster: Stage, member: Member) -> object:
     return cluster.cluster.get(member, "patroni").get("tags")
+
+
+@pytest.mark.slow
+def test_load_balancers_keep_the_leader_while_it_makes_its_checkpoint(
+    cluster: Stage,
+) -> None:
+    """REST-47: that of a large database takes minutes."""
+    leader = cluster.leader()
+    begin = last_record(leader)
+    kind = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'"
+    ((pid,),) = cluster.sql(leader, kind)
+    with ThreadPoolExecutor() as pool, standing_still(pid):
+        pool.submit(cluster.ctl, "switchover", "--force")
+        cluster.wait(
+            "its order", lambda: bool(heard(leader, "checkpoint_postgres", begin))
+        )
+        cluster.wait_for_commits()
+        assert cluster.cluster.status(leader, "primary") == 200
+    cluster.wait_for_another_leader(leader)

@@ -198,7 +198,8 @@ def test_one_restart_at_a_time() -> None:
 def test_while_it_restarts_the_primary_takes_no_new_clients() -> None:
     """REST-26: load balancers let go before the server does."""
     told = leader(
-        RestartInPlace(timeout=60, request="r1", reason=because("RESTART_REQUESTED"))
+        RestartInPlace(timeout=60, request="r1", reason=because("RESTART_REQUESTED")),
+        phase("restarting", "primary", "restarting", "restart_in_place"),
     )
     assert not snapshot(told).accepts_writes
 

@@ -55,6 +55,7 @@ from tests.actors.builders import (
 from tests.actors.rest.requests import leader, replica, restart, snapshot, switchover
 
 REASON = because("LEASE_GONE")
+SWITCHOVER = because("SWITCHOVER", candidate="pg2")
 DEMOTE = DemotePostgres(mode="immediate", reason=REASON)
 BEAT = SetTimer(name="heartbeat", at=110.0)
 CRASH = PostmasterExited(
@@ -313,7 +314,6 @@ def test_a_leader_is_shown_until_it_must_step_down() -> None:
         pytest.param(
             LeaseUnconfirmed(action="release", error="timeout"), id="let go of"
         ),
-        pytest.param(ShutdownRequested(signal=15), id="the daemon stops"),
         pytest.param(CRASH, id="PostgreSQL crashed"),
         pytest.param(phase("stopping", "primary", "stopping"), id="it stops"),
     ],
@@ -324,6 +324,24 @@ def test_the_primary_is_withdrawn_at_once(news: Message) -> None:
     assert isinstance(told.said[0], WithdrawPrimary)
     shown = snapshot(told)
     assert not (shown.accepts_writes and shown.leader_until > 100.0)
+
+
+@pytest.mark.parametrize(
+    ("news", "intent"),
+    [
+        (DemotePostgres(mode="graceful", reason=SWITCHOVER), "demote_postgres"),
+        (ShutdownRequested(signal=15), "stop_for_shutdown"),
+    ],
+)
+def test_clients_are_served_during_the_checkpoint_of_a_planned_stop(
+    news: Message, intent: str
+) -> None:
+    """REST-47."""
+    told = leader().hear(news, phase("checkpointing", "primary", intent=intent))
+    assert told.state.serves_writes(100.0)
+    assert WithdrawPrimary() not in told.all_said
+    told = told.hear(phase("stopping", "checkpointing", "stopping", intent))
+    assert told.said[0] == WithdrawPrimary()
 
 
 def test_a_renewal_without_an_answer_changes_nothing() -> None:

@@ -1,13 +1,16 @@
 """Poolers wait at the REST API for the word to hold their clients (POOL-02, POOL-03)."""
 
+import contextlib
+import json
 import threading
 from concurrent.futures import Future, ThreadPoolExecutor
 
 import pytest
 
+from regnal.bridges.http import pooler_desk
 from regnal.messages.poolers import PoolerAnswer
 from tests.bridges.http.running import Api, Reply, serving
-from tests.waiting import wait_for
+from tests.waiting import FOREVER, wait_for
 
 REPORT = {"name": "app1", "databases": ["app"], "blocking": [], "held": None}
 
@@ -46,11 +49,23 @@ def test_all_poolers_hold_their_clients_before_postgres_stops() -> None:
         ]
 
 
-def test_nobody_is_waited_for_without_poolers() -> None:
-    def never(seconds: float) -> None:
-        raise AssertionError("it waits")
+def never(seconds: float) -> None:
+    raise AssertionError("it waits")
 
+
+def test_nobody_is_waited_for_without_poolers() -> None:
     with serving() as api:
+        assert api.bridge.hold_clients(never) == ()
+
+
+def test_nor_for_an_agent_that_has_hung_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    """POOL-02: meanwhile load balancers would send their clients nowhere."""
+    monkeypatch.setattr(pooler_desk, "GONE_AFTER", FOREVER)
+    with serving() as api:
+        with contextlib.closing(api.connect()) as connection:
+            connection.request("POST", "/poolers", json.dumps(REPORT))
+            wait_for("the pooler", lambda: listed(api) != [])
+        wait_for("its end", lambda: listed(api) == [])
         assert api.bridge.hold_clients(never) == ()
 
 
