@@ -8,6 +8,7 @@ have moved wait for their turn.  Any other change is told at once.
 """
 
 import threading
+from operator import attrgetter
 
 from regnal.bridges.contract import Clock, Voice
 from regnal.messages.base import Instant, Message, Seconds
@@ -34,6 +35,11 @@ _POSITIONS = (
     "replay_lsn",
     "xlog_location",
 )
+
+_standing = attrgetter(
+    *(name for name in MemberView.model_fields if name not in _POSITIONS)
+)
+"""What a member says but for where it is."""
 
 
 class PacedVoice:
@@ -96,8 +102,3 @@ def only_positions_moved(before: ClusterView, now: ClusterView) -> bool:
         ours is theirs or _standing(ours) == _standing(theirs)
         for ours, theirs in zip(before.members, now.members, strict=True)
     )
-
-
-def _standing(member: MemberView) -> MemberView:
-    """What the member says but for where it is."""
-    return member.model_copy(update=dict.fromkeys(_POSITIONS))
