@@ -8,7 +8,7 @@ Each is a new cluster of three and one strike, whose details come from the numbe
 import random
 from typing import Any
 
-from regnal.replay.simulation.faults import in_order
+from regnal.replay.simulation.faults import in_order, parse_fault
 from regnal.replay.simulation.life import BEGINNING, Life
 from regnal.replay.simulation.strikes import (
     STRIKES,
@@ -43,3 +43,14 @@ def hostile_life(number: int) -> Life:
     faults = struck_at(BEGINNING + chance.uniform(0, 5), STRUCK[which](chance))
     mode = MODES[(around + which) % len(MODES)]
     return Life(NAMES, number, in_order(faults), {**COMMON, "synchronous_mode": mode})
+
+
+def life_with_a_late_checkpointer() -> Life:
+    """A new leader is alone at first, and its checkpointer is busy when a standby comes."""
+    faults = (
+        *(f"31 slow_checkpoint {name} 200 60" for name in NAMES),
+        "32 kill_host @sync 60",
+        "50 kill_host @primary 90",
+    )
+    schedule = in_order(map(parse_fault, faults))
+    return Life(NAMES, 1, schedule, {**COMMON, "synchronous_mode": "on"})

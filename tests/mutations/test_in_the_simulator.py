@@ -8,7 +8,7 @@ A life is the same each time, and so is the one in which a mutant is caught.
 import pytest
 
 from regnal.replay.simulation.life import live
-from tests.mutations.lives import STRUCK, hostile_life
+from tests.mutations.lives import STRUCK, hostile_life, life_with_a_late_checkpointer
 from tests.mutations.mutant import Mutant, broken
 from tests.mutations.mutants import LIVENESS, MASKED, MUTANTS
 
@@ -34,8 +34,11 @@ def marked(mutant: Mutant) -> object:
 def test_the_simulator_catches_it(mutant: Mutant) -> None:
     """Laws 1 to 7, and that a cluster comes to rest (ELEC-27)."""
     with broken(mutant):
-        for number in range(1, LIVES + 1):
-            lived = live(hostile_life(number))
+        for life in (
+            *map(hostile_life, range(1, LIVES + 1)),
+            life_with_a_late_checkpointer(),
+        ):
+            lived = live(life)
             if lived.is_broken:
                 expected = "liveness" if mutant.recovers else "safety"
                 assert lived.broken == expected, lived.why
@@ -50,6 +53,12 @@ def survives(number: int) -> None:
 
 def test_what_is_not_broken_survives_the_first_life() -> None:
     survives(1)
+
+
+@pytest.mark.slow
+def test_and_the_one_with_a_late_checkpointer() -> None:
+    lived = live(life_with_a_late_checkpointer())
+    assert not lived.is_broken, lived.why
 
 
 @pytest.mark.slow

@@ -73,7 +73,7 @@ SHOWN_BY = {
         )
     ),
     "start a primary that an earlier daemon let be taken over from": Struck(
-        ("44 kill_host @primary 1", "44:start_postgres cut_off @sender 30")
+        ("44 kill_host @primary 0.5", "44:start_postgres cut_off @sender 30")
     ),
 }
 """The others need what the simulator does not have, such as a leader that nothing ends."""

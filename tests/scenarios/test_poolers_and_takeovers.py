@@ -98,7 +98,8 @@ def test_clients_go_on_within_ten_seconds(
         kill()
         beside.start_what_ended()
         clients.go_on(cluster)
-        assert time.monotonic() - lost_at < 10
+        cluster.outages[f"{victim} killed, {phase}"] = took = time.monotonic() - lost_at
+        assert took < 10
     asking.join()
 
     cluster.heal()
