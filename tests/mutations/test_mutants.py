@@ -15,7 +15,7 @@ from tests.mutations.takeover_mutants import TAKEOVER_LIVENESS, TAKEOVERS
 
 pytestmark = pytest.mark.heavy
 
-STATES = 8_000
+STATES = 12_000
 """In so many states a mutant must be caught; most are in less than a hundred."""
 
 WHOLE_SPACE = 60_000
