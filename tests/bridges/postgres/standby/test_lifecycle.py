@@ -230,23 +230,17 @@ def test_the_daemon_may_stop_and_postgresql_stays(new_member: NewMember) -> None
     os.waitpid(started.postmaster_pid, 0)
 
 
-def test_a_fast_stop_tells_the_checkpoint_before_the_end(
+def test_a_fast_stop_tells_where_the_checkpoint_ends(
     pair: tuple[Driven, Driven],
 ) -> None:
-    """P-ELEC-02, P-ELEC-03: the standby has received all up to that position."""
+    """P-ELEC-03: the standby has received all up to that position."""
     primary, standby = pair
     primary.observe()
-    heard = len(primary.voice.said)
     began = now()
 
-    stopped = primary.do(STOP_FAST, PostgresStopped)
+    control = primary.do(STOP_FAST, PostgresStopped).control
 
     figures.info(f"fast stop of a primary: {milliseconds_since(began):.0f} ms")
-    checkpointed, _ = primary.voice.wait_for(
-        ShutdownCheckpointed, lambda _: True, "shutdown checkpoint", heard
-    )
-    assert stopped.control == checkpointed.control
-    control = checkpointed.control
     assert control.state == "shut down"
     received = standby.observe().received_lsn
     assert received is not None
@@ -270,8 +264,12 @@ def test_archiving_does_not_hold_up_the_word_of_the_checkpoint(
     sql(member.options, "CREATE TABLE t ()", "SELECT pg_switch_wal()")
 
     stop = member.order(STOP_FAST)
-    member.voice.wait_for(ShutdownCheckpointed, lambda _: True, "shutdown checkpoint")
+    checkpointed, _ = member.voice.wait_for(
+        ShutdownCheckpointed, lambda _: True, "shutdown checkpoint"
+    )
 
+    assert checkpointed.control.state == "shut down"
+    assert checkpointed.control.checkpoint_end_lsn > checkpointed.control.checkpoint_lsn
     assert read_pid_file(member.options.data_dir) is not None
     member.order(CancelOperation(reason="the archive is stuck"))
     assert isinstance(member.answer_to(stop), OperationCancelled)
