@@ -21,6 +21,20 @@ MISSING: Mapping[Step, str] = {
 }
 """In words."""
 
+TELL_AFTER: Seconds = 10.0
+"""Health checks that fail for less are no more than a nuisance: load balancers would send
+all clients away, and find nobody else who takes writes."""
+
+TELL_AT_THE_EARLIEST: Seconds = 2.0
+
+
+def pace_for(frozen_after: Seconds) -> float:
+    """By how much all times of whoever plays the client shrink, so that a silence is known
+    before the server is to be replaced for it; 1: they do not."""
+    if frozen_after <= 0:
+        return 1.0
+    return min(max(frozen_after, TELL_AT_THE_EARLIEST), TELL_AFTER) / TELL_AFTER
+
 
 class ServiceObserved(Observation):
     """How long clients have been waiting for our PostgreSQL; said when they have for some

@@ -287,9 +287,12 @@ CLUSTER: dict[str, Node] = {
         does=(
             "How long the leader's PostgreSQL may leave clients waiting (for a "
             "connection, for the end of a commit) before it is ended and "
-            "another member leads. Less than 10 s count as 10. 0: for ever."
+            "another member leads. Less than 2 s count as 2. 0: for ever."
         ),
-        risk="Writes stop for that long when a server freezes, or its disk.",
+        risk=(
+            "Writes stop for that long when a server freezes, or its disk. With a few "
+            "seconds a server is replaced that is only overloaded."
+        ),
     ),
     "takeover_after": Option(
         Time(whole=False, minimum=1),

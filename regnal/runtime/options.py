@@ -32,6 +32,7 @@ from regnal.configuration.stores import STORES, chosen_store
 from regnal.configuration.tree import Document
 from regnal.journal.options import DAY, JournalOptions
 from regnal.journal.places import usable_directory
+from regnal.messages.service import pace_for
 
 OBSERVER_S_STATE = Path("/var/lib/regnal-observe")
 """Of the unit `regnal-observe`, which may write nowhere else."""
@@ -155,6 +156,7 @@ def postgres_options(
             for role in ROLES
         },
         beneath=beneath(document),
+        pace=pace_for(document["frozen_after"]),
     )
 
 

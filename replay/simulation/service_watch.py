@@ -4,14 +4,14 @@ As `bridges/postgres/server/service_watch.py` tells it: seconds in which the dae
 itself are not counted.
 """
 
+from regnal.actors.election.table import ELECTION
 from regnal.messages.base import Seconds
-from regnal.messages.service import ServiceObserved
+from regnal.messages.service import TELL_AFTER, ServiceObserved, pace_for
 from regnal.replay.simulation.member import Daemon, SimulatedMember
 from regnal.replay.simulation.postgres import SimulatedPostgres
 from regnal.replay.simulation.scheduler import Scheduler
 
 TICK: Seconds = 1.0
-TELL_AFTER: Seconds = 10.0
 
 
 class SimulatedServiceWatch:
@@ -26,6 +26,7 @@ class SimulatedServiceWatch:
         self._pid = server.pid
         self._daemon: Daemon | None = None
         self._silent_for: Seconds = 0.0
+        self._pace = 1.0
 
     def look(self) -> None:
         daemon = self._member.daemon
@@ -35,15 +36,17 @@ class SimulatedServiceWatch:
             self._tell_that_it_is_over()
             return
         if daemon is not None and not daemon.frozen:
-            self._silent_for += TICK
-            if self._silent_for >= TELL_AFTER:
+            settings = daemon.member.states[ELECTION.name].settings
+            self._pace = pace_for(settings.frozen_after) if settings else 1.0
+            self._silent_for += TICK * self._pace
+            if self._silent_for >= TELL_AFTER * self._pace:
                 self._tell(
                     ServiceObserved(silent_for=self._silent_for, waits_for="connection")
                 )
-        self._scheduler.after(TICK, self.look)
+        self._scheduler.after(TICK * self._pace, self.look)
 
     def _tell_that_it_is_over(self) -> None:
-        if self._silent_for >= TELL_AFTER:
+        if self._silent_for >= TELL_AFTER * self._pace:
             self._tell(ServiceObserved(silent_for=0.0, waits_for=None))
 
     def _tell(self, seen: ServiceObserved) -> None:

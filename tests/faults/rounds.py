@@ -312,6 +312,7 @@ def running(
     quorum: bool = False,
     lease: float | None = None,
     takeover_after: float | None = None,
+    frozen_after: int | None = None,
     keep: bool = False,
     program: str | None = None,
 ) -> Iterator[Run]:
@@ -319,6 +320,7 @@ def running(
 
     `quorum`: the synchronous mode.  `lease`: seconds, if it is to be shorter than ttl.
     `takeover_after`: of silence, if standbys may take over before the lease has ended.
+    `frozen_after`: if it is not the default.
     `program`: the daemon, if it is not ours.
     """
 
@@ -331,6 +333,8 @@ def running(
             document["bootstrap"]["dcs"]["synchronous_mode"] = "quorum"
         if takeover_after is not None:
             document["bootstrap"]["dcs"]["takeover_after"] = takeover_after
+        if frozen_after is not None:
+            document["bootstrap"]["dcs"]["frozen_after"] = frozen_after
 
     with (
         own_disks() as disks,
@@ -393,6 +397,7 @@ def main() -> int:
     parser.add_argument("--lease", type=float, help="fencing.lease; default: none")
     parser.add_argument("--quorum", action="store_true", help="the synchronous mode")
     parser.add_argument("--takeover-after", type=float, help="default: none")
+    parser.add_argument("--frozen-after", type=int, help="default: the daemon's")
     parser.add_argument(
         "--program", type=Path, help="another daemon, such as the peer's"
     )
@@ -424,6 +429,7 @@ def main() -> int:
         quorum=asked.quorum,
         lease=asked.lease,
         takeover_after=asked.takeover_after,
+        frozen_after=asked.frozen_after,
         keep=asked.keep,
         program=asked.program and str(asked.program.absolute()),
     ) as run:

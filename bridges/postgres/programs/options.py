@@ -124,6 +124,9 @@ class PostgresOptions:
     """Parameters that count where neither the configuration nor the server's own files have
     them; of recovery restore_command alone."""
 
+    pace: float = 1.0
+    """Of whoever tries whether clients are served (`messages.service.pace_for`)."""
+
     @property
     def restore_command(self) -> str:
         """As a standby of ours has it, unless its own files say otherwise; empty: none."""
@@ -147,4 +150,5 @@ class PostgresOptions:
             bootstrap={},
             synchronous_mode=False,
             rewind_options=None,
+            pace=1.0,
         )

@@ -89,7 +89,7 @@ class Client:
         if time.monotonic() >= self._greet_at:
             if not is_answered(file, PATIENCE):
                 return False
-            self._greet_at = time.monotonic() + GREET_EVERY
+            self._greet_at = time.monotonic() + GREET_EVERY * self._server.options.pace
         try:
             return self._works()
         except NoAnswer:
@@ -102,7 +102,8 @@ class Client:
             return True
 
     def _works(self) -> bool:
-        session, patience = self._session, PATIENCE_WITH_ONE_PROCESS
+        session = self._session
+        patience = PATIENCE_WITH_ONE_PROCESS * self._server.options.pace
         if session is None or not session.is_open:
             if time.monotonic() < self._log_in_at:
                 return True

@@ -3,6 +3,8 @@
 What they do is done in threads of their own, which may never come back.  The one here
 only looks how long they have been away, and counts no time in which it did not run
 itself: who stood still has seen nothing.
+
+A short `frozen_after` shortens all times here alike (`pace_for`).
 """
 
 import logging
@@ -19,17 +21,19 @@ from regnal.bridges.postgres.server.postmaster import Postmaster
 from regnal.bridges.postgres.server.server import Server
 from regnal.messages.base import Seconds
 from regnal.messages.reasons import because
-from regnal.messages.service import MISSING, ServerKilled, ServiceObserved, Step
+from regnal.messages.service import (
+    MISSING,
+    TELL_AFTER,
+    ServerKilled,
+    ServiceObserved,
+    Step,
+)
 
 EVERY: Seconds = 2.0
 """How often a client is played while all is well."""
 
 DISK_EVERY: Seconds = 10.0
 TICK: Seconds = 1.0
-
-TELL_AFTER: Seconds = 10.0
-"""Health checks that fail for less are no more than a nuisance: load balancers would send
-all clients away, and find nobody else who takes writes."""
 
 DISK_IS_SLOW: Seconds = 2.0
 TELL_AGAIN_AFTER = 1.05
@@ -64,14 +68,14 @@ class Errand:
         self._thread.join(TICK)
         return not self._thread.is_alive()
 
-    def look(self, ran: Seconds) -> None:
+    def look(self, ran: Seconds, pace: float) -> None:
         """After `ran` seconds more: wait on, or send it off if it is due."""
         if self._is_under_way:
             self.silent_for += ran
             return
         self.silent_for = 0.0
         if time.monotonic() >= self._due_at:
-            self._due_at = time.monotonic() + self._every
+            self._due_at = time.monotonic() + self._every * pace
             self._is_under_way = True
             self._is_wanted.set()
 
@@ -142,15 +146,15 @@ class ServiceWatch:
 
     def _run(self) -> None:
         looked_at = time.monotonic()
-        while not self._stopping.wait(TICK):
+        while not self._stopping.wait(TICK * (pace := self._server.options.pace)):
             now = time.monotonic()
-            ran, looked_at = min(now - looked_at, 2 * TICK), now
+            ran, looked_at = min(now - looked_at, 2 * TICK * pace), now
             try:
-                self._look(ran)
+                self._look(ran, pace)
             except Exception:  # the edge of the thread
                 logger.exception("It was not seen whether clients are served.")
 
-    def _look(self, ran: Seconds) -> None:
+    def _look(self, ran: Seconds, pace: float) -> None:
         postmaster = self._server.postmaster()
         if postmaster is None or postmaster.stop_expected:
             self._end_visits()
@@ -162,12 +166,12 @@ class ServiceWatch:
             self._end_visits()
             self._postmaster, self._visits = postmaster, Visits(self._server)
         client, visit = self._visits.client, self._visits.errand
-        client.disk_is_silent = self._disk.silent_for >= DISK_IS_SLOW
-        visit.look(ran)
-        self._disk.look(ran)
-        if visit.silent_for >= TELL_AFTER:
+        client.disk_is_silent = self._disk.silent_for >= DISK_IS_SLOW * pace
+        visit.look(ran, pace)
+        self._disk.look(ran, pace)
+        if visit.silent_for >= TELL_AFTER * pace:
             self._tell(visit.silent_for, client.waits_for)
-        elif self._disk.silent_for >= TELL_AFTER and client.is_at_a_standby:
+        elif self._disk.silent_for >= TELL_AFTER * pace and client.is_at_a_standby:
             # On a primary it is for a commit to show whether that matters.
             self._tell(self._disk.silent_for, "disk")
         else:

@@ -20,8 +20,9 @@ from regnal.bridges.postgres.server.client import (
 )
 from regnal.bridges.postgres.server.monitor_query import WAITS_FOR_WAL
 from regnal.bridges.postgres.server.server import Server
-from regnal.messages.service import ServiceObserved, Step
-from tests.bridges.postgres.recorder import Driven
+from regnal.messages.postgres import PostgresStarted
+from regnal.messages.service import TELL_AFTER, ServiceObserved, Step, pace_for
+from tests.bridges.postgres.recorder import START_PRIMARY, Driven, NewMember
 from tests.bridges.postgres.servers import (
     SUPERUSER,
     connect,
@@ -31,6 +32,24 @@ from tests.bridges.postgres.servers import (
 )
 from tests.servers.postgres import postgres_major
 from tests.waiting import wait_for
+
+
+@pytest.fixture
+def primary(new_member: NewMember) -> Driven:
+    """With the shortest `frozen_after`."""
+    member = new_member.make(pace=pace_for(2))
+    member.do(START_PRIMARY, PostgresStarted)
+    return member
+
+
+@pytest.mark.parametrize(
+    ("frozen_after", "told_after"), [(0, 10), (1, 2), (3, 3), (10, 10), (20, 10)]
+)
+def test_a_silence_is_told_by_the_time_that_it_counts(
+    frozen_after: int, told_after: int
+) -> None:
+    """WAIT-05."""
+    assert TELL_AFTER * pace_for(frozen_after) == pytest.approx(told_after)
 
 
 def silence(member: Driven, after: int = 0) -> Step | None:
@@ -110,7 +129,6 @@ def waits_for_the_wal(session: Any) -> bool:
     return bool(waits)
 
 
-@pytest.mark.slow
 @pytest.mark.server
 def test_commits_that_do_not_end_are_seen_by_one(primary: Driven) -> None:
     """WAIT-05: a disk that hangs lets everybody in, and answers who only reads."""

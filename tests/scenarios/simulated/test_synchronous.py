@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from regnal.messages.base import MemberName
+from regnal.replay.simulation.harm import BEGINNINGS
 from regnal.replay.simulation.network import OUTSIDE, STORE
 from regnal.replay.simulation.world import World
 from tests.examples import usually
@@ -51,6 +52,16 @@ def test_a_failover_goes_to_who_has_everything(mode: str, seed: int) -> None:
     world.run(40)
     assert_at_rest(world)
     assert standbys_of(world)
+
+
+@MODES
+def test_a_server_that_stands_still_is_replaced_after_a_short_time(mode: str) -> None:
+    """WAIT-05, law 4."""
+    world = synchronous(mode, takeover_after=2.0, frozen_after=2)
+    old = primary_of(world)
+    BEGINNINGS["freeze_postgres"](world, (old,), 0)
+    wait_for_another_primary(world, old, within=4)
+    world.check_nothing_is_lost(primary_of(world))
 
 
 def assert_only_leads(world: World, name: MemberName) -> None:
