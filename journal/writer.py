@@ -4,7 +4,7 @@ A step is written, together with what it said, before anything of it is sent
 where it could have an effect: a step that orders something waits until the
 record survives the daemon's death, one that decides who may write until it
 survives the host's.  What nobody outside can notice (an observation, a step that
-ordered nothing) is queued: it is always written before what follows from it.
+ordered nothing but a timer or a look) is queued: it is always written before what follows from it.
 
 The journal never blocks safety.  Nobody waits longer than `patience`; once that
 was in vain, nobody waits at all until the disk has caught up.
@@ -265,7 +265,8 @@ class JournalWriter:
             return None
         if durable and not self._syncer.work.is_late(patience):
             return Ticket(is_durable=True)
-        if durable or any(isinstance(e.message, Command) for e in said):
+        orders = (one.message for one in said if isinstance(one.message, Command))
+        if durable or any(order.is_noticed for order in orders):
             return Ticket(is_durable=False)
         return None
 

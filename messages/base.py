@@ -111,3 +111,7 @@ class Command(Message):
     decides_who_writes: ClassVar[bool] = False
     """Whether it may change who accepts writes: then the step that says it is
     on disk before it is sent."""
+
+    is_noticed: ClassVar[bool] = True
+    """Whether it has an effect outside the daemon: then the step that says it is written
+    before it is sent."""

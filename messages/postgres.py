@@ -242,6 +242,7 @@ class ObservePostgres(Command):
     """Ask the monitor for `PostgresObserved` now."""
 
     kind: Literal["observe_postgres"] = "observe_postgres"
+    is_noticed: ClassVar[bool] = False
     routine: ClassVar[bool] = True
 
 

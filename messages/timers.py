@@ -9,6 +9,7 @@ class SetTimer(Command):
     """Say `TimerFired(name)` at `at`; replaces an earlier timer of that name."""
 
     kind: Literal["set_timer"] = "set_timer"
+    is_noticed: ClassVar[bool] = False
     routine: ClassVar[bool] = True
     volatile_fields: ClassVar[frozenset[str]] = frozenset({"at"})
     name: str
@@ -19,6 +20,7 @@ class CancelTimer(Command):
     """Forget the timer; no harm if there is none."""
 
     kind: Literal["cancel_timer"] = "cancel_timer"
+    is_noticed: ClassVar[bool] = False
     name: str
 
 

@@ -23,7 +23,7 @@ from regnal.messages.lease import (
     RenewLeader,
 )
 from regnal.messages.store import ReadCluster
-from regnal.messages.timers import TimerFired
+from regnal.messages.timers import SetTimer, TimerFired
 from tests.journal.replaying import Replay
 
 IDENTITY = Identity(
@@ -34,6 +34,7 @@ IDENTITY = Identity(
 ORDERS: dict[str, Message] = {
     "acquire": AcquireLeader(member="pg1", ttl=30, deadline=1.0),
     "read": ReadCluster(deadline=1.0),
+    "wait": SetTimer(name="wake", at=1.0),
 }
 """What the toy actor orders when it hears that the store is away, for this reason."""
 

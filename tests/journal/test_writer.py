@@ -65,6 +65,12 @@ def test_a_step_that_orders_something_is_written_before_it_is_sent(
     assert sync.count == 1  # at the end
 
 
+def test_a_step_that_nobody_outside_notices_waits_for_nothing(tmp_path: Path) -> None:
+    with speaking(tmp_path) as speaker:
+        assert speaker.order("wait", durable=False) is Kept.QUEUED
+    assert "set_timer" in [record.fields.get("type") for record in records(tmp_path)]
+
+
 def test_an_idle_member_needs_no_fdatasync(tmp_path: Path) -> None:
     sync = CountedSync()
     with speaking(tmp_path, fdatasync=sync) as speaker:
