@@ -41,15 +41,17 @@ class Pointed:
 
 
 def write_databases(path: Path, databases: Iterable[Pointed]) -> None:
-    """Replace the file as a whole.  Raises OSError."""
+    """Replace the file as a whole.  Raises OSError.
+
+    Clients wait meanwhile, so we do not wait for the disk, which a new primary's checkpoint
+    may keep busy: after a power failure the agent writes the file anew.
+    """
     lines = [one.line() for one in databases]
     text = _HEAD + "\n".join(["[databases]", *lines, ""])
     draft = path.with_name(f".{path.name}.new")
     descriptor = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o640)
     with os.fdopen(descriptor, "w", encoding="utf-8") as file:
         file.write(text)
-        file.flush()
-        os.fsync(file.fileno())
     draft.replace(path)
 
 
