@@ -14,6 +14,8 @@ def slot_name(member: MemberName) -> str:
     Lower case; `-` and `.` become `_`; anything else that a slot may not have
     becomes `u` and its code point; cut to 63 characters.
     """
+    if _ALLOWED.issuperset(member):
+        return member[:SLOT_NAME_LIMIT]
     text = "".join(_slot_character(character) for character in member.lower())
     return text[:SLOT_NAME_LIMIT]
 

@@ -117,7 +117,7 @@ def cluster_view(keys: Keys, position: StorePosition | None = None) -> ClusterVi
         failover=_failover(keys.get(FAILOVER)),
         sync=_sync(keys.get(SYNC)),
         history=_history(keys.get(HISTORY)),
-        status=_status(keys),
+        status=_status(keys.get(STATUS) or keys.get(OLD_POSITION)),
         failsafe=_failsafe(keys.get(FAILSAFE)),
         position=position,
     )
@@ -174,8 +174,16 @@ def failsafe_document(members: tuple[FailsafeMember, ...]) -> JsonText:
 
 
 def _members(keys: Keys) -> tuple[MemberView, ...]:
-    names = sorted(key for key in keys if key.startswith(MEMBERS) and key != MEMBERS)
-    return tuple(member_view(key[len(MEMBERS) :], keys[key].value) for key in names)
+    return tuple(
+        [member_view(name, keys[key].value) for key, name in _names(tuple(keys))]
+    )
+
+
+@lru_cache(maxsize=4)  # members seldom come or go
+def _names(keys: tuple[str, ...]) -> list[tuple[str, MemberName]]:
+    """The keys of members, in order, and whose they are."""
+    found = sorted(key for key in keys if key.startswith(MEMBERS) and key != MEMBERS)
+    return [(key, key[len(MEMBERS) :]) for key in found]
 
 
 def _failover(key: StoredKey | None) -> FailoverRequest | None:
@@ -201,6 +209,7 @@ def _failover(key: StoredKey | None) -> FailoverRequest | None:
     )
 
 
+@lru_cache(maxsize=4)  # in quorum mode it names each member
 def _sync(key: StoredKey | None) -> SyncState | None:
     if key is None:
         return None
@@ -270,8 +279,8 @@ def _history_entry(line: HistoryLine) -> list[Any]:
     return entry
 
 
-def _status(keys: Keys) -> LeaderStatus | None:
-    key = keys.get(STATUS) or keys.get(OLD_POSITION)
+@lru_cache(maxsize=4)  # it may name a slot of each member
+def _status(key: StoredKey | None) -> LeaderStatus | None:
     if key is None:
         return None
     value = parse(key.value)
@@ -296,6 +305,7 @@ def _slots(slots: dict[str, Any]) -> tuple[SlotPosition, ...]:
     )
 
 
+@lru_cache(maxsize=4)  # it names each member
 def _failsafe(key: StoredKey | None) -> tuple[FailsafeMember, ...] | None:
     if key is None:
         return None

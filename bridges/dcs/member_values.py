@@ -20,7 +20,7 @@ from regnal.messages.base import MemberName
 from regnal.messages.cluster import MemberView, SlotAtRisk, Tags
 
 
-@lru_cache(maxsize=1024)  # most keys have not changed since the view before
+@lru_cache(maxsize=256)  # most keys have not changed since the view before
 def member_view(name: MemberName, text: str) -> MemberView:
     data = _old_form(text) if text.startswith("postgres") else parse_object(text)
     role = text_of(data.get("role")) or "uninitialized"

@@ -100,7 +100,6 @@ def serve(
         "history": _document(form, snapshot.history),
         "config": _document(form, snapshot.config, "There is no config key"),
         "failsafe": _document(form, snapshot.failsafe, "There is no failsafe key"),
-        "metrics": form.render(metrics(snapshot)),
     }
     return Served(
         snapshot=snapshot,
@@ -152,6 +151,8 @@ def read(
     if name in served.documents:
         document = served.documents[name]
         return status_line(document.status) if brief else document
+    if name == "metrics":
+        return status_line(200) if brief else metrics(served.snapshot)
     if name == "incidents":
         return _read_incidents(served.incidents, query, brief=brief)
     parameters = health.NO_PARAMETERS

@@ -182,11 +182,11 @@ class EtcdWatch:
                 raise StreamEnded(f"{server} does not accept the watch")
 
     def _hear(self, stream: LineStream, report: Report) -> bool:
-        """Whether it told anything."""
+        """Whether it told anything.  Changes that have come together are one report."""
         lines = stream.read(LOOK_UP_PERIOD)
-        for line in lines:
-            if self._feed.apply(line):
-                report(self._feed.shown)
+        changes = [self._feed.apply(line) for line in lines]
+        if any(changes):
+            report(self._feed.shown)
         return bool(lines)
 
     def _leave_if_failed(self, server: str) -> None:
