@@ -89,7 +89,9 @@ def learn(watcher: DcsWatcher, envelope: Envelope[Message]) -> DcsWatcher:
                 leader=watcher.own.member,
                 at=iso_text(envelope.wall_us),
             )
-            return replace(heard, history=merged, history_due=True)
+            # News, which need not wait though we wrote the key a moment ago.
+            resting = tuple(key for key in watcher.resting if key != "history")
+            return replace(heard, history=merged, history_due=True, resting=resting)
         case KeyWritten(key=key):
             return _answered(heard, key, written=True)
         case KeyRefused(key=key) | KeyUnconfirmed(key=key):
@@ -133,12 +135,19 @@ def _observed(
     failsafe = watcher.failsafe
     if before is None or before.failsafe != view.failsafe:
         failsafe = view.failsafe
-    keep_history = watcher.history_due or view.history is None or watcher.lacks_history
+    # What we had yet to write is outdated once another leads.
+    is_over = not watcher.own.has_lease and view.leader_name not in (
+        None,
+        watcher.own.member,
+    )
+    history_due = watcher.history_due and not is_over
+    keep_history = history_due or view.history is None or watcher.lacks_history
     return replace(
         watcher,
         store_answers=True,
         config=view.config if view.config is not None else watcher.config,
         history=watcher.history if keep_history else view.history,
+        history_due=history_due,
         failsafe=failsafe,
     )
 

@@ -476,6 +476,25 @@ def test_a_history_without_an_answer_is_written_again_at_the_next_beat() -> None
     assert len(told.hear(BEAT).of(WriteHistory)) == 1
 
 
+def test_a_second_promotion_within_one_beat_is_written_at_once() -> None:
+    """ELEC-23."""
+    told = LEADER.hear(PROMOTED, KeyWritten(key="history", revision=2))
+    assert len(told.hear(PROMOTED).of(WriteHistory)) == 1
+
+
+def test_a_history_that_was_not_written_is_not_kept_for_the_next_reign() -> None:
+    """ELEC-23: it would replace the longer one of whoever led in between."""
+    told = LEADER.hear(PROMOTED, KeyUnconfirmed(key="history", error="timeout"))
+    longer = (*PROMOTED.history, HistoryLine(timeline=3, lsn=9000, reason="x"))
+    told = told.hear(
+        LeaderReleased(member="pg1"),
+        seen("pg1", "pg2", leader="pg2", history=longer),
+        BEAT,
+        seen("pg1", "pg2", leader="pg1", history=longer),
+    )
+    assert told.hear(acquired()).of(WriteHistory) == ()
+
+
 def test_the_history_is_cut_to_its_newest_lines() -> None:
     """ELEC-24."""
     told = LEADER.hear(configured(max_timelines_history=1), PROMOTED)
