@@ -85,13 +85,15 @@ def _documents(before: Rest, rest: Rest, look: Shown, now: Instant) -> Documents
     is_known = rest.knows_who_leads(now)
     changed = before.view is not view or before.settings != settings
     if first or changed or is_known != documents.cluster_is_known:
+        former = None if first else before.view
+        is_old_history = former is not None and former.history == view.history
         documents = replace(
             documents,
             cluster=cluster_document(
                 view if is_known else without_a_leader(view), settings
             ),
             cluster_is_known=is_known,
-            history=history_document(view),
+            history=documents.history if is_old_history else history_document(view),
             failsafe=failsafe_document(view),
             config=config_document(view),
         )
