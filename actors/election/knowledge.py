@@ -359,6 +359,9 @@ class Following:
     """Whether our data may have a history of their own: for all we know they were a
     primary's, and nobody has compared them with a leader's since."""
 
+    start_by: Instant = 0.0
+    """Until when our standby's start waits for the promotion of whom we handed the lease."""
+
 
 @dataclass(frozen=True, slots=True)
 class Policy:

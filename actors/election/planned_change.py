@@ -28,6 +28,9 @@ from regnal.messages.store import WriteFailover
 HAND_OVER_DEADLINE = 5.0
 """Seconds in which the new leader must have taken the key that it was handed."""
 
+PROMOTED_WITHIN = 1.0
+"""Seconds after a hand-over in which the new leader usually takes writes."""
+
 STALE_AFTER = 1.5
 """Loops by which a scheduled switchover may be late."""
 
@@ -96,6 +99,8 @@ def _pass_the_lease_on(
             ),
             facts=facts,
         )
+    # In synchronous mode its first commits may wait for us.
+    start_by = 0.0 if view.settings.is_synchronous else now + PROMOTED_WITHIN
     return Conclusion(
         replace(
             view,
@@ -103,6 +108,7 @@ def _pass_the_lease_on(
                 view.lease, asking="hand_over", handed_to=chosen, handed_at=now
             ),
             takeover=replace(view.takeover, unclaimed=_unclaimed(view, chosen, now)),
+            following=replace(view.following, start_by=start_by),
         ),
         said=(
             HandOverLeader(

@@ -166,6 +166,26 @@ def stay_down_until_another_leads(
     return Conclusion(view, facts={"stand_back_until": view.race.stand_back_until})
 
 
+def wait_for_the_promotion_of_the_successor(
+    view: Election, now: Instant
+) -> Conclusion[Election] | None:
+    """Clients wait for that, and our start would slow it down wherever the two hosts share
+    processors or disks.  Its first checkpoint shows that they are served again."""
+    if view.phase != "stopped" or view.busy is not None or view.leader is None:
+        return None
+    if now >= view.following.start_by or view.cluster is None:
+        return None
+    leader = view.cluster.leader_member
+    has_arrived = (
+        leader is not None
+        and leader.role in ("primary", "standby_leader")
+        and leader.checkpoint_after_promote is not False
+    )
+    if has_arrived and view.leader != view.member:
+        return None
+    return Conclusion(view, facts={"start_by": view.following.start_by})
+
+
 @logged_as("starting as a secondary")
 def start_as_standby(view: Election, now: Instant) -> Conclusion[Election] | None:
     """PostgreSQL does not run and the lease is not ours, or ends: start it as a standby,

@@ -214,6 +214,7 @@ RULES: tuple[Rule[Election], ...] = (
     starting.start_the_primary_again,
     starting.release_the_lease_of_a_dead_primary,
     starting.stay_down_until_another_leads,
+    starting.wait_for_the_promotion_of_the_successor,
     starting.start_as_standby,
     # Nothing special.
     following.let_replay_go_on,
@@ -253,6 +254,7 @@ UNEVENTFUL = ROUTINE | {
         promoting.wait_for_the_last_record,
         promoting.wait_for_the_first_standbys,
         planned_change.wait_until_a_candidate_streams,
+        starting.wait_for_the_promotion_of_the_successor,
     ),
 }
 """Rules that say that there is nothing to do, or not yet: accounts leave them out."""

@@ -24,6 +24,7 @@ INSTANTS = frozenset(
         "lease_until",
         "not_after",
         "promised_until",
+        "start_by",
         "suspicious_since",
         "valid_until",
     }

@@ -49,6 +49,7 @@ TIMELESS: tuple[type[Value], ...] = (
 FORGOTTEN_AFTER: dict[str, float] = {
     "retry_at": 0,
     "stand_back_until": 0,
+    "start_by": 0,
     "may_try_at": 0,
     "poll_at": 0,
     "must_lead_by": 0,

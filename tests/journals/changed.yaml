@@ -333,3 +333,12 @@
   records:
     0.1.0-fencing/pg1: { 492: show_our_member }
     db97242/switchover_rest/0002: { 289: show_our_member }
+
+- why: >-
+    In asynchronous mode a leader that has handed the lease over starts its standby only after
+    the promotion of its successor.
+  actor: election
+  records:
+    0.1.0-fencing/pg1: { 554: start_as_standby, 567: wait_for_the_supervisor, 669: keep_following }
+    db97242/switchover_rest/0002:
+      { 356: start_as_standby, 371: wait_for_the_supervisor, 372: wait_for_the_supervisor, 483: keep_following }

@@ -89,6 +89,11 @@ GIVEN_UP = replace(
     race=replace(CRASHED.race, stand_back_until=NOW + 10),
 )
 
+HANDED_OVER = replace(
+    with_cluster(GIVEN_UP, "pg1", member("pg2", role="promoted"), leader="pg2"),
+    following=replace(GIVEN_UP.following, start_by=NOW + 1),
+)
+
 WANTED = Restart(request="r1", timeout=None)
 
 
@@ -137,6 +142,15 @@ SPEAKS = {
     ),
     "ELEC-14: having given the lease up after a crash": Case(
         rules.stay_down_until_another_leads, GIVEN_UP
+    ),
+    "clients wait for the promotion": Case(
+        rules.wait_for_the_promotion_of_the_successor, HANDED_OVER
+    ),
+    "clients are on their way to the new primary": Case(
+        rules.wait_for_the_promotion_of_the_successor,
+        with_cluster(
+            HANDED_OVER, member("pg2", role="primary", checkpoint_after_promote=False)
+        ),
     ),
     "PG-35: another could lead before recovery ends": Case(
         rules.make_way_after_a_long_start, STARTING, (DemotePostgres,)
@@ -245,6 +259,17 @@ SILENT = {
     ),
     "nobody else has led for long": Case(
         rules.stay_down_until_another_leads, GIVEN_UP, at=NOW + 10
+    ),
+    "the successor has written its checkpoint": Case(
+        rules.wait_for_the_promotion_of_the_successor,
+        with_cluster(HANDED_OVER, member("pg2", role="primary")),
+    ),
+    "the successor has given the lease back": Case(
+        rules.wait_for_the_promotion_of_the_successor,
+        with_cluster(HANDED_OVER, leader=None),
+    ),
+    "the promotion takes long": Case(
+        rules.wait_for_the_promotion_of_the_successor, HANDED_OVER, at=NOW + 1
     ),
     "PG-35: nobody else could lead": Case(
         rules.make_way_after_a_long_start, with_cluster(STARTING, "pg1")
