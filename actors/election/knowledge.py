@@ -19,7 +19,7 @@ from regnal.messages.cluster import FirstStandbys, Revision
 from regnal.messages.frozen import replace
 from regnal.messages.incidents import IncidentName
 from regnal.messages.lease import LeaseAction
-from regnal.messages.postgres import Upstream
+from regnal.messages.postgres import Upstream, WalSender
 from regnal.messages.probes import PeerStatus
 from regnal.messages.reasons import Reason
 from regnal.messages.service import Step
@@ -255,6 +255,8 @@ class Shutdown:
     asked: bool = False
     said: bool = False
     waits_since: Instant | None = None
+    senders: tuple[WalSender, ...] = ()
+    """Who streamed from our server when it last answered, once it answers no more."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,6 +5,7 @@ from regnal.actors.election.knowledge import (
     Following,
     Leaving,
     Service,
+    Shutdown,
 )
 from regnal.actors.election.state import Election
 from regnal.messages.base import Instant, Message
@@ -64,6 +65,7 @@ def learn_of_postgres(view: Election, message: Message, now: Instant) -> Electio
                     suspicious_since=None if streams else view.race.suspicious_since,
                 ),
                 last_lsn=status.write_lsn if healthy else view.last_lsn,
+                shutdown=_with_the_last_senders(view, status),
             )
         case PostmasterExited(control=control, expected=expected):
             counts = not expected and _counts_crashes(view)
@@ -227,3 +229,11 @@ def _after_the_end(service: Service) -> Service:
     """What clients missed at one server says nothing of the next.  The end is told by who
     stopped it and by who watched it, in any order, and both see to its children first."""
     return Service(replaced="no" if service.replaced == "no" else "ended")
+
+
+def _with_the_last_senders(view: Election, status: PostgresStatus) -> Shutdown:
+    """A look at a server that stops, or has stopped, does not say who streamed to its end."""
+    before = view.postgres
+    if not view.shutdown.asked or before is None or not before.is_accepting:
+        return view.shutdown
+    return replace(view.shutdown, senders=() if status.is_accepting else before.senders)

@@ -110,7 +110,8 @@ def _own_timeline(view: Election) -> Timeline:
 def _sent(view: Election, member: MemberName) -> LSN | None:
     """How far it has confirmed to us; None: it does not stream from us."""
     key = sender_key(member)
-    for sender in view.postgres.senders if view.postgres else ():
+    senders = view.postgres.senders if view.postgres else ()
+    for sender in senders or view.shutdown.senders:
         if sender_key(sender.application_name) == key and sender.state == "streaming":
             return sender.flush_lsn
     return None

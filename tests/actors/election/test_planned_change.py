@@ -41,6 +41,7 @@ from regnal.messages.operations import (
 )
 from regnal.messages.postgres import (
     ObservePostgres,
+    PostgresObserved,
     PostgresStopped,
     ShutdownCheckpointed,
 )
@@ -544,6 +545,15 @@ def test_only_a_clean_shutdown_of_a_primary_is_handed_over(state: str) -> None:
     step = decide(told, PostgresStopped(control=control))
     assert step.state.shutdown_lsn is None
     assert step.rule != "hand_the_lease_over"
+
+
+def test_a_look_at_the_stopped_server_does_not_forget_who_streamed() -> None:
+    """P-ELEC-02: the heartbeat may come while PostgreSQL stops for the daemon's end."""
+    told = replace(LEAVING, phase="stopping", busy="stop_for_shutdown")
+    for _ in range(2):
+        told = decide(told, PostgresObserved(status=DOWN)).state
+    step = decide(told, PostgresStopped(control=stopped_at(1100)))
+    assert [type(one) for one in step.said if not one.routine] == [HandOverLeader]
 
 
 def test_a_refused_hand_over_leaves_us_without_the_lease() -> None:
