@@ -4,7 +4,8 @@ A step is written, together with what it said, before anything of it is sent
 where it could have an effect: a step that orders something waits until the
 record survives the daemon's death, one that decides who may write until it
 survives the host's.  What nobody outside can notice (an observation, a step that
-ordered nothing but a timer or a look) is queued: it is always written before what follows from it.
+ordered nothing but a timer or a look) is queued: it is always written before what
+follows from it.
 
 The journal never blocks safety.  Nobody waits longer than `patience`; once that
 was in vain, nobody waits at all until the disk has caught up.
