@@ -136,11 +136,8 @@ def _observed(
     if before is None or before.failsafe != view.failsafe:
         failsafe = view.failsafe
     # What we had yet to write is outdated once another leads.
-    is_over = not watcher.own.has_lease and view.leader_name not in (
-        None,
-        watcher.own.member,
-    )
-    history_due = watcher.history_due and not is_over
+    another_leads = view.leader_name not in (None, watcher.own.member)
+    history_due = watcher.history_due and (watcher.own.has_lease or not another_leads)
     keep_history = history_due or view.history is None or watcher.lacks_history
     return replace(
         watcher,
