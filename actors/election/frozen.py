@@ -32,7 +32,9 @@ def replace_a_server_that_nobody_can_use(
         return None
     if view.paused or view.shutdown.asked or view.stepping_down:
         return None
-    if view.lease.asking or view.lease.handed_to is not None:
+    # A renewal may wait for the same disk, and is not waited for before a primary is ended.
+    is_renewing = view.lease.asking == "renew" and view.phase != "standby"
+    if (view.lease.asking and not is_renewing) or view.lease.handed_to is not None:
         return None
     successors = _successors(view)
     if not successors:

@@ -17,7 +17,7 @@ from pysyncobj import SyncObj
 from pysyncobj.utility import TcpUtility, UtilityException
 
 from regnal.bridges.contract import Clock
-from regnal.bridges.dcs.raft.journal import replace_for_good, writing
+from regnal.bridges.dcs.raft.disk import on_the_disk, replace_for_good
 from regnal.bridges.dcs.raft.library import ReplicatedMap
 from regnal.bridges.dcs.raft.replicated_map import Change, Condition, RaftMap
 from regnal.bridges.dcs.raft.settings import RaftSettings, node_address
@@ -316,9 +316,9 @@ def _remembered(file: Path) -> VoterList | None:
     return VoterList(frozenset(told["voters"]), told["revision"])
 
 
+@on_the_disk
 def _remember(file: Path, voters: VoterList) -> None:
     told = {"voters": sorted(voters.addresses), "revision": voters.revision}
     written = file.with_name(f"{file.name}.tmp")
-    with writing():
-        written.write_text(json.dumps(told))
-        replace_for_good(written, file)
+    written.write_text(json.dumps(told))
+    replace_for_good(written, file)

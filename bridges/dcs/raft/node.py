@@ -18,18 +18,15 @@ from pysyncobj import FAIL_REASON, SyncObj, SyncObjException
 from regnal.bridges.contract import Clock
 from regnal.bridges.dcs.contract import StoreUnavailable
 from regnal.bridges.dcs.over_http.host_names import HostNames
+from regnal.bridges.dcs.raft.abstention import Abstention, others_can_decide
 from regnal.bridges.dcs.raft.admission import (
     Electorate,
     answer_who_asks,
     listen_first,
 )
+from regnal.bridges.dcs.raft.disk import Disk, DiskFailed
 from regnal.bridges.dcs.raft.foreign import ForeignRaft, require_ours
-from regnal.bridges.dcs.raft.journal import (
-    DiskFailed,
-    has_room,
-    keep_for_good,
-    remove_halves,
-)
+from regnal.bridges.dcs.raft.journal import finish_the_compaction, keep_for_good
 from regnal.bridges.dcs.raft.library import (
     ReplicatedMap,
     Transport,
@@ -58,9 +55,6 @@ FOREIGN_PAUSE: Seconds = 10.0
 
 LOOK_AT_ENTRIES = 100
 """At the end of the log, to see whose it is."""
-
-LOOK_FOR_ROOM: Seconds = 5.0
-"""Between looks whether files can be written again."""
 
 JOIN_LIMIT: Seconds = 1.5
 """For the thread to end: at most one sleep and the closing of files."""
@@ -108,7 +102,8 @@ class RaftNode:
         self._closing = threading.Event()
         self._started = threading.Lock()
         self._thread = threading.Thread(target=self._run, name="raft", daemon=True)
-        self._looks_for_room_at: Instant | None = None
+        self._disk = Disk()
+        self._abstention: Abstention | None = None
         """None: the disk is of use."""
 
         self.in_contact = False
@@ -174,6 +169,10 @@ class RaftNode:
             listener()
 
     def _run(self) -> None:
+        with self._disk:
+            self._take_part_until_closed()
+
+    def _take_part_until_closed(self) -> None:
         while not self._closing.is_set():
             try:
                 self._take_part()
@@ -199,7 +198,8 @@ class RaftNode:
         keep_for_good()
         use_names(self._names)
         settings = self._settings
-        if self._looks_for_room_at is not None:
+        self._disk.begin_anew()
+        if self._abstention is not None:
             settings = replace(settings, self_addr=None)
         configuration = configuration_of(settings, self._names)
         if settings.self_addr is not None:
@@ -216,7 +216,8 @@ class RaftNode:
         )
         try:
             require_ours(raft._SyncObj__raftLog[-LOOK_AT_ENTRIES:])
-        except ForeignRaft:
+            finish_the_compaction(raft)
+        except (DiskFailed, ForeignRaft):
             raft.destroy()
             raise
         if settings.self_addr is not None:
@@ -238,9 +239,7 @@ class RaftNode:
         self._closing.wait(FOREIGN_PAUSE)
 
     def _go_on_without_disk(self, failure: DiskFailed) -> None:
-        """What is not on the disk must not be promised.  So this node gives up its vote,
-        and goes on as ctl takes part, if there are others."""
-        if self._looks_for_room_at is None:
+        if self._abstention is None:
             logger.error(
                 "The files of Raft in %s cannot be written: %s.  Make room there, or see to "
                 "the disk: until then this node has no vote, and the others decide.",
@@ -248,24 +247,30 @@ class RaftNode:
                 failure,
             )
         self._trouble = f"the files in raft.data_dir cannot be written: {failure}"
-        remove_halves(self._settings.data_dir, str(self._settings.self_addr))
-        self._looks_for_room_at = self._clock() + LOOK_FOR_ROOM
+        self._abstention = Abstention(
+            self._settings, self._disk, failure, self._clock()
+        )
 
-    def _has_room_again(self) -> bool:
-        due = self._looks_for_room_at
-        if due is None or self._clock() < due:
-            return False
-        if not has_room(self._settings.data_dir):
-            self._looks_for_room_at = self._clock() + LOOK_FOR_ROOM
+    def _may_vote_again(self) -> bool:
+        abstention, now = self._abstention, self._clock()
+        if abstention is None or not abstention.is_over(
+            now, in_contact=self.in_contact
+        ):
             return False
         logger.info("The files of Raft can be written again: this node votes.")
-        self._looks_for_room_at = None
+        self._abstention = None
         return True
 
     def _drive(self, raft: SyncObj) -> None:
         """Until the node is closed, or must join anew.  Raises DiskFailed."""
-        pause = self._settings.timings.append_entries_period
-        while not self._closing.is_set() and not self._has_room_again():
+        timings = self._settings.timings
+        pause = timings.append_entries_period
+        while not self._closing.is_set() and not self._may_vote_again():
+            # After so long a silence the others have given up this node anyway.
+            self._disk.patience = (
+                timings.max_timeout if others_can_decide(raft) else None
+            )
+            self._disk.require_no_failure()
             try:
                 # The sleep ends with a message, a command or the next heartbeat.
                 raft.doTick(pause)

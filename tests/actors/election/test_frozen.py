@@ -41,6 +41,12 @@ SPEAKS = {
         when=STILL,
         said=(DemotePostgres(mode="frozen", reason=REASON),),
     ),
+    "WAIT-05: a renewal may hang on the same disk": Case(
+        rules.replace_a_server_that_nobody_can_use,
+        replace(LEADER, lease=replace(LEADER.lease, asking="renew")),
+        when=STILL,
+        said=(DemotePostgres,),
+    ),
     "WAIT-05: one of the others could lead": Case(
         rules.replace_a_server_that_nobody_can_use,
         with_cluster(LEADER, "pg1", member("pg2", state="unknown"), "pg3"),

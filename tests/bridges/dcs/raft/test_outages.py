@@ -1,5 +1,6 @@
 """The embedded Raft's nodes fail, freeze and come back; ctl observes."""
 
+import contextlib
 import dataclasses
 import errno
 import os
@@ -15,6 +16,7 @@ import pytest
 from regnal.bridges.dcs.clock import boottime
 from regnal.bridges.dcs.contract import Store, StoreUnavailable
 from regnal.bridges.dcs.keys import Place
+from regnal.bridges.dcs.raft.journal import LastingJournal
 from regnal.bridges.dcs.raft.node import RaftNode
 from regnal.bridges.dcs.raft.settings import RaftTimings
 from regnal.bridges.dcs.raft.store import RaftStore
@@ -28,6 +30,7 @@ from tests.bridges.dcs.raft.nodes import (
     start_nodes,
 )
 from tests.bridges.dcs.watching import Watching
+from tests.journal.disks import FreezableDisk, freezable_disk
 from tests.servers.ports import free_port
 from tests.waiting import PATIENCE, not_held_up, wait_for
 
@@ -178,7 +181,7 @@ def test_a_full_disk_costs_a_vote_and_no_lease(
 ) -> None:
     """WAIT-10: also that of the Raft leader; with room its node votes again"""
     caplog.set_level("INFO", "regnal")
-    monkeypatch.setattr("regnal.bridges.dcs.raft.node.LOOK_FOR_ROOM", 0.2)
+    monkeypatch.setattr("regnal.bridges.dcs.raft.abstention.LOOK_FOR_ROOM", 0.2)
     nodes = start()
     unlucky = leader_of(nodes)
     ours = store_on(unlucky, "ours")
@@ -194,6 +197,109 @@ def test_a_full_disk_costs_a_vote_and_no_lease(
     wait_for("its vote", lambda: "this node votes" in caplog.text)
     others_of(nodes, unlucky)[0].end()
     assert ours.renew_leader("ours", TTL, soon()).granted
+
+
+@pytest.fixture
+def disk(tmp_path: Path) -> Iterator[FreezableDisk]:
+    with freezable_disk(tmp_path / "disk") as mounted:
+        yield mounted
+
+
+@contextlib.contextmanager
+def nodes_in(*folders: Path, disk: FreezableDisk) -> Iterator[list[SharedNode]]:
+    addresses = tuple(f"127.0.0.1:{free_port()}" for _ in folders)
+    nodes = [
+        SharedNode(settings_of(folder, address, addresses), boottime)
+        for folder, address in zip(folders, addresses, strict=True)
+    ]
+    try:
+        for node in nodes:
+            node.start()
+        wait_for("all in contact", lambda: all(node.in_contact for node in nodes))
+        yield nodes
+    finally:
+        disk.thaw()
+        for node in nodes:
+            node.end()
+
+
+def test_a_member_whose_disk_hangs_can_give_its_lease_away(
+    disk: FreezableDisk,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    """WAIT-10: its node has no vote until the disk answers."""
+    caplog.set_level("INFO", "regnal")
+    monkeypatch.setattr("regnal.bridges.dcs.raft.abstention.LOOK_FOR_ROOM", 0.2)
+    with nodes_in(disk.mount_point, tmp_path, tmp_path, disk=disk) as nodes:
+        ours, theirs = store_on(nodes[0], "ours"), store_on(nodes[1], "theirs")
+        assert ours.acquire_leader("ours", TTL, soon()).granted
+        disk.freeze()
+        assert ours.renew_leader("ours", TTL, soon()).granted
+        ours.release_leader("ours", None, soon())
+        assert theirs.acquire_leader("theirs", TTL, soon()).granted
+        wait_for("it to be told", lambda: "no answer within 0.8 s" in caplog.text)
+
+        disk.thaw()
+        wait_for("its vote", lambda: "this node votes" in caplog.text)
+        nodes[2].end()
+        assert theirs.renew_leader("theirs", TTL, soon()).granted
+
+
+def test_nodes_whose_disks_all_hung_need_no_rest(
+    disk: FreezableDisk,
+    monkeypatch: pytest.MonkeyPatch,
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    """WAIT-10: as on storage that they share."""
+    monkeypatch.setattr("regnal.bridges.dcs.raft.abstention.LOOK_FOR_ROOM", 3600.0)
+    with nodes_in(*[disk.mount_point] * 3, disk=disk) as nodes:
+        ours = store_on(nodes[0], "ours")
+        assert ours.acquire_leader("ours", TTL, soon()).granted
+        disk.freeze()
+        with pytest.raises(StoreUnavailable):
+            ours.renew_leader("ours", TTL, soon(3.0))
+        assert "no answer within" in caplog.text
+        disk.thaw()
+        assert ours.renew_leader("ours", TTL, soon()).granted
+
+
+def test_a_node_without_which_nobody_decides_waits_for_its_disk(
+    disk: FreezableDisk, caplog: pytest.LogCaptureFixture
+) -> None:
+    """WAIT-10"""
+    with nodes_in(disk.mount_point, disk=disk) as (node,):
+        ours = store_on(node, "ours")
+        assert ours.acquire_leader("ours", TTL, soon()).granted
+        disk.freeze()
+        with pytest.raises(StoreUnavailable):
+            ours.renew_leader("ours", TTL, soon(1.5))
+        disk.thaw()
+        assert ours.renew_leader("ours", TTL, soon()).granted
+        assert "no vote" not in caplog.text
+
+
+def test_what_came_after_a_dump_outlives_an_end_before_the_log_is_cut(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """DCS-RAFT-05"""
+    address = f"127.0.0.1:{free_port()}"
+    settings = settings_of(tmp_path, address, (address,))
+    before = SharedNode(settings, boottime)
+    ours = store_on(before, "ours")
+    assert ours.write_config("1", None, soon()).written
+    with monkeypatch.context() as patched:
+        patched.setattr(LastingJournal, "deleteEntriesTo", lambda *_: None)
+        before.compact()
+        wait_for("the dump", settings.dump_file.exists)
+        assert ours.write_config("2", None, soon()).written
+        before.end()
+    after = SharedNode(settings, boottime)
+    try:
+        assert store_on(after, "ours").read(soon()).config == "2"
+    finally:
+        after.end()
 
 
 def test_without_a_majority_nothing_is_granted(start: Starting) -> None:
