@@ -33,7 +33,11 @@ from regnal.actors.rest.member import (
     reinitialize_has_begun,
     reinitialize_on_request,
 )
-from regnal.actors.rest.now import look_before_the_answer, tell_what_was_seen
+from regnal.actors.rest.now import (
+    look_before_the_answer,
+    tell_that_we_gave_way,
+    tell_what_was_seen,
+)
 from regnal.actors.rest.publishing import publish
 from regnal.actors.rest.restart import TIMER as RESTART_TIMER
 from regnal.actors.rest.restart import (
@@ -65,7 +69,7 @@ from regnal.actors.rest.switchover import (
 from regnal.actors.rule_list import Conclusion
 from regnal.actors.step import Decider, Step
 from regnal.messages.base import MemberName, Message
-from regnal.messages.candidacy import SwitchoverRefused
+from regnal.messages.candidacy import CandidacyJudged, SwitchoverRefused
 from regnal.messages.cluster import (
     ClusterObserved,
     KeyRefused,
@@ -190,6 +194,8 @@ def _decide_on_change(rest: Rest, message: Message, moment: Moment) -> Decided:
             return _ask(switchover_was_refused, rest, message, moment)
         case PhaseChanged():
             return _ask(reinitialize_has_begun, rest, message, moment)
+        case CandidacyJudged():
+            return _ask(tell_that_we_gave_way, rest, message, moment)
         case PostgresObserved():
             looked = _ask(look_at_the_schedule, rest, message, moment)
             told = tell_what_was_seen(looked[1].state, message, moment)

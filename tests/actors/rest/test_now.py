@@ -2,7 +2,12 @@
 
 import json
 
+import pytest
+
+from regnal.messages.candidacy import CandidacyJudged
+from regnal.messages.operations import PhaseChanged
 from regnal.messages.postgres import ObservePostgres
+from regnal.messages.reasons import because
 from regnal.messages.requests import RequestAnswered, StatusAsked
 from tests.actors.builders import standby
 from tests.actors.rest.requests import ASKED, leader
@@ -21,3 +26,23 @@ def test_the_answer_has_what_was_seen() -> None:
     (answer,) = [m for m in told.said if isinstance(m, RequestAnswered)]
     assert json.loads(answer.body)["xlog"]["received_location"] == 4711
     assert told.state.pending == ()
+
+
+ENDING = PhaseChanged(
+    phase="stopping", previous="primary", state="stopping", intent="demote_postgres"
+)
+GAVE_WAY = CandidacyJudged(reason=because("GAVE_WAY"))
+
+
+@pytest.mark.parametrize("then", [(QUESTION, GAVE_WAY), (GAVE_WAY, QUESTION)])
+def test_a_leader_that_gave_way_answers_while_its_server_hangs(then) -> None:
+    """WAIT-05."""
+    told = leader(ENDING, *then)
+    (answer,) = [m for m in told.said if isinstance(m, RequestAnswered)]
+    status = json.loads(answer.body)
+    assert (status["role"], status["stands_aside"]) == ("demoted", True)
+    assert told.state.pending == ()
+
+
+def test_a_leader_that_only_stops_is_looked_at() -> None:
+    assert ObservePostgres() in leader(ENDING, QUESTION).said
