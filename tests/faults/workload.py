@@ -34,6 +34,10 @@ CONNECT_LIMIT, PROBE_LIMIT = 1.0, 1.0
 WRITE_LIMIT = 5.0
 """Seconds; in synchronous mode a write waits for standbys."""
 
+IMPATIENT_LIMIT = 1.0
+"""Of the first client, which finds the next leader while the others still wait for a server
+that stands still: they show what that one acknowledges when it goes on."""
+
 ROW_NUMBERS = 1_000_000_000
 """Each client has so many of its own."""
 
@@ -171,7 +175,7 @@ class Workload:
                 ("append", row, None),
                 f"INSERT INTO regnal_rows VALUES (%s) RETURNING id, {TIMELINE}",
                 (row,),
-                WRITE_LIMIT,
+                WRITE_LIMIT if number else IMPATIENT_LIMIT,
             )
 
     def _keep_register(self, number: int) -> None:
