@@ -2,9 +2,9 @@
 
 import sys
 from collections.abc import Callable, Iterator
+from importlib import import_module
 from pathlib import Path
 
-from regnal.journal.bundles import Bundle, Content, Making
 from regnal.journal.chain_check import Damage
 from regnal.journal.encoding import json_bytes
 from regnal.journal.moments import parse_moment
@@ -47,12 +47,18 @@ class ServedJournal:
 
         Raises ValueError at once if a moment cannot be read.
         """
-        making = Making(
+        # Most daemons are never asked for one, and save the memory.
+        bundles = import_module("regnal.journal.bundles")
+        making = bundles.Making(
             made_at=wall_text(self._wall()),
             made_by=self._made_by,
             window=self._window(since, until),
         )
-        return Bundle([Content(self._directory)], making, is_checked=False).chunks()
+        content = [bundles.Content(self._directory)]
+        chunks: Iterator[bytes] = bundles.Bundle(
+            content, making, is_checked=False
+        ).chunks()
+        return chunks
 
     def _window(self, since: str | None, until: str | None) -> Window:
         now = self._wall()

@@ -1,9 +1,8 @@
 """Moments that a person names for later (docs/contracts.md 4.10)."""
 
-from datetime import UTC, datetime, timedelta, tzinfo
+from datetime import UTC, datetime, timedelta, timezone, tzinfo
+from importlib import import_module
 from typing import NamedTuple
-
-from dateutil import parser, tz
 
 from regnal.messages.base import WallTime
 
@@ -36,8 +35,10 @@ def parse_schedule(text: str, action: str, now_us: int) -> Schedule:
     """
     now = _EPOCH + now_us * _MICROSECOND
     midnight = now.replace(tzinfo=None, hour=0, minute=0, second=0, microsecond=0)
+    # Most daemons never get a schedule, and save the memory.
+    parser = import_module("dateutil.parser")
     try:
-        moment = parser.parse(text, default=midnight, tzinfos=_zone)
+        moment: datetime = parser.parse(text, default=midnight, tzinfos=_zone)
         aware = moment.utcoffset() is not None
         due_us = (moment - _EPOCH) // _MICROSECOND if aware else 0
     except (ValueError, OverflowError, TypeError, AttributeError) as error:
@@ -59,5 +60,5 @@ def parse_schedule(text: str, action: str, now_us: int) -> Schedule:
 def _zone(name: str | None, offset: int | None) -> tzinfo | None:
     """Offsets count, and of the names only those that mean the same everywhere."""
     if offset is not None:
-        return tz.tzoffset(None, offset)
+        return timezone(timedelta(seconds=offset))
     return UTC if name is not None and name.upper() in ("UTC", "GMT", "Z") else None

@@ -193,7 +193,16 @@ def test_listing_the_commands_loads_nothing_heavy() -> None:
 LOADED = [
     pytest.param(
         ("regnal.cli.daemon", "regnal.bridges.dcs.etcd3.store"),
-        ("click", "dns", "nats", "opentelemetry", "regnal.events", "regnal.replay"),
+        (
+            "click",
+            "dateutil",
+            "dns",
+            "nats",
+            "opentelemetry",
+            "regnal.events",
+            "regnal.journal.bundles",
+            "regnal.replay",
+        ),
         id="the daemon, for months",
     ),
     pytest.param(
