@@ -21,7 +21,6 @@ A primary is not reported before it holds the lease: a new cluster is not one be
 it has a leader.
 """
 
-from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
 from regnal.actors.facts import Facts, know
@@ -29,7 +28,7 @@ from regnal.actors.step import Decider, Step
 from regnal.messages.base import MemberName, Message
 from regnal.messages.callbacks import CallbackAction, RunCallback
 from regnal.messages.envelope import Envelope
-from regnal.messages.frozen import replace
+from regnal.messages.frozen import frozen, replace
 from regnal.messages.lease import (
     LeaderAcquired,
     LeaderHandedOver,
@@ -56,7 +55,7 @@ from regnal.messages.settings import ConfigurationApplied
 Role: TypeAlias = Literal["primary", "replica", "standby_leader", "demoted"]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Callbacks(Facts):
     """The running server and our lease, and what the scripts heard last."""
 

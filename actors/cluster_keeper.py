@@ -3,19 +3,19 @@
 Election reads it after a start (`known/cluster_memory.py`).
 """
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from regnal.actors.known.cluster_memory import Memory, learn, recalled, worth_keeping
 from regnal.actors.step import Decider, Step
 from regnal.messages.base import MemberName, Message
 from regnal.messages.cluster import ClusterObserved, ClusterView, StoreWentBack
 from regnal.messages.envelope import Envelope
-from regnal.messages.frozen import replace
+from regnal.messages.frozen import frozen, replace
 from regnal.messages.memory import ClusterRecalled, KeepClusterMemory
 from regnal.messages.settings import ConfigurationApplied
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ClusterKeeper:
     member: MemberName
     is_synchronous: bool = False

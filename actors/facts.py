@@ -4,14 +4,14 @@ The state of an actor begins with them, `class Watchdog(Facts)`: it learns them 
 besides only what is its own business.  Of what it does not hear it knows nothing.
 """
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Literal, TypeVar
 
 from regnal.actors.known.lease import OF_THE_LEASE, OwnLease, lease_known
 from regnal.actors.known.postmaster import Postmaster, heard_of
 from regnal.messages.base import MemberName, Message
 from regnal.messages.cluster import ClusterObserved, ClusterView
-from regnal.messages.frozen import replace
+from regnal.messages.frozen import frozen, replace
 from regnal.messages.operations import Phase, PhaseChanged
 from regnal.messages.postgres import (
     PostgresObserved,
@@ -25,7 +25,7 @@ from regnal.messages.settings import ConfigurationApplied, Settings
 Server = Literal["primary", "standby", "absent"]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Facts:
     """Configuration, store, lease and PostgreSQL, as far as they were heard of."""
 

@@ -1,17 +1,18 @@
 """Deciders made of rules: who speaks when several of them apply."""
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from types import MappingProxyType
 from typing import Generic, TypeAlias, TypeVar
 
 from regnal.actors.step import Fact, Step
 from regnal.messages.base import Instant, Message
+from regnal.messages.frozen import frozen
 
 S = TypeVar("S")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Conclusion(Generic[S]):
     """What a rule that applies has to say: to others, and to whoever remembers."""
 

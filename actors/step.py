@@ -1,12 +1,13 @@
 """What a decider is: an immutable state, and a pure function from one step to the next."""
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from types import MappingProxyType
 from typing import Any, Generic, TypeAlias, TypeVar
 
 from regnal.messages.base import Command, MemberName, Message
 from regnal.messages.envelope import Envelope, PartName
+from regnal.messages.frozen import frozen
 
 S = TypeVar("S")
 S_co = TypeVar("S_co", covariant=True)
@@ -14,7 +15,7 @@ Fact: TypeAlias = Any
 """Anything that JSON can hold; NamedTuples and messages are written as objects."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Step(Generic[S_co]):
     """What an actor concluded from one message."""
 
@@ -31,7 +32,7 @@ class Step(Generic[S_co]):
         return any(isinstance(m, Command) and m.decides_who_writes for m in self.said)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Decider(Generic[S]):
     """One actor, as the shell, the simulator and replay run it."""
 

@@ -1,8 +1,10 @@
 """A metric, and what was measured, before anybody writes it down."""
 
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Literal, NamedTuple
+
+from regnal.messages.frozen import frozen
 
 
 class Metric(NamedTuple):
@@ -13,7 +15,7 @@ class Metric(NamedTuple):
     help: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Sample:
     value: float | str
     """A text: a number that is to be shown as it stands there."""
@@ -22,7 +24,7 @@ class Sample:
     """Beside those that all metrics of the member have."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Measured:
     metric: Metric
     samples: Sequence[Sample]

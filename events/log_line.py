@@ -1,14 +1,15 @@
 """A log line as data: something that happened or was decided, told in a sentence."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Literal
 
 from regnal.events.spans.span import Attribute, SpanId, TraceId, UnixNanos
 from regnal.messages.base import MemberName
+from regnal.messages.frozen import frozen
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class LogLine:
     at: UnixNanos
     severity: Literal["info", "warn", "error"]

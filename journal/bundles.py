@@ -10,7 +10,6 @@ import gzip
 import hashlib
 import os
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
 
@@ -37,12 +36,13 @@ from regnal.journal.survey import (
 )
 from regnal.journal.verification import Verdict, verify
 from regnal.messages.base import Bytes
+from regnal.messages.frozen import frozen
 
 _LEVEL = 1
 """Of packing: most segments are packed already, and somebody waits."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Content:
     """A journal that goes into a bundle."""
 

@@ -6,7 +6,7 @@ turns the old data into the new, one version at a time.
 
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import MISSING, Field, dataclass, fields, is_dataclass
+from dataclasses import MISSING, Field, fields, is_dataclass
 from typing import Any, TypeAlias, TypeVar, cast
 
 from pydantic import TypeAdapter, ValidationError
@@ -17,6 +17,7 @@ from regnal.journal.reader import Record
 from regnal.journal.stamps import parse_hlc
 from regnal.messages.base import Instant, Message
 from regnal.messages.envelope import Envelope, HybridTime, MessageId, PartName
+from regnal.messages.frozen import frozen
 from regnal.messages.vocabulary import VOCABULARY
 
 S = TypeVar("S")
@@ -52,7 +53,7 @@ class Undecodable(Exception):
     """The record says what this program does not know; reading can go on."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class StepTaken:
     """A step, as the journal has it."""
 

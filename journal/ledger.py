@@ -14,7 +14,6 @@ pending stays pending, in order, until it is written.
 import contextlib
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -37,6 +36,7 @@ from regnal.journal.segment_file import SegmentFile
 from regnal.journal.stamps import Stamper, hlc_text, wall_text
 from regnal.messages.base import Bytes, Instant, MemberName, Seconds
 from regnal.messages.envelope import PartName
+from regnal.messages.frozen import frozen
 
 BATCH: Bytes = 1024 * 1024
 """About so much is written at once."""
@@ -45,7 +45,7 @@ LOOK_AFTER_FILE: Seconds = 10.0
 """How often we look whether somebody removed the segment."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Identity:
     """Whose journal it is; every segment begins with it."""
 

@@ -1,14 +1,13 @@
 """What an operator may choose of the journal."""
 
-from dataclasses import dataclass
-
 from regnal.messages.base import Bytes, Seconds
+from regnal.messages.frozen import frozen
 
 MEBIBYTE: Bytes = 1024 * 1024
 DAY: Seconds = 86400.0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class JournalOptions:
     """Limits of the journal; the defaults suit a small cluster on one disk."""
 

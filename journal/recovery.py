@@ -6,7 +6,6 @@ appended, the cut is noted, and the segment sealed.  Then a new one is begun.
 
 import hashlib
 from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -17,12 +16,13 @@ from regnal.journal.segment_file import SegmentFile
 from regnal.journal.stamps import Stamper, hlc_text, parse_hlc
 from regnal.journal.tail import Tail, record_in, tail_of
 from regnal.messages.base import Bytes
+from regnal.messages.frozen import frozen
 
 CUT_SHOWN: Bytes = 16 * 1024
 """So much of what was cut is kept in the record of the cut."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Recovered:
     """Where the chain goes on."""
 

@@ -8,7 +8,6 @@ the stamps within one microsecond: what could know of something is stamped later
 import threading
 import time
 from collections.abc import Callable
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import lru_cache
 from typing import TypeAlias, TypeVar
@@ -16,6 +15,7 @@ from typing import TypeAlias, TypeVar
 from regnal.actors.step import Step
 from regnal.messages.base import Instant, MemberName, Message, Seconds
 from regnal.messages.envelope import Envelope, HybridTime, PartName, TraceId
+from regnal.messages.frozen import frozen
 from regnal.messages.timers import TimerFired
 
 M = TypeVar("M", bound=Message)
@@ -46,7 +46,7 @@ def boot_clock() -> Instant:
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Clocks:
     """The two clocks of a host; a simulation brings its own."""
 

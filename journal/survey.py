@@ -6,7 +6,7 @@ newest segments for the rest.  Nothing here is checked against the chain.
 
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -23,6 +23,7 @@ from regnal.journal.segment_input import (
 )
 from regnal.journal.stamps import Incarnation
 from regnal.messages.base import MemberName
+from regnal.messages.frozen import frozen
 
 SEGMENTS_SEARCHED = 3
 """So many of the newest are read for the members and the system identifier: a daemon
@@ -36,7 +37,7 @@ _DIGITS = re.compile(rb"\d{10,20}")
 _CONFIGURED = b'"type":"configuration_applied"'
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Start:
     """A start of the daemon."""
 
@@ -50,7 +51,7 @@ class Start:
     versions: dict[str, str]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Survey:
     """What a journal is, as far as it says so; None: it does not."""
 
@@ -67,7 +68,7 @@ class Survey:
     """Those whose segments are there, the oldest first."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Configuration:
     """The effective configuration of a member, secrets masked."""
 

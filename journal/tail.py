@@ -9,7 +9,6 @@ import contextlib
 import gzip
 import zlib
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Any
 
 from pydantic_core import from_json
@@ -17,12 +16,13 @@ from pydantic_core import from_json
 from regnal.journal.encoding import HASH_TAIL, NO_HASH, Hash, chain
 from regnal.journal.places import RecordNumber, Segment
 from regnal.messages.base import Bytes
+from regnal.messages.frozen import frozen
 
 _FIRST_LOOK: Bytes = 256 * 1024
 """How much of the end is read at first; fourfold until it holds a whole record."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Tail:
     """Where a segment ends."""
 

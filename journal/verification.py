@@ -6,7 +6,6 @@ head of the chain (number and hash of the last record) at some time.
 """
 
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
 from pathlib import Path
 
 from regnal.journal.chain_check import Damage
@@ -16,12 +15,13 @@ from regnal.journal.places import RecordNumber
 from regnal.journal.reader import EVERYTHING, Record, Window, scan
 from regnal.journal.retention import Expired
 from regnal.messages.base import Bytes, MemberName
+from regnal.messages.frozen import frozen
 
 HEARD_EVERY = 1000
 """Records between two reports of progress: some milliseconds."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Verdict:
     """What verification found."""
 

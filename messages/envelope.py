@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from typing import Generic, TypeAlias, TypeVar
 
 from regnal.messages.base import Instant, MemberName, Message
+from regnal.messages.frozen import frozen
 
 MessageId: TypeAlias = str
 """`<member>/<incarnation>/<number>`: unique without randomness."""
@@ -35,7 +36,7 @@ class HybridTime:
     member: MemberName
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Envelope(Generic[M]):
     """A message with its stamp."""
 

@@ -8,7 +8,6 @@ ever, or somebody says why not.
 import re
 import textwrap
 from collections.abc import Collection, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +16,7 @@ from regnal.actors.step import Decider
 from regnal.journal.places import RecordNumber, segments
 from regnal.journal.retention import compress
 from regnal.messages.base import Command, MemberName
+from regnal.messages.frozen import frozen
 from regnal.messages.vocabulary import VOCABULARY
 from regnal.replay.evidence.incidents import Incident
 from regnal.replay.evidence.wall import clock_text
@@ -33,7 +33,7 @@ MAXIMUM_DECISIONS = 60
 _WIDTH = 88
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class TestCase:
     """What was written."""
 

@@ -1,11 +1,10 @@
 """What the store's watcher knows."""
 
-from dataclasses import dataclass
-
 from regnal.actors.known.own_member import OwnMember
 from regnal.messages.base import Instant, JsonText, MemberName
 from regnal.messages.cluster import ClusterView, FailsafeMember, HistoryLine
 from regnal.messages.envelope import HybridTime
+from regnal.messages.frozen import frozen
 
 TOUCH_AFTER = 0.5
 """Of loop_wait: an observation after that long is a reason to write our key."""
@@ -14,7 +13,7 @@ HEARTBEAT = "heartbeat"
 """Name of the timer that election sets every loop_wait and all may hear."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class LastTold:
     """The cluster as we last told of it."""
 
@@ -26,7 +25,7 @@ class LastTold:
     config: JsonText | None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class DcsWatcher:
     """Our member, the keys as last observed, and what was written of them."""
 

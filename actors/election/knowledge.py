@@ -3,7 +3,6 @@
 view.lease.until, view.race.peers, view.requests.switchover, ...
 """
 
-from dataclasses import dataclass
 from typing import Literal
 
 from regnal.actors.known.lease import OwnLease
@@ -16,7 +15,7 @@ from regnal.messages.base import (
     Seconds,
 )
 from regnal.messages.cluster import FirstStandbys, Revision
-from regnal.messages.frozen import replace
+from regnal.messages.frozen import frozen, replace
 from regnal.messages.incidents import IncidentName
 from regnal.messages.lease import LeaseAction
 from regnal.messages.postgres import Upstream, WalSender
@@ -26,7 +25,7 @@ from regnal.messages.service import Step
 from regnal.messages.takeover import TakeoverDue
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Switchover:
     """A request in the `failover` key that this leader carries out."""
 
@@ -40,7 +39,7 @@ class Switchover:
     """Whether PostgreSQL was told to stop for it."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Restart:
     """A restart that was asked for."""
 
@@ -48,7 +47,7 @@ class Restart:
     timeout: float | None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Hold:
     """Policy holds automatic failovers up, since the last one."""
 
@@ -59,7 +58,7 @@ class Hold:
     until: Instant
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class AwaitedRecord:
     """The end of the former leader's WAL, which may still be on its way to us."""
 
@@ -71,7 +70,7 @@ class AwaitedRecord:
     """When we got there."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Reinitialize:
     """A rebuild that was asked for."""
 
@@ -80,7 +79,7 @@ class Reinitialize:
     from_leader: bool
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Unclaimed:
     """We handed the lease over, and `sync` is still ours: nobody was promoted since."""
 
@@ -90,7 +89,7 @@ class Unclaimed:
     """When the successor has had its time."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Lease(OwnLease):
     """The leader key, as far as it is ours or was."""
 
@@ -141,7 +140,7 @@ class Lease(OwnLease):
     """Session behind the leader key right after our hand-over."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Failsafe:
     """Leading, or letting another lead, without a store."""
 
@@ -154,7 +153,7 @@ class Failsafe:
     """False after a start: whether we promised anything before, nobody remembers."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Race:
     """Who could take over from a leader that is gone."""
 
@@ -203,7 +202,7 @@ class Race:
     led may take writes without a daemon."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Takeover:
     """Standbys that may take over before the lease has ended: from us, or we."""
 
@@ -230,7 +229,7 @@ class Takeover:
     """Until when the claim waits to hear of them; None: it does not."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Requests:
     """What people asked for."""
 
@@ -248,7 +247,7 @@ class Requests:
     """When a scheduled switchover is due; None: none is scheduled."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Shutdown:
     """The daemon's end."""
 
@@ -259,7 +258,7 @@ class Shutdown:
     """Who streamed from our server when it last answered, once it answers no more."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Reading:
     """What the store says now, where a decision must not rest on what it said before."""
 
@@ -274,7 +273,7 @@ class Reading:
     """The dynamic configuration in force; None: not known."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Leaving:
     """Our standby is about to stop, and commits may wait for it."""
 
@@ -285,7 +284,7 @@ class Leaving:
     """When the `sync` key was first seen without our name."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Creation:
     """How far we are with a cluster that does not exist yet."""
 
@@ -300,7 +299,7 @@ class Creation:
     """Whether the cluster was ever seen initialized: a wiped store is not a new one."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Fencing:
     """Whether something ends our PostgreSQL if the daemon cannot."""
 
@@ -317,7 +316,7 @@ class Fencing:
     """Of the hardware watchdog; None: none is active."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Service:
     """Whether clients can use our PostgreSQL."""
 
@@ -331,7 +330,7 @@ class Service:
     it will ever run again, though one may hang in the kernel."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Following:
     """Whom our standby follows, and whether it does."""
 
@@ -365,7 +364,7 @@ class Following:
     """Until when our standby's start waits for the promotion of whom we handed the lease."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Policy:
     """What policy forbids after crashes and failovers."""
 
@@ -377,7 +376,7 @@ class Policy:
     """When PostgreSQL ended unasked; None: its end is counted, or need not be."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Failure:
     """What failed last, and until when it is not tried again."""
 

@@ -1,6 +1,6 @@
 """What election knows: one immutable view on which its rules look."""
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from regnal.actors.election.knowledge import (
     Creation,
@@ -26,6 +26,7 @@ from regnal.actors.known.restores import Restore, restore_of
 from regnal.actors.known.standby_clusters import is_of_a_standby_cluster
 from regnal.messages.base import Instant, MemberName
 from regnal.messages.cluster import MemberView, Revision
+from regnal.messages.frozen import frozen
 from regnal.messages.operations import Phase
 from regnal.messages.postgres import ControlData
 
@@ -56,7 +57,7 @@ TO_FOLLOW = ("follow_leader", "clone_member", "reinitialize_member")
 WRITABLE_PHASES: tuple[Phase, ...] = ("primary", "promoting", "checkpointing")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Election(Facts):
     """The cluster, our PostgreSQL, our lease and what was asked for.
 

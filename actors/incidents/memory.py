@@ -5,10 +5,9 @@ what the journal has of them is folded by it: so that both remember the same.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
 
 from regnal.messages.base import Instant, Message
-from regnal.messages.frozen import replace
+from regnal.messages.frozen import frozen, replace
 from regnal.messages.incidents import (
     FailoverHeld,
     FailoverReleased,
@@ -41,7 +40,7 @@ LAPSED = "nobody: too many are open"
 """In place of who acknowledged it."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Memory:
     """The incidents, and when PostgreSQL ended unasked as primary; the oldest first."""
 

@@ -1,6 +1,6 @@
 """What the incidents actor knows."""
 
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from regnal.actors.facts import Facts
 from regnal.actors.incidents.memory import Memory
@@ -13,6 +13,7 @@ from regnal.messages.cluster import (
     Revision,
 )
 from regnal.messages.envelope import MessageId
+from regnal.messages.frozen import frozen
 from regnal.messages.incidents import (
     IncidentName,
     IncidentWhat,
@@ -26,7 +27,7 @@ HEARTBEAT_BEFORE_SETTINGS: Seconds = 10.0
 """As long as no settings are known; their default."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Key:
     """The leader key as last seen in somebody's hands."""
 
@@ -38,7 +39,7 @@ class Key:
     """When our journal ended, if the key is remembered from there."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Happening:
     """What the message just heard tells of this member."""
 
@@ -48,7 +49,7 @@ class Happening:
     """For how long it had been going on when it was noticed."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Hearing:
     """The message just heard: forgotten with the end of the step."""
 
@@ -75,7 +76,7 @@ class Hearing:
         return iso_text(int(then))
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Explaining:
     """The explanation that the bridge works on, or that is to be tried again."""
 
@@ -85,7 +86,7 @@ class Explaining:
     """None: it is under way."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Incidents(Facts):
     """The memory of incidents, and how cluster and member are just now."""
 

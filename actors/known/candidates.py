@@ -4,20 +4,19 @@ Pure functions on what the members answered.  The order of the checks is the
 order in which an operator would ask.
 """
 
-from dataclasses import dataclass
 from typing import TypeAlias
 
 from regnal.actors.known.restores import restore_of
 from regnal.actors.known.sites import site_of
 from regnal.messages.base import LSN, MemberName, Timeline
 from regnal.messages.cluster import ClusterView, SyncState
-from regnal.messages.frozen import replace
+from regnal.messages.frozen import frozen, replace
 from regnal.messages.probes import PeerStatus
 from regnal.messages.reasons import Reason, because
 from regnal.messages.settings import Settings
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Candidate:
     """One member in a race, and the verdict on it."""
 

@@ -6,8 +6,6 @@ member remembers the last view in which nothing was missing, and reads the gaps 
 one with it, until the cluster has a leader again that writes the keys anew.
 """
 
-from dataclasses import dataclass
-
 from regnal.actors.known.standby_names import parse_standby_names
 from regnal.messages.base import Instant
 from regnal.messages.cluster import (
@@ -19,13 +17,13 @@ from regnal.messages.cluster import (
     Revision,
     SyncState,
 )
-from regnal.messages.frozen import replace
+from regnal.messages.frozen import frozen, replace
 
 ACTING = ("primary", "promoted", "standby_leader")
 """Roles of members that lead and not only have their name in the key."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Memory:
     """The keys of the cluster as they were when nothing of them was lost."""
 

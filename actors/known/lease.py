@@ -3,11 +3,10 @@
 Election knows more of it, since it asks the store (`actors/election/lease_learning.py`).
 """
 
-from dataclasses import dataclass
 from typing import TypeVar
 
 from regnal.messages.base import Instant, Message, Seconds
-from regnal.messages.frozen import replace
+from regnal.messages.frozen import frozen, replace
 from regnal.messages.lease import (
     LeaderAcquired,
     LeaderHandedOver,
@@ -33,7 +32,7 @@ OF_THE_LEASE: tuple[type[Message], ...] = (*LEASE_HEARS, FailsafeAnswered)
 """And until when: without a store all members together may prolong it."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class OwnLease:
     """What the store said of our lease last: yes, no, or nothing."""
 

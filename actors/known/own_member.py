@@ -3,7 +3,6 @@
 Nothing is decided here.  `role` and `state` have the words of docs/contracts.md 1.
 """
 
-from dataclasses import dataclass
 from typing import Literal
 
 from regnal.actors.facts import Facts, know
@@ -13,7 +12,7 @@ from regnal.messages.backups import BackupsNotWatched, BackupsObserved
 from regnal.messages.base import Bytes, JsonText, Message, Timeline
 from regnal.messages.candidacy import CandidacyJudged
 from regnal.messages.daemon import ShutdownRequested
-from regnal.messages.frozen import replace
+from regnal.messages.frozen import frozen, replace
 from regnal.messages.incidents import LeadershipAllowed, LeadershipBarred
 from regnal.messages.operations import (
     DemotePostgres,
@@ -98,7 +97,7 @@ _RUNNING: tuple[Phase, ...] = (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class OwnMember(Facts):
     """PostgreSQL of this member, and what a person said of it."""
 

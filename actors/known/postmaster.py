@@ -4,10 +4,8 @@ The end of a postmaster is told when its children are gone, too.  By then Postgr
 have been started again; and an observation may be older than a start.
 """
 
-from dataclasses import dataclass
-
 from regnal.messages.base import Message
-from regnal.messages.frozen import replace
+from regnal.messages.frozen import frozen, replace
 from regnal.messages.postgres import (
     PostgresObserved,
     PostgresStarted,
@@ -15,7 +13,7 @@ from regnal.messages.postgres import (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Postmaster:
     """The postmaster of this member, as far as an actor has heard."""
 

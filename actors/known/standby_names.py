@@ -7,17 +7,17 @@ Names are compared with application_name without regard to case.
 
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
 from functools import lru_cache
 
 from regnal.messages.base import MemberName
+from regnal.messages.frozen import frozen
 
 _TOKEN = re.compile(r'\s*(?:"((?:[^"]|"")*)"|([^\s,()"]+)|([,()]))')
 _PLAIN = re.compile(r"[a-z_][a-z0-9_]*\Z")
 _KEYWORDS = ("any", "first")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class StandbyNames:
     """The standbys that must acknowledge a commit, and how many of them."""
 

@@ -1,11 +1,11 @@
 """What the PostgreSQL supervisor knows, and the conditions that its table uses."""
 
-from dataclasses import dataclass
 from typing import Literal
 
 from regnal.actors.known.postmaster import Postmaster
 from regnal.actors.known.upstreams import remote_upstream
 from regnal.messages.base import Instant, MemberName
+from regnal.messages.frozen import frozen
 from regnal.messages.operations import (
     BootstrapCluster,
     CloneMember,
@@ -37,7 +37,7 @@ LONG_CHECKPOINT = 1.0
 what was written meanwhile."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Supervisor:
     """PostgreSQL of this member, and what is being done with it."""
 

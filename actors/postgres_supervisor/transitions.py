@@ -6,7 +6,6 @@ Without commands the intent is looked at again in the new phase; `done` ends it.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
 
 from regnal.actors.postgres_supervisor import state as when
 from regnal.actors.postgres_supervisor.state import (
@@ -16,6 +15,7 @@ from regnal.actors.postgres_supervisor.state import (
     upstream_of,
 )
 from regnal.messages.base import Command, Message
+from regnal.messages.frozen import frozen
 from regnal.messages.operations import (
     BecomePrimary,
     BootstrapCluster,
@@ -62,7 +62,7 @@ Condition = Callable[[Supervisor], bool]
 Order = Callable[[Supervisor], Command]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Transition:
     """One row of the table."""
 

@@ -1,6 +1,6 @@
 """What the `rest` actor knows: this member, the cluster, and who waits for an answer."""
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Literal
 
 from regnal.actors.known.lease import OwnLease
@@ -16,6 +16,7 @@ from regnal.messages.base import (
     WallTime,
 )
 from regnal.messages.cluster import ClusterView
+from regnal.messages.frozen import frozen
 from regnal.messages.settings import Settings
 from regnal.messages.status import StatusSnapshot
 
@@ -23,7 +24,7 @@ MAXIMUM_PENDING = 100
 """Requests that wait at once; a person or a script has a few."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ConfigWrite:
     """`PATCH` or `PUT /config`: the store has been asked."""
 
@@ -44,7 +45,7 @@ class ConfigWrite:
     kind: Literal["config_write"] = "config_write"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class RestartUnderWay:
     """`POST /restart`: PostgreSQL restarts."""
 
@@ -52,7 +53,7 @@ class RestartUnderWay:
     kind: Literal["restart_under_way"] = "restart_under_way"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ReinitializeAsked:
     """`POST /reinitialize`: it has not begun yet."""
 
@@ -60,7 +61,7 @@ class ReinitializeAsked:
     kind: Literal["reinitialize_asked"] = "reinitialize_asked"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class SwitchoverCancelled:
     """`DELETE /switchover`: the store has been asked."""
 
@@ -68,7 +69,7 @@ class SwitchoverCancelled:
     kind: Literal["switchover_cancelled"] = "switchover_cancelled"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class StatusWanted:
     """`GET /patroni?now`: PostgreSQL is being looked at."""
 
@@ -76,7 +77,7 @@ class StatusWanted:
     kind: Literal["status_wanted"] = "status_wanted"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class CandidatesWanted:
     """`GET /candidates`: the members are being asked."""
 
@@ -84,7 +85,7 @@ class CandidatesWanted:
     kind: Literal["candidates_wanted"] = "candidates_wanted"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class LeaderChange:
     """`POST /switchover` or `/failover`, as far as it has come."""
 
@@ -120,7 +121,7 @@ Pending = (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class RestartFilters:
     """When a restart is wanted; None and False: in any case."""
 
@@ -131,7 +132,7 @@ class RestartFilters:
     restart_pending: bool = False
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ScheduledRestart:
     """The one restart that this member keeps for later (SCHED-04)."""
 
@@ -147,7 +148,7 @@ class ScheduledRestart:
     """Of the postmaster that is meant: another one has been restarted already."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Documents:
     """Bodies that are made anew only when what they show has changed."""
 
@@ -162,7 +163,7 @@ class Documents:
     config: JsonText | None = None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Rest:
     """Everything that the REST API shows or depends on."""
 

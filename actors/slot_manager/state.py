@@ -1,12 +1,11 @@
 """What the slot manager knows."""
 
-from dataclasses import dataclass
 from typing import Literal
 
 from regnal.actors.facts import Facts
 from regnal.messages.base import LSN, Instant, Seconds
 from regnal.messages.cluster import LeaderStatus, MemberView, SlotPosition
-from regnal.messages.frozen import replace
+from regnal.messages.frozen import frozen, replace
 from regnal.messages.postgres import SlotView
 from regnal.messages.slots import LogicalSlotsCompared, SlotJudgement, SlotNameClash
 
@@ -25,7 +24,7 @@ COPY_AGAIN_AFTER: Seconds = 300.0
 something else was wanted of PostgreSQL, is tried again with the next beat."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Gone:
     """A slot whose member has no key any more."""
 
@@ -34,7 +33,7 @@ class Gone:
     """Or since we lead: the clock starts anew then (P-SLOT-04)."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Rest:
     """A change that was answered, and is not asked again before `until`: the list of
     slots that we see may be older than the answer."""
@@ -44,7 +43,7 @@ class Rest:
     until: Instant
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Protected:
     """A copy for which the leader keeps rows of the catalogue."""
 
@@ -53,7 +52,7 @@ class Protected:
     """How far the leader's own slot was when that was first seen."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Wish:
     """A slot that should be here."""
 
@@ -74,7 +73,7 @@ class Wish:
     """A logical slot of the leader, to be copied with its position."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class SlotManager(Facts):
     """Slots as they are, the cluster, and what was asked of PostgreSQL."""
 

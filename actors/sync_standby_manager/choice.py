@@ -1,11 +1,10 @@
 """Which standbys should be synchronous: a pure choice on what the primary sees."""
 
-from dataclasses import dataclass
-
 from regnal.actors.known.standby_names import PLACEHOLDER
 from regnal.actors.sync_standby_manager.silence import confirmed_position
 from regnal.messages.base import LSN, MemberName
 from regnal.messages.cluster import ClusterView
+from regnal.messages.frozen import frozen
 from regnal.messages.postgres import PostgresStatus
 from regnal.messages.sender_names import look_alike, sender_key, strangers
 from regnal.messages.settings import Settings
@@ -15,7 +14,7 @@ VERSION_10 = 100000
 """As PostgreSQL counts."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Standby:
     """A member that streams from us."""
 

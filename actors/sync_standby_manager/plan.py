@@ -21,7 +21,7 @@ no weaker than the old one: whoever it would let win would have won before.
 """
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 
 from regnal.actors.known.standby_names import (
     NOBODY,
@@ -29,9 +29,10 @@ from regnal.actors.known.standby_names import (
     StandbyNames,
     standby_names,
 )
+from regnal.messages.frozen import frozen
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Electors:
     """Whom the key lets be promoted."""
 
@@ -45,7 +46,7 @@ NO_ELECTORS = Electors()
 """Nobody but the leader itself."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class SyncSituation:
     """Key and parameter as they may be, and as they are wanted."""
 
@@ -102,13 +103,13 @@ class SyncSituation:
         return standby_names(self.wanted, self.count, by_quorum=self.by_quorum)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class WriteKey:
     electors: Electors
     why: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class SetValue:
     value: StandbyNames
     why: str

@@ -10,9 +10,9 @@ after retry_timeout: then the leader works alone, and nobody could take over fro
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
 from regnal.messages.base import LSN, Instant, Seconds
+from regnal.messages.frozen import frozen
 from regnal.messages.postgres import PostgresStatus, WalSender
 from regnal.messages.sender_names import sender_key
 
@@ -20,7 +20,7 @@ REPLACED_AFTER: Seconds = 1.0
 """Of silence.  A disk that stalls for longer is better waited for by nobody."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Silence:
     """A standby that has not confirmed what there is to confirm."""
 

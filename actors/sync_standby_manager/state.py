@@ -1,6 +1,6 @@
 """What the manager of synchronous standbys knows."""
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from math import inf
 from typing import Literal
 
@@ -21,6 +21,7 @@ from regnal.actors.sync_standby_manager.silence import (
 )
 from regnal.messages.base import LSN, Instant, MemberName
 from regnal.messages.cluster import SyncState
+from regnal.messages.frozen import frozen
 from regnal.messages.sender_names import sender_key, sender_name, strangers
 from regnal.messages.takeover import SendBeats, TakeoversJudged
 
@@ -28,7 +29,7 @@ UNKNOWN_REVISION = ""
 """Of a key that we wrote into a store that does not say: it is awaited."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class EarlyTakeover:
     """Whether our standbys may take over from us before the lease has ended."""
 
@@ -66,7 +67,7 @@ class EarlyTakeover:
     """Whom election was told to name as our first standbys, as PostgreSQL compares names."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Promotion:
     """What is prepared since our standby has the lease (`first_standbys`)."""
 
@@ -80,7 +81,7 @@ class Promotion:
     """Where its WAL ended when it said that they will; None: it has not."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class SyncManager(Facts):
     """The key, the parameter, the standbys, and what is not answered yet."""
 

@@ -1,10 +1,9 @@
 """What a standby knows of a leader that it may take over from."""
 
-from dataclasses import dataclass
-
 from regnal.actors.facts import Facts
 from regnal.messages.base import LSN, Instant, MemberName, Timeline
 from regnal.messages.cluster import Revision, SyncState
+from regnal.messages.frozen import frozen
 from regnal.messages.operations import Phase
 from regnal.messages.probes import ProbeTarget
 from regnal.messages.sender_names import sender_key
@@ -17,7 +16,7 @@ RECEIVING: tuple[Phase, ...] = ("standby", "following", "checking")
 """A standby that runs and has lost its stream compares its history with the leader's."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Promise:
     """To receive nothing from a leader while `/sync` has this revision."""
 
@@ -27,7 +26,7 @@ class Promise:
     """Where our WAL ends while it stands; None: it is not certain that nothing comes."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Stream:
     """From whom our standby receives WAL, and of which timeline."""
 
@@ -35,7 +34,7 @@ class Stream:
     timeline: Timeline
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Takeover(Facts):
     """The key that lets us take over, the silence, and who has promised what."""
 

@@ -1,11 +1,11 @@
 """What the watchdog knows; nothing is decided here."""
 
-from dataclasses import dataclass
 from typing import Literal
 
 from regnal.actors.facts import Facts
 from regnal.actors.known.lease_margins import fence_lead, step_down_lead
 from regnal.messages.base import Instant, Seconds
+from regnal.messages.frozen import frozen
 from regnal.messages.operations import Phase
 from regnal.messages.reasons import Reason, because
 
@@ -13,7 +13,7 @@ _WRITABLE: tuple[Phase, ...] = ("primary", "promoting", "checkpointing")
 _SAFE: tuple[Phase, ...] = ("standby", "stopped", "absent")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Watchdog(Facts):
     """Our lease, what PostgreSQL may do, and what was told to guard and device."""
 

@@ -4,7 +4,6 @@ import json
 import shlex
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -19,6 +18,7 @@ from regnal.bridges.backups.contract import (
 from regnal.bridges.backups.pgbackrest import in_command
 from regnal.bridges.backups.wal_gaps import in_wal_order
 from regnal.bridges.postgres.disk.wal import SEGMENT, parse_lsn
+from regnal.messages.frozen import frozen
 
 AT_A_TIME = 4
 """Questions; each starts a Python on the host of the backups."""
@@ -26,7 +26,7 @@ AT_A_TIME = 4
 COMPLETE = "DONE", "WAITING_FOR_WALS"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class BarmanPlace:
     """See `backups.contract.BackupPlace`."""
 

@@ -1,7 +1,6 @@
 """Any other tool, by the commands that a person has written for it."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 
@@ -12,9 +11,10 @@ from regnal.bridges.backups.contract import (
     Runner,
 )
 from regnal.bridges.postgres.programs.placeholders import expand
+from regnal.messages.frozen import frozen
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class CommandsPlace:
     """See `backups.contract.BackupPlace`."""
 

@@ -7,19 +7,19 @@ place.tool(run, back).backups()        # asks the tool
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
 from typing import Protocol
 
 from regnal.messages.base import LSN, Bytes, Seconds
+from regnal.messages.frozen import frozen
 
 
 class BackupToolFailed(Exception):
     """The tool cannot be run, or says no; in one line for a person."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Backup:
     label: str
     kind: str
@@ -30,7 +30,7 @@ class Backup:
     """Of the data that are restored; 0: not told."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class BackupDetails:
     took: Seconds | None = None
     """To make it; None: not told, as below."""

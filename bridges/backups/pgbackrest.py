@@ -4,7 +4,6 @@ import json
 import re
 import shlex
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -18,6 +17,7 @@ from regnal.bridges.backups.contract import (
 )
 from regnal.bridges.backups.wal_gaps import in_wal_order
 from regnal.bridges.postgres.disk.wal import parse_lsn
+from regnal.messages.frozen import frozen
 
 ARCHIVED = re.compile(r"(?:^|/)([0-9A-F]{24})-[0-9a-f]{40}")
 """A file of WAL in the repository; the rest of its name is a checksum and a compression."""
@@ -26,7 +26,7 @@ MISSING_STANZA = 1
 """Its status."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class PgBackRestPlace:
     """See `backups.contract.BackupPlace`."""
 

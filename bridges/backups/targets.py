@@ -2,7 +2,6 @@
 
 import os
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Literal
@@ -14,23 +13,24 @@ from regnal.bridges.postgres.disk.conf_syntax import (
 )
 from regnal.bridges.postgres.disk.recovery_settings import ALL_NAMES
 from regnal.messages.base import LSN, Timeline, format_lsn
+from regnal.messages.frozen import frozen
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Moment:
     """What was committed up to then."""
 
     at: datetime
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Position:
     """The WAL up to there."""
 
     lsn: LSN
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Named:
     """Just before a transaction was committed, or a point that pg_create_restore_point() has
     named."""

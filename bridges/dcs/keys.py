@@ -6,7 +6,6 @@ Pure translation between a store's texts and the values of
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
 from functools import lru_cache
 from math import inf
 from typing import Any, NamedTuple
@@ -38,6 +37,7 @@ from regnal.messages.cluster import (
     StorePosition,
     SyncState,
 )
+from regnal.messages.frozen import frozen
 
 INITIALIZE = "initialize"
 CONFIG = "config"
@@ -54,7 +54,7 @@ OLD_REQUEST = re.compile(r'([^\s:{}\[\]"]*):([^\s:{}\[\]"]*)')
 """`failover` before it was JSON: `leader:member`."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Place:
     """Where a store keeps the keys of one cluster."""
 

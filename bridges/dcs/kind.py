@@ -4,7 +4,7 @@ Each store says it in its folder; `regnal.configuration.stores` names them all.
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
@@ -16,9 +16,10 @@ from regnal.bridges.schema.kinds import (
     Section,
     Text,
 )
+from regnal.messages.frozen import frozen
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class StoreBridge:
     """The code that speaks to a store; it is loaded only where that store is chosen."""
 
@@ -81,7 +82,7 @@ class StoreConduct(NamedTuple):
     """Whether the key of a member outlives its daemon."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class StoreKind:
     """What there is to know of one kind of store."""
 

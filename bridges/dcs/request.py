@@ -1,15 +1,15 @@
 """What a store's module needs to know to open the store."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from regnal.bridges.contract import Clock
 from regnal.bridges.dcs.keys import Place
 from regnal.messages.base import MemberName, Seconds
+from regnal.messages.frozen import frozen
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class StoreRequest:
     """Whose keys, in whose name."""
 

@@ -8,13 +8,13 @@ import socket
 import struct
 import subprocess
 import sys
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal, get_args
 
 from regnal.bridges.guard import guard_process
 from regnal.bridges.guard.hearing import Heard
 from regnal.messages.base import Seconds
+from regnal.messages.frozen import frozen
 
 ANSWER_WITHIN: Seconds = 2.0
 """The guard does nothing else than wait for us; but the host may be very busy."""
@@ -29,7 +29,7 @@ class GuardUnreachable(Exception):
     """The guard could not be started, or does not answer."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Hardened:
     """What a new guard was allowed."""
 
@@ -66,7 +66,7 @@ class GuardConnection:
         self._socket.close()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class GuardAddress:
     """Where the guard of a data directory and user listens.
 

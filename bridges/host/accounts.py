@@ -10,19 +10,19 @@ import resource
 import threading
 import time
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from pathlib import Path
 
 from regnal.bridges.host import kernel_files
 from regnal.bridges.host.cgroups import PROC, VERSION_2, cgroup_directories
 from regnal.messages.base import Bytes, Seconds
+from regnal.messages.frozen import frozen
 from regnal.messages.host import KernelAccount
 
 LARGEST: Bytes = 16384
 """Of a file that is read: all of it, or its first line, is much shorter."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Reading:
     """Counters that only grow, at one moment."""
 

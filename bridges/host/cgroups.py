@@ -6,8 +6,9 @@ one of version 2.
 
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
+
+from regnal.messages.frozen import frozen
 
 VERSION_2 = ""
 """In the place of a controller: the hierarchy of version 2, whatever it has."""
@@ -18,7 +19,7 @@ DEPTH = 16
 PROC = Path("/proc")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Mount:
     """Where a hierarchy can be seen."""
 

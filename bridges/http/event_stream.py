@@ -5,13 +5,13 @@ EventSource reads, and goes on with after a cut (`Last-Event-ID`).
 """
 
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from typing import Protocol
 from urllib.parse import parse_qs
 
 from regnal.bridges.http.http1 import Stream
 from regnal.bridges.http.reader_pool import ReaderPool
 from regnal.bridges.http.responses import Response, text
+from regnal.messages.frozen import frozen
 
 MAXIMUM_READERS = 8
 """At once; each holds a thread."""
@@ -24,7 +24,7 @@ BEAT = b":\n\n"
 """A comment: shows who listens that we are there, and us who has left."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class EventQuestion:
     after: int | None
     """The last event that the client has; None: it has none."""
@@ -40,7 +40,7 @@ class EventQuestion:
     """That they are about; none: all."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class EventFrame:
     """An event on its way."""
 

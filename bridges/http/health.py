@@ -7,10 +7,10 @@ the moment, and the parameters of the request.
 
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 from urllib.parse import parse_qsl
 
 from regnal.messages.base import Bytes, Instant
+from regnal.messages.frozen import frozen
 from regnal.messages.status import StatusSnapshot
 
 MAXIMUM_PARAMETERS = 100
@@ -24,7 +24,7 @@ _SIZE = re.compile(
 _UNITS = {"B": 1, "kB": 1 << 10, "MB": 1 << 20, "GB": 1 << 30, "TB": 1 << 40}
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class HealthParameters:
     """The parameters of a health check."""
 
@@ -71,7 +71,7 @@ def parse_size(text: str) -> Bytes | None:
     return int(value * _UNITS[match["unit"] or "B"])
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Moment:
     """The last snapshot, at the moment of a request."""
 

@@ -15,6 +15,7 @@ import httptools
 
 from regnal.bridges.http.bodies import MAXIMUM_BYTES
 from regnal.bridges.http.responses import Format, Rendered, Response, text
+from regnal.messages.frozen import frozen
 
 logger = logging.getLogger(__name__)
 
@@ -49,7 +50,7 @@ class Request:
     sent all and closes its half of the connection is taken to have left."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Stream:
     """A response whose body comes bit by bit and ends with the connection."""
 

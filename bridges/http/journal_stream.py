@@ -5,13 +5,13 @@ Reading the journal blocks; each reader therefore has a thread of a small pool.
 
 import sys
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from typing import Protocol
 from urllib.parse import parse_qs
 
 from regnal.bridges.http.http1 import Stream
 from regnal.bridges.http.reader_pool import ReaderPool, Reading
 from regnal.bridges.http.responses import Response, text
+from regnal.messages.frozen import frozen
 
 
 class JournalSource(Protocol):
@@ -82,7 +82,7 @@ def _together(lines: Iterator[bytes], limit: int | None) -> Iterator[bytes]:
     yield b"".join(b"%b\n" % each for each in waiting)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class JournalQuestion:
     since: str | None
     until: str | None

@@ -5,12 +5,14 @@ that changes; never part of a message.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 from typing import Literal
 
+from regnal.messages.frozen import frozen
 
-@dataclass(frozen=True, slots=True)
+
+@frozen
 class BasicCredentials:
     """The account for basic authentication."""
 
@@ -18,7 +20,7 @@ class BasicCredentials:
     password: str = field(repr=False)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ServerCertificate:
     """The REST API speaks TLS."""
 
@@ -34,7 +36,7 @@ class ServerCertificate:
     verify_client: Literal["none", "optional", "required"]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class RestOptions:
     """The `restapi` section."""
 
@@ -72,7 +74,7 @@ class RestOptions:
     """What people change to have it listen elsewhere."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ClientOptions:
     """How we speak to the REST API of others: the `ctl` section, and where that
     is silent the `restapi` section."""

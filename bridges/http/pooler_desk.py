@@ -17,6 +17,7 @@ from dataclasses import dataclass, field
 from regnal.bridges.http.bodies import Document
 from regnal.bridges.http.responses import JSON, Response
 from regnal.messages.base import Seconds
+from regnal.messages.frozen import frozen
 from regnal.messages.poolers import PoolerAnswer
 
 ANSWER_AFTER: Seconds = 5.0
@@ -45,7 +46,7 @@ class ReportRefused(Exception):
     """It is not what an agent sends; the text says why."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Report:
     """What an agent tells with each question."""
 

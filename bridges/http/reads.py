@@ -6,7 +6,6 @@ old by one assignment, so that readers need no lock.
 
 import json
 from collections.abc import Sequence
-from dataclasses import dataclass
 
 from regnal.bridges.http import health
 from regnal.bridges.http.health import HealthParameters, Moment
@@ -22,6 +21,7 @@ from regnal.bridges.http.responses import (
 )
 from regnal.bridges.metric import Measured, exposition
 from regnal.messages.base import Instant, JsonText, MemberName
+from regnal.messages.frozen import frozen
 from regnal.messages.status import StatusSnapshot
 
 HEARTBEATS = {"liveness": health.is_alive, "readiness": health.is_ready}
@@ -40,7 +40,7 @@ START_WITHIN = 30.0
 told the REST API something, or it counts as stuck."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Served:
     """A snapshot, and the responses that do not depend on the moment."""
 
@@ -58,7 +58,7 @@ class Served:
     incidents: "ServedIncidents"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ServedIncidents:
     """`GET /incidents`, and with `?open` those that nobody has acknowledged."""
 

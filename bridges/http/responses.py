@@ -1,10 +1,11 @@
 """Responses as bytes on the wire."""
 
 import time
-from dataclasses import dataclass
 from email.utils import formatdate
 from functools import lru_cache
 from http import HTTPStatus
+
+from regnal.messages.frozen import frozen
 
 HTML = "text/html"
 JSON = "application/json"
@@ -13,7 +14,7 @@ TEXT = "text/plain"
 PHRASES = {status.value: status.phrase for status in HTTPStatus}
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Response:
     """One whole response."""
 
@@ -55,7 +56,7 @@ class Format:
         return Rendered(response.status, head, response.body)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Rendered:
     """A response that can be sent many times."""
 

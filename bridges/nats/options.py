@@ -1,10 +1,10 @@
 """How to speak to NATS; imports nothing of its library."""
 
-from dataclasses import dataclass
 from pathlib import Path
 
 from regnal.bridges.schema.kinds import Node, Option, Text
 from regnal.messages.base import Bytes, Seconds
+from regnal.messages.frozen import frozen
 
 ACCOUNT: dict[str, Node] = {
     "username": Option(Text(), does="Who we are."),
@@ -20,7 +20,7 @@ ACCOUNT: dict[str, Node] = {
 """The options by which the sections `nats` and `nats_kv` say who we are."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class NatsOptions:
     """The section `nats` of the configuration."""
 
@@ -47,7 +47,7 @@ class NatsOptions:
         )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class StreamPlan:
     """A JetStream stream to publish into."""
 

@@ -2,14 +2,15 @@
 
 import base64
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 from urllib.parse import SplitResult, unquote
 
 from regnal.messages.base import Seconds
+from regnal.messages.frozen import frozen
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class OtlpOptions:
     """The section `otel` of the configuration, as far as the way there goes."""
 

@@ -9,15 +9,16 @@ section of one name for the whole.
 
 import os
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from pathlib import Path
+
+from regnal.messages.frozen import frozen
 
 _HEAD = "; Written by `regnal pooler`, which follows the cluster: change regnal.yml instead.\n"
 
 _PLAIN = frozenset("abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.-")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Pointed:
     """A database of PgBouncer's, and where it leads."""
 

@@ -1,9 +1,9 @@
 """Hosts and ports as people write them (IPv6 with or without brackets)."""
 
-from dataclasses import dataclass
+from regnal.messages.frozen import frozen
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class HostPort:
     host: str
     """Without brackets; empty or `*`: every address."""

@@ -8,7 +8,7 @@ that an unquoted `password: 0123` or `name: on` keeps its letters.
 import logging
 import math
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Protocol, TypeAlias
 
 from regnal.bridges.schema.addresses import joined, parse_address, parse_addresses
@@ -20,6 +20,7 @@ from regnal.bridges.schema.values import (
     parse_time,
 )
 from regnal.messages.base import Value
+from regnal.messages.frozen import frozen
 from regnal.messages.settings import Settings
 
 _LARGEST_INTEGER = 2**31 - 1
@@ -41,7 +42,7 @@ class Kind(Protocol):
         ...
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Text:
     """Letters; numbers and booleans count as they were written."""
 
@@ -68,7 +69,7 @@ class Text:
         return text
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Boolean:
     def parse(self, value: object, written: str | None) -> bool:
         try:
@@ -77,7 +78,7 @@ class Boolean:
             raise Unusable(str(error), "write on or off") from error
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Integer:
     minimum: int | None = None
     maximum: int = _LARGEST_INTEGER
@@ -91,7 +92,7 @@ class Integer:
         return number
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Real:
     minimum: float | None = None
     maximum: float = _LARGEST_INTEGER
@@ -105,7 +106,7 @@ class Real:
         return number
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Time:
     """Seconds; whole ones where `whole`."""
 
@@ -126,7 +127,7 @@ class Time:
         return seconds
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Size:
     """Bytes."""
 
@@ -152,7 +153,7 @@ class Size:
         return size
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Choice:
     """One of some words, in any case."""
 
@@ -170,7 +171,7 @@ class Choice:
         raise Unusable("is not one of the values", f"write {_listed(self.words)}")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Address:
     """`host:port`; kept as text."""
 
@@ -191,7 +192,7 @@ class Address:
         return text
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Anything:
     """A scalar, list or mapping that is passed on as it is."""
 
@@ -201,7 +202,7 @@ class Anything:
         return value
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Scalar:
     """A text, number or boolean that is passed on as it is."""
 
@@ -211,7 +212,7 @@ class Scalar:
         return Anything().parse(value, written)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class FileMode:
     """Permissions of a file: `0644`, which YAML reads as octal."""
 
@@ -227,7 +228,7 @@ class FileMode:
         return mode
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class LogFormat:
     """A format text, or (for json) names of fields, some with their new name."""
 
@@ -253,7 +254,7 @@ class LogFormat:
         )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Option:
     """A leaf of the schema."""
 
@@ -313,7 +314,7 @@ def setting(
     )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Items:
     """A list."""
 
@@ -335,7 +336,7 @@ class Items:
     risk: str = ""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Section:
     """A mapping."""
 

@@ -6,7 +6,8 @@ sparc have an older layout with fewer bits for the size.
 
 import platform
 import struct
-from dataclasses import dataclass
+
+from regnal.messages.frozen import frozen
 
 OLDER_LAYOUT = ("alpha", "mips", "ppc", "powerpc", "sparc")
 GROUP = ord("W")
@@ -19,7 +20,7 @@ SET_TIMEOUT_OPTION = 0x0080
 MAGIC_CLOSE_OPTION = 0x0100
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Requests:
     """Numbers for ioctl(2)."""
 

@@ -9,7 +9,6 @@ import binascii
 import hashlib
 import hmac
 from collections.abc import Callable
-from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
@@ -19,6 +18,7 @@ from regnal.bridges.outgoing import NotSent
 from regnal.bridges.trust import trusting_context
 from regnal.bridges.web_trouble import asked_to_wait, reason_of
 from regnal.messages.base import Seconds
+from regnal.messages.frozen import frozen
 
 CONTENT_TYPE = "application/cloudevents+json"
 
@@ -34,7 +34,7 @@ SHOWN = 200
 """Characters of an answer that a message quotes."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class WebhookOptions:
     """One of the list `webhooks` of the configuration."""
 

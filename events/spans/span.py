@@ -4,10 +4,11 @@ Names and units are those of https://opentelemetry.io/docs/specs/otel/trace/api/
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Literal, TypeAlias
 
 from regnal.messages.base import MemberName
+from regnal.messages.frozen import frozen
 
 UnixNanos: TypeAlias = int
 """Nanoseconds since 1970-01-01 00:00 UTC."""
@@ -21,7 +22,7 @@ SpanId: TypeAlias = str
 Attribute: TypeAlias = str | bool | int | float | tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Link:
     """A link to a span of another trace, or to one of this trace that is no parent."""
 
@@ -30,7 +31,7 @@ class Link:
     attributes: Mapping[str, Attribute] = field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Moment:
     """What happened within a span and took no time: an event of the span."""
 
@@ -39,7 +40,7 @@ class Moment:
     attributes: Mapping[str, Attribute] = field(default_factory=dict)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Span:
     """Something that took time, on one member; ended, as only those are exported."""
 

@@ -1,16 +1,16 @@
 """`--dcs-url`: a store named on the command line instead of in a file."""
 
-from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlsplit
 
 from regnal.bridges.schema.addresses import HostPort
 from regnal.configuration.stores import STORES
+from regnal.messages.frozen import frozen
 
 _DEFAULT_SECTION = "etcd"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class NamedStore:
     section: str
     options: dict[str, Any]

@@ -2,7 +2,6 @@
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any, Literal
 from urllib.parse import urlsplit
 
@@ -10,6 +9,7 @@ from regnal.bridges.http.member_pools import MemberPools, NoAnswer, read_some
 from regnal.bridges.http.options import ClientOptions
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import MemberView
+from regnal.messages.frozen import frozen
 
 Method = Literal["GET", "POST", "PATCH", "PUT", "DELETE"]
 
@@ -27,7 +27,7 @@ class MemberUnreachable(Exception):
         super().__init__(f"no answer from {url}: {reason}")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class RestResponse:
     status: int
     text: str

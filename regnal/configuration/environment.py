@@ -8,7 +8,6 @@ import contextlib
 import difflib
 import re
 from collections.abc import Iterator, Mapping, MutableMapping
-from dataclasses import dataclass
 from types import MappingProxyType
 from typing import Any, Literal, TypeAlias
 from urllib.parse import unquote
@@ -18,6 +17,7 @@ from regnal.configuration.problems import ConfigurationError, Problem
 from regnal.configuration.reading import is_unicode, read_yaml
 from regnal.configuration.schema import LOCAL
 from regnal.configuration.tree import IN_A_FILE, SECRETS, Origin, Tree
+from regnal.messages.frozen import frozen
 
 WHOLE_CONFIGURATION = "PATRONI_CONFIGURATION"
 
@@ -25,7 +25,7 @@ Shape: TypeAlias = Literal["scalar", "list", "mapping", "format"]
 """How the text of a variable is taken apart; the schema then makes the type."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Variable:
     path: tuple[str, ...]
     shape: Shape

@@ -5,7 +5,7 @@ The control tool needs no more than this: it imports nothing heavy.
 
 import json
 from collections.abc import MutableMapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 
 from regnal.bridges.host.files import is_there
@@ -37,9 +37,10 @@ from regnal.configuration.secret_files import (
 )
 from regnal.configuration.tree import Document, Tree, overlay
 from regnal.configuration.weighing import weigh
+from regnal.messages.frozen import frozen
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Local:
     """What is written on this host, checked, without defaults."""
 
@@ -166,7 +167,7 @@ def _written_tags(tree: Tree) -> str:
     return json.dumps(written if isinstance(written, dict) else {})
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class _Taken:
     """What was found at the first reading."""
 

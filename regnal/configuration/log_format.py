@@ -8,8 +8,9 @@ import json
 import logging
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
 from typing import Any
+
+from regnal.messages.frozen import frozen
 
 DEFAULT_FORMAT = "%(asctime)s %(levelname)s: %(message)s"
 
@@ -17,7 +18,7 @@ _FIELD = re.compile(r"%\((\w+)\)")
 _OF_EVERY_RECORD = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime"}
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Formats:
     """The part of the `log` section that concerns the line."""
 

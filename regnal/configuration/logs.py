@@ -18,7 +18,7 @@ import sys
 import threading
 from collections import deque
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from io import TextIOWrapper
 from pathlib import Path
 from typing import Any
@@ -27,6 +27,7 @@ from regnal.configuration.log_format import Formats, make_formatter, now_record
 from regnal.configuration.logger_names import levels_of_ours
 from regnal.configuration.problems import ConfigurationError, Problem
 from regnal.configuration.tree import Document
+from regnal.messages.frozen import frozen
 
 FILE_NAME = "patroni.log"
 """The peer's: what watches it need not be changed."""
@@ -43,7 +44,7 @@ STUCK_STATUS = 5
 _HEARTBEATS = ("no action. ", "PAUSE: no action")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class LogOptions:
     """The `log` section."""
 

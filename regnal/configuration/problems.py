@@ -1,7 +1,8 @@
 """What is wrong with a configuration, said so that a person can put it right."""
 
-from dataclasses import dataclass
 from typing import TypeAlias
+
+from regnal.messages.frozen import frozen
 
 OptionPath: TypeAlias = tuple[str | int, ...]
 """Where an option is: names of sections, numbers of list elements."""
@@ -29,7 +30,7 @@ def shown(value: object) -> str:
     return text
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Problem:
     """One thing that must be changed before the configuration can be used."""
 

@@ -12,7 +12,7 @@ Each raises ConfigurationError, and what was in force then stays in force.
 import json
 import logging
 from collections.abc import MutableMapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 
 from regnal.configuration.dynamic import check_dynamic
@@ -23,13 +23,14 @@ from regnal.configuration.pinning import pinned
 from regnal.configuration.problems import ConfigurationError
 from regnal.configuration.settings import make_settings
 from regnal.configuration.tree import Document
+from regnal.messages.frozen import frozen
 from regnal.messages.masking import masked
 from regnal.messages.settings import Settings
 
 logger = logging.getLogger(__name__)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Effective:
     """The configuration in force."""
 

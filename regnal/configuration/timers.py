@@ -1,16 +1,15 @@
 """The rules of the timers: ttl must outlast two retries and a heartbeat, as in Patroni;
 a lease, whose renewal is one request, must outlast one of each."""
 
-from dataclasses import dataclass
-
 from regnal.configuration.schema_cluster import (
     MIN_LOOP_WAIT,
     MIN_RETRY_TIMEOUT,
     MIN_TTL,
 )
+from regnal.messages.frozen import frozen
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Timers:
     """Seconds."""
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from regnal.configuration.problems import OptionPath
+from regnal.messages.frozen import frozen
 
 Document = dict[str, Any]
 """What JSON can hold: texts, numbers, booleans, None, lists and mappings."""
@@ -19,7 +20,7 @@ IN_A_FILE = "_file"
 """What the name of such an option ends with."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Origin:
     """Where a value was written."""
 

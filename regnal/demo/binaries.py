@@ -5,8 +5,9 @@ import importlib.util
 import os
 import pwd
 import shutil
-from dataclasses import dataclass
 from pathlib import Path
+
+from regnal.messages.frozen import frozen
 
 DEBIAN = Path("/usr/lib/postgresql")
 WHEEL = "pgserver"
@@ -48,7 +49,7 @@ def _version(program: Path) -> tuple[int, ...]:
     return tuple(int(part) for part in program.parts[-3].split(".") if part.isdigit())
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class User:
     """The user as whom daemons and PostgreSQL run; None: as we do."""
 

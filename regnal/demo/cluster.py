@@ -10,7 +10,6 @@ import subprocess
 import sys
 import threading
 from collections.abc import Callable
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +18,7 @@ import urllib3
 import yaml
 
 from regnal.demo.binaries import AS_WE_ARE, NothingToRun, User
+from regnal.messages.frozen import frozen
 
 SCOPE = "demo"
 LOOPBACK = "127.0.0.1"
@@ -29,7 +29,7 @@ POLL = 0.05
 REST_TIMEOUT = 2.0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Member:
     """One member, and where it is."""
 
@@ -57,7 +57,7 @@ class Member:
         return self.directory / "regnal.log"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Host:
     """Where a member runs, if not on this host's loopback."""
 
@@ -66,7 +66,7 @@ class Host:
     """What comes before a command to have it run there."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Plan:
     """What the cluster shall be."""
 

@@ -4,10 +4,11 @@ import contextlib
 import itertools
 import threading
 import time
-from dataclasses import dataclass
 
 import psycopg2
 import psycopg2.extensions
+
+from regnal.messages.frozen import frozen
 
 PAUSE = 0.005
 """Seconds between two commits."""
@@ -16,7 +17,7 @@ RETRY = 0.02
 """Seconds until another connection is tried."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Outage:
     """A stretch without an acknowledged commit."""
 

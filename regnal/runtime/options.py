@@ -32,6 +32,7 @@ from regnal.configuration.stores import STORES, chosen_store
 from regnal.configuration.tree import Document
 from regnal.journal.options import DAY, JournalOptions
 from regnal.journal.places import usable_directory
+from regnal.messages.frozen import frozen
 from regnal.messages.service import pace_for
 
 OBSERVER_S_STATE = Path("/var/lib/regnal-observe")
@@ -67,7 +68,7 @@ class StoreOptions(NamedTuple):
     scope: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class JournalPlace:
     """The `journal` section."""
 

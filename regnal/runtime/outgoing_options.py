@@ -5,7 +5,6 @@ Secrets go this way, and only this way: no message carries them.
 
 import hashlib
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlsplit
 
@@ -15,11 +14,12 @@ from regnal.bridges.webhook.sender import WebhookOptions
 from regnal.configuration.checking import with_defaults
 from regnal.configuration.schema_publishing import WEBHOOK
 from regnal.messages.base import Bytes, Seconds
+from regnal.messages.frozen import frozen
 from regnal.messages.masking import masked_text
 from regnal.runtime.options import Configured, optional_path
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class OtelSection:
     """The `otel` section."""
 
@@ -33,7 +33,7 @@ class OtelSection:
     metrics_interval: Seconds
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class NatsSection:
     """The `nats` section."""
 

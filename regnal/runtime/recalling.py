@@ -27,6 +27,7 @@ from regnal.journal.reader import Record
 from regnal.journal.segment_input import MAXIMUM_LINE
 from regnal.journal.stamps import Incarnation, parse_hlc
 from regnal.messages.base import Bytes, Instant, Message, Seconds
+from regnal.messages.frozen import frozen
 from regnal.messages.incidents import Incident, IncidentsRecalled, OwnReign
 
 LOOK_BACK = 3
@@ -54,7 +55,7 @@ _TYPE = re.compile(
 )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Here:
     """Whose journal is read, and when."""
 
@@ -65,7 +66,7 @@ class Here:
     """Since 1970."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class _Frame:
     """The clocks of the life that wrote a segment."""
 

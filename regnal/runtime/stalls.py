@@ -18,6 +18,7 @@ from regnal.bridges.contract import Voice
 from regnal.bridges.host.accounts import Accounts, Reading
 from regnal.messages.base import Command, Instant, Seconds
 from regnal.messages.envelope import Envelope, PartName
+from regnal.messages.frozen import frozen
 from regnal.messages.host import (
     ActorsLate,
     ClockStepped,
@@ -64,7 +65,7 @@ OnCheck: TypeAlias = Callable[[Seconds], None]
 """Hears at each look at the mailboxes how old the oldest message is; it must not wait."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Clocks:
     """What the three clocks of the host show, in seconds."""
 

@@ -13,10 +13,10 @@ An order made so contradicts no cause that crossed from one host to another.
 
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from statistics import median
 
 from regnal.messages.base import MemberName, Seconds
+from regnal.messages.frozen import frozen
 from regnal.replay.evidence.track import Boot, Track, When
 
 STRETCH: Seconds = 60.0
@@ -32,7 +32,7 @@ SIMULTANEOUS: Seconds = 0.25
 SKEW_WORTH_TELLING: Seconds = 0.5
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Bounds:
     """What an offset is enclosed by, in one stretch of time."""
 
@@ -44,7 +44,7 @@ class Bounds:
         return (self.least + self.most) / 2
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Skew:
     """How a member's wall clock differs from that of most of them."""
 

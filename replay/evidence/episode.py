@@ -1,10 +1,10 @@
 """An episode: something worth telling beside the outages of writing."""
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
 from typing import Literal
 
 from regnal.messages.base import MemberName, Seconds
+from regnal.messages.frozen import frozen
 from regnal.replay.evidence.evidence import Evidence, Happening, Moment, Span
 from regnal.replay.evidence.reigns import Reign
 
@@ -28,7 +28,7 @@ TOGETHER: Seconds = 5.0
 """What befalls several members within this time of each other is one episode."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Episode:
     """Something worth telling beside the outages of writing."""
 

@@ -1,10 +1,10 @@
 """Gaps: times in which nobody took writes, from the first sign of trouble to calm."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from itertools import pairwise
 
 from regnal.messages.base import MemberName, Seconds
+from regnal.messages.frozen import frozen
 from regnal.replay.evidence.evidence import Evidence, Happening, Moment
 from regnal.replay.evidence.reigns import Reign
 from regnal.replay.evidence.stretch import Writable
@@ -26,7 +26,7 @@ JUST_NOW: Seconds = 2.0
 """So close to the end of writing a store that does not answer had to do with it."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Gap:
     """The time from the end of one member's writing to the beginning of the next's."""
 
@@ -135,7 +135,7 @@ def _reign_of(reigns: Sequence[Reign], stretch: Writable) -> Reign | None:
     return found
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class _Sign:
     moment: Moment
     record: int

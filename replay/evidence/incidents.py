@@ -6,11 +6,10 @@ window of an outage.
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from typing import Literal
 
 from regnal.messages.base import MemberName, Seconds
-from regnal.messages.frozen import replace
+from regnal.messages.frozen import frozen, replace
 from regnal.replay.evidence.episode import Episode
 from regnal.replay.evidence.evidence import Evidence, Moment
 from regnal.replay.evidence.gaps import Gap, gaps
@@ -42,7 +41,7 @@ Weight = Literal["outage", "degraded", "notice"]
 somebody wanted it, or harmless."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Incident:
     """Something that happened, and when."""
 

@@ -4,19 +4,19 @@ A reign is told by the revision of its key, which all who watched agree on.
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from itertools import pairwise
 from typing import Any
 
 from regnal.actors.incidents.names import reign_incident
 from regnal.messages.base import MemberName
+from regnal.messages.frozen import frozen
 from regnal.messages.reigns import is_another
 from regnal.replay.evidence.alignment import Clocks
 from regnal.replay.evidence.evidence import Evidence, Moment
 from regnal.replay.evidence.track import KeySeen, Track
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Reign:
     """A time in which one member held the leader key."""
 

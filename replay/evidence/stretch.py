@@ -1,9 +1,9 @@
 """A stretch in which a member's PostgreSQL took writes, and how its end is known."""
 
-from dataclasses import dataclass
 from typing import Literal
 
 from regnal.messages.base import MemberName
+from regnal.messages.frozen import frozen
 from regnal.replay.evidence.evidence import Moment
 
 Known = Literal[
@@ -28,7 +28,7 @@ last_sign: its journal is missing, and so late others saw that it lived.
 key: its journal is missing, the leader key was gone.  open: it has not ended, as far as the journals go."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Writable:
     """A stretch in which a member's PostgreSQL took writes."""
 

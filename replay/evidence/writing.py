@@ -6,10 +6,9 @@ journal the leader key shows when it led, and so may have written.
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 
 from regnal.messages.base import MemberName, Seconds
-from regnal.messages.frozen import replace
+from regnal.messages.frozen import frozen, replace
 from regnal.replay.evidence.evidence import Evidence, Happening, LifeSpan, Moment, Span
 from regnal.replay.evidence.reigns import Reign
 from regnal.replay.evidence.stretch import Writable
@@ -40,7 +39,7 @@ def writable(evidence: Evidence, reigns: Sequence[Reign]) -> tuple[Writable, ...
     return tuple(sorted(found, key=lambda stretch: stretch.since))
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Overlap:
     """Two members that took writes at the same time: law 1 did not hold."""
 

@@ -6,7 +6,6 @@ else whoever else confirmed it tells, if that is known.
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Literal
 
 from regnal.actors.known.standby_names import (
@@ -15,14 +14,14 @@ from regnal.actors.known.standby_names import (
     parse_standby_names,
 )
 from regnal.messages.base import LSN
-from regnal.messages.frozen import replace
+from regnal.messages.frozen import frozen, replace
 from regnal.messages.sender_names import sender_key
 from regnal.replay.evidence.evidence import Moment
 from regnal.replay.evidence.track import NamesSeen
 from regnal.replay.explaining.look import Look
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Acknowledged:
     """How many of the lost transactions clients had been told of."""
 

@@ -5,10 +5,10 @@ of few reasons.  Read CHECKS from top to bottom: the first that applies tells.
 """
 
 from collections.abc import Callable
-from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
 from regnal.messages.base import Seconds
+from regnal.messages.frozen import frozen
 from regnal.messages.host import KernelAccount, StallNoticed
 
 StallCode: TypeAlias = Literal[
@@ -35,7 +35,7 @@ HARDLY = 0.2
 """What is below this share is no reason at all."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Diagnosis:
     code: StallCode
     sentence: str
@@ -68,7 +68,7 @@ def stopped_by_a_signal(stall: StallNoticed, account: KernelAccount) -> Found:
     )
 
 
-def frozen(stall: StallNoticed, account: KernelAccount) -> Found:
+def cgroup_frozen(stall: StallNoticed, account: KernelAccount) -> Found:
     if not _is_most(account.frozen, stall):
         return None
     return Diagnosis(
@@ -159,7 +159,7 @@ def stopped(stall: StallNoticed, account: KernelAccount) -> Found:
 CHECKS: tuple[Callable[[StallNoticed, KernelAccount], Found], ...] = (
     suspended,
     stopped_by_a_signal,
-    frozen,
+    cgroup_frozen,
     throttled,
     stolen_from_all_cpus,
     starved,

@@ -1,13 +1,14 @@
 """What a rule of the explanation found: a cause, what shows it, and what is missing."""
 
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Literal
 
 from regnal.messages.base import Seconds
+from regnal.messages.frozen import frozen
 from regnal.replay.evidence.evidence import Happening
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Finding:
     """A cause, as far as the journals prove it."""
 

@@ -1,7 +1,6 @@
 """Judging: the verdict's codes for an incident, of whatever kind."""
 
-from dataclasses import dataclass
-
+from regnal.messages.frozen import frozen
 from regnal.replay.evidence.evidence import Evidence
 from regnal.replay.evidence.incidents import Incident
 from regnal.replay.explaining.cause_rules import root_cause
@@ -12,7 +11,7 @@ from regnal.replay.explaining.lesser_causes import cause_of
 from regnal.replay.explaining.look import Look
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Judgement:
     """What explain concluded."""
 

@@ -7,10 +7,10 @@ host from a daemon that was killed, or stands still.
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from typing import Literal
 
 from regnal.messages.base import Seconds
+from regnal.messages.frozen import frozen
 from regnal.replay.evidence.evidence import Happening, Moment
 from regnal.replay.evidence.reigns import Reign
 from regnal.replay.evidence.unwritten import lived_until, stopping_at
@@ -28,7 +28,7 @@ REACHED: Seconds = 3.0
 """So long after somebody took over the former leader may still be asked."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Silence:
     """Of one former leader."""
 

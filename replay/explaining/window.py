@@ -7,6 +7,7 @@ from typing import Any
 
 from regnal.journal.reader import Window as RecordWindow
 from regnal.messages.base import MemberName, Seconds
+from regnal.messages.frozen import frozen
 from regnal.replay.evidence.evidence import Evidence, Moment
 from regnal.replay.evidence.reading import Entry, entries
 from regnal.replay.evidence.track import When
@@ -18,7 +19,7 @@ SLACK: Seconds = 5.0
 """A journal holds routine records back: what is so much later ends the window."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class MemberRecord:
     """One message or step in the window."""
 

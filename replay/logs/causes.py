@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from regnal.messages.base import MemberName, Seconds
+from regnal.messages.frozen import frozen
 from regnal.replay.evidence.evidence import Moment
 from regnal.replay.evidence.wall import clock_text
 from regnal.replay.logs.chronicle import Chronicle, Event
@@ -29,7 +30,7 @@ LATER: Seconds = 3600.0
 """So long afterwards what came back may tell what had happened."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Cause:
     """Why writing ended, as far as the logs show it."""
 
@@ -146,7 +147,7 @@ class Scene:
         return since <= self.outage.until and until >= self.outage.since - LATE
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Silence:
     """Nothing in a daemon's log, between two things that it said."""
 

@@ -6,14 +6,14 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from regnal.messages.base import MemberName
-from regnal.messages.frozen import replace
+from regnal.messages.frozen import frozen, replace
 from regnal.replay.evidence.evidence import Moment
 from regnal.replay.logs.clocks import Clock, clocks_of
 from regnal.replay.logs.members import Voice, voices_of
 from regnal.replay.logs.sightings import Log, Sighting
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Event:
     """A sighting, with whose it is, on the common time line."""
 

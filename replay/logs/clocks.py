@@ -8,12 +8,12 @@ logs both saw, since zones differ by whole quarters of an hour.
 
 from collections import Counter, deque
 from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from itertools import permutations
 from math import inf
 from typing import Literal, NamedTuple
 
 from regnal.messages.base import Seconds
+from regnal.messages.frozen import frozen
 from regnal.replay.logs.members import Voice
 from regnal.replay.logs.moments import QUARTER
 
@@ -27,7 +27,7 @@ MOST_LANDMARKS = 400
 """The latest of a voice; each is compared with each."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Clock:
     """How a voice's times become those that are told."""
 

@@ -7,15 +7,15 @@ daemon started, by the name under which it streams, or by where the file lies.
 import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from pathlib import PurePath
 
 from regnal.messages.base import MemberName, Seconds
+from regnal.messages.frozen import frozen
 from regnal.replay.logs.moments import QUARTER
 from regnal.replay.logs.sightings import Log
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Voice:
     """One program of one member, as one or several files have it."""
 

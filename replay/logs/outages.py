@@ -1,16 +1,16 @@
 """Outages: where the writing of one member ends, and that of the next begins."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 
 from regnal.messages.base import MemberName, Seconds, Timeline
+from regnal.messages.frozen import frozen
 from regnal.replay.evidence.evidence import Moment
 from regnal.replay.logs.chronicle import Chronicle
 from regnal.replay.logs.ending import HOW, LONGEST_PROMOTION, Change, Known, ended
 from regnal.replay.logs.writing import Stretch, stretches_of
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Outage:
     """A time in which nobody took writes, as far as the logs show."""
 

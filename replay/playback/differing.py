@@ -2,7 +2,6 @@
 
 import json
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from pydantic_core import PydanticSerializationError
@@ -10,12 +9,13 @@ from pydantic_core import PydanticSerializationError
 from regnal.actors.step import Decider
 from regnal.journal.decoding import adapter_of
 from regnal.journal.encoding import json_bytes, plain
+from regnal.messages.frozen import frozen
 
 NOT_THERE = "(not there)"
 """Stands for a field or an element that only the other side has."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Changed:
     """A field that is not as it was recorded."""
 

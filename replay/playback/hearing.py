@@ -29,6 +29,7 @@ from regnal.journal.reader import Record
 from regnal.messages.base import MemberName, Message
 from regnal.messages.daemon import SHELL, ActorFailed, ObservationSuperseded
 from regnal.messages.envelope import Envelope, MessageId, PartName
+from regnal.messages.frozen import frozen
 from regnal.messages.vocabulary import VOCABULARY
 
 MAXIMUM_WAITING = 100_000
@@ -39,7 +40,7 @@ _MAKES_DOUBTFUL = frozenset({"quiet", "gap", "tail_cut"})
 """Kinds of records behind which others are missing."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Recorded:
     """A step, as the journal has it."""
 
@@ -49,7 +50,7 @@ class Recorded:
     """What it said, in its order; None: that record is not there, or not readable."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Failed:
     """The actor could not handle the message, and went on from its last state."""
 

@@ -9,7 +9,6 @@ Only the states and what waits to be heard are kept, however large the journal i
 """
 
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple, TypeAlias
 
@@ -21,6 +20,7 @@ from regnal.journal.places import RecordNumber
 from regnal.journal.reader import EVERYTHING, Record, Window, scan
 from regnal.messages.base import Bytes, Message
 from regnal.messages.envelope import Envelope, PartName
+from regnal.messages.frozen import frozen
 from regnal.replay.playback.differing import Changed, state_changes
 from regnal.replay.playback.hearing import (
     Began,
@@ -35,7 +35,7 @@ from regnal.replay.playback.hearing import (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Replayed:
     """An actor heard a message; what its decider of today makes of it."""
 

@@ -2,7 +2,6 @@
 
 from collections import deque
 from collections.abc import Callable, Collection, Iterator, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeAlias
 
@@ -15,7 +14,7 @@ from regnal.journal.reader import EVERYTHING, Record, Window, scan
 from regnal.journal.segment_input import begun_at
 from regnal.messages.base import Bytes, MemberName
 from regnal.messages.envelope import PartName
-from regnal.messages.frozen import replace
+from regnal.messages.frozen import frozen, replace
 from regnal.replay.playback.differing import as_json, state_json
 from regnal.replay.playback.hearing import Unusable
 from regnal.replay.playback.player import Player
@@ -30,7 +29,7 @@ class NoSuchMoment(Exception):
     """The journal has nothing of then; says what it has."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ActorState:
     """An actor at the moment."""
 
@@ -45,7 +44,7 @@ class ActorState:
     """Whether records may be missing since its last snapshot."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Rebuilt:
     """A member at the moment."""
 

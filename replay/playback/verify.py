@@ -18,6 +18,7 @@ from regnal.journal.reader import EVERYTHING, Window
 from regnal.journal.stamps import wall_text
 from regnal.messages.base import Bytes
 from regnal.messages.envelope import PartName
+from regnal.messages.frozen import frozen
 from regnal.replay.playback.differing import Changed, as_json, changes
 from regnal.replay.playback.hearing import (
     Began,
@@ -37,7 +38,7 @@ MAXIMUM_DIFFERENCES = 10_000
 """That are kept, with as many troubles; more are counted."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Difference:
     """Where today's decider does otherwise than the journal says."""
 

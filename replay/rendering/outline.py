@@ -1,10 +1,10 @@
 """The outline of a story: what is told in which order, whatever the form."""
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from typing import Literal
 
 from regnal.messages.base import format_lsn
+from regnal.messages.frozen import frozen
 from regnal.replay.evidence.wall import clock_text
 from regnal.replay.explaining.story import (
     Author,
@@ -48,7 +48,7 @@ KINDS = {
 }
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Table:
     """Rows of cells; columns may be told apart by a heading."""
 
@@ -72,7 +72,7 @@ SectionCode = Literal[
 ]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Section:
     """A part of the account."""
 
@@ -86,7 +86,7 @@ class Section:
     """What was left out, and how it is seen."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Outline:
     title: str
     when: str

@@ -7,7 +7,6 @@ stretch in which nothing was being done is cut out, and shown as cut.
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from itertools import pairwise
 from typing import NamedTuple, get_args
 
@@ -19,6 +18,7 @@ from regnal.events.spans.naming import (
     PartName,
 )
 from regnal.events.spans.span import Span, UnixNanos
+from regnal.messages.frozen import frozen
 from regnal.replay.evidence.wall import clock_text
 from regnal.replay.rendering.text import Style, plain
 from regnal.replay.tracing import Trace
@@ -72,7 +72,7 @@ class Row(NamedTuple):
         return any(span.status == "error" for span in self.spans)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Stretch:
     """A part of the line."""
 

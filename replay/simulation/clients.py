@@ -6,9 +6,9 @@ counts.  Outages are those that clients outside see, whom the network may cut of
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
 
 from regnal.messages.base import Bytes, Instant, MemberName, Seconds
+from regnal.messages.frozen import frozen
 from regnal.replay.imagined.postgres import BYTES_PER_RECORD, is_acknowledged
 from regnal.replay.simulation.postgres import SimulatedPostgres
 
@@ -22,7 +22,7 @@ A_GAP: Seconds = 1.0
 """Writes that stop for longer count as an outage."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Waiting:
     """A row that was written and is not acknowledged yet."""
 

@@ -11,7 +11,7 @@ wrote them, so that the chain can be checked.
 
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 
 from regnal.bridges.http.options import ClientOptions
@@ -21,7 +21,7 @@ from regnal.journal.ledger import Head
 from regnal.journal.progress import Progress, unheard
 from regnal.journal.survey import Configuration, Start
 from regnal.messages.base import MemberName
-from regnal.messages.frozen import replace
+from regnal.messages.frozen import frozen, replace
 from regnal.replay.logs.sightings import Log
 from regnal.replay.sources.gathering import Gathered, SourceRequest, Workshop, workshop
 from regnal.replay.sources.joining import Known, all_of, joined
@@ -30,7 +30,7 @@ from regnal.replay.sources.rest import NOBODY, Target, fetch
 from regnal.replay.sources.troubles import Trouble
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Journal:
     """One member's journal, wherever it came from."""
 
@@ -58,7 +58,7 @@ class Journal:
     """The last record, as whoever made the bundle saw it."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Case:
     """The journals of one cluster."""
 

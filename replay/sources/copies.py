@@ -3,16 +3,16 @@
 import filecmp
 import shutil
 from collections.abc import Iterable
-from dataclasses import dataclass
 from pathlib import Path
 
 from regnal.journal.chain_check import ChainCheck, Damage
 from regnal.journal.places import QUIET, RecordNumber, Segment, segments
 from regnal.journal.reader import SegmentReader
 from regnal.journal.segment_input import first_record
+from regnal.messages.frozen import frozen
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Chosen:
     """The segments of both, and what is held after the last of them."""
 

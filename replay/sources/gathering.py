@@ -12,11 +12,12 @@ from regnal.journal.ledger import Head
 from regnal.journal.progress import Progress
 from regnal.journal.survey import Configuration
 from regnal.messages.base import MemberName
+from regnal.messages.frozen import frozen
 from regnal.replay.logs.sightings import Log
 from regnal.replay.sources.troubles import Trouble, TroubleCode
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class SourceRequest:
     """What is asked of every source."""
 
@@ -30,7 +31,7 @@ class SourceRequest:
     """How to speak to NATS; None: as the place says."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class FoundJournal:
     """A directory of segments, from wherever it came."""
 

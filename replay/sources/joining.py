@@ -7,14 +7,13 @@ one is used.  Nothing is left out without being told.
 
 from collections import defaultdict
 from collections.abc import Sequence
-from dataclasses import dataclass
 from pathlib import Path
 
 from regnal.journal.places import QUIET, Segment, segments
 from regnal.journal.segment_input import first_record
 from regnal.journal.survey import Survey, survey
 from regnal.messages.base import MemberName
-from regnal.messages.frozen import replace
+from regnal.messages.frozen import frozen, replace
 from regnal.replay.sources.copies import better_of, lay_down
 from regnal.replay.sources.gathering import (
     FoundJournal,
@@ -24,7 +23,7 @@ from regnal.replay.sources.gathering import (
 )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Known:
     """A journal, and what it says it is."""
 

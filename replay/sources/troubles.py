@@ -5,8 +5,9 @@ the same way.  A trouble is a value (code, subject), the sentence is made for pe
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Literal, TypeAlias
+
+from regnal.messages.frozen import frozen
 
 TroubleCode: TypeAlias = Literal[
     "place_unusable",
@@ -50,7 +51,7 @@ TROUBLES: Mapping[TroubleCode, str] = {
 """All codes there are, in the order in which they can come about."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Trouble:
     """One thing that keeps the story from being complete."""
 

@@ -12,7 +12,6 @@ for the others until they hear of what that one did, or would hear of what it do
 import heapq
 from collections import Counter
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple
 
@@ -26,6 +25,7 @@ from regnal.journal.reader import Record, Window, scan
 from regnal.messages.base import Instant, MemberName, Seconds
 from regnal.messages.cluster import ClusterObserved, ClusterView
 from regnal.messages.envelope import MessageId
+from regnal.messages.frozen import frozen
 from regnal.messages.probes import PeerStatus, ProbePeers
 from regnal.replay.evidence.evidence import Evidence, Moment
 from regnal.replay.evidence.track import When
@@ -48,7 +48,7 @@ ANSWERS_FOR: Seconds = 1.0
 """A daemon that has recorded nothing for so long, and nothing later, may be gone."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class WhatIfQuestion:
     """What is asked."""
 

@@ -1,13 +1,13 @@
 """The end of the evidence: the first orders whose answer nobody recorded."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Literal, NamedTuple, TypeAlias
 
 from regnal.journal.encoding import kind_of
 from regnal.journal.places import RecordNumber
 from regnal.messages.base import Message
 from regnal.messages.envelope import Envelope
+from regnal.messages.frozen import frozen
 from regnal.messages.probes import ProbePeers
 from regnal.replay.evidence.evidence import Moment
 
@@ -19,7 +19,7 @@ ACTING: tuple[Why, ...] = ("acts", "does_not_act", "acts_otherwise")
 """Where a member itself goes another way."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Ending:
     """Where and why a member's recording is no evidence any more."""
 

@@ -1,6 +1,9 @@
 """`replace` of `messages/frozen.py` is `dataclasses.replace`, only faster."""
 
 import dataclasses
+import gc
+import pickle
+import weakref
 from dataclasses import FrozenInstanceError, dataclass, field
 from typing import Any
 
@@ -8,7 +11,7 @@ import pytest
 
 from regnal.actors.deciders import DECIDERS
 from regnal.actors.step import Decider
-from regnal.messages.frozen import replace
+from regnal.messages.frozen import frozen, replace
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,3 +74,34 @@ def test_the_states_of_all_deciders_can_be_replaced(decider: Decider[Any]) -> No
     state = decider.initial("alpha")
 
     assert replace(state) == state
+
+
+@frozen
+class Login:
+    user: str
+    password: str = field(default="", repr=False)
+
+
+def test_a_frozen_value_is_compared_by_its_fields_and_cannot_be_changed() -> None:
+    login = Login("app")
+    assert {login} == {Login("app")}
+    for name in ("user", "another"):
+        with pytest.raises(FrozenInstanceError):
+            setattr(login, name, "root")
+    with pytest.raises(FrozenInstanceError):
+        del login.user
+    assert pickle.loads(pickle.dumps(login)) == login
+
+
+def test_a_frozen_value_shows_no_field_that_is_not_to_be_shown() -> None:
+    assert repr(Login("app", "secret")) == "Login(user='app')"
+
+
+def test_the_class_as_it_was_written_is_not_kept() -> None:
+    class Written:
+        name: str
+
+    written, made = weakref.ref(Written), frozen(Written)
+    del Written
+    gc.collect()
+    assert (written(), made("pg1").name) == (None, "pg1")

@@ -1,13 +1,14 @@
 """The section `consul`: where its agent is, and what our sessions and services are."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any, Literal, cast
 
 from regnal.bridges.dcs.options import Section
 from regnal.bridges.dcs.over_http.server_url import PROTOCOLS, read_url
 from regnal.bridges.dcs.over_http.srv import SrvDomain
 from regnal.bridges.dcs.over_http.web import TlsFiles, tls_files
+from regnal.messages.frozen import frozen
 
 DEFAULT_PORT = 8500
 
@@ -15,7 +16,7 @@ Consistency = Literal["default", "consistent", "stale"]
 CONSISTENCIES = ("default", "consistent", "stale")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ServiceSettings:
     """Of the service that shows in Consul where PostgreSQL is."""
 
@@ -26,7 +27,7 @@ class ServiceSettings:
     tls_server_name: str | None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ConsulSettings:
     section: str
     servers: tuple[str, ...]

@@ -8,7 +8,7 @@ So our sessions belong to a node that no agent has, and end by their time alone.
 
 import logging
 import re
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Literal
 
 from regnal.bridges.dcs.consul.client import (
@@ -20,6 +20,7 @@ from regnal.bridges.dcs.consul.client import (
 from regnal.bridges.dcs.contract import StoreDenied, StoreUnavailable
 from regnal.bridges.dcs.json_values import clean
 from regnal.messages.base import Instant, Seconds
+from regnal.messages.frozen import frozen
 
 logger = logging.getLogger(__name__)
 
@@ -46,7 +47,7 @@ TTL_REFUSED = re.compile(
 KeyKind = Literal["leader", "member"]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Terms:
     ttl: Seconds
     """As Consul has it, which ends a session after RENEWED_FOR times as long."""

@@ -1,7 +1,7 @@
 """The sections `etcd` and `etcd3`: where the servers are, and how to speak to them."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
 from regnal.bridges.dcs.contract import StoreMisconfigured
@@ -9,13 +9,14 @@ from regnal.bridges.dcs.options import Section
 from regnal.bridges.dcs.over_http.server_url import PROTOCOLS, read_url
 from regnal.bridges.dcs.over_http.srv import SrvDomain, require_resolver
 from regnal.bridges.dcs.over_http.web import TlsFiles, tls_files
+from regnal.messages.frozen import frozen
 
 DEFAULT_PORT = 2379
 CHOICES = ("srv", "hosts", "host", "url", "proxy")
 """One of them says where the servers are; this is the order in which they count."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class EtcdSettings:
     section: str
     servers: tuple[str, ...]

@@ -6,19 +6,20 @@ change for anybody, so such a key keeps the revision with which it was first see
 
 import threading
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from types import MappingProxyType
 
 from regnal.bridges.dcs.etcd2.protocol import Change, Node, Tree
 from regnal.bridges.dcs.keys import Shown, StoredKey
 from regnal.messages.base import Instant, Seconds
 from regnal.messages.cluster import StorePosition
+from regnal.messages.frozen import frozen
 
 LATE: Seconds = 1.0
 """A watch that has not told a change so long after it was read is not alive."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Seen:
     """A key, and since when it is as it is."""
 

@@ -7,7 +7,7 @@ import functools
 import os
 import threading
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +18,7 @@ from regnal.bridges.dcs.contract import StoreMisconfigured
 from regnal.bridges.dcs.over_http.web import TlsFiles
 from regnal.bridges.host.descriptors import open_memory
 from regnal.messages.base import Instant, Seconds
+from regnal.messages.frozen import frozen
 
 ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 """What Kubernetes gives every pod."""
@@ -26,7 +27,7 @@ TOKEN_PERIOD: Seconds = 60.0
 """After which a token is read again: Kubernetes renews it long before it ends."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Access:
     server: str
     """Base URL."""

@@ -1,7 +1,6 @@
 """The section `kubernetes`: which objects are ours, and what our pods are labelled with."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from regnal.bridges.dcs.contract import StoreMisconfigured
@@ -9,12 +8,13 @@ from regnal.bridges.dcs.kubernetes.access import Access, find_access
 from regnal.bridges.dcs.options import Section
 from regnal.bridges.dcs.over_http.srv import SrvDomain
 from regnal.bridges.dcs.over_http.web import TlsFiles
+from regnal.messages.frozen import frozen
 
 RETRIED = (500, 503, 504)
 """Statuses of an API server in trouble: another attempt may do better."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class KubernetesSettings:
     access: Access
     namespace: str

@@ -10,7 +10,6 @@ import logging
 import random
 import threading
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
 from typing import Any, Generic, Protocol, TypeVar
 
 from regnal.bridges.contract import Clock
@@ -29,6 +28,7 @@ from regnal.bridges.dcs.over_http.web import (
     user_agent,
 )
 from regnal.messages.base import Instant, Seconds
+from regnal.messages.frozen import frozen
 
 logger = logging.getLogger(__name__)
 
@@ -93,7 +93,7 @@ def _is_refused(error: BaseException | None) -> bool:
     return error is not None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Answered(Generic[A]):
     answer: A
     asked_at: Instant

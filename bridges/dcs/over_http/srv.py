@@ -1,12 +1,12 @@
 """Servers of etcd found by SRV records of the name service (RFC 2782)."""
 
-from dataclasses import dataclass
 from importlib import import_module
 from importlib.util import find_spec
 from typing import Any, NamedTuple
 
 from regnal.bridges.dcs.contract import StoreMisconfigured
 from regnal.messages.base import Seconds
+from regnal.messages.frozen import frozen
 
 SERVICES = (
     "_etcd-client-ssl",
@@ -26,7 +26,7 @@ class SrvServers(NamedTuple):
     are served."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class SrvDomain:
     name: str
     suffix: str | None

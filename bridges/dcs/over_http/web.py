@@ -8,7 +8,6 @@ import importlib.metadata
 import platform
 import ssl
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any, NamedTuple
 
 import urllib3
@@ -26,6 +25,7 @@ from regnal.bridges.dcs.over_http.host_names import HostNames, dial
 from regnal.bridges.renewed_context import RenewedContext, Source
 from regnal.bridges.trust import trusting_context
 from regnal.messages.base import Seconds
+from regnal.messages.frozen import frozen
 
 CONNECTIONS_PER_SERVER = 10
 """Kept open, if so many were needed at a time; urllib3 warns of each one above."""
@@ -48,7 +48,7 @@ class WebAnswer(NamedTuple):
     headers: Mapping[str, str]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class TlsFiles:
     cacert: str | None = None
     """None: the authorities that the system trusts."""

@@ -13,10 +13,11 @@ and a prolongation that comes first in the log changes the number and wins.
 """
 
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, replace
 from typing import Any, TypeAlias
 
 from regnal.messages.base import Instant, Seconds
+from regnal.messages.frozen import frozen
 
 Condition: TypeAlias = tuple[str, str, Any]
 """(path, test, operand): see `_holds`."""
@@ -31,7 +32,7 @@ Answer: TypeAlias = tuple[bool, dict[str, EntryFacts | None]]
 """Whether the conditions held, and how the paths concerned are afterwards."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Entry:
     value: str
     created: float

@@ -2,16 +2,17 @@
 
 import os
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 from typing import Any
 
 from regnal.bridges.dcs.contract import StoreMisconfigured
 from regnal.bridges.dcs.options import Section
 from regnal.messages.base import Seconds
+from regnal.messages.frozen import frozen
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class RaftTimings:
     """How soon the nodes notice each other's silence.
 
@@ -34,7 +35,7 @@ class RaftTimings:
     """A Raft leader that no majority answered for so long leads no more."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class RaftSettings:
     self_addr: str | None
     """None: an observer, which has no vote and keeps no files."""

@@ -9,10 +9,10 @@ Two lists that follow each other differ by one node, so that their majorities ov
 import json
 import secrets
 from collections.abc import Mapping, Set
-from dataclasses import dataclass
 
 from regnal.bridges.dcs.raft.replicated_map import Change, Condition, Entry
 from regnal.messages.base import Seconds
+from regnal.messages.frozen import frozen
 
 VOTERS = "raft/voters"
 """Keys of clusters begin with a slash."""
@@ -25,7 +25,7 @@ WISHES = "raft/wishes/"
 WISH_TTL: Seconds = 10.0
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class VoterList:
     addresses: frozenset[str]
     revision: int
@@ -61,7 +61,7 @@ def wish_to_join(address: str) -> Change:
     return ("set", WISHES + address, "join", WISH_TTL, address)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Absent:
     """Voters without a connection to the Raft leader."""
 

@@ -1,7 +1,7 @@
 """What the sections `zookeeper` and `exhibitor` have in common: where servers are."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
@@ -9,6 +9,7 @@ from kazoo.security import ACL
 
 from regnal.bridges.dcs.options import Section
 from regnal.bridges.renewed_context import RenewedContext
+from regnal.messages.frozen import frozen
 
 ZOOKEEPER_PORT = 2181
 
@@ -24,7 +25,7 @@ class Server(NamedTuple):
         return f"{host}:{self.port}"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ZooKeeperSettings:
     section: str
     servers: tuple[Server, ...]

@@ -5,7 +5,7 @@ import os
 import pwd
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 
 from regnal.bridges.host.files import is_there
@@ -35,6 +35,7 @@ from regnal.bridges.postgres.guc.description import describe_parameters
 from regnal.bridges.postgres.programs.options import PostgresOptions
 from regnal.bridges.postgres.server.config_files import Configuration, write_files
 from regnal.bridges.postgres.server.initdb import CustomMethod
+from regnal.messages.frozen import frozen
 from regnal.messages.reasons import because
 
 logger = logging.getLogger(__name__)
@@ -50,7 +51,7 @@ SCRAM refuse: it is set anew."""
 OWN_ADDRESSES = ("127.0.0.1/32", "::1/128", "samehost")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class FirstStart:
     """How a server is started before its cluster is complete."""
 

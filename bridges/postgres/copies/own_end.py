@@ -1,7 +1,7 @@
 """How far our own data go, and on which timeline: of a server that runs or is stopped."""
 
 import logging
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from regnal.bridges.host.files import is_there
 from regnal.bridges.postgres.disk.conninfo import replication_parameters
@@ -19,6 +19,7 @@ from regnal.bridges.postgres.server.operation import APPLICATION_NAME, Operation
 from regnal.bridges.postgres.standby.crash_recovery import is_fresh_backup
 from regnal.messages.base import LSN, Seconds, Timeline
 from regnal.messages.cluster import HistoryLine
+from regnal.messages.frozen import frozen
 from regnal.messages.postgres import ControlData
 
 ANSWER_TIMEOUT: Seconds = 5.0
@@ -26,7 +27,7 @@ ANSWER_TIMEOUT: Seconds = 5.0
 logger = logging.getLogger(__name__)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class OwnEnd:
     """How far our data go."""
 

@@ -7,7 +7,6 @@ as it would to a standby: of its own history only, whatever file it is in.
 """
 
 import itertools
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
@@ -24,6 +23,7 @@ from regnal.bridges.postgres.server.operation import Operation
 from regnal.bridges.postgres.standby.lost_commits import read_own_wal
 from regnal.bridges.postgres.standby.other_servers import connect_upstream
 from regnal.messages.base import LSN, Bytes, Seconds, Timeline, format_lsn
+from regnal.messages.frozen import frozen
 from regnal.messages.postgres import Upstream
 
 COMPARED: Bytes = 1 << 16
@@ -37,7 +37,7 @@ LOOKED_THROUGH: Bytes = 1 << 26
 """The rest of a file that was ended before it was full is empty, and tells nothing."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Compared:
     """What the records say of two timelines of one number."""
 

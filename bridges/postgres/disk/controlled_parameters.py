@@ -7,7 +7,6 @@ and go onto the server's command line too, so that ALTER SYSTEM cannot change th
 
 import logging
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
 
 from regnal.bridges.postgres.guc.rules import find_rule
 from regnal.bridges.postgres.guc.values import (
@@ -17,6 +16,7 @@ from regnal.bridges.postgres.guc.values import (
     parse_boolean,
     parse_number,
 )
+from regnal.messages.frozen import frozen
 
 logger = logging.getLogger(__name__)
 
@@ -36,7 +36,7 @@ NEEDED_BY_STANDBY = {
 labels in the output of pg_controldata (manual, 27.4.3)."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ControlledParameter:
     """A parameter that only the dynamic configuration may set."""
 

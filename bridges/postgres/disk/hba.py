@@ -10,7 +10,6 @@ import getpass
 import ipaddress
 import re
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 
 from regnal.bridges.postgres.disk.conninfo import (
     Account,
@@ -20,6 +19,7 @@ from regnal.bridges.postgres.disk.conninfo import (
 from regnal.bridges.postgres.guc.values import as_text, parse_boolean
 from regnal.bridges.postgres.programs.options import PostgresOptions
 from regnal.bridges.postgres.server.accounts import quote_identifier
+from regnal.messages.frozen import frozen
 
 KINDS = ("local", "host", "hostssl", "hostnossl", "hostgssenc", "hostnogssenc")
 INCLUDES = ("include", "include_if_exists", "include_dir")
@@ -53,7 +53,7 @@ class UnusableLine(ValueError):
     """PostgreSQL would not load the file for this line."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Line:
     kind: str
     databases: tuple[str, ...]
@@ -67,7 +67,7 @@ class Line:
     options: tuple[str, ...] = ()
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Way:
     """One connection of the daemon to its own server."""
 

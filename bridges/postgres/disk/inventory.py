@@ -2,12 +2,12 @@
 
 import contextlib
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
 
 import psycopg2
 
 from regnal.messages.base import Seconds
+from regnal.messages.frozen import frozen
 
 CONNECT_TIMEOUT: Seconds = 5
 
@@ -36,7 +36,7 @@ class PasswordNeeded(NotAsked):
     """The server wants a password, and none was given."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Inventory:
     version: int
     """As PostgreSQL counts, e.g. 150018."""

@@ -3,7 +3,7 @@
 import logging
 import re
 from collections.abc import Container, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 
 from regnal.bridges.postgres.disk.conninfo import listen_hosts
 from regnal.bridges.postgres.disk.controlled_parameters import (
@@ -26,6 +26,7 @@ from regnal.bridges.postgres.guc.values import (
     with_bounds,
 )
 from regnal.bridges.postgres.programs.options import PostgresOptions
+from regnal.messages.frozen import frozen
 from regnal.messages.sender_names import sender_name
 
 logger = logging.getLogger(__name__)
@@ -36,7 +37,7 @@ NOT_SETTABLE = SET_BY_OPTIONS | {"data_directory", "config_file"}
 _DOTTED_NAME = re.compile(r"[A-Za-z_][\w$]*(\.[A-Za-z_][\w$]*)+")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class EffectiveParameters:
     values: Mapping[str, str]
     """As they are written to the file, by name as PostgreSQL spells it."""

@@ -5,7 +5,6 @@ data are put in place of ours meanwhile, since the leader would count them as ou
 """
 
 import json
-from dataclasses import dataclass
 from pathlib import Path
 
 from regnal.bridges.postgres.disk.file_replacement import (
@@ -16,11 +15,12 @@ from regnal.bridges.postgres.disk.file_replacement import (
 from regnal.bridges.postgres.programs.options import PostgresOptions
 from regnal.messages.base import LSN, MemberName
 from regnal.messages.cluster import Revision
+from regnal.messages.frozen import frozen
 
 SUFFIX = ".promise"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class KeptPromise:
     leader: MemberName
     revision: Revision

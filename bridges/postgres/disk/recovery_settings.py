@@ -6,12 +6,13 @@ there; from 12 on they are ordinary parameters beside an empty signal file
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from typing import Any, Literal
 
 from regnal.bridges.postgres.disk.conninfo import upstream_conninfo
 from regnal.bridges.postgres.guc.values import as_text, parse_boolean
 from regnal.bridges.postgres.programs.options import PostgresOptions
+from regnal.messages.frozen import frozen
 from regnal.messages.postgres import Upstream
 
 TARGETS = (
@@ -45,7 +46,7 @@ ALL_NAMES = OF_RECOVERY_CONF | {"promote_trigger_file"}
 OURS = frozenset({"standby_mode", "primary_conninfo", "primary_slot_name"})
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Recovery:
     """What the server does with WAL that it did not write itself."""
 

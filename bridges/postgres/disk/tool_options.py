@@ -5,9 +5,9 @@ of mappings (`[{encoding: UTF8}, data-checksums]`).
 """
 
 from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass
 
 from regnal.bridges.postgres.guc.values import parse_boolean
+from regnal.messages.frozen import frozen
 
 INITDB_FORBIDDEN = ("pgdata", "nosync", "pwfile", "sync-only", "version")
 """They would lead initdb elsewhere, or make it do something else."""
@@ -44,7 +44,7 @@ class InvalidOptions(ValueError):
     """The section is neither a mapping nor a list of names and mappings."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ToolOption:
     name: str
     value: str | None

@@ -7,10 +7,10 @@ manual's chapter "WAL Internals" and access/xlog_internal.h describe them.
 import itertools
 import re
 import struct
-from dataclasses import dataclass
 from pathlib import Path
 
 from regnal.messages.base import LSN, Bytes, Timeline
+from regnal.messages.frozen import frozen
 
 SHORT_PAGE_HEADER = 24
 LONG_PAGE_HEADER = 40
@@ -101,7 +101,7 @@ def read_record_length(
     return length if RECORD_HEADER <= length <= RECORD_LIMIT else None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class FirstPage:
     """What a file of WAL says of itself."""
 

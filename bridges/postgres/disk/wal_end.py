@@ -11,7 +11,6 @@ one is read here.
 import contextlib
 import logging
 import re
-from dataclasses import dataclass
 from pathlib import Path
 
 from regnal.bridges.postgres.disk.control_data import read_control_data
@@ -33,6 +32,7 @@ from regnal.bridges.postgres.programs.programs import (
 )
 from regnal.bridges.postgres.standby.lost_commits import says_nothing_follows
 from regnal.messages.base import LSN, Bytes, Seconds, Timeline, format_lsn
+from regnal.messages.frozen import frozen
 
 READ_WITHIN: Seconds = 60.0
 """For pg_waldump: it usually reads two files, in a tenth of a second."""
@@ -42,7 +42,7 @@ LAST_RECORD = re.compile(r"error in WAL record at ([0-9A-F]{1,8}/[0-9A-F]{1,8}):
 logger = logging.getLogger(__name__)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class WalEnd:
     """Where the last whole record on the disk ends."""
 
@@ -50,7 +50,7 @@ class WalEnd:
     lsn: LSN
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class _Stretch:
     """Files of one timeline without a gap between them."""
 

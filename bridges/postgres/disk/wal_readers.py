@@ -15,7 +15,6 @@ import logging
 import signal
 import time
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 from typing import Literal, TypeAlias
 
 from regnal.bridges.postgres.disk.config_paths import file_mode, main_file, read_file
@@ -32,6 +31,7 @@ from regnal.bridges.postgres.programs.programs import CancelToken
 from regnal.bridges.postgres.server.connections import SessionFailed, StatementFailed
 from regnal.bridges.postgres.server.server import Server
 from regnal.messages.base import Seconds
+from regnal.messages.frozen import frozen
 from regnal.messages.hold_ups import HoldUpEnded
 
 APPLICATION_NAME = "Patroni"
@@ -73,7 +73,7 @@ NAMES: Mapping[ReaderKind, str] = {
 logger = logging.getLogger(__name__)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class WalReader:
     """The server's process for one of them."""
 

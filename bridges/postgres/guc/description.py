@@ -7,7 +7,6 @@ and parameters hidden from the sample file; those only the rules know.
 
 import functools
 import logging
-from dataclasses import dataclass
 from pathlib import Path
 from types import MappingProxyType
 from typing import TypeAlias
@@ -19,6 +18,7 @@ from regnal.bridges.postgres.programs.programs import (
     find_binary,
     run_program,
 )
+from regnal.messages.frozen import frozen
 
 logger = logging.getLogger(__name__)
 
@@ -26,7 +26,7 @@ DESCRIBE_TIMEOUT = 10.0
 """Seconds; it takes some milliseconds, unless the disk is stuck."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Description:
     """One parameter, as the binary describes it."""
 

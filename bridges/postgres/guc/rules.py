@@ -9,10 +9,11 @@ import functools
 import logging
 import re
 from collections.abc import Iterator
-from dataclasses import dataclass
 from importlib import resources
 from importlib.resources.abc import Traversable
 from typing import Literal, TypeAlias, get_args
+
+from regnal.messages.frozen import frozen
 
 logger = logging.getLogger(__name__)
 
@@ -23,7 +24,7 @@ NEWEST = 10**9
 """Above every version number."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class VersionRange:
     """From `first` up to and without `end`, as PostgreSQL counts versions."""
 
@@ -34,7 +35,7 @@ class VersionRange:
         return self.first <= server_version < self.end
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Rule:
     """One parameter in some versions."""
 

@@ -6,9 +6,10 @@ manual.
 
 import math
 import re
-from dataclasses import dataclass, replace
+from dataclasses import replace
 
 from regnal.bridges.postgres.guc.rules import Rule
+from regnal.messages.frozen import frozen
 
 MEMORY_UNITS = {"B": 1, "kB": 2**10, "MB": 2**20, "GB": 2**30, "TB": 2**40}
 TIME_UNITS = {
@@ -35,7 +36,7 @@ _NUMBER = re.compile(
 )
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Checked:
     """What becomes of a value."""
 

@@ -49,6 +49,7 @@ from regnal.bridges.postgres.server.server import Server
 from regnal.bridges.postgres.standby.standby_timeline import StandbyTimeline
 from regnal.messages.base import Command, Seconds
 from regnal.messages.envelope import Envelope
+from regnal.messages.frozen import frozen
 from regnal.messages.postgres import (
     PostgresObserved,
     PostgresStatus,
@@ -70,19 +71,19 @@ logger = logging.getLogger(__name__)
 Cause = Envelope[Command] | None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class _Look:
     cause: Cause = None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class _ProcessEnded:
     """A WAL receiver, a WAL sender, or the server's end of our session."""
 
     pid: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class _Stop:
     pass
 

@@ -8,7 +8,6 @@ import logging
 import queue
 import threading
 from collections.abc import Callable
-from dataclasses import dataclass
 
 from regnal.bridges.contract import Voice
 from regnal.bridges.postgres.errors import Cancelled, OperationError
@@ -22,6 +21,7 @@ from regnal.bridges.postgres.standby.promotion import tidy_after_promotion
 from regnal.bridges.postgres.standby.slot_copies import copy_logical_slots, refused
 from regnal.messages.base import Message, Outcome
 from regnal.messages.envelope import Envelope
+from regnal.messages.frozen import frozen
 from regnal.messages.postgres import (
     ClonePostgres,
     CopyLogicalSlots,
@@ -44,7 +44,7 @@ logger = logging.getLogger(__name__)
 Order = Envelope[OperatorCommand | CopyLogicalSlots]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class _Ordered:
     envelope: Order
     cancel: CancelToken
@@ -54,22 +54,22 @@ class _Ordered:
         return isinstance(self.envelope.message, CopyLogicalSlots)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class _Nudge:
     """A standby may have lost its upstream."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class _Connect:
     """The server accepts connections: have one open before it is needed."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class _Tidy:
     """It was promoted: its files are those of a standby still."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class _Stop:
     pass
 

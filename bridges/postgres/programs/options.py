@@ -5,12 +5,14 @@ that changes; never part of a message.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import field, replace
 from pathlib import Path
 from typing import Any, Literal
 
+from regnal.messages.frozen import frozen
 
-@dataclass(frozen=True, slots=True)
+
+@frozen
 class Credentials:
     """One of `postgresql.authentication.*`; None where libpq's default serves."""
 
@@ -20,7 +22,7 @@ class Credentials:
     """sslmode, sslcert and the other libpq keywords of the section."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class RemoteSource:
     """The `standby_cluster` section."""
 
@@ -36,7 +38,7 @@ class RemoteSource:
 RoleName = Literal["primary", "replica", "standby_leader"]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class RoleSettings:
     """What counts only in one role."""
 
@@ -49,7 +51,7 @@ class RoleSettings:
     pg_ident: tuple[str, ...] | None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class PostgresOptions:
     name: str
     scope: str

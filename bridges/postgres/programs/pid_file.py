@@ -1,11 +1,11 @@
 """postmaster.pid: who holds the data directory, and is that process a postmaster?"""
 
 import logging
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Literal
 
 from regnal.bridges.postgres.programs.processes import Process, look_at
+from regnal.messages.frozen import frozen
 
 PID_FILE = "postmaster.pid"
 START_TOLERANCE_SECONDS = 3.0
@@ -28,7 +28,7 @@ PHASES: dict[str, ServerPhase] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class PidFile:
     pid: int
     data_dir: Path

@@ -8,10 +8,10 @@ import os
 import re
 import signal
 from collections.abc import Iterator
-from dataclasses import dataclass
 from pathlib import Path
 
 from regnal.bridges.host.descriptors import open_process, signal_process
+from regnal.messages.frozen import frozen
 
 PROC = Path("/proc")
 ZOMBIE_STATES = ("Z", "X")
@@ -22,7 +22,7 @@ PENDING = re.compile(r"^S(?:ig|hd)Pnd:\s*([0-9a-f]+)$", re.MULTILINE)
 TICKS_PER_SECOND = os.sysconf("SC_CLK_TCK")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Process:
     """One process, as it was when it was looked at."""
 

@@ -14,7 +14,6 @@ import sys
 import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import IO
 
@@ -27,6 +26,7 @@ from regnal.bridges.postgres.errors import (
 )
 from regnal.bridges.postgres.programs.options import PostgresOptions
 from regnal.messages.base import Seconds
+from regnal.messages.frozen import frozen
 
 OUTPUT_LIMIT = 1 << 20
 """Bytes kept of each stream, the last ones: a verbose tool must not eat memory."""
@@ -43,7 +43,7 @@ OnOutput = Callable[[str], None]
 return ends a line too, as progress bars use it."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class ProgramResult:
     exit_status: int
     """Negative: ended by that signal."""

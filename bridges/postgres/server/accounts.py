@@ -6,7 +6,7 @@ and wait for no standby, as there is none yet (BOOT-16).
 
 import logging
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import field
 from typing import Any
 
 from regnal.bridges.postgres.disk.conninfo import (
@@ -23,6 +23,7 @@ from regnal.bridges.postgres.server.connections import (
     connect,
     libpq_version,
 )
+from regnal.messages.frozen import frozen
 from regnal.messages.reasons import because
 
 logger = logging.getLogger(__name__)
@@ -55,7 +56,7 @@ REWIND_FUNCTIONS = (
 """What pg_rewind calls at the source (its manual page, Notes)."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class WantedAccount:
     name: str
     attributes: tuple[str, ...]

@@ -8,7 +8,7 @@ that was there before; so plain pg_ctl starts the server with the same settings
 
 import logging
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Literal
 
 from regnal.bridges.host.files import is_there
@@ -60,6 +60,7 @@ from regnal.bridges.postgres.server.recovery_files import (
     write_recovery,
 )
 from regnal.bridges.postgres.server.taking_over import settings_taken_over
+from regnal.messages.frozen import frozen
 from regnal.messages.postgres import Upstream
 from regnal.messages.reasons import because
 
@@ -78,7 +79,7 @@ OURS = frozenset(
 """Written by us alone, and whenever there is no time to ask PostgreSQL what it thinks."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Configuration:
     """All that the files are to say."""
 

@@ -6,7 +6,6 @@ import os
 import shlex
 import tempfile
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -27,6 +26,7 @@ from regnal.bridges.postgres.programs.programs import (
     find_binary,
     run_program,
 )
+from regnal.messages.frozen import frozen
 from regnal.messages.reasons import because
 
 logger = logging.getLogger(__name__)
@@ -44,7 +44,7 @@ RESERVED_KEYS = frozenset(
 """Of a custom method's section; the others become arguments."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class CustomMethod:
     """A section `bootstrap.<method>`."""
 

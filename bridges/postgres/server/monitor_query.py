@@ -6,7 +6,6 @@ values belong to one moment.  The answer is one JSON object.
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from regnal.bridges.postgres.disk.connection_string import (
@@ -15,6 +14,7 @@ from regnal.bridges.postgres.disk.connection_string import (
 )
 from regnal.bridges.postgres.disk.wal import parse_lsn
 from regnal.messages.base import LSN, JsonText
+from regnal.messages.frozen import frozen
 from regnal.messages.postgres import PostgresStatus, SlotView, WalReceiver, WalSender
 
 TIME = "'YYYY-MM-DD HH24:MI:SS.US\"+00:00\"'"
@@ -55,7 +55,7 @@ ARCHIVER_IS_SILENT = (
 """It may have nothing to do, or a command that does not return."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class MonitorResult:
     """What the server said, and what is not for other parts."""
 

@@ -1,7 +1,6 @@
 """What an operation has at hand while the operator performs it."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
 
 from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.programs.options import PostgresOptions
@@ -13,6 +12,7 @@ from regnal.bridges.postgres.server.connections import (
 )
 from regnal.bridges.postgres.server.server import Server
 from regnal.messages.base import Message
+from regnal.messages.frozen import frozen
 from regnal.messages.reasons import because
 
 APPLICATION_NAME = "Patroni"
@@ -52,7 +52,7 @@ class OperatorSession:
             self._session = None
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Operation:
     """One command under way."""
 

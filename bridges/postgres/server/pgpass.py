@@ -7,7 +7,7 @@ scripts, so it always holds every account that they may use (PostgreSQL manual,
 
 import logging
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, field
+from dataclasses import field
 from pathlib import Path
 
 from regnal.bridges.postgres.disk.binary_version import binary_version
@@ -25,6 +25,7 @@ from regnal.bridges.postgres.disk.conninfo import (
 from regnal.bridges.postgres.disk.file_replacement import OWNER_ONLY, replace_file
 from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.programs.options import PostgresOptions
+from regnal.messages.frozen import frozen
 from regnal.messages.postgres import Upstream
 from regnal.messages.reasons import because
 
@@ -33,7 +34,7 @@ logger = logging.getLogger(__name__)
 ACCOUNTS: tuple[Account, ...] = ("replication", "rewind", "superuser")
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class PassfileEntry:
     """One host and the password of one user there; empty text: any."""
 

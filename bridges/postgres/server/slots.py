@@ -1,10 +1,9 @@
 """Replication slots: create, drop and advance one."""
 
-from dataclasses import dataclass
-
 from regnal.bridges.postgres.programs.programs import CancelToken
 from regnal.bridges.postgres.server.connections import Row, Session, StatementFailed
 from regnal.messages.base import Seconds, format_lsn
+from regnal.messages.frozen import frozen
 from regnal.messages.postgres import (
     AdvanceSlot,
     CreateSlot,
@@ -25,7 +24,7 @@ UNDEFINED_FILE = "58P01"
 """Of WAL that a logical slot needs and that was removed; up to 15 the view does not tell."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class SlotRequest:
     """A session in which to work on a slot, until somebody cancels."""
 

@@ -12,7 +12,6 @@ which is seen and ended within a second or two:
 import contextlib
 import logging
 import time
-from dataclasses import dataclass
 from typing import Any
 
 from regnal.bridges.postgres.disk.control_data import read_fields
@@ -27,6 +26,7 @@ from regnal.bridges.postgres.server.connections import Session, StatementFailed
 from regnal.bridges.postgres.server.monitor_query import WAITS_FOR_WAL
 from regnal.bridges.postgres.server.operation import Operation
 from regnal.messages.base import LSN, Seconds
+from regnal.messages.frozen import frozen
 from regnal.messages.hold_ups import HeldUpBy, HoldUpEnded
 
 LOOK_EVERY: Seconds = 0.25
@@ -74,7 +74,7 @@ class MustStartAnew(Exception):
         self.archive_hangs = archive_hangs
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Replay:
     """How far it is at one moment."""
 

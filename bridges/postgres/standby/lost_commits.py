@@ -9,7 +9,6 @@ installed we read ourselves, which takes longer.
 import logging
 import re
 import time
-from dataclasses import dataclass
 from pathlib import Path
 
 from regnal.bridges.postgres.disk.wal import (
@@ -27,6 +26,7 @@ from regnal.bridges.postgres.programs.programs import (
 )
 from regnal.bridges.postgres.server.operation import Operation
 from regnal.messages.base import LSN, Bytes, Seconds, Timeline, format_lsn
+from regnal.messages.frozen import frozen
 
 COUNT_WITHIN: Seconds = 5.0
 """By so much a count may delay a rewind."""
@@ -63,7 +63,7 @@ MISSING_FILE = re.compile(r'could not (?:find|open) file "([0-9A-F]{24})"')
 logger = logging.getLogger(__name__)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class OwnWal:
     """What our WAL has after a position."""
 

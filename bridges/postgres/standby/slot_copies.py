@@ -14,7 +14,7 @@ import shutil
 import struct
 import time
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from pathlib import Path
 
 from regnal.bridges.host.files import is_there
@@ -33,6 +33,7 @@ from regnal.bridges.postgres.standby.applying import as_it_is
 from regnal.bridges.postgres.standby.lifecycle import start, stop
 from regnal.bridges.postgres.standby.other_servers import connect_upstream, server_at
 from regnal.messages.base import LSN, Seconds
+from regnal.messages.frozen import frozen
 from regnal.messages.postgres import (
     CopyLogicalSlots,
     SlotChanged,
@@ -62,7 +63,7 @@ FIRST_VERSION = 110000
 """The first whose slots can be advanced (SLOT-09)."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class _State:
     name: str
     content: bytes

@@ -2,7 +2,7 @@
 
 import logging
 import time
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Any
 
 from regnal.bridges.postgres.disk.timeline_history import parse_history
@@ -19,12 +19,13 @@ from regnal.bridges.postgres.standby.other_servers import (
 )
 from regnal.messages.base import LSN, Seconds, Timeline
 from regnal.messages.cluster import HistoryLine
+from regnal.messages.frozen import frozen
 from regnal.messages.postgres import Upstream
 
 logger = logging.getLogger(__name__)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class UpstreamHistory:
     """What the upstream says of itself."""
 

@@ -6,7 +6,6 @@ Whom it befell knows best what it was; who led afterwards had it explained.
 
 import json
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -14,6 +13,7 @@ from regnal.cli.ctl.rest import Members
 from regnal.cli.rest_client import MemberUnreachable
 from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView, HistoryLine, MemberView
+from regnal.messages.frozen import frozen
 
 ServedIncident = Mapping[str, Any]
 """An incident as `GET /incidents` has it (docs/contracts.md 4.12)."""
@@ -23,7 +23,7 @@ class NoIncidentsKept(Exception):
     """The member answered otherwise than Regnal does."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Gathered:
     """What the members told, each incident once and the newest first."""
 

@@ -4,7 +4,6 @@ The leader is asked through its REST API, or the candidate where there is no lea
 if nobody answers, the request is written to the store, where the daemons find it.
 """
 
-from dataclasses import dataclass
 from typing import Literal
 
 import click
@@ -21,6 +20,7 @@ from regnal.cli.ctl.times import NOW, example_time, parse_scheduled, stamp
 from regnal.cli.rest_client import MemberUnreachable, RestResponse
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView
+from regnal.messages.frozen import frozen
 
 Action = Literal["switchover", "failover"]
 
@@ -28,7 +28,7 @@ SPARE: Seconds = 15.0
 """Beyond the time in which a member promises an answer."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Request:
     """What the person wants, questions answered."""
 

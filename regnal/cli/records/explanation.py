@@ -4,7 +4,6 @@ import json
 import math
 import shutil
 from collections.abc import Callable
-from dataclasses import dataclass
 from functools import partial
 from typing import Any, Literal, Protocol, TextIO, TypeVar
 
@@ -12,6 +11,7 @@ import click
 from pydantic_core import to_json
 
 from regnal.cli.progress import progress_shown
+from regnal.messages.frozen import frozen
 from regnal.replay.evidence.wall import wall_seconds
 from regnal.replay.explaining.causes import CAUSES
 from regnal.replay.explaining.eras import Eras
@@ -37,7 +37,7 @@ COLOURS: dict[str, dict[str, Any]] = {
 }
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Wanted:
     """What shall be told, and how."""
 

@@ -1,7 +1,6 @@
 """What the commands of `regnal journal` have in common: which records of whom."""
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
@@ -13,6 +12,7 @@ from regnal.journal.places import journals
 from regnal.journal.reader import Record, Window
 from regnal.journal.stamps import wall_clock
 from regnal.journal.witnesses import parse_head
+from regnal.messages.frozen import frozen
 
 DAMAGED = 1
 UNREADABLE = 2
@@ -47,7 +47,7 @@ def as_heads(
     return tuple(heads)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Choice:
     """Which records are asked for; empty means any."""
 

@@ -9,7 +9,6 @@ def explain_command(**options: Any) -> None:
 import os
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -26,6 +25,7 @@ from regnal.configuration.local import LocalSource
 from regnal.configuration.problems import ConfigurationError
 from regnal.configuration.schema_publishing import NATS, OTEL
 from regnal.configuration.tree import Document
+from regnal.messages.frozen import frozen
 from regnal.replay.sources.case import Case, opened
 from regnal.replay.sources.places import KINDS
 from regnal.runtime.options import ctl_options
@@ -44,7 +44,7 @@ given; without any, {VARIABLE} is read.  What cannot be read is told, the rest i
 """For the help of a command."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class PlaceOptions:
     """The values of `place_options`."""
 

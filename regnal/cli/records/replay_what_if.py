@@ -1,7 +1,6 @@
 """`regnal replay what-if`: the recorded inputs under other circumstances."""
 
 import shutil
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -21,6 +20,7 @@ from regnal.journal.moments import parse_moment
 from regnal.journal.progress import Progress
 from regnal.journal.reader import Window
 from regnal.messages.base import MemberName, Seconds
+from regnal.messages.frozen import frozen
 from regnal.replay.evidence.evidence import Moment
 from regnal.replay.evidence.incidents import Incident
 from regnal.replay.evidence.wall import wall_seconds
@@ -183,7 +183,7 @@ def _tell_other_code(code: Path, options: PlaceOptions, *, as_json: bool) -> Non
         raise click.exceptions.Exit(1)
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Wanted:
     """The question, as it was given."""
 

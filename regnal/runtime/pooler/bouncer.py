@@ -3,7 +3,6 @@
 import logging
 import threading
 from collections.abc import Iterable
-from dataclasses import dataclass
 from pathlib import Path
 
 from regnal.bridges.pgbouncer.console import Console, ConsoleFailed
@@ -15,6 +14,7 @@ from regnal.bridges.pgbouncer.include_file import (
 from regnal.bridges.pgbouncer.keeper import Keeper
 from regnal.bridges.pgbouncer.sessions import sessions_in_use
 from regnal.messages.base import Seconds
+from regnal.messages.frozen import frozen
 
 logger = logging.getLogger(__name__)
 
@@ -22,7 +22,7 @@ BUSY_FOR_LONG: Seconds = 5.0
 """Transactions may take so long to end when clients are put on hold."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Bounds:
     """Of one PgBouncer, as configured."""
 

@@ -1,15 +1,15 @@
 """Where each database of a pooler leads to, and when clients on hold may go on."""
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass
 
 from regnal.bridges.pgbouncer.include_file import Pointed
 from regnal.messages.base import Instant, MemberName, Timeline
+from regnal.messages.frozen import frozen
 
 PRIMARY = "primary"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Place:
     """A member, as clients and poolers reach it."""
 
@@ -19,7 +19,7 @@ class Place:
     port: int
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Database:
     """As configured."""
 
@@ -30,7 +30,7 @@ class Database:
     parameters: Mapping[str, str]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Passed:
     """A member that passed a check."""
 
@@ -38,7 +38,7 @@ class Passed:
     timeline: Timeline
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Hold:
     """Clients wait while a primary is replaced, or restarted."""
 

@@ -5,12 +5,11 @@ chain can be followed from mark to mark.
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass
 from itertools import pairwise
 from typing import Any, NamedTuple
 
 from regnal.messages.base import MemberName
-from regnal.messages.frozen import replace
+from regnal.messages.frozen import frozen, replace
 from regnal.replay.explaining.story import Event, Link, Moment, Reference, Story
 
 
@@ -23,7 +22,7 @@ class Place(NamedTuple):
     what: str
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Point:
     """A mark in the picture, and what is shown when it is opened."""
 

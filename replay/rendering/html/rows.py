@@ -2,10 +2,9 @@
 bridge that has something to tell."""
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 
 from regnal.messages.base import MemberName, Seconds
-from regnal.messages.frozen import replace
+from regnal.messages.frozen import frozen, replace
 from regnal.replay.explaining.story import (
     Lane,
     MemberTold,
@@ -34,7 +33,7 @@ SEEN_BY_THE_DAEMON = ("role", "lease", "postgres", "store")
 """Lanes that say what the daemon knew: while it was gone, this is what it knew last."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Bar:
     """A stretch of a lane, as it is drawn."""
 
@@ -49,7 +48,7 @@ class Bar:
         return f"{self.state}, last known" if self.is_last_known else self.state
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Row:
     """A lane of bars, or a line of marks."""
 
@@ -65,7 +64,7 @@ class Row:
     """Where the others of its member are folded away."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Group:
     """A member."""
 
@@ -76,7 +75,7 @@ class Group:
     """Whether it led before or after."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Window:
     """What the picture spans, and its zero."""
 
@@ -91,7 +90,7 @@ class Window:
         return (min(max(moment, self.since), self.until) - self.since) / whole * 100
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Picture:
     """All that is drawn."""
 

@@ -4,7 +4,6 @@ ever deleted here.
 Each step can be done again after it was cut short.
 """
 
-from dataclasses import dataclass
 from pathlib import Path
 
 import click
@@ -12,12 +11,13 @@ import click
 from regnal.bridges.host.files import is_directory, is_there
 from regnal.bridges.postgres.disk.file_replacement import sync_directory
 from regnal.bridges.postgres.programs.pid_file import find_postmaster
+from regnal.messages.frozen import frozen
 
 OLDEST_VERSION = 12
 """Of PostgreSQL: before it recovery has a file of its own."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Places:
     data: Path
     """Where the member's PostgreSQL has its data."""

@@ -5,7 +5,7 @@ It is the key `restore` of the dynamic configuration, by which the members go, t
 (`regnal.actors.known.restores`).
 """
 
-from dataclasses import asdict, dataclass, fields, replace
+from dataclasses import asdict, fields, replace
 from datetime import datetime
 from typing import Any, Literal
 
@@ -17,6 +17,7 @@ from regnal.cli.ctl.session import Cluster
 from regnal.cli.ctl.settings import dynamic_configuration
 from regnal.messages.base import MemberName, Timeline
 from regnal.messages.cluster import ClusterView
+from regnal.messages.frozen import frozen
 
 REMEMBERED = 10
 """Restores; of older ones the backups are long gone."""
@@ -24,7 +25,7 @@ REMEMBERED = 10
 Step = Literal["stopping", "restoring", "looking", "accepting", "accepted"]
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Record:
     host: MemberName
     """The member on whose host the data are restored."""

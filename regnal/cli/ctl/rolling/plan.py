@@ -7,12 +7,12 @@ other way round where it shrinks.
 
 import json
 from collections.abc import Collection
-from dataclasses import dataclass
 from typing import Literal
 
 from regnal.cli.ctl.settings import ClusterSettings
 from regnal.messages.base import LSN, MemberName
 from regnal.messages.cluster import ClusterView, MemberView
+from regnal.messages.frozen import frozen
 
 NOT_LOWER_ON_STANDBYS = (
     "max_connections",
@@ -27,7 +27,7 @@ MOST_BEHIND: LSN = 16 << 20
 """Bytes that a standby may be behind for the next step."""
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Step:
     kind: Literal["work", "switchover"]
     member: MemberName

@@ -3,18 +3,19 @@
 It is the key `roll` of the dynamic configuration.
 """
 
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, replace
 
 from regnal.cli.ctl.own_keys import change_own_key
 from regnal.cli.ctl.session import Cluster
 from regnal.cli.ctl.settings import dynamic_configuration
 from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView
+from regnal.messages.frozen import frozen
 
 KEY = "roll"
 
 
-@dataclass(frozen=True, slots=True)
+@frozen
 class Roll:
     action: str
     """`restart`, `reload` or the command."""
