@@ -291,7 +291,7 @@ def test_a_postgresql_that_cannot_be_started_again(lab: Lab) -> None:
     leader = lab.stage.leader()
     broken = leader.data / "postgresql.auto.conf"
     sound = broken.read_text()
-    broken.write_text("no_such_parameter = 1\n")
+    broken.write_text("shared_preload_libraries = 'no_such_library'\n")
     os.kill(postmaster_pid(leader), signal.SIGKILL)
     lab.stage.wait_for_another_leader(leader)
     broken.write_text(sound)
