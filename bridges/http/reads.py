@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from regnal.bridges.http import health
 from regnal.bridges.http.health import HealthParameters, Moment
-from regnal.bridges.http.metrics import labels_of, measured
+from regnal.bridges.http.metrics import labels_of
 from regnal.bridges.http.responses import (
     JSON,
     TEXT,
@@ -131,9 +131,9 @@ def overview(served: Served, now: Instant) -> Response:
     return Response(200, json.dumps(content).encode(), JSON, NOT_KEPT)
 
 
-def metrics(snapshot: StatusSnapshot, more: Sequence[Measured] = ()) -> Response:
+def metrics(snapshot: StatusSnapshot, values: Sequence[Measured]) -> Response:
     """In Prometheus' text format."""
-    whole = exposition(labels_of(snapshot), [*measured(snapshot), *more])
+    whole = exposition(labels_of(snapshot), values)
     return Response(200, whole.encode(), TEXT)
 
 
@@ -151,8 +151,6 @@ def read(
     if name in served.documents:
         document = served.documents[name]
         return status_line(document.status) if brief else document
-    if name == "metrics":
-        return status_line(200) if brief else metrics(served.snapshot)
     if name == "incidents":
         return _read_incidents(served.incidents, query, brief=brief)
     parameters = health.NO_PARAMETERS

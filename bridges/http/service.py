@@ -229,12 +229,12 @@ class Service:
                 return overview(served, now)
             if name == "ui" and request.method == "GET":
                 return PAGE
-            if name in ("overview", "ui"):
-                return status_line(200)
             if name == "patroni" and query == NOW and request.method == "GET":
                 return self._look(request)
-            if name == "metrics" and request.method == "GET" and self._more_metrics:
-                return metrics(served.snapshot, self._more_metrics())
+            if name == "metrics" and request.method == "GET":
+                return metrics(served.snapshot, self.measured())
+            if name in ("overview", "ui", "metrics"):
+                return status_line(200)
             brief = request.method != "GET"
             return read(served, request.target, now, brief=brief)
         if split(request.target)[0] == "sigterm" and request.method == "POST":

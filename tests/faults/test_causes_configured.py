@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import signal
 import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -48,7 +47,9 @@ def test_the_candidate_cannot_be_promoted() -> None:
         lab.lose_host(leader)
         lab.stage.wait(
             "a promotion to fail",
-            lambda: lab.explained().verdict.cause == "promotion_failed",
+            lambda: any(
+                one.cause == "promotion_failed" for one in lab.investigation().listed()
+            ),
         )
         for process in stuck:
             process.resume()
@@ -113,18 +114,14 @@ def small_disks() -> Iterator[Callable[[Member], None]]:
 
 
 def test_the_dcs_is_slow() -> None:
-    """It answers now and then, and mostly too late."""
-    with laboratory() as lab:
+    """It answers ever later, and at last too late."""
+    with laboratory(may_be_slow=True) as lab:
         leader = lab.stage.leader()
-        for _ in range(3):
-            lab.etcd.signal(signal.SIGSTOP)
-            wait_a_little(6.5)
-            lab.etcd.signal(signal.SIGCONT)
-            wait_a_little(0.3)
-        # By then it may have been lucky each time.
-        lab.etcd.signal(signal.SIGSTOP)
+        lab.etcd.delay(0.7)
+        wait_a_little(TTL)
+        lab.etcd.delay(4)
         lab.stage.wait("no writes", lambda: not lab.stage.accepts_writes(leader))
-        lab.etcd.signal(signal.SIGCONT)
+        lab.etcd.delay(0)
         lab.stage.wait_until_complete()
         outages = [
             one.cause
