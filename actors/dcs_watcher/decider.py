@@ -10,7 +10,7 @@ once when anything but a WAL position changes, or the journal's head is told.
 """
 
 from regnal.actors.dcs_watcher.history_lines import merged_history
-from regnal.actors.dcs_watcher.rules import KEEPING, TELLING
+from regnal.actors.dcs_watcher.rules import ANNOUNCING, KEEPING
 from regnal.actors.dcs_watcher.state import HEARTBEAT, TOUCH_AFTER, DcsWatcher
 from regnal.actors.known import own_member
 from regnal.actors.known.own_member import OWN_MEMBER_HEARS, OwnMember
@@ -37,7 +37,7 @@ from regnal.messages.probes import FailsafeAnswered
 from regnal.messages.settings import ConfigurationApplied
 from regnal.messages.timers import TimerFired
 
-RULES = (*TELLING, *KEEPING)
+RULES = (*ANNOUNCING, *KEEPING)
 
 
 def handle(watcher: DcsWatcher, envelope: Envelope[Message]) -> Step[DcsWatcher]:

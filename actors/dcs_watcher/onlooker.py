@@ -1,7 +1,7 @@
 """The onlooker: tells what changed in a store that others keep, and asks nothing of it."""
 
 from regnal.actors.dcs_watcher.decider import forget_the_moment, initial, learn
-from regnal.actors.dcs_watcher.rules import TELLING
+from regnal.actors.dcs_watcher.rules import ANNOUNCING
 from regnal.actors.dcs_watcher.state import DcsWatcher
 from regnal.actors.rule_list import all_that_apply
 from regnal.actors.step import Decider, Step
@@ -11,7 +11,7 @@ from regnal.messages.envelope import Envelope
 
 
 def handle(watcher: DcsWatcher, envelope: Envelope[Message]) -> Step[DcsWatcher]:
-    step = all_that_apply(TELLING, learn(watcher, envelope), envelope.at)
+    step = all_that_apply(ANNOUNCING, learn(watcher, envelope), envelope.at)
     return Step(forget_the_moment(step.state), step.said, step.rule, step.facts)
 
 

@@ -1,4 +1,4 @@
-"""Rules of the store's watcher: TELLING what changed, KEEPING our keys."""
+"""Rules of the store's watcher: ANNOUNCING what changed, KEEPING our keys."""
 
 from typing import TypeAlias
 
@@ -268,7 +268,7 @@ def _witnessed(watcher: DcsWatcher) -> dict[str, str]:
     return {} if head is None else {"journal_head": head}
 
 
-TELLING = (
+ANNOUNCING = (
     tell_that_the_store_is_lost,
     tell_that_the_store_is_back,
     tell_what_changed,

@@ -61,7 +61,7 @@ class Ear(NamedTuple):
     """What a daemon hears of leaders, and of other standbys."""
 
     listening: Token[ListenForLeader] | None = None
-    telling: Token[TellStance] | None = None
+    stating: Token[TellStance] | None = None
     silent_for: int = 0
     is_silent: bool = False
     is_heard_again: bool = False
@@ -78,7 +78,7 @@ class Ear(NamedTuple):
 
     @property
     def is_open(self) -> bool:
-        return self.listening is not None or self.telling is not None
+        return self.listening is not None or self.stating is not None
 
     @property
     def missed_after(self) -> int | None:

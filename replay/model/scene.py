@@ -387,7 +387,7 @@ class Scene:
             case IgnoreBeats():
                 self.change(index, ear=Ear())
             case TellStance():
-                ear = host.ear._replace(telling=order)  # type: ignore[arg-type]
+                ear = host.ear._replace(stating=order)  # type: ignore[arg-type]
                 self.change(index, ear=ear)
             case StopReceiving() | ReceiveAgain():
                 waiting = (*host.receiving, Operation(order))  # type: ignore[arg-type]

@@ -139,7 +139,7 @@ def _stances(around: Surroundings, state: State, index: int) -> Iterator[Made]:
     if not host.ear.is_open:
         return
     for other, teller in enumerate(state.hosts):
-        order = teller.ear.telling
+        order = teller.ear.stating
         if order is None or all(to.name != me for to in order.value.to):
             continue
         told = Told(around.names[other], around.tokens.of(order.value.stance))

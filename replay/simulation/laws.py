@@ -119,10 +119,7 @@ def check_writers(facts: Facts) -> None:
 
 
 def _check_what_is_told(facts: Facts) -> None:
-    telling = 0
-    for snapshot in facts.snapshots.values():
-        telling += snapshot.accepts_writes
-    if telling > 1:
+    if sum(snapshot.accepts_writes for snapshot in facts.snapshots.values()) > 1:
         names = [name for name in facts.snapshots if facts.says_primary(name)]
         if len(names) > 1:
             raise _broken(facts, f"law 6: GET /primary is 200 on {names}")

@@ -177,7 +177,7 @@ class Monitor:
         if isinstance(request, _ProcessEnded):
             self._known.watched.discard(request.pid)
             self._tell_receiver_ended(request, status)
-        with self._server.telling:
+        with self._server.reporting:
             if status.in_recovery and self._server.is_promoted(self._known.postmaster):
                 # It was asked before the promotion ended.  Told after that, it would
                 # look as if a primary had become a standby.

@@ -85,7 +85,7 @@ class Server:
         """Held while the configuration files are written, and while a promotion
         goes on: the files of a standby, written just after it, would undo it."""
 
-        self.telling = threading.Lock()
+        self.reporting = threading.Lock()
         """Held from the check that what is to be told of a standby is not from before the
         end of its promotion, until it is told."""
 
@@ -157,7 +157,7 @@ class Server:
         """The postmaster that runs has been promoted, which is not told yet."""
         postmaster = self.postmaster()
         self.archive_hangs = self.archive_differs = False
-        with self.telling:
+        with self.reporting:
             self._promoted = postmaster
 
     def is_promoted(self, postmaster: Postmaster | None) -> bool:
