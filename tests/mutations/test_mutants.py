@@ -69,6 +69,7 @@ def test_the_model_checker_catches_it(mutant: Mutant) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(1200)
 @pytest.mark.parametrize("mutant", CAUGHT, ids=named)
 def test_what_is_not_broken_keeps_the_laws_in_the_same_world(mutant: Mutant) -> None:
     report = explored(mutant)

@@ -26,6 +26,7 @@ def explored(named: NamedWorld, states: int) -> None:
 
 @pytest.mark.parametrize("named", WORLDS, ids=lambda named: named.name)
 @pytest.mark.slow
+@pytest.mark.timeout(1200)  # the largest takes eight minutes on a slow core
 def test_every_law_holds(named: NamedWorld) -> None:
     """Laws 1 to 5, and that the cluster comes to rest once all is mended."""
     explored(named, STATES)
