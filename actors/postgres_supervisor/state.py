@@ -154,9 +154,13 @@ class Supervisor:
             return False
         if self.rewind_broke:
             return True  # nobody can use what is there (P-RWD-06)
-        if self.rewind_failed:
-            return self.settings.remove_data_directory_on_rewind_failure
-        return self.settings.remove_data_directory_on_diverged_timelines
+        if self.rewind_failed and self.settings.remove_data_directory_on_rewind_failure:
+            return True
+        # A rewind that is known to be in vain is not tried, and so is impossible (RWD-17).
+        was_tried = self.failure is not None and self.failure.code == "REWIND_FAILED"
+        return (
+            self.settings.remove_data_directory_on_diverged_timelines and not was_tried
+        )
 
 
 # Conditions: each is named in the printed table.

@@ -166,7 +166,7 @@ _SHARED: dict[str, Node] = {
     "remove_data_directory_on_diverged_timelines": setting(
         "remove_data_directory_on_diverged_timelines",
         Boolean(),
-        does="Whether such a member is copied anew where `use_pg_rewind` is off.",
+        does="Whether such a member is copied anew where `use_pg_rewind` is off, or is known to be of no use.",
         risk="`on` deletes data that may be wanted.",
     ),
     "create_replica_methods": Items(

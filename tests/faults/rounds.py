@@ -382,6 +382,9 @@ def line_of(one: Round) -> str:
 
 
 def main() -> int:
+    signal.signal(
+        signal.SIGTERM, signal.default_int_handler
+    )  # hosts and disks are removed
     parser = argparse.ArgumentParser(
         prog="python -m tests.faults.rounds",
         description=__doc__,

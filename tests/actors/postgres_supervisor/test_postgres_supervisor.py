@@ -774,6 +774,27 @@ def test_histories_of_one_timeline_that_differ_are_not_rewound(
         assert told.told.of(IntentFailed)[0].reason.code == "DIVERGED_WITH_ROWS"
 
 
+def test_two_histories_of_one_timeline_are_a_divergence_without_a_rewind() -> None:
+    """RWD-17."""
+    told = machine(
+        STOPPED_STANDBY,
+        use_pg_rewind=True,
+        remove_data_directory_on_diverged_timelines=True,
+    )
+    told.hear(COMPARE)
+    told.queue.clear()
+    told.hear(
+        DivergenceChecked(
+            verdict="diverged",
+            local_timeline=2,
+            local_lsn=2000,
+            upstream_timeline=2,
+            switch_lsn=1000,
+        )
+    )
+    assert isinstance(only_order(told), RemoveDataDirectory)
+
+
 def test_before_anything_was_seen_the_supervisor_looks_first() -> None:
     """P-ELEC-22: a daemon starts beside a PostgreSQL that may run."""
     told = Machine(**PRIMARY)
