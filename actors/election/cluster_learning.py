@@ -110,6 +110,10 @@ def _learn_of_the_race(view: Election, cluster: ClusterView, now: Instant) -> Ra
             leader_gone_at=now if race.leader_gone_at is None else race.leader_gone_at,
             left_unfenced=race.left_unfenced or view.paused or view.last_leader is None,
         )
+    if leader != view.member and view.settings is not None:
+        # We stood back so that another would lead.  Should that one be lost, we are needed.
+        until = min(race.stand_back_until, now + view.settings.loop_wait)
+        race = replace(race, stand_back_until=until)
     return replace(
         race,
         leader_gone_at=None,

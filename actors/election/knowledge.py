@@ -170,7 +170,7 @@ class Race:
     """When a candidate that is not the best may try."""
 
     stand_back_until: Instant = 0.0
-    """Our promotion failed: until then we leave the lease to others."""
+    """We could not lead, or were not to: until then we leave the lease to others."""
 
     awaits_since: Instant | None = None
     """Since when we wait for members that may have more WAL than we do; None: not since

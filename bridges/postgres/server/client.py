@@ -40,8 +40,10 @@ NEVER_LEFT: Seconds = 3600.0
 """Those who wait for the disk cannot be ended: one session waits, instead of ever more."""
 
 GREET_EVERY: Seconds = 5.0
-LOG_IN_AGAIN_AFTER: Seconds = 30.0
-"""Where we were refused; each attempt is a line in the log of the server."""
+FIRST_PAUSE: Seconds = 1.0
+LAST_PAUSE: Seconds = 30.0
+"""After we were refused, doubled each time.  Each attempt is a line in the log of the server,
+but one that has only just started must not go unwatched for long."""
 
 LOOK = """
 SELECT pg_is_in_recovery(), EXISTS (
@@ -71,6 +73,7 @@ class Client:
         self._session: Session | None = None
         self._greet_at = 0.0
         self._log_in_at = 0.0
+        self._pause = FIRST_PAUSE
         self.disk_is_silent = False
         """Set from outside: a reason to see whether a commit ends."""
 
@@ -98,7 +101,8 @@ class Client:
             return error.sqlstate != TIMED_OUT
         except SessionFailed as error:
             logger.debug("Not let in as a client: %s.", error)
-            self._log_in_at = time.monotonic() + LOG_IN_AGAIN_AFTER
+            self._log_in_at = time.monotonic() + self._pause
+            self._pause = min(2 * self._pause, LAST_PAUSE)
             return True
 
     def _works(self) -> bool:
@@ -114,7 +118,7 @@ class Client:
                 cancel=self._cancel,
                 settings=SETTINGS,
             )
-            patience = NEVER_LEFT
+            patience, self._pause = NEVER_LEFT, FIRST_PAUSE
         self.waits_for = "statement"
         ((in_recovery, somebody_waits),) = session.query(
             LOOK, timeout=patience, cancel=self._cancel

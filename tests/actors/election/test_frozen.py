@@ -8,6 +8,7 @@ from regnal.actors.election import frozen as rules
 from regnal.actors.election import starting
 from regnal.actors.election.knowledge import Service
 from regnal.messages.candidacy import CandidacyJudged
+from regnal.messages.cluster import ClusterObserved
 from regnal.messages.lease import ReleaseLeader
 from regnal.messages.operations import DemotePostgres, StartAsPrimary
 from regnal.messages.postgres import PostgresStopped, PostmasterExited
@@ -192,6 +193,19 @@ def test_a_lease_that_ends_is_no_longer_renewed_for_a_server_that_was_ended() ->
     """Whoever hangs in the kernel may not end in time; then the lease does."""
     ended = decide(LEADER, STILL).state
     assert ended.stepping_down
+
+
+def test_who_gave_way_stands_back_for_one_beat_once_another_leads() -> None:
+    """WAIT-05: it may be the only one that can take over from that."""
+    gave_way = decide(replace(CRASHED, service=Service(replaced="ended"))).state
+    settings = gave_way.settings
+
+    def after_seeing(leader):
+        seen = ClusterObserved(view=with_cluster(gave_way, leader=leader).cluster)
+        return decide(gave_way, seen).state.race.stand_back_until
+
+    assert after_seeing(None) == after_seeing("pg1") == NOW + settings.ttl
+    assert after_seeing("pg2") == NOW + settings.loop_wait
 
 
 def test_where_nobody_else_can_lead_any_more_it_is_started_again() -> None:

@@ -2,11 +2,13 @@
 
 import re
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import psycopg2
 import pytest
@@ -18,6 +20,7 @@ from regnal.bridges.postgres.server.client import (
     Client,
     write_beside_the_wal,
 )
+from regnal.bridges.postgres.server.connections import SessionFailed
 from regnal.bridges.postgres.server.monitor_query import WAITS_FOR_WAL
 from regnal.bridges.postgres.server.server import Server
 from regnal.messages.postgres import PostgresStarted
@@ -175,6 +178,25 @@ def test_a_server_that_is_full_serves_its_clients(primary: Driven) -> None:
     assert client.is_served()
     for guest in guests:
         guest.close()
+
+
+@pytest.mark.server
+def test_who_was_refused_once_soon_logs_in_again(
+    primary: Driven, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """WAIT-05: as by a server that is starting up; no commit is watched meanwhile."""
+    server = Server(primary.options)
+    client = Client(server, CancelToken())
+    with monkeypatch.context() as patched:
+        patched.setattr(
+            Server, "connect", Mock(side_effect=SessionFailed("starting up"))
+        )
+        assert client.is_served()
+    assert client._log_in_at <= time.monotonic() + 1
+    wait_for(
+        "a session", lambda: client.is_served() and client.waits_for == "statement"
+    )
+    client.close()
 
 
 def test_the_disk_of_the_wal_is_tried_without_a_trace(tmp_path: Path) -> None:
