@@ -302,7 +302,7 @@ CLUSTER: dict[str, Node] = {
             "needs a `synchronous_mode`, and another store than `etcd` and "
             "`kubernetes`."
         ),
-        risk="With 2 s a lost host stops the writes for three to four.",
+        risk="With 2 s, or 1.5 s in the mode `on`, a lost host stops the writes for three.",
     ),
     "pause": setting(
         "paused",

@@ -115,13 +115,14 @@ def _early_takeover(view: ClusterView, document: Document) -> Iterator[Finding]:
         return
     if len(view.members) < LEAST or not all(one.runs_regnal for one in view.members):
         return
-    is_synchronous = document["synchronous_mode"] != "off"
-    mode = "" if is_synchronous else "-s synchronous_mode=quorum "
+    mode = document["synchronous_mode"]
+    synchronous = "-s synchronous_mode=quorum " if mode == "off" else ""
+    after = 1.5 if mode == "on" else 2  # a single standby waits half as long again
     yield Finding(
         "note",
         "takeover",
         f"a leader whose host is lost is replaced after up to {document['ttl']} s",
-        f"regnalctl edit-config {mode}-s takeover_after=2 makes it three to four, and no "
+        f"regnalctl edit-config {synchronous}-s takeover_after={after} makes it three, and no "
         "acknowledged row is lost; docs/safety.md has the price",
     )
 

@@ -31,7 +31,7 @@ def told_of_takeovers(
     ("members", "dynamic", "remedy"),
     [
         (THREE, {}, "-s synchronous_mode=quorum -s takeover_after=2"),
-        (THREE, {"synchronous_mode": True}, "edit-config -s takeover_after=2"),
+        (THREE, {"synchronous_mode": True}, "edit-config -s takeover_after=1.5"),
         (THREE, {"synchronous_mode": True, "takeover_after": 2}, None),
         (THREE[:2], {}, None),
         ([*THREE, member("of the peer")], {}, None),
