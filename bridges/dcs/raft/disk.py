@@ -51,8 +51,9 @@ class Disk:
         )
 
     def __enter__(self) -> "Disk":
-        self._entered = _disk.set(self)
+        # In this order: some Pythons hand the context on, and the thread would wait for itself.
         threading.Thread(target=self._work, name="raft-disk", daemon=True).start()
+        self._entered = _disk.set(self)
         return self
 
     def __exit__(self, *_: object) -> None:
