@@ -751,21 +751,8 @@ def test_histories_of_one_timeline_that_differ_are_not_rewound(
     may_rebuild: bool,
 ) -> None:
     """RWD-03: pg_rewind would find nothing to do."""
-    told = machine(
-        STOPPED_STANDBY,
-        use_pg_rewind=True,
-        remove_data_directory_on_rewind_failure=may_rebuild,
-    )
-    told.hear(COMPARE)
-    told.queue.clear()
-    told.hear(
-        DivergenceChecked(
-            verdict="diverged",
-            local_timeline=2,
-            local_lsn=2000,
-            upstream_timeline=2,
-            switch_lsn=None,
-        )
+    told = diverged_on_one_timeline(
+        None, remove_data_directory_on_rewind_failure=may_rebuild
     )
     if may_rebuild:
         assert isinstance(only_order(told), RemoveDataDirectory)
@@ -776,11 +763,14 @@ def test_histories_of_one_timeline_that_differ_are_not_rewound(
 
 def test_two_histories_of_one_timeline_are_a_divergence_without_a_rewind() -> None:
     """RWD-17."""
-    told = machine(
-        STOPPED_STANDBY,
-        use_pg_rewind=True,
-        remove_data_directory_on_diverged_timelines=True,
+    told = diverged_on_one_timeline(
+        1000, remove_data_directory_on_diverged_timelines=True
     )
+    assert isinstance(only_order(told), RemoveDataDirectory)
+
+
+def diverged_on_one_timeline(switch_lsn: int | None, **settings: bool) -> Machine:
+    told = machine(STOPPED_STANDBY, use_pg_rewind=True, **settings)
     told.hear(COMPARE)
     told.queue.clear()
     told.hear(
@@ -789,10 +779,10 @@ def test_two_histories_of_one_timeline_are_a_divergence_without_a_rewind() -> No
             local_timeline=2,
             local_lsn=2000,
             upstream_timeline=2,
-            switch_lsn=1000,
+            switch_lsn=switch_lsn,
         )
     )
-    assert isinstance(only_order(told), RemoveDataDirectory)
+    return told
 
 
 def test_before_anything_was_seen_the_supervisor_looks_first() -> None:
