@@ -23,7 +23,7 @@ it has a leader.
 
 from typing import Literal, TypeAlias
 
-from regnal.actors.facts import Facts, know
+from regnal.actors.facts import Facts
 from regnal.actors.step import Decider, Step
 from regnal.messages.base import MemberName, Message
 from regnal.messages.callbacks import CallbackAction, RunCallback
@@ -88,9 +88,10 @@ class Callbacks(Facts):
         return "standby_leader" if self.has_lease and leads else "replica"
 
 
-def handle(before: Callbacks, envelope: Envelope[Message]) -> Step[Callbacks]:
+def handle(
+    before: Callbacks, callbacks: Callbacks, envelope: Envelope[Message]
+) -> Step[Callbacks]:
     """One message; see the table above."""
-    callbacks = know(before, envelope.message)
     match envelope.message:
         case ConfigurationApplied():
             return _look_again(callbacks)

@@ -5,6 +5,7 @@ Election reads it after a start (`known/cluster_memory.py`).
 
 from dataclasses import field
 
+from regnal.actors.facts import Facts
 from regnal.actors.known.cluster_memory import Memory, learn, recalled, worth_keeping
 from regnal.actors.step import Decider, Step
 from regnal.messages.base import MemberName, Message
@@ -12,19 +13,18 @@ from regnal.messages.cluster import ClusterObserved, ClusterView, StoreWentBack
 from regnal.messages.envelope import Envelope
 from regnal.messages.frozen import frozen, replace
 from regnal.messages.memory import ClusterRecalled, KeepClusterMemory
-from regnal.messages.settings import ConfigurationApplied
 
 
 @frozen
-class ClusterKeeper:
-    member: MemberName
-    is_synchronous: bool = False
+class ClusterKeeper(Facts):
     memory: Memory = field(default_factory=Memory)
     kept: ClusterView | None = None
     """What we had kept last; None: nothing yet."""
 
 
-def handle(keeper: ClusterKeeper, envelope: Envelope[Message]) -> Step[ClusterKeeper]:
+def handle(
+    before: ClusterKeeper, keeper: ClusterKeeper, envelope: Envelope[Message]
+) -> Step[ClusterKeeper]:
     known = _learn(keeper, envelope)
     worth = worth_keeping(known.memory)
     if worth is None or worth.shows_the_same_as(known.kept):
@@ -38,8 +38,6 @@ def handle(keeper: ClusterKeeper, envelope: Envelope[Message]) -> Step[ClusterKe
 
 def _learn(keeper: ClusterKeeper, envelope: Envelope[Message]) -> ClusterKeeper:
     match envelope.message:
-        case ConfigurationApplied(settings=settings):
-            return replace(keeper, is_synchronous=settings.is_synchronous)
         case ClusterRecalled(view=kept):
             return replace(keeper, memory=recalled(keeper.memory, kept), kept=kept)
         case StoreWentBack():
@@ -58,7 +56,7 @@ def initial(member: MemberName) -> ClusterKeeper:
 
 CLUSTER_KEEPER = Decider(
     name="cluster_keeper",
-    hears=(ConfigurationApplied, ClusterRecalled, StoreWentBack, ClusterObserved),
+    hears=(ClusterRecalled, StoreWentBack, ClusterObserved),
     state=ClusterKeeper,
     initial=initial,
     handle=handle,

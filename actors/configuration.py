@@ -28,7 +28,7 @@ class Configuration:
 
 
 def handle(
-    configuration: Configuration, envelope: Envelope[Message]
+    before: Configuration, configuration: Configuration, envelope: Envelope[Message]
 ) -> Step[Configuration]:
     match envelope.message:
         case ClusterObserved(view=view):

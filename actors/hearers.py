@@ -3,12 +3,14 @@
     hearers = Hearers(DECIDERS)
     for actor in hearers[type(message)]: ...
 
-An actor hears every message of its classes, in the order of the journal.
+An actor is given every message of its classes, and every one that tells facts, in the order
+of the journal.
 """
 
 from collections.abc import Iterable
 from typing import Any
 
+from regnal.actors.facts import OF_THE_FACTS, Facts
 from regnal.actors.step import Decider
 from regnal.messages.base import Message
 from regnal.messages.envelope import PartName
@@ -24,6 +26,9 @@ class Hearers(dict[type[Message], tuple[PartName, ...]]):
 
     def __missing__(self, word: type[Message]) -> tuple[PartName, ...]:
         hearers = self[word] = tuple(
-            name for name, one in self.deciders.items() if issubclass(word, one.hears)
+            name
+            for name, one in self.deciders.items()
+            if word in one.hears
+            or (word in OF_THE_FACTS and issubclass(one.state, Facts))
         )
         return hearers

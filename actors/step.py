@@ -38,10 +38,12 @@ class Decider(Generic[S]):
 
     name: PartName
     hears: tuple[type[Message], ...]
-    """Classes of messages that are put into its mailbox."""
+    """Classes of messages that it handles."""
 
     state: type[S]
     """Class of the state, a frozen dataclass that pydantic can write and read."""
 
     initial: Callable[[MemberName], S]
-    handle: Callable[[S, Envelope[Message]], Step[S]]
+    handle: Callable[[S, S, Envelope[Message]], Step[S]]
+    """Takes the state before the message, the same with the facts that the message tells
+    (`actors/facts.py`), and the message."""

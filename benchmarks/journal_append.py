@@ -59,7 +59,7 @@ ACTOR = Decider(
     hears=(LeaderReleased,),
     state=Nothing,
     initial=lambda member: Nothing(),
-    handle=lambda state, envelope: Step(state),
+    handle=lambda before, state, envelope: Step(state),
 )
 
 

@@ -7,6 +7,7 @@ know of what came before; a *snapshot* is just that, for every actor.
 
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import fields
 from typing import Any
 
 from pydantic_core import PydanticSerializationError, to_jsonable_python
@@ -15,7 +16,7 @@ from regnal.actors.hearers import Hearers
 from regnal.actors.step import Decider
 from regnal.journal.encoding import Body, plain_body
 from regnal.journal.entries import Learned, MessageEntry, number_of
-from regnal.messages.base import MemberName
+from regnal.messages.base import MemberName, Value
 from regnal.messages.envelope import PartName
 
 MAXIMUM_UNHEARD = 10_000
@@ -63,14 +64,30 @@ class Audience:
         return (m for m in self._unheard if not self.has_heard(m))
 
     def snapshot(self, stamp: Mapping[str, object]) -> Iterator[Body]:
-        """A record for each actor: its state, and the last message it heard."""
+        """A record for each actor: its state, and the last message it heard.  The facts,
+        which all have, are most of that: they stand in the first record that has them."""
+        before: Mapping[str, object] = {}
         for actor, (state, heard) in self._learned.items():
             record = {**stamp, "kind": "snapshot", "actor": actor}
             if heard is not None:
                 record["heard"] = heard
+            values = {one.name: getattr(state, one.name) for one in fields(state)}
+            same = [name for name in values if _is_repeated(name, values, before)]
             try:
                 # By what the values are: a schema of every state would take 3 MiB.
-                record["state"] = to_jsonable_python(state)
+                record["state"] = to_jsonable_python(
+                    {name: one for name, one in values.items() if name not in same}
+                )
+                if same:
+                    record["as_before"] = same
+                before = values
             except PydanticSerializationError as error:
-                record["error"] = str(error)
+                record["error"], before = str(error), {}
             yield plain_body(record)
+
+
+def _is_repeated(
+    name: str, values: Mapping[str, object], before: Mapping[str, object]
+) -> bool:
+    """Whether it is a large value, and the one that the record before has."""
+    return isinstance(values[name], Value) and values[name] == before.get(name)

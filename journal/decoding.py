@@ -12,6 +12,7 @@ from typing import Any, TypeAlias, TypeVar, cast
 from pydantic import TypeAdapter, ValidationError
 
 from regnal.actors.step import Decider
+from regnal.journal.encoding import json_bytes
 from regnal.journal.former_states import as_of_today
 from regnal.journal.reader import Record
 from regnal.journal.stamps import parse_hlc
@@ -106,13 +107,32 @@ def step_of(record: Record) -> StepTaken:
         raise Undecodable(f"record {record.n}: {error}") from error
 
 
+def made_whole(record: Record, before: Record | None) -> Record:
+    """A record of kind `snapshot`, with what it says to be as in the one before it.
+
+    `before`: the last that was made whole.  If that is another one, it stays as it is.
+    """
+    same = record.fields.get("as_before")
+    if same is None or before is None or before.n != record.n - 1:
+        return record
+    try:
+        taken = {name: before.fields["state"][name] for name in same}
+        whole = {**record.fields, "state": {**taken, **record.fields["state"]}}
+    except (KeyError, TypeError):
+        return record
+    del whole["as_before"]
+    return Record(record.n, record.kind, json_bytes(whole))
+
+
 def state_of(record: Record, decider: Decider[S]) -> S:
-    """The state in a record of kind `snapshot`.  Raises Undecodable.
+    """The state in a record of kind `snapshot` that was `made_whole`.  Raises Undecodable.
 
     What an actor remembers since is as before it was told, by its default.  A state that
     has what today's does not know is not read (`former_states.py` has what releases
     wrote), and replay begins at an earlier snapshot instead.
     """
+    if "as_before" in record.fields:
+        raise Undecodable(f"record {record.n}: it goes on from one that is not here")
     try:
         found = as_of_today(decider.name, record.fields["state"])
         assert is_dataclass(decider.state)

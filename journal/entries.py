@@ -23,7 +23,7 @@ OVERHEAD: Bytes = 64
 class Learned(NamedTuple):
     """Where an actor stands."""
 
-    state: object
+    state: Any
     heard: MessageId | None
     """The last message that it heard; None: none yet."""
 

@@ -95,6 +95,43 @@ _FORGOTTEN = frozenset({"watchdog_failed"})
 
 def as_of_today(actor: PartName, state: Mapping[str, Any]) -> Mapping[str, Any]:
     """The state as this release would have written it."""
+    if has_shared_facts(state):
+        return state
+    return _with_shared_facts(actor, _with_facts(actor, state))
+
+
+def has_shared_facts(state: Mapping[str, Any]) -> bool:
+    """Whether it is of an actor that was handed the facts, or learned some by itself."""
+    return "store_position" in state
+
+
+def _with_shared_facts(actor: PartName, state: Mapping[str, Any]) -> Mapping[str, Any]:
+    found = dict(state)
+    match actor:
+        case "postgres_supervisor":
+            pid, former = found.pop("started_pid", None), found.pop("former_pid", None)
+            return {**found, "postmaster": {"pid": pid, "former": former}}
+        case "cluster_keeper" if found.pop("is_synchronous", False):
+            # It knew no more of them, and reads no more.
+            blank = dict.fromkeys(
+                ("name", "scope", "conn_url", "api_url", "version"), ""
+            )
+            found["settings"] = {**blank, "synchronous_mode": "on"}
+        case "incidents":
+            found["silent_since"] = found.get("store_lost_at")
+        case "rest" if "own" in found:
+            found["served_lease"] = found.pop("lease", {})
+            found["store_lost_at"] = 0.0 if found.pop("store_silent", False) else None
+            found |= found.pop("own")
+        case "dcs_watcher" | "onlooker" if "own" in found:
+            found.pop("store_answers", None)
+            found |= found.pop("own")
+    if "intent" in found:
+        found["intent_kind"] = found.pop("intent")
+    return found
+
+
+def _with_facts(actor: PartName, state: Mapping[str, Any]) -> Mapping[str, Any]:
     match actor:
         case "election" if "lease_until" in state:
             return _by_subject(state)

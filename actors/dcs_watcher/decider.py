@@ -13,7 +13,7 @@ from regnal.actors.dcs_watcher.history_lines import merged_history
 from regnal.actors.dcs_watcher.rules import ANNOUNCING, KEEPING
 from regnal.actors.dcs_watcher.state import HEARTBEAT, TOUCH_AFTER, DcsWatcher
 from regnal.actors.known import own_member
-from regnal.actors.known.own_member import OWN_MEMBER_HEARS, OwnMember
+from regnal.actors.known.own_member import OWN_MEMBER_HEARS
 from regnal.actors.known.wall_time import hlc_text, iso_text
 from regnal.actors.rule_list import all_that_apply
 from regnal.actors.step import Decider, Step
@@ -40,9 +40,11 @@ from regnal.messages.timers import TimerFired
 RULES = (*ANNOUNCING, *KEEPING)
 
 
-def handle(watcher: DcsWatcher, envelope: Envelope[Message]) -> Step[DcsWatcher]:
+def handle(
+    before: DcsWatcher, watcher: DcsWatcher, envelope: Envelope[Message]
+) -> Step[DcsWatcher]:
     """One message; see RULES."""
-    known = learn(watcher, envelope)
+    known = learn(before, watcher, envelope)
     if isinstance(envelope.message, DemotePostgres):
         # The stop that follows shows itself; a write now would only delay the
         # hand-over of the leader key.
@@ -53,30 +55,29 @@ def handle(watcher: DcsWatcher, envelope: Envelope[Message]) -> Step[DcsWatcher]
 
 def forget_the_moment(watcher: DcsWatcher) -> DcsWatcher:
     """Leave nothing in the state that only concerned the message just heard."""
-    return replace(watcher, touch_due=False, store_answers=False, clock=None)
+    return replace(watcher, touch_due=False, away_since=None, clock=None)
 
 
-def learn(watcher: DcsWatcher, envelope: Envelope[Message]) -> DcsWatcher:
+def learn(
+    before: DcsWatcher, watcher: DcsWatcher, envelope: Envelope[Message]
+) -> DcsWatcher:
     """The watcher after hearing the message, before any rule looks at it."""
     message = envelope.message
     heard = replace(
-        watcher, own=own_member.learn(watcher.own, message), clock=envelope.hlc
+        own_member.learn(before, watcher, message),
+        clock=envelope.hlc,
+        away_since=before.store_lost_at if watcher.store_lost_at is None else None,
     )
     match message:
-        case ClusterObserved(view=view):
-            return _observed(watcher.cluster, heard, view)
+        case ClusterObserved() if watcher.cluster is not None:
+            return _observed(before.cluster, heard, watcher.cluster)
         case ConfigurationApplied(dynamic=dynamic):
             # From the copy beside the data, after a start.
             return replace(heard, config=watcher.config or dynamic)
         case StoreUnreachable(error=error):
-            since = watcher.store_lost_at
-            return replace(
-                heard,
-                store_lost_at=envelope.at if since is None else since,
-                store_error=error,
-            )
+            return replace(heard, store_error=error)
         case StoreAnswered():
-            return replace(heard, store_answers=True, touch_due=True, resting=())
+            return replace(heard, touch_due=True, resting=())
         case TimerFired(name=name) if name == HEARTBEAT:
             return replace(heard, resting=(), lacks_config=_lacks_config(heard))
         case PostgresObserved():
@@ -86,7 +87,7 @@ def learn(watcher: DcsWatcher, envelope: Envelope[Message]) -> DcsWatcher:
                 lines,
                 watcher.history,
                 timeline=timeline,
-                leader=watcher.own.member,
+                leader=watcher.member,
                 at=iso_text(envelope.wall_us),
             )
             # News, which need not wait though we wrote the key a moment ago.
@@ -116,14 +117,14 @@ def _lacks_config(watcher: DcsWatcher) -> bool:
     return (
         view is not None
         and view.config is None
-        and watcher.own.has_lease
-        and view.leader_name == watcher.own.member
+        and watcher.has_lease
+        and view.leader_name == watcher.member
     )
 
 
 def _is_due(watcher: DcsWatcher, now: Instant) -> bool:
     """Whether the last write of our key is long enough ago."""
-    settings = watcher.own.settings
+    settings = watcher.settings
     if settings is None or watcher.touched_at is None:
         return True
     return now - watcher.touched_at >= TOUCH_AFTER * settings.loop_wait
@@ -136,12 +137,11 @@ def _observed(
     if before is None or before.failsafe != view.failsafe:
         failsafe = view.failsafe
     # What we had yet to write is outdated once another leads.
-    another_leads = view.leader_name not in (None, watcher.own.member)
-    history_due = watcher.history_due and (watcher.own.has_lease or not another_leads)
+    another_leads = view.leader_name not in (None, watcher.member)
+    history_due = watcher.history_due and (watcher.has_lease or not another_leads)
     keep_history = history_due or view.history is None or watcher.lacks_history
     return replace(
         watcher,
-        store_answers=True,
         config=view.config if view.config is not None else watcher.config,
         history=watcher.history if keep_history else view.history,
         history_due=history_due,
@@ -166,7 +166,7 @@ def _answered(watcher: DcsWatcher, key: str, *, written: bool) -> DcsWatcher:
 
 
 def initial(member: MemberName) -> DcsWatcher:
-    return DcsWatcher(own=OwnMember(member))
+    return DcsWatcher(member)
 
 
 DCS_WATCHER = Decider(

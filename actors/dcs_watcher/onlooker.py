@@ -10,8 +10,10 @@ from regnal.messages.cluster import ClusterObserved, StoreAnswered, StoreUnreach
 from regnal.messages.envelope import Envelope
 
 
-def handle(watcher: DcsWatcher, envelope: Envelope[Message]) -> Step[DcsWatcher]:
-    step = all_that_apply(ANNOUNCING, learn(watcher, envelope), envelope.at)
+def handle(
+    before: DcsWatcher, watcher: DcsWatcher, envelope: Envelope[Message]
+) -> Step[DcsWatcher]:
+    step = all_that_apply(ANNOUNCING, learn(before, watcher, envelope), envelope.at)
     return Step(forget_the_moment(step.state), step.said, step.rule, step.facts)
 
 

@@ -42,11 +42,11 @@ def _leads(watcher: DcsWatcher) -> bool:
     for long believes in a lease that another has."""
     view = watcher.cluster
     holder = view.leader_name if view is not None else None
-    return watcher.own.has_lease and holder in (None, watcher.own.member)
+    return watcher.has_lease and holder in (None, watcher.member)
 
 
 def tell_that_the_store_is_lost(watcher: DcsWatcher, now: Instant) -> Said:
-    if watcher.store_lost_at is None or watcher.lost_told or watcher.store_answers:
+    if watcher.store_lost_at is None or watcher.lost_told:
         return None
     return Conclusion(
         replace(watcher, lost_told=True), said=(StoreLost(error=watcher.store_error),)
@@ -54,11 +54,11 @@ def tell_that_the_store_is_lost(watcher: DcsWatcher, now: Instant) -> Said:
 
 
 def tell_that_the_store_is_back(watcher: DcsWatcher, now: Instant) -> Said:
-    if not watcher.store_answers or watcher.store_lost_at is None:
+    if watcher.away_since is None:
         return None
-    away_for = max(0.0, now - watcher.store_lost_at)
+    away_for = max(0.0, now - watcher.away_since)
     return Conclusion(
-        replace(watcher, store_lost_at=None, lost_told=False),
+        replace(watcher, lost_told=False),
         said=(StoreBack(away_for=away_for),),
     )
 
@@ -74,7 +74,7 @@ def tell_what_changed(watcher: DcsWatcher, now: Instant) -> Said:
         return Conclusion(
             replace(watcher, told=LastTold(leader, leader, members, view.config))
         )
-    own = watcher.own.member
+    own = watcher.member
     now_told = LastTold(leader, leader or told.last_leader, members, view.config)
     if now_told == told:
         return None
@@ -105,7 +105,7 @@ def _of_leader(told: LastTold, leader: str | None) -> tuple[Message, ...]:
 
 def write_the_history(watcher: DcsWatcher, now: Instant) -> Said:
     """After a promotion, and again if the key vanished or went back (ELEC-21, ELEC-23)."""
-    settings, view = watcher.own.settings, watcher.cluster
+    settings, view = watcher.settings, watcher.cluster
     if settings is None or not _leads(watcher) or not watcher.may_ask("history"):
         return None
     lines = watcher.history
@@ -123,7 +123,7 @@ def write_the_history(watcher: DcsWatcher, now: Instant) -> Said:
 
 def _began_anew(watcher: DcsWatcher) -> bool:
     """Timeline 1 has no history: what the key has is of an earlier cluster."""
-    status, view = watcher.own.postgres, watcher.cluster
+    status, view = watcher.postgres, watcher.cluster
     return (
         view is not None
         and bool(view.history)
@@ -137,7 +137,7 @@ def _began_anew(watcher: DcsWatcher) -> bool:
 def write_the_configuration_again(watcher: DcsWatcher, now: Instant) -> Said:
     """CFG-17: the key vanished; what was in force stays in force.  A cluster that never
     had one, since its first server was there before, gets what a new one gets (BOOT-25)."""
-    settings, view = watcher.own.settings, watcher.cluster
+    settings, view = watcher.settings, watcher.cluster
     if settings is None or view is None or view.config is not None:
         return None
     document = watcher.config
@@ -163,33 +163,31 @@ def write_the_configuration_again(watcher: DcsWatcher, now: Instant) -> Said:
 def _is_ours_to_keep(watcher: DcsWatcher) -> bool:
     """Whether the lock is ours, or went with all the other keys while we ran as
     primary: nobody else then knows the configuration any better."""
-    if watcher.own.has_lease:
+    if watcher.has_lease:
         return True
-    if watcher.told is None or watcher.own.phase != "primary":
+    if watcher.told is None or watcher.phase != "primary":
         return False
-    return watcher.told.leader is None and (
-        watcher.told.last_leader == watcher.own.member
-    )
+    return watcher.told.leader is None and (watcher.told.last_leader == watcher.member)
 
 
 def create_the_initialize_key_again(watcher: DcsWatcher, now: Instant) -> Said:
     """ELEC-21, P-ELEC-13: only the primary that holds the lock restores it.  While it is
     empty somebody makes a database, since the store knew nothing of ours (KNOW-05)."""
     settings, view, status = (
-        watcher.own.settings,
+        watcher.settings,
         watcher.cluster,
-        watcher.own.postgres,
+        watcher.postgres,
     )
     if settings is None or view is None or status is None:
         return None
     if view.initialize or not _leads(watcher):
         return None
-    if view.leader_name != watcher.own.member:
+    if view.leader_name != watcher.member:
         # Everything was wiped: election begins with the lock.
         return None
     if not status.is_primary or status.system_identifier is None:
         return None
-    if watcher.own.phase != "primary" or not watcher.may_ask("initialize"):
+    if watcher.phase != "primary" or not watcher.may_ask("initialize"):
         return None
     restore = TakeInitialize if view.initialize is None else ConfirmInitialize
     return Conclusion(
@@ -207,7 +205,7 @@ def create_the_initialize_key_again(watcher: DcsWatcher, now: Instant) -> Said:
 def list_the_members_for_failsafe(watcher: DcsWatcher, now: Instant) -> Said:
     """P-FSAFE-02: whom a primary must ask when the store is gone, and who may race
     then: nobody joins them who has not promised what the others have."""
-    settings, view = watcher.own.settings, watcher.cluster
+    settings, view = watcher.settings, watcher.cluster
     if settings is None or view is None or not settings.failsafe_mode:
         return None
     if watcher.leads_by_promise:
@@ -229,7 +227,7 @@ def _failsafe_members(
 ) -> tuple[FailsafeMember, ...]:
     assert watcher.cluster is not None
     urls = {m.name: m.api_url for m in watcher.cluster.members if m.api_url}
-    urls[watcher.own.member] = settings.api_url
+    urls[watcher.member] = settings.api_url
     return tuple(
         FailsafeMember(name=name, api_url=url) for name, url in sorted(urls.items())
     )
@@ -237,10 +235,9 @@ def _failsafe_members(
 
 def show_our_member(watcher: DcsWatcher, now: Instant) -> Said:
     """Our key, at every beat, and at once when others must hear of a change."""
-    own = watcher.own
-    if not own.is_known or own.settings is None:
+    if not watcher.is_known or watcher.settings is None:
         return None
-    content = member_content(own)
+    content = member_content(watcher)
     shown = compact(without_positions(content))
     changed = shown != watcher.shown
     if watcher.ended and (not changed or watcher.shown is None):
@@ -251,10 +248,10 @@ def show_our_member(watcher: DcsWatcher, now: Instant) -> Said:
     if changed and watcher.clock is not None:
         hlc = hlc_text(watcher.clock)
     touch = TouchMember(
-        member=own.member,
-        ttl=own.settings.ttl,
+        member=watcher.member,
+        ttl=watcher.settings.ttl,
         document=compact({**content, "hlc": hlc, **_witnessed(watcher)}),
-        deadline=now + own.settings.retry_timeout,
+        deadline=now + watcher.settings.retry_timeout,
     )
     written = replace(watcher, shown=shown, hlc=hlc, touched_at=now)
     if not changed:

@@ -2,7 +2,7 @@
 
 from regnal.actors.known.own_member import OwnMember
 from regnal.messages.base import Instant, JsonText, MemberName
-from regnal.messages.cluster import ClusterView, FailsafeMember, HistoryLine
+from regnal.messages.cluster import FailsafeMember, HistoryLine
 from regnal.messages.envelope import HybridTime
 from regnal.messages.frozen import frozen
 
@@ -26,21 +26,17 @@ class LastTold:
 
 
 @frozen
-class DcsWatcher:
+class DcsWatcher(OwnMember):
     """Our member, the keys as last observed, and what was written of them."""
 
-    own: OwnMember
     clock: HybridTime | None = None
     """Stamp of the message just heard; None between messages."""
 
     told: LastTold | None = None
     """None: the cluster was never seen; what is found first is not a change."""
 
-    store_answers: bool = False
-    """Whether the message just heard came from the store."""
-
-    store_lost_at: Instant | None = None
-    """None while the store answers."""
+    away_since: Instant | None = None
+    """Since when the store had not answered, if the message just heard is its return."""
 
     store_error: str = ""
     lost_told: bool = False
@@ -86,10 +82,6 @@ class DcsWatcher:
     ended: bool = False
     """Whether the daemon is done: nothing is written any more."""
 
-    @property
-    def cluster(self) -> ClusterView | None:
-        return self.own.cluster
-
     def may_ask(self, key: str) -> bool:
         """Whether a write of the key is neither under way nor was just answered."""
         return not self.ended and key not in self.asked and key not in self.resting
@@ -98,7 +90,7 @@ class DcsWatcher:
     def lacks_history(self) -> bool:
         """Whether the key is gone, or ends before the timeline that our primary writes on: what
         a former leader wrote may come late."""
-        view, status = self.cluster, self.own.postgres
+        view, status = self.cluster, self.postgres
         if view is None or not self.history:
             return False
         if view.history is None:

@@ -2,7 +2,6 @@
 
 from regnal.actors.election.knowledge import Lease, Race, Requests, Takeover
 from regnal.actors.election.state import Election
-from regnal.actors.facts import know
 from regnal.actors.known.cluster_memory import (
     Memory,
     completed,
@@ -17,8 +16,9 @@ from regnal.messages.sender_names import sender_key
 
 
 def learn_cluster(
-    view: Election, shown: ClusterView, envelope: Envelope[Message]
+    view: Election, known: Election, shown: ClusterView, envelope: Envelope[Message]
 ) -> Election:
+    """`view` is of before the message, `known` has the facts that it tells."""
     memory = remember(view, shown, envelope.at)
     cluster = completed(memory, shown)
     look_due = (
@@ -31,11 +31,10 @@ def learn_cluster(
     if cluster.leader_name not in (None, view.last_leader):
         failed = failed.after_a_change(envelope.at)
     return replace(
-        know(view, envelope.message),
+        known,
         failed=failed,
         cluster=cluster,
         memory=memory,
-        store_lost_at=None,
         known_members=with_those_that_vanished(view.known_members, cluster),
         lease=_learn_of_the_lease(view, cluster, memory, envelope.at),
         race=_learn_of_the_race(view, cluster, envelope.at),
@@ -49,10 +48,9 @@ def learn_cluster(
 
 def remember(view: Election, shown: ClusterView, now: Instant) -> Memory:
     """Who has no data has no part in what the cluster was."""
-    is_synchronous = view.settings is not None and view.settings.is_synchronous
     is_void = view.data_is_missing and view.phase == "absent" and view.busy is None
     memory = Memory() if is_void else view.memory
-    return learn(memory, shown, now, is_synchronous=is_synchronous)
+    return learn(memory, shown, now, is_synchronous=view.is_synchronous)
 
 
 def _learn_of_the_lease(

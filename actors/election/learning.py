@@ -11,7 +11,6 @@ from regnal.actors.election.knowledge import (
 from regnal.actors.election.lease_learning import ASK_AGAIN_AFTER, learn_of_lease
 from regnal.actors.election.postgres_learning import learn_of_postgres
 from regnal.actors.election.state import Election
-from regnal.actors.facts import know
 from regnal.actors.known.cluster_memory import recalled
 from regnal.actors.known.lease import OF_THE_LEASE
 from regnal.messages.base import Instant, Message
@@ -22,7 +21,6 @@ from regnal.messages.cluster import (
     KeyUnconfirmed,
     KeyWritten,
     StoreAnswered,
-    StoreUnreachable,
     StoreWentBack,
 )
 from regnal.messages.daemon import ShutdownRequested
@@ -65,25 +63,26 @@ HEARTBEAT = "heartbeat"
 """Name of the timer that beats every loop_wait."""
 
 
-def learn(view: Election, envelope: Envelope[Message]) -> Election:
+def learn(before: Election, view: Election, envelope: Envelope[Message]) -> Election:
     """The view after `envelope`, before any rule looks at it."""
     message, now = envelope.message, envelope.at
     match message:
         case ClusterObserved(view=cluster):
-            return learn_cluster(view, cluster, envelope)
+            return learn_cluster(before, view, cluster, envelope)
         case _ if isinstance(message, OF_THE_LEASE):
-            # Who asks the store knows more of the lease than others do.
             return learn_of_lease(view, message, now)
         case _:
-            return know(_learn(view, message, now), message)
+            return _learn(before, view, message, now)
 
 
-def _learn(view: Election, message: Message, now: Instant) -> Election:
-    """What election alone remembers; the facts are still those of before."""
+def _learn(
+    before: Election, view: Election, message: Message, now: Instant
+) -> Election:
     match message:
         case ConfigurationApplied(settings=settings, dynamic=dynamic):
             reading = replace(view.reading, dynamic=dynamic or view.reading.dynamic)
-            return _learn_settings(replace(view, reading=reading), settings, now)
+            known = replace(view, reading=reading)
+            return _learn_settings(known, before.settings, settings, now)
         case StoreWentBack():
             return replace(view, memory=replace(view.memory, went_back=True))
         case ClusterRecalled(view=kept):
@@ -92,12 +91,8 @@ def _learn(view: Election, message: Message, now: Instant) -> Election:
                 memory=recalled(view.memory, kept),
                 known_members=view.known_members or kept.members,
             )
-        case StoreUnreachable():
-            return replace(view, store_lost_at=view.store_lost_at or now)
         case StoreAnswered():
-            return replace(
-                view, store_lost_at=None, lease=replace(view.lease, renewal_due=True)
-            )
+            return replace(view, lease=replace(view.lease, renewal_due=True))
         case TimerFired(name=name, due_at=due_at) if name == HEARTBEAT:
             return replace(view, heartbeat_at=due_at)
         case ShutdownRequested():
@@ -157,7 +152,8 @@ def _learn(view: Election, message: Message, now: Instant) -> Election:
                 ),
             )
         case _:
-            return learn_of_postgres(_learn_of_keys(view, message, now), message, now)
+            known = _learn_of_keys(view, message, now)
+            return learn_of_postgres(before, known, message, now)
 
 
 def _learn_of_first_standbys(
@@ -184,15 +180,17 @@ def _learn_of_fencing(
     )
 
 
-def _learn_settings(view: Election, settings: Settings, now: Instant) -> Election:
+def _learn_settings(
+    view: Election, former: Settings | None, settings: Settings, now: Instant
+) -> Election:
     # Another loop_wait takes effect at once, not after a beat of the old length.
-    kept = view.settings is not None and view.settings.loop_wait == settings.loop_wait
+    kept = former is not None and former.loop_wait == settings.loop_wait
     known = replace(
         view,
         heartbeat_at=view.heartbeat_at if kept else None,
         failed=view.failed.after_a_change(now),
     )
-    if view.settings is not None or not settings.failsafe_mode:
+    if former is not None or not settings.failsafe_mode:
         return known
     return replace(
         known,

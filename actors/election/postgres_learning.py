@@ -45,8 +45,10 @@ RETRY_AT_LEAST_EVERY = 300.0
 """Seconds.  Another configuration or another leader is reason to try at once."""
 
 
-def learn_of_postgres(view: Election, message: Message, now: Instant) -> Election:
-    if view.postmaster.is_late(message):
+def learn_of_postgres(
+    before: Election, view: Election, message: Message, now: Instant
+) -> Election:
+    if before.postmaster.is_late(message):
         return view
     match message:
         case ServerKilled():
@@ -65,7 +67,7 @@ def learn_of_postgres(view: Election, message: Message, now: Instant) -> Electio
                     suspicious_since=None if streams else view.race.suspicious_since,
                 ),
                 last_lsn=status.write_lsn if healthy else view.last_lsn,
-                shutdown=_with_the_last_senders(view, status),
+                shutdown=_with_the_last_senders(before, status),
             )
         case PostmasterExited(control=control, expected=expected):
             counts = not expected and _counts_crashes(view)

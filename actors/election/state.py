@@ -24,8 +24,8 @@ from regnal.actors.known.cluster_memory import Memory
 from regnal.actors.known.lease_margins import step_down_lead
 from regnal.actors.known.restores import Restore, restore_of
 from regnal.actors.known.standby_clusters import is_of_a_standby_cluster
-from regnal.messages.base import Instant, MemberName
-from regnal.messages.cluster import MemberView, Revision
+from regnal.messages.base import Instant
+from regnal.messages.cluster import ClusterView, MemberView, Revision
 from regnal.messages.frozen import frozen
 from regnal.messages.operations import Phase
 from regnal.messages.postgres import ControlData
@@ -59,17 +59,14 @@ WRITABLE_PHASES: tuple[Phase, ...] = ("primary", "promoting", "checkpointing")
 
 @frozen
 class Election(Facts):
-    """The cluster, our PostgreSQL, our lease and what was asked for.
+    """The cluster, our PostgreSQL, our lease and what was asked for."""
 
-    What the store has lost of the `cluster` is as we remember it.
-    """
+    cluster: ClusterView | None = None
+    """What the store has lost of it is as we remember it."""
 
     memory: Memory = field(default_factory=Memory)
     known_members: tuple[MemberView, ...] = ()
     """Members as last seen, those included whose key went with the leader's."""
-
-    store_lost_at: Instant | None = None
-    """None while the store answers."""
 
     control: ControlData | None = None
     shutdown_lsn: int | None = None
@@ -97,6 +94,8 @@ class Election(Facts):
     """What our timer is set to."""
 
     lease: Lease = field(default_factory=Lease)
+    """Who asks the store knows more of it than others do."""
+
     failsafe: Failsafe = field(default_factory=Failsafe)
     race: Race = field(default_factory=Race)
     takeover: Takeover = field(default_factory=Takeover)
@@ -178,11 +177,6 @@ class Election(Facts):
     @property
     def is_running(self) -> bool:
         return self.phase in ("primary", "standby", "following", "checkpointing")
-
-    @property
-    def leader(self) -> MemberName | None:
-        """Name in the leader key, as last observed."""
-        return self.cluster.leader_name if self.cluster else None
 
     @property
     def has_lease(self) -> bool:

@@ -260,10 +260,12 @@ UNEVENTFUL = ROUTINE | {
 """Rules that say that there is nothing to do, or not yet: accounts leave them out."""
 
 
-def handle(view: Election, envelope: Envelope[Message]) -> Step[Election]:
+def handle(
+    before: Election, view: Election, envelope: Envelope[Message]
+) -> Step[Election]:
     """Learn, let the first rule that applies speak, then keep up the chores."""
     now = envelope.at
-    known = _miss_the_answer(learn(view, envelope), now)
+    known = _miss_the_answer(learn(before, view, envelope), now)
     if known.requests.schedule_at is not None and now >= known.requests.schedule_at:
         known = replace(known, requests=replace(known.requests, schedule_is_due=True))
     if known.race.poll_at is not None and now >= known.race.poll_at:

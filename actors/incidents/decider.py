@@ -25,7 +25,7 @@ from regnal.messages.incidents import (
 )
 from regnal.messages.lease import LeaderHandedOver
 from regnal.messages.operations import PhaseChanged
-from regnal.messages.postgres import PostgresStarted, PostmasterExited
+from regnal.messages.postgres import PostmasterExited
 from regnal.messages.requests import AcknowledgementRequested
 from regnal.messages.settings import ConfigurationApplied
 from regnal.messages.timers import TimerFired
@@ -58,11 +58,13 @@ RULES = (
 )
 
 
-def handle(state: Incidents, envelope: Envelope[Message]) -> Step[Incidents]:
+def handle(
+    before: Incidents, state: Incidents, envelope: Envelope[Message]
+) -> Step[Incidents]:
     """One message; see RULES."""
     now = envelope.at
-    step = all_that_apply(RULES, learn(state, envelope), now)
-    shown = explanations.publish_the_list(state, step.state, now)
+    step = all_that_apply(RULES, learn(before, state, envelope), now)
+    shown = explanations.publish_the_list(before, step.state, now)
     known, timer = explanations.set_the_alarm(step.state, now)
     timers = () if timer is None else (timer,)
     return Step(
@@ -87,7 +89,6 @@ INCIDENTS = Decider(
         StoreAnswered,
         LeaderHandedOver,
         PhaseChanged,
-        PostgresStarted,
         PostmasterExited,
         GuardFenced,
         StallNoticed,

@@ -176,8 +176,8 @@ def set_the_alarm(state: Incidents, now: Instant) -> tuple[Incidents, SetTimer |
     moments: list[Instant | None] = [state.held_until]
     if state.gone_at is not None and not state.gone_told:
         moments.append(state.gone_at + SAME_REIGN)
-    if state.store_lost_at is not None and not state.store_told:
-        moments.append(state.store_lost_at + state.heartbeat)
+    if state.silent_since is not None and not state.store_told:
+        moments.append(state.silent_since + state.heartbeat)
     if state.well_since is not None and state.memory.unsettled:
         moments.append(state.well_since + state.heartbeat)
     if state.explaining is not None:

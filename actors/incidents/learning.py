@@ -1,6 +1,5 @@
 """How the incidents actor learns from messages; nothing is decided here."""
 
-from regnal.actors.facts import know
 from regnal.actors.incidents.memory import remember
 from regnal.actors.incidents.state import (
     Happening,
@@ -14,7 +13,6 @@ from regnal.messages.cluster import (
     ClusterView,
     LeaderView,
     Revision,
-    StoreAnswered,
     StoreUnreachable,
 )
 from regnal.messages.daemon import ActorFailed
@@ -42,7 +40,9 @@ demotion."""
 _PRIMARY: tuple[Phase, ...] = ("primary", "promoting", "checkpointing")
 
 
-def learn(state: Incidents, envelope: Envelope[Message]) -> Incidents:
+def learn(
+    before: Incidents, state: Incidents, envelope: Envelope[Message]
+) -> Incidents:
     """The state after the message, before any rule looks at it."""
     message, now = envelope.message, envelope.at
     hearing = Hearing(
@@ -53,21 +53,25 @@ def learn(state: Incidents, envelope: Envelope[Message]) -> Incidents:
         recalled=isinstance(message, IncidentsRecalled),
         ended_unasked=isinstance(message, PostmasterExited) and not message.expected,
     )
-    known = _learn(replace(state, hearing=hearing), message, now)
+    known = _learn(before, replace(state, hearing=hearing), message, now)
     if not known.is_well:
         return replace(known, well_since=None)
     since = now if known.well_since is None else known.well_since
     return replace(known, well_since=now if hearing.happening else since)
 
 
-def _learn(state: Incidents, message: Message, now: Instant) -> Incidents:
+def _learn(
+    before: Incidents, state: Incidents, message: Message, now: Instant
+) -> Incidents:
+    if state.store_lost_at is None:
+        state = replace(state, silent_since=None, store_told=False)
     match message:
-        case ClusterObserved():
-            return _learn_cluster(state, message, now)
-        case PostmasterExited() if state.postmaster.is_late(message):
+        case ClusterObserved(view=view):
+            return _learn_cluster(before.cluster, state, view, now)
+        case PostmasterExited() if before.postmaster.is_late(message):
             return state
         case _:
-            return _remember(know(state, message), message, now)
+            return _remember(state, message, now)
 
 
 def _remember(state: Incidents, message: Message, now: Instant) -> Incidents:
@@ -81,14 +85,12 @@ def _remember(state: Incidents, message: Message, now: Instant) -> Incidents:
             return _answered(known, message, now)
         case ExplanationFailed():
             return _answered(state, message, now)
-        case StoreAnswered():
-            return replace(state, store_lost_at=None, store_told=False)
-        case StoreUnreachable(unanswered_for=silent) if state.store_lost_at is None:
-            return replace(state, store_lost_at=now - silent)
+        case StoreUnreachable(unanswered_for=silent) if state.silent_since is None:
+            return replace(state, silent_since=now - silent)
         case LeaderHandedOver():
             return replace(state, handed_over=True)
         case PostmasterExited(expected=False):
-            return replace(state, phase="stopped", was_primary=False)
+            return replace(state, was_primary=False)
         case PhaseChanged(phase="standby"):
             return replace(state, was_primary=False)
         case PhaseChanged(phase=phase) if phase in _PRIMARY:
@@ -98,14 +100,13 @@ def _remember(state: Incidents, message: Message, now: Instant) -> Incidents:
 
 
 def _learn_cluster(
-    state: Incidents, observed: ClusterObserved, now: Instant
+    before: ClusterView | None, state: Incidents, view: ClusterView, now: Instant
 ) -> Incidents:
-    view, leader = observed.view, observed.view.leader
-    hearing = replace(state.heard, back=_back(state.cluster, view))
-    known = replace(state, store_lost_at=None, store_told=False, hearing=hearing)
+    leader = view.leader
+    known = replace(state, hearing=replace(state.heard, back=_back(before, view)))
     if leader and leader.revision in state.past and now - state.key_at < LATE:
         return known
-    return _learn_key(know(known, observed), view, now)
+    return _learn_key(known, view, now)
 
 
 def _back(before: ClusterView | None, now: ClusterView) -> tuple[MemberName, ...]:

@@ -193,9 +193,9 @@ def open_when_the_store_stays_away(
     state: Incidents, now: Instant
 ) -> Conclusion[Incidents] | None:
     """The DCS has not answered for longer than a heartbeat."""
-    if state.store_lost_at is None or state.store_told:
+    if state.silent_since is None or state.store_told:
         return None
-    silent = now - state.store_lost_at
+    silent = now - state.silent_since
     if silent < state.heartbeat:
         return None
     told = replace(state, store_told=True)

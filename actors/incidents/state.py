@@ -112,8 +112,8 @@ class Incidents(Facts):
     was_primary: bool = False
     """Whether PostgreSQL, as it runs or ran last, was a primary."""
 
-    store_lost_at: Instant | None = None
-    """None while the store answers."""
+    silent_since: Instant | None = None
+    """When the store answered last; None while it answers."""
 
     store_told: bool = False
     """Whether that it does not answer is an incident already."""
@@ -144,8 +144,10 @@ class Incidents(Facts):
 
     @property
     def leader(self) -> MemberName | None:
-        """The member that held the key when it was last observed."""
-        return self.cluster.leader_name if self.cluster else None
+        """By `key`, which a view that is late does not change."""
+        if self.cluster is None or self.key is None or self.gone_at is not None:
+            return None
+        return self.key.leader.name
 
     @property
     def leads(self) -> bool:
@@ -161,6 +163,8 @@ class Incidents(Facts):
         """Whether somebody leads, and our PostgreSQL is as it should be."""
         cluster = self.cluster
         if cluster is None or self.store_lost_at is not None or not self.leader:
+            return False
+        if self.runs == "absent":
             return False
         if self.leader == self.member:
             standby = self.settings is not None and self.settings.is_standby_cluster

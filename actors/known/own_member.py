@@ -3,9 +3,9 @@
 Nothing is decided here.  `role` and `state` have the words of docs/contracts.md 1.
 """
 
-from typing import Literal
+from typing import Literal, TypeVar
 
-from regnal.actors.facts import Facts, know
+from regnal.actors.facts import Facts, as_promoted
 from regnal.actors.known.lease import LEASE_HEARS
 from regnal.actors.known.standby_names import PLACEHOLDER
 from regnal.messages.backups import BackupsNotWatched, BackupsObserved
@@ -100,6 +100,9 @@ _RUNNING: tuple[Phase, ...] = (
 @frozen
 class OwnMember(Facts):
     """PostgreSQL of this member, and what a person said of it."""
+
+    postgres: PostgresStatus | None = None
+    """As it is shown: also with what is known to have changed since it was observed."""
 
     state: str | None = None
     """As the supervisor calls it; None: it has not said yet."""
@@ -289,14 +292,13 @@ class OwnMember(Facts):
                 return "stopped"
 
 
-def learn(own: OwnMember, message: Message) -> OwnMember:
+M = TypeVar("M", bound=OwnMember)
+
+
+def learn(before: Facts, own: M, message: Message) -> M:
     """The member after hearing `message`."""
-    if own.postmaster.is_late(message):
+    if before.postmaster.is_late(message):
         return own
-    return _learn(own, know(own, message), message)
-
-
-def _learn(before: OwnMember, own: OwnMember, message: Message) -> OwnMember:
     match message:
         case DemotePostgres(reason=reason) if reason.code == "SWITCHOVER":
             return own  # clients are served during its checkpoints, which may be long
@@ -342,22 +344,20 @@ def _learn(before: OwnMember, own: OwnMember, message: Message) -> OwnMember:
         case LeadershipAllowed():
             return replace(own, barred=False)
         case _:
-            return _learn_of_postgres(before, own, message)
+            return _learn_of_postgres(own, message)
 
 
-def _back_from(own: OwnMember, intent: str) -> OwnMember:
+def _back_from(own: M, intent: str) -> M:
     """After an intent has ended, which may have stopped PostgreSQL for a while."""
     if intent not in TO_COME_BACK:
         return own
     return replace(own, leaving=False, asks_to_be_replaced=False)
 
 
-def _learn_of_postgres(
-    before: OwnMember, own: OwnMember, message: Message
-) -> OwnMember:
+def _learn_of_postgres(own: M, message: Message) -> M:
     match message:
         case PostgresObserved(status=status):
-            return _observed(before, own, status)
+            return _observed(own, status)
         case PhaseChanged():
             return _changed(own, message)
         case PostmasterExited(expected=False):
@@ -383,7 +383,7 @@ def _learn_of_postgres(
                 demoting=False,
                 asks_to_be_replaced=False,
                 checkpoint_due=timeline,
-                postgres=_updated(own, receiver=None),
+                postgres=own.postgres and as_promoted(own.postgres, message),
             )
         case CheckpointDone(timeline=timeline):
             due = own.checkpoint_due
@@ -405,10 +405,9 @@ def _why(ended: PostmasterExited) -> Reason:
     )
 
 
-def _observed(before: OwnMember, own: OwnMember, status: PostgresStatus) -> OwnMember:
+def _observed(own: M, status: PostgresStatus) -> M:
     if own.server == "primary" and own.phase == "promoting" and status.in_recovery:
-        # It was asked before the promotion ended.
-        return replace(own, postgres=before.postgres)
+        return own  # it was asked before the promotion ended
     server = own.server
     if status.process != "absent" and status.in_recovery is not None:
         server = "standby" if status.in_recovery else "primary"
@@ -416,10 +415,10 @@ def _observed(before: OwnMember, own: OwnMember, status: PostgresStatus) -> OwnM
         server = "standby" if "recovery" in status.control.state else "primary"
         if status.control.state == "in crash recovery":
             server = "primary"
-    return replace(own, server=server)
+    return replace(own, postgres=status, server=server)
 
 
-def _changed(own: OwnMember, changed: PhaseChanged) -> OwnMember:
+def _changed(own: M, changed: PhaseChanged) -> M:
     server = own.server
     if changed.phase in ("primary", "standby"):
         server = "primary" if changed.phase == "primary" else "standby"

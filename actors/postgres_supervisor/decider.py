@@ -107,14 +107,16 @@ OUTCOMES: tuple[type[Message], ...] = (
 )
 
 
-def handle(supervisor: Supervisor, envelope: Envelope[Message]) -> Step[Supervisor]:
+def handle(
+    before: Supervisor, supervisor: Supervisor, envelope: Envelope[Message]
+) -> Step[Supervisor]:
     """One message; see the table."""
     message = envelope.message
-    known = learn(supervisor, message)
+    known = learn(before, supervisor, message)
     match message:
         case TimerFired(name=name):
             if name == RETRY_TIMER and known.waits_for_upstream:
-                return ask_again(supervisor, known)
+                return ask_again(before, known)
             return Step(known)
         case ConfigurationApplied(postgres_changed=files_changed):
             return reload_when_idle(
@@ -123,26 +125,26 @@ def handle(supervisor: Supervisor, envelope: Envelope[Message]) -> Step[Supervis
         case CustomBootstrapProgressed():
             return Step(
                 known,
-                said=announce(supervisor, known),
+                said=announce(before, known),
                 rule="go_on_with_a_custom_bootstrap",
             )
         case PostmasterExited() | PostgresObserved():
-            return settle(supervisor, known, message)
+            return settle(before, known, message)
         case _ if isinstance(message, INTENTS):
             return accept(known, message)
-        case _ if not is_answer(supervisor, message):
+        case _ if not is_answer(before, message):
             return Step(known)
         case OperationCancelled():
-            return after_cancel(supervisor, known)
+            return after_cancel(before, known)
         case DivergenceChecked(verdict="upstream_not_ready" | "unknown" as verdict) if (
             not must_recover(known)
         ):
             if known.waiting is None and need_not_wait(known, envelope.at):
                 undecided = replace(known, verdict="undecided")
-                return answered(supervisor, undecided, message)
+                return answered(before, undecided, message)
             return wait_for_upstream(known, envelope, verdict)
         case _:
-            return answered(supervisor, known, message)
+            return answered(before, known, message)
 
 
 def need_not_wait(known: Supervisor, now: Instant) -> bool:

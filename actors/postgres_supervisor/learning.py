@@ -1,6 +1,5 @@
 """How the PostgreSQL supervisor learns from messages; nothing is decided here."""
 
-from regnal.actors.known.postmaster import heard_of
 from regnal.actors.postgres_supervisor.state import (
     LONG_CHECKPOINT,
     Supervisor,
@@ -28,7 +27,6 @@ from regnal.messages.postgres import (
     UpstreamFollowed,
 )
 from regnal.messages.reasons import Reason, because
-from regnal.messages.settings import ConfigurationApplied
 
 FAILED_STATES = {
     "initialise_database": "initdb failed",
@@ -45,16 +43,11 @@ CUSTOM_STATES = {
 """While a person's own method makes a new cluster, by its stage."""
 
 
-def learn(supervisor: Supervisor, message: Message) -> Supervisor:
+def learn(before: Supervisor, supervisor: Supervisor, message: Message) -> Supervisor:
     """The supervisor after hearing `message`, before it concludes anything."""
-    if supervisor.postmaster.is_late(message):
+    if before.postmaster.is_late(message):
         return supervisor
-    known = heard_of(supervisor.postmaster, message)
-    if known != supervisor.postmaster:
-        supervisor = replace(supervisor, started_pid=known.pid, former_pid=known.former)
     match message:
-        case ConfigurationApplied(settings=settings):
-            return replace(supervisor, settings=settings)
         case PostgresObserved(status=status):
             return _learn_status(supervisor, status)
         case PostmasterExited(control=control):

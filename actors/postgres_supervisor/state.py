@@ -2,9 +2,9 @@
 
 from typing import Literal
 
-from regnal.actors.known.postmaster import Postmaster
+from regnal.actors.facts import Facts
 from regnal.actors.known.upstreams import remote_upstream
-from regnal.messages.base import Instant, MemberName
+from regnal.messages.base import Instant
 from regnal.messages.frozen import frozen
 from regnal.messages.operations import (
     BootstrapCluster,
@@ -18,7 +18,6 @@ from regnal.messages.operations import (
 )
 from regnal.messages.postgres import ControlData, Upstream
 from regnal.messages.reasons import Reason
-from regnal.messages.settings import Settings
 
 SETTLED: tuple[Phase, ...] = ("absent", "stopped", "primary", "standby")
 RETRY_DIVERGENCE_AFTER = 0.5
@@ -38,12 +37,12 @@ what was written meanwhile."""
 
 
 @frozen
-class Supervisor:
+class Supervisor(Facts):
     """PostgreSQL of this member, and what is being done with it."""
 
-    member: MemberName
-    settings: Settings | None = None
     phase: Phase = "unknown"
+    """It is decided here, and a fact only when it has been said."""
+
     state: str = "stopped"
     """The published state (docs/contracts.md 1.1)."""
 
@@ -64,12 +63,6 @@ class Supervisor:
 
     running: bool = False
     """Whether there is a postmaster."""
-
-    started_pid: int | None = None
-    """Of the last postmaster that was started or seen; None: none, or it ended."""
-
-    former_pid: int | None = None
-    """Of the one before."""
 
     role: Literal["primary", "standby"] | None = None
     """Of the running postmaster, or of the last one."""
@@ -112,11 +105,6 @@ class Supervisor:
     """How often in a row the upstream did not answer."""
 
     retry_at: Instant | None = None
-
-    @property
-    def postmaster(self) -> Postmaster:
-        """In two fields above: so snapshots from before there was the other are read."""
-        return Postmaster(self.started_pid, self.former_pid)
 
     @property
     def is_settled(self) -> bool:

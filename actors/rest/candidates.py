@@ -29,7 +29,7 @@ from regnal.messages.requests import CandidatesAsked
 def ask_who_could_take_over(
     rest: Rest, asked: CandidatesAsked, moment: Moment
 ) -> Conclusion[Rest]:
-    view = rest.view
+    view = rest.cluster
     if view is None:
         return refuse(rest, asked.request, 503, "The DCS has not answered yet")
     targets = tuple(
@@ -48,7 +48,7 @@ def tell_who_could_take_over(
     rest: Rest, probed: PeersProbed, moment: Moment
 ) -> Conclusion[Rest]:
     assert probed.request is not None, "only what we asked for comes here"
-    view, settings = rest.view, rest.settings
+    view, settings = rest.cluster, rest.settings
     if view is None or settings is None:
         return finish(rest, probed.request, 503, "Not known")
     others = tuple(peer for peer in probed.peers if peer.name != view.leader_name)

@@ -40,7 +40,7 @@ def patch_the_configuration(
 ) -> Conclusion[Rest]:
     """REST-16, DCS-12: merged into what is there, and never into nothing: a cluster
     whose keys were wiped must not get a configuration of one option."""
-    view = rest.view
+    view = rest.cluster
     if view is None or view.config is None:
         return refuse(rest, asked.request, 503, "There is no config key to change")
     write = ConfigWrite(asked.request, "{}", "PATCH", patch=asked.document)
@@ -50,7 +50,7 @@ def patch_the_configuration(
 def _merge(rest: Rest, write: ConfigWrite, moment: Moment) -> Conclusion[Rest]:
     """Into the configuration as we know it.  That there is nothing to be changed is
     believed only of one that was read since."""
-    view = rest.view
+    view = rest.cluster
     if view is None or view.config is None:
         return finish(rest, write.request, 503, "There is no config key to change")
     current = object_of(view.config)
@@ -99,7 +99,7 @@ def replace_the_configuration(
 ) -> Conclusion[Rest]:
     """REST-16: whatever is there; but what is known of a restore is no setting, and old data
     could lead without it (BACK-13)."""
-    config = rest.view.config if rest.view is not None else None
+    config = rest.cluster.config if rest.cluster is not None else None
     given = json.loads(asked.document)
     wanted = with_the_restore(object_of(config or "{}"), given)
     if config is not None and _text(object_of(config)) == _text(wanted):

@@ -8,7 +8,7 @@ If what the API shows is another now, a new snapshot is published (rest_publishi
 from collections.abc import Callable
 from typing import TypeVar
 
-from regnal.actors.known.own_member import OWN_MEMBER_HEARS, OwnMember
+from regnal.actors.known.own_member import OWN_MEMBER_HEARS
 from regnal.actors.rest.answers import Moment
 from regnal.actors.rest.candidates import (
     ask_who_could_take_over,
@@ -119,11 +119,11 @@ Decided = tuple[str | None, Conclusion[Rest]]
 M = TypeVar("M", bound=Message)
 
 
-def handle(rest: Rest, envelope: Envelope[Message]) -> Step[Rest]:
-    learned = learn(rest, envelope)
+def handle(before: Rest, rest: Rest, envelope: Envelope[Message]) -> Step[Rest]:
+    learned = learn(before, rest, envelope)
     rule, concluded = decide(learned, envelope)
     beat = _is_beat(learned, envelope)
-    after, said = publish(rest, concluded.state, envelope.at, beat=beat)
+    after, said = publish(before, concluded.state, envelope.at, beat=beat)
     return Step(after, (*concluded.said, *said), rule=rule, facts=concluded.facts)
 
 
@@ -297,13 +297,13 @@ def bear_with_the_store(
 def count_the_store_as_lost(
     rest: Rest, fired: TimerFired, moment: Moment
 ) -> Conclusion[Rest]:
-    if not rest.store_silent:
+    if rest.store_lost_at is None:
         return Conclusion(rest)
     return Conclusion(replace(rest, store_known=False), facts={"store_known": False})
 
 
 def initial(member: MemberName) -> Rest:
-    return Rest(own=OwnMember(member=member))
+    return Rest(member)
 
 
 REST = Decider(

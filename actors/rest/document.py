@@ -1,14 +1,15 @@
 """The status document and the metrics (docs/contracts.md 4.3 and 4.5)."""
 
 import json
+from dataclasses import fields
 from datetime import datetime
-from typing import Any, NamedTuple
+from operator import attrgetter
+from typing import Any
 
 from regnal.actors.known.early_takeover import early_takeover
 from regnal.actors.known.own_member import OwnMember
 from regnal.actors.rest.state import Rest, ScheduledRestart
 from regnal.messages.base import LSN, JsonText, WallTime
-from regnal.messages.cluster import ClusterView
 from regnal.messages.postgres import PostgresStatus, WalSender
 
 STATES = {
@@ -32,27 +33,16 @@ STATES = {
 """Numbers of the metric patroni_postgres_state; they never change."""
 
 
-class Shown(NamedTuple):
-    """All that the status document and the metrics are made of: while this does not
-    change, they do not."""
-
-    own: OwnMember
-    view: ClusterView | None
-    store_known: bool
-    failsafe_active: bool
-    watchdog_failed: bool
-    scheduled: ScheduledRestart | None
-
-
-def shown(rest: Rest) -> Shown:
-    return Shown(
-        own=rest.own,
-        view=rest.view,
-        store_known=rest.store_known,
-        failsafe_active=rest.failsafe_active,
-        watchdog_failed=rest.watchdog_failed,
-        scheduled=rest.scheduled,
-    )
+SHOWN = attrgetter(
+    *(one.name for one in fields(OwnMember) if one.name != "lease"),
+    "has_lease",
+    "store_known",
+    "failsafe_active",
+    "watchdog_failed",
+    "scheduled",
+)
+"""Gives all that the status document and the metrics are made of: while that does not change,
+they do not."""
 
 
 def state_of(own: OwnMember) -> str:
@@ -73,56 +63,55 @@ def role_of(own: OwnMember) -> str:
     return own.role if own.settings is not None else "uninitialized"
 
 
-def is_unlocked(shown: Shown) -> bool:
+def is_unlocked(rest: Rest) -> bool:
     """REST-27: nobody leads, or nobody can say."""
-    return not shown.store_known or shown.view is None or shown.view.leader is None
+    return not rest.store_known or rest.cluster is None or rest.cluster.leader is None
 
 
-def is_synchronous(shown: Shown) -> bool:
-    return _listed_in_sync(shown, "on")
+def is_synchronous(rest: Rest) -> bool:
+    return _listed_in_sync(rest, "on")
 
 
-def is_quorum(shown: Shown) -> bool:
-    return _listed_in_sync(shown, "quorum")
+def is_quorum(rest: Rest) -> bool:
+    return _listed_in_sync(rest, "quorum")
 
 
-def _listed_in_sync(shown: Shown, mode: str) -> bool:
-    settings, view = shown.own.settings, shown.view
+def _listed_in_sync(rest: Rest, mode: str) -> bool:
+    settings, view = rest.settings, rest.cluster
     if settings is None or view is None or view.sync is None:
         return False
     if not settings.is_synchronous or settings.synchronous_mode != mode:
         return False
-    if view.sync.leader is None or shown.own.role != "replica":
+    if view.sync.leader is None or rest.role != "replica":
         return False
-    name = shown.own.member.lower()
+    name = rest.member.lower()
     return any(standby.lower() == name for standby in view.sync.standbys)
 
 
-def status_document(shown: Shown) -> JsonText:
+def status_document(rest: Rest) -> JsonText:
     """The body of `GET /patroni`, but `dcs_last_seen`."""
-    own = shown.own
-    content: dict[str, Any] = {"state": state_of(own), "role": role_of(own)}
-    if own.postgres is not None and is_running(own):
-        content |= _of_server(shown, own.postgres)
-    if own.postgres is not None and own.keeps_wal:
-        content |= _end_of_wal(shown, own.postgres)
-    content |= _of_cluster(shown)
-    if shown.scheduled is not None:
-        content["scheduled_restart"] = scheduled_document(shown.scheduled)
-    if shown.watchdog_failed:
+    content: dict[str, Any] = {"state": state_of(rest), "role": role_of(rest)}
+    if rest.postgres is not None and is_running(rest):
+        content |= _of_server(rest, rest.postgres)
+    if rest.postgres is not None and rest.keeps_wal:
+        content |= _end_of_wal(rest, rest.postgres)
+    content |= _of_cluster(rest)
+    if rest.scheduled is not None:
+        content["scheduled_restart"] = scheduled_document(rest.scheduled)
+    if rest.watchdog_failed:
         content["watchdog_failed"] = True
-    if own.barred:
+    if rest.barred:
         content["barred"] = True
-    if own.stands_aside:
+    if rest.stands_aside:
         content["stands_aside"] = True
-    if own.postgres is not None and own.postgres.has_diverged:
+    if rest.postgres is not None and rest.postgres.has_diverged:
         content["diverged"] = True
-    if own.trouble is not None:
-        content["trouble"] = own.trouble
+    if rest.trouble is not None:
+        content["trouble"] = rest.trouble
     return json.dumps(content)
 
 
-def _of_server(shown: Shown, status: PostgresStatus) -> dict[str, Any]:
+def _of_server(rest: Rest, status: PostgresStatus) -> dict[str, Any]:
     content: dict[str, Any] = {}
     if status.postmaster_started_at is not None:
         content["postmaster_start_time"] = database_time(status.postmaster_started_at)
@@ -130,9 +119,9 @@ def _of_server(shown: Shown, status: PostgresStatus) -> dict[str, Any]:
     if not status.end_is_unknown:
         # Members of the peer would take what is replayed for all that there is.
         content["xlog"] = _positions(status)
-    if is_synchronous(shown):
+    if is_synchronous(rest):
         content["sync_standby"] = True
-    if is_quorum(shown):
+    if is_quorum(rest):
         content["quorum_standby"] = True
     if status.end_timeline:
         content["timeline"] = status.end_timeline
@@ -143,9 +132,9 @@ def _of_server(shown: Shown, status: PostgresStatus) -> dict[str, Any]:
     return content
 
 
-def _end_of_wal(shown: Shown, status: PostgresStatus) -> dict[str, Any]:
+def _end_of_wal(rest: Rest, status: PostgresStatus) -> dict[str, Any]:
     """KNOW-01, KNOW-02: what other members must know of one that cannot tell by `xlog`."""
-    if is_running(shown.own):
+    if is_running(rest):
         # A standby that has received nothing since its start may have more on its disk,
         # for all that `xlog` says.
         is_told = not status.in_recovery or _received(status) > 0
@@ -190,14 +179,14 @@ def _sender(sender: WalSender) -> dict[str, Any]:
     }
 
 
-def _of_cluster(shown: Shown) -> dict[str, Any]:
-    settings, status, view = shown.own.settings, shown.own.postgres, shown.view
+def _of_cluster(rest: Rest) -> dict[str, Any]:
+    settings, status, view = rest.settings, rest.postgres, rest.cluster
     content: dict[str, Any] = {}
     if settings is not None and settings.paused:
         content["pause"] = True
-    if is_unlocked(shown):
+    if is_unlocked(rest):
         content["cluster_unlocked"] = True
-    if shown.failsafe_active:
+    if rest.failsafe_active:
         content["failsafe_mode_is_active"] = True
     tags = object_of(settings.tags.document) if settings is not None else {}
     if tags:
@@ -235,27 +224,27 @@ def scheduled_document(scheduled: ScheduledRestart) -> dict[str, Any]:
     return content
 
 
-def metrics(shown: Shown) -> JsonText:
+def metrics(rest: Rest) -> JsonText:
     """Values by name; what is missing is 0 (METRICS-02, P-REST-25)."""
-    own, settings, view = shown.own, shown.own.settings, shown.view
-    status = own.postgres if is_running(own) else None
+    settings, view = rest.settings, rest.cluster
+    status = rest.postgres if is_running(rest) else None
     values: dict[str, float | str] = {
-        "patroni_postgres_running": int(is_running(own)),
-        "patroni_primary": int(role_of(own) == "primary"),
-        "patroni_master": int(role_of(own) == "primary"),
-        "patroni_standby_leader": int(role_of(own) == "standby_leader"),
-        "patroni_replica": int(role_of(own) == "replica"),
-        "patroni_sync_standby": int(is_synchronous(shown)),
-        "patroni_quorum_standby": int(is_quorum(shown)),
-        "patroni_cluster_unlocked": int(is_unlocked(shown)),
-        "patroni_failsafe_mode_is_active": int(shown.failsafe_active),
-        "patroni_postgres_state": STATES.get(state_of(own), -1),
+        "patroni_postgres_running": int(is_running(rest)),
+        "patroni_primary": int(role_of(rest) == "primary"),
+        "patroni_master": int(role_of(rest) == "primary"),
+        "patroni_standby_leader": int(role_of(rest) == "standby_leader"),
+        "patroni_replica": int(role_of(rest) == "replica"),
+        "patroni_sync_standby": int(is_synchronous(rest)),
+        "patroni_quorum_standby": int(is_quorum(rest)),
+        "patroni_cluster_unlocked": int(is_unlocked(rest)),
+        "patroni_failsafe_mode_is_active": int(rest.failsafe_active),
+        "patroni_postgres_state": STATES.get(state_of(rest), -1),
     }
     if status is not None:
         values |= _of_server_in_numbers(status)
-    if own.postgres is not None:
-        values["patroni_pending_restart"] = int(own.postgres.pending_restart)
-    values |= _takeover_in_numbers(shown) | _backups_in_numbers(own)
+    if rest.postgres is not None:
+        values["patroni_pending_restart"] = int(rest.postgres.pending_restart)
+    values |= _takeover_in_numbers(rest) | _backups_in_numbers(rest)
     if settings is not None:
         listed = view.failsafe if view is not None and view.failsafe else ()
         tags = settings.tags
@@ -264,17 +253,17 @@ def metrics(shown: Shown) -> JsonText:
             "patroni_is_paused": int(settings.paused),
             "patroni_failsafe_mode_enabled": int(settings.failsafe_mode),
             "patroni_failsafe_member": int(
-                any(member.name == own.member for member in listed)
+                any(member.name == rest.member for member in listed)
             ),
             "patroni_failover_priority": tags.failover_priority if tags.may_lead else 0,
         }
     return json.dumps(values)
 
 
-def _takeover_in_numbers(shown: Shown) -> dict[str, float | str]:
+def _takeover_in_numbers(rest: Rest) -> dict[str, float | str]:
     """Of the leader alone, and where `takeover_after` is set."""
-    settings, view = shown.own.settings, shown.view
-    if settings is None or view is None or view.leader_name != shown.own.member:
+    settings, view = rest.settings, rest.cluster
+    if settings is None or view is None or view.leader_name != rest.member:
         return {}
     if settings.takeover_after is None and settings.no_takeover is None:
         return {}

@@ -13,7 +13,6 @@ from regnal.messages.cluster import (
     KeyRefused,
     KeyWritten,
     StoreAnswered,
-    StoreUnreachable,
 )
 from regnal.messages.envelope import Envelope
 from regnal.messages.fencing import (
@@ -52,12 +51,10 @@ STORE_SAID = (
 """Whatever the store answers, it has answered (P-REST-01)."""
 
 
-def learn(rest: Rest, envelope: Envelope[Message]) -> Rest:
+def learn(before: Rest, rest: Rest, envelope: Envelope[Message]) -> Rest:
     """The state after `envelope`, before any rule looks at it."""
     message = envelope.message
-    own = own_member.learn(rest.own, message)
-    if own is not rest.own:
-        rest = replace(rest, own=own)
+    rest = own_member.learn(before, rest, message)
     if isinstance(message, PostgresObserved) and rest.optime:
         rest = replace(rest, stored_lsn=rest.optime)
     if isinstance(message, STORE_SAID):
@@ -66,11 +63,9 @@ def learn(rest: Rest, envelope: Envelope[Message]) -> Rest:
     match message:
         case ClusterObserved() | StoreAnswered():
             return _learn_of_answer(rest, envelope.at)
-        case StoreUnreachable():
-            return replace(rest, store_silent=True)
         case SetTimer() if is_heartbeat(message):
             beat = replace(rest, heartbeat_at=envelope.at)
-            if rest.store_silent or rest.view is None:
+            if rest.store_lost_at is not None or rest.cluster is None:
                 return beat
             return replace(beat, store_known=True)
         case FencingJudged(verdict=verdict):
@@ -90,7 +85,6 @@ def _learn_of_answer(rest: Rest, now: Instant) -> Rest:
     """The store speaks again.  In pause our primary served without it, though its lease
     had run out: it goes on to do so until that is renewed, or a heartbeat has passed
     (PAUSE-14)."""
-    heard = replace(rest, store_silent=False)
     waits = (
         rest.paused
         and not rest.store_known
@@ -98,7 +92,7 @@ def _learn_of_answer(rest: Rest, now: Instant) -> Rest:
         and rest.leader in (None, rest.member)
         and 0 < rest.lease_until <= now
     )
-    return heard if waits else replace(heard, store_known=rest.view is not None)
+    return rest if waits else replace(rest, store_known=rest.cluster is not None)
 
 
 def is_heartbeat(message: Message) -> bool:
@@ -118,9 +112,9 @@ def _learn_of_lease(rest: Rest, message: Message, now: Instant) -> Rest:
     over = isinstance(message, LeaderAcquired | LeaderRenewed)
     return replace(
         rest,
-        lease=lease_known(rest.lease, message, rest.settings),
+        served_lease=lease_known(rest.served_lease, message, rest.settings),
         failsafe_active=rest.failsafe_active and not over,
-        store_known=rest.store_known or (over and rest.view is not None),
+        store_known=rest.store_known or (over and rest.cluster is not None),
     )
 
 
@@ -133,7 +127,7 @@ def _learn_votes(rest: Rest, answered: FailsafeAnswered, now: Instant) -> Rest:
         return rest
     return replace(
         rest,
-        lease=lease_known(rest.lease, answered, settings),
+        served_lease=lease_known(rest.served_lease, answered, settings),
         failsafe_active=True,
         failsafe_until=answered.asked_at + settings.ttl,
     )

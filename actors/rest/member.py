@@ -102,7 +102,7 @@ def accept_the_primary(
 
     Our yes holds for ttl: so long this member will not take part in a race.
     """
-    settings, status = rest.settings, rest.own.postgres
+    settings, status = rest.settings, rest.postgres
     if settings is None or not settings.failsafe_mode:
         return refuse(rest, asked.request, 502, "failsafe_mode is off")
     if rest.leads(moment.now) or (status is not None and status.is_primary):

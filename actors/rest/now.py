@@ -5,7 +5,7 @@ server that has stood still since: it may have more, and confirmed it (KNOW-01).
 """
 
 from regnal.actors.rest.answers import Moment, answer_document, forget, wait
-from regnal.actors.rest.document import shown, status_document
+from regnal.actors.rest.document import status_document
 from regnal.actors.rest.state import Rest, StatusWanted
 from regnal.actors.rule_list import Conclusion
 from regnal.messages.base import Message
@@ -38,13 +38,13 @@ def tell_that_we_gave_way(
 def _has_given_way(rest: Rest) -> bool:
     """WAIT-05: a server that was killed on a disk that hangs never answers a look, and the
     race for its place would wait for that."""
-    return rest.own.stands_aside and rest.own.phase == "stopping"
+    return rest.stands_aside and rest.phase == "stopping"
 
 
 def _tell(rest: Rest) -> Conclusion[Rest]:
     said: list[Message] = []
     for waiting in rest.pending:
         if isinstance(waiting, StatusWanted):
-            said.append(answer_document(waiting.request, status_document(shown(rest))))
+            said.append(answer_document(waiting.request, status_document(rest)))
             rest = forget(rest, waiting.request)
     return Conclusion(rest, tuple(said))

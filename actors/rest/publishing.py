@@ -8,14 +8,13 @@ from regnal.actors.rest.cluster import (
     without_a_leader,
 )
 from regnal.actors.rest.document import (
-    Shown,
+    SHOWN,
     is_quorum,
     is_running,
     is_synchronous,
     metrics,
     object_of,
     role_of,
-    shown,
     state_of,
     status_document,
 )
@@ -45,10 +44,9 @@ def publish(
     said: list[Message] = []
     if before.serves_writes(now) and not rest.serves_writes(now):
         said.append(WithdrawPrimary())
-    look = shown(rest)
-    documents = _documents(before, rest, look, now)
+    documents = _documents(before, rest, now)
     rest = replace(rest, documents=documents)
-    snapshot = _snapshot(rest, settings, look)
+    snapshot = _snapshot(rest, settings)
     if not _is_news(rest.published, snapshot, beat=beat):
         return rest, tuple(said)
     said.append(PublishStatus(snapshot=snapshot))
@@ -69,23 +67,23 @@ def _is_news(
     return published != snapshot.model_copy(update=same)
 
 
-def _documents(before: Rest, rest: Rest, look: Shown, now: Instant) -> Documents:
+def _documents(before: Rest, rest: Rest, now: Instant) -> Documents:
     """Only those are made anew whose content has changed."""
     documents = rest.documents
     first = rest.published is None
     settings = rest.settings
     assert settings is not None
-    if first or _is_other(shown(before), look):
+    if first or SHOWN(before) != SHOWN(rest):
         documents = replace(
-            documents, status=status_document(look), metrics=metrics(look)
+            documents, status=status_document(rest), metrics=metrics(rest)
         )
-    view = rest.view
+    view = rest.cluster
     if view is None:
         return documents
     is_known = rest.knows_who_leads(now)
-    changed = before.view is not view or before.settings != settings
+    changed = before.cluster is not view or before.settings != settings
     if first or changed or is_known != documents.cluster_is_known:
-        former = None if first else before.view
+        former = None if first else before.cluster
         is_old_history = former is not None and former.history == view.history
         documents = replace(
             documents,
@@ -100,22 +98,13 @@ def _documents(before: Rest, rest: Rest, look: Shown, now: Instant) -> Documents
     return documents
 
 
-def _is_other(before: Shown, after: Shown) -> bool:
-    # Most messages change nothing here, and then the parts are the very same
-    # objects: to compare them costs nothing.
-    return any(
-        old is not new and old != new for old, new in zip(before, after, strict=True)
-    )
-
-
-def _snapshot(rest: Rest, settings: Settings, look: Shown) -> StatusSnapshot:
-    own = rest.own
-    status = own.postgres
-    role = role_of(own)
-    runs = is_running(own) and own.clients_miss is None
+def _snapshot(rest: Rest, settings: Settings) -> StatusSnapshot:
+    status = rest.postgres
+    role = role_of(rest)
+    runs = is_running(rest) and rest.clients_miss is None
     return StatusSnapshot(
         document=rest.documents.status,
-        state=state_of(own),
+        state=state_of(rest),
         role=role,
         name=settings.name,
         scope=settings.scope,
@@ -128,8 +117,8 @@ def _snapshot(rest: Rest, settings: Settings, look: Shown) -> StatusSnapshot:
         is_running=runs,
         is_replica=role == "replica" and runs,
         noloadbalance=settings.tags.noloadbalance,
-        is_synchronous=is_synchronous(look),
-        is_quorum=is_quorum(look),
+        is_synchronous=is_synchronous(rest),
+        is_quorum=is_quorum(rest),
         replication_state=status.replication_state if status is not None else None,
         replayed_lsn=(status.replayed_lsn or 0) if status is not None else 0,
         received_lsn=(status.received_lsn or 0) if status is not None else 0,
@@ -154,7 +143,7 @@ def _leader_lsn(rest: Rest) -> LSN:
     stored, upstream = rest.stored_lsn, 0
     if stored is None:
         stored = rest.optime
-    status = rest.own.postgres
+    status = rest.postgres
     if status is not None and status.receiver is not None:
         upstream = status.receiver.latest_end_lsn or 0
     return max(stored, upstream)

@@ -118,7 +118,7 @@ def _schedule(
     schedule = parse_schedule(asked.schedule, "restart", moment.wall_us)
     if rest.scheduled is not None:
         return refuse(rest, asked.request, 409, "Another restart is already scheduled")
-    status = rest.own.postgres
+    status = rest.postgres
     scheduled = ScheduledRestart(
         at=schedule.at,
         due_us=schedule.due_us,
@@ -171,7 +171,7 @@ def look_at_the_schedule(
     rest: Rest, heard: Message, moment: Moment
 ) -> Conclusion[Rest]:
     """Whether the scheduled restart is due, or has no sense any more."""
-    scheduled, status = rest.scheduled, rest.own.postgres
+    scheduled, status = rest.scheduled, rest.postgres
     if scheduled is None:
         return Conclusion(rest)
     started_at = status.postmaster_started_at if status is not None else None
@@ -217,10 +217,12 @@ def _timer(scheduled: ScheduledRestart, moment: Moment) -> SetTimer:
 
 def why_not(rest: Rest, filters: RestartFilters) -> str | None:
     """Why PostgreSQL is not to be restarted now; None: it is."""
-    own, status = rest.own, rest.own.postgres
+    status = rest.postgres
     if any(isinstance(known, RestartUnderWay) for known in rest.pending):
         return "restart already in progress"
-    if own.phase == "starting" or (status is not None and status.process == "starting"):
+    if rest.phase == "starting" or (
+        status is not None and status.process == "starting"
+    ):
         return "postgres is still starting"
     action = action_in_progress(rest)
     if action is not None:
@@ -229,7 +231,7 @@ def why_not(rest: Rest, filters: RestartFilters) -> str | None:
         return "restart conditions are not satisfied"
     if _was_stopped_in_pause(rest):
         return None
-    if own.phase not in ("primary", "standby", *FOLLOWING) or status is None:
+    if rest.phase not in ("primary", "standby", *FOLLOWING) or status is None:
         return "restart failed"
     return None
 
@@ -237,26 +239,25 @@ def why_not(rest: Rest, filters: RestartFilters) -> str | None:
 def action_in_progress(rest: Rest) -> str | None:
     """What stands in the way of a request; None: nothing.  A standby that runs and takes up
     another leader serves it a moment later."""
-    own = rest.own
     if (
-        own.phase in FOLLOWING
-        and own.postgres is not None
-        and own.postgres.is_accepting
+        rest.phase in FOLLOWING
+        and rest.postgres is not None
+        and rest.postgres.is_accepting
     ):
         return None
-    return ACTIONS.get(own.phase)
+    return ACTIONS.get(rest.phase)
 
 
 def _was_stopped_in_pause(rest: Rest) -> bool:
     """By a person, for whom a restart is a start."""
-    return rest.paused and rest.own.phase == "stopped" and rest.own.has_data
+    return rest.paused and rest.phase == "stopped" and rest.has_data
 
 
 def satisfied(rest: Rest, filters: RestartFilters) -> bool:
     """SCHED-03."""
-    status = rest.own.postgres
+    status = rest.postgres
     if filters.role is not None and (
-        rest.settings is None or rest.own.role != filters.role
+        rest.settings is None or rest.role != filters.role
     ):
         return False
     if filters.restart_pending and (status is None or not status.pending_restart):

@@ -15,9 +15,7 @@ from regnal.messages.base import (
     Seconds,
     WallTime,
 )
-from regnal.messages.cluster import ClusterView
 from regnal.messages.frozen import frozen
-from regnal.messages.settings import Settings
 from regnal.messages.status import StatusSnapshot
 
 MAXIMUM_PENDING = 100
@@ -164,17 +162,13 @@ class Documents:
 
 
 @frozen
-class Rest:
+class Rest(OwnMember):
     """Everything that the REST API shows or depends on."""
 
-    own: OwnMember
     store_known: bool = False
     """Whether the store has answered, and not been silent too long since."""
 
-    store_silent: bool = False
-    """Whether the store did not answer last time; it may be a hiccup."""
-
-    lease: OwnLease = field(default_factory=OwnLease)
+    served_lease: OwnLease = field(default_factory=OwnLease)
     """As the API goes by it: until it ends, also when the key is gone and nobody's."""
 
     stored_lsn: LSN | None = None
@@ -203,50 +197,27 @@ class Rest:
     published: StatusSnapshot | None = None
 
     @property
-    def member(self) -> MemberName:
-        return self.own.member
-
-    @property
-    def settings(self) -> Settings | None:
-        return self.own.settings
-
-    @property
-    def view(self) -> ClusterView | None:
-        """As last observed; None: never."""
-        return self.own.cluster
-
-    @property
-    def paused(self) -> bool:
-        return self.own.paused
-
-    @property
-    def leader(self) -> MemberName | None:
-        """Who holds the leader key, as last observed; None: nobody, or unknown."""
-        return self.view.leader_name if self.view else None
-
-    @property
     def accepts_writes(self) -> bool:
         """PostgreSQL runs out of recovery as far as known, and will go on."""
-        own = self.own
         return (
-            own.role == "primary"
-            and own.phase not in ("stopping", "stopped", "restarting", "starting")
-            and not own.demoting
-            and own.clients_miss is None
-            and own.postgres is not None
-            and own.postgres.process in ("accepting", "unresponsive")
+            self.role == "primary"
+            and self.phase not in ("stopping", "stopped", "restarting", "starting")
+            and not self.demoting
+            and self.clients_miss is None
+            and self.postgres is not None
+            and self.postgres.process in ("accepting", "unresponsive")
         )
 
     @property
     def optime(self) -> LSN:
         """The leader's position, as the store has it; 0: not known."""
-        status = self.view.status if self.view is not None else None
+        status = self.cluster.status if self.cluster is not None else None
         return status.optime if status is not None else 0
 
     @property
     def lease_until(self) -> Instant:
         """End of our lease, prolonged by failsafe mode; 0: we have none."""
-        return (self.lease.until or 0.0) if self.lease.is_ours else 0.0
+        return (self.served_lease.until or 0.0) if self.served_lease.is_ours else 0.0
 
     @property
     def leader_until(self) -> Instant:
@@ -256,11 +227,11 @@ class Rest:
         asks later, while we may be stuck, must not be sent here (law 6).
         """
         settings = self.settings
-        if self.own.demoting or self.lease_until == 0:
+        if self.demoting or self.lease_until == 0:
             return 0.0
         if settings is None or settings.paused or settings.is_standby_cluster:
             return self.lease_until
-        lead = step_down_lead(settings, self.device_timeout, self.lease.ttl)
+        lead = step_down_lead(settings, self.device_timeout, self.served_lease.ttl)
         return self.lease_until - lead
 
     def leads(self, now: Instant) -> bool:
@@ -270,7 +241,7 @@ class Rest:
         """Whether the last view still tells it: the store answers, or the leader goes on
         without it."""
         goes_on = self.leads(now) or self.failsafe_active or self.paused
-        return self.view is not None and (self.store_known or goes_on)
+        return self.cluster is not None and (self.store_known or goes_on)
 
     def serves_writes(self, now: Instant) -> bool:
         """Whether `GET /primary` may say yes (law 6)."""

@@ -68,7 +68,7 @@ def change_the_leader(
     trouble = _wrong_pair(rest, wanted)
     if trouble is not None:
         return refuse(rest, asked.request, 400, trouble)
-    view = rest.view
+    view = rest.cluster
     if view is None:
         return refuse(rest, asked.request, 503, "The DCS has not answered yet")
     if wanted.scheduled_at is not None:
@@ -93,12 +93,12 @@ def _change_to_a_site(
     those that know no sites too, go by the name."""
     if asked.candidate is not None:
         return refuse(rest, asked.request, 400, "Name a candidate or a site, not both")
-    if rest.view is None:
+    if rest.cluster is None:
         return refuse(rest, asked.request, 503, "The DCS has not answered yet")
     needs_sync = asked.leader is not None and _is_synchronous(rest)
-    chosen = best_at_site(rest.view, site, rest.view.sync if needs_sync else None)
+    chosen = best_at_site(rest.cluster, site, rest.cluster.sync if needs_sync else None)
     if chosen is None:
-        text = nobody_at_the_site(asked.action, rest.view, site)
+        text = nobody_at_the_site(asked.action, rest.cluster, site)
         return refuse(rest, asked.request, 412, text)
     named = asked.model_copy(update={"candidate": chosen, "site": None})
     return change_the_leader(rest, named, moment)
@@ -277,7 +277,7 @@ def look_at_the_leader(
     for waiting in rest.pending:
         if not isinstance(waiting, LeaderChange) or waiting.stage == "probing":
             continue
-        failover = rest.view.failover if rest.view is not None else None
+        failover = rest.cluster.failover if rest.cluster is not None else None
         if failover is not None and not waiting.seen:
             waiting = replace(waiting, seen=True)
             rest = change(rest, waiting)
@@ -290,7 +290,7 @@ def look_at_the_leader(
 
 def _look(rest: Rest, waiting: LeaderChange) -> Conclusion[Rest] | None:
     """None: it goes on."""
-    view = rest.view
+    view = rest.cluster
     if view is None:
         return None
     leader = view.leader_name
@@ -335,7 +335,7 @@ def cancel_the_scheduled_switchover(
     rest: Rest, asked: SwitchoverCancelRequested, moment: Moment
 ) -> Conclusion[Rest]:
     """REST-23, SCHED-05."""
-    failover = rest.view.failover if rest.view is not None else None
+    failover = rest.cluster.failover if rest.cluster is not None else None
     if failover is None or failover.scheduled_at is None:
         return refuse(rest, asked.request, 404, "no switchover is scheduled")
     within = rest.settings.retry_timeout if rest.settings is not None else WRITE_WITHIN

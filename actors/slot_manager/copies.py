@@ -241,6 +241,6 @@ def _is_settled_replica(manager: SlotManager) -> bool:
     return (
         manager.is_ready
         and not is_chosen(manager)
-        and manager.intent is None
+        and manager.intent_kind is None
         and manager.phase == "standby"
     )

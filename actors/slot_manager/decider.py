@@ -76,9 +76,11 @@ from regnal.messages.store import WriteStatus
 Said: TypeAlias = Conclusion[SlotManager] | None
 
 
-def handle(manager: SlotManager, envelope: Envelope[Message]) -> Step[SlotManager]:
+def handle(
+    before: SlotManager, manager: SlotManager, envelope: Envelope[Message]
+) -> Step[SlotManager]:
     """One message; see RULES."""
-    known = learn(manager, envelope)
+    known = learn(before, manager, envelope.message, envelope.at)
     if known.is_ready:
         known = replace(known, wishes=wanted_slots(known, envelope.at))
     step = all_that_apply(RULES, known, envelope.at)

@@ -1,6 +1,5 @@
 """What the slot manager remembers beside the facts; nothing is decided here."""
 
-from regnal.actors.facts import know
 from regnal.actors.known.cluster_memory import with_those_that_vanished
 from regnal.actors.known.lease import LEASE_HEARS
 from regnal.actors.known.slot_names import slot_name
@@ -20,7 +19,6 @@ from regnal.messages.cluster import (
     KeyUnconfirmed,
     SlotPosition,
 )
-from regnal.messages.envelope import Envelope
 from regnal.messages.frozen import replace
 from regnal.messages.lease import LeaderAcquired
 from regnal.messages.postgres import (
@@ -42,17 +40,12 @@ from regnal.messages.slots import (
 )
 
 
-def learn(manager: SlotManager, envelope: Envelope[Message]) -> SlotManager:
-    """The manager after the message, before any rule looks at it."""
-    message = envelope.message
-    if manager.postmaster.is_late(message):
-        return manager
-    return _learn(manager, know(manager, message), message, envelope.at)
-
-
-def _learn(
+def learn(
     before: SlotManager, manager: SlotManager, message: Message, now: Instant
 ) -> SlotManager:
+    """The manager after the message, before any rule looks at it."""
+    if before.postmaster.is_late(message):
+        return manager
     if isinstance(message, LEASE_HEARS):
         return _learn_of_lease(before, manager, message, now)
     match message:
@@ -64,8 +57,8 @@ def _learn(
                 copied=manager.copied if same else (),
                 synchronized=manager.synchronized if same else None,
             )
-        case ClusterObserved(view=view):
-            return _learn_cluster(before, manager, view, now)
+        case ClusterObserved() if manager.cluster is not None:
+            return _learn_cluster(before, manager, manager.cluster, now)
         case KeyRefused(key="status") | KeyUnconfirmed(key="status"):
             return replace(manager, written=None)
         case SlotChanged(name=name, change=change):

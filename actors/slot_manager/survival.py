@@ -23,7 +23,7 @@ def tell_what_a_failover_would_lose(
     manager: SlotManager, now: Instant
 ) -> Conclusion[SlotManager] | None:
     """P-SLOT-22: whenever it changed."""
-    if not manager.is_ready or manager.intent is not None:
+    if not manager.is_ready or manager.intent_kind is not None:
         return None
     if is_chosen(manager) and not manager.is_primary:
         return None  # about to be promoted: what is known then is what it inherits

@@ -51,9 +51,11 @@ from regnal.messages.takeover import BeatsBegun, StandbysHeard
 from regnal.messages.timers import TimerFired
 
 
-def handle(manager: SyncManager, envelope: Envelope[Message]) -> Step[SyncManager]:
+def handle(
+    before: SyncManager, manager: SyncManager, envelope: Envelope[Message]
+) -> Step[SyncManager]:
     """One message; see RULES."""
-    known = learn(manager, envelope)
+    known = learn(before, manager, envelope.message, envelope.at)
     step = _with_takeovers(first_that_applies(RULES, known, envelope.at), envelope.at)
     state = replace(
         step.state, look_due=False, watch_due=False, read_due=False, is_found=False

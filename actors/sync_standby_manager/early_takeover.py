@@ -131,7 +131,10 @@ def _has_stepped_down(manager: SyncManager, now: Instant) -> bool:
     """Whether PostgreSQL has ended for want of a lease, and is on its way to be a standby,
     which may take long."""
     until, settings = manager.lease.until, manager.settings
-    if manager.intent != "follow_leader" or manager.phase in ("primary", "stopping"):
+    if manager.intent_kind != "follow_leader" or manager.phase in (
+        "primary",
+        "stopping",
+    ):
         return False
     if until is None or settings is None or not manager.takeover.may_be_taken:
         return False

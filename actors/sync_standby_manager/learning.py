@@ -1,6 +1,5 @@
 """How the manager of synchronous standbys learns; nothing is decided here."""
 
-from regnal.actors.facts import know
 from regnal.actors.known.lease import BEGINS_OR_ENDS, LEASE_HEARS
 from regnal.actors.known.standby_names import (
     NOBODY,
@@ -26,7 +25,6 @@ from regnal.messages.cluster import (
     StoreWentBack,
     SyncState,
 )
-from regnal.messages.envelope import Envelope
 from regnal.messages.frozen import replace
 from regnal.messages.lease import LeaderAcquired
 from regnal.messages.operations import PhaseChanged
@@ -65,19 +63,12 @@ RETURNS_WITHIN: Seconds = 30.0
 """What shared a standby's name, and was ended, connects again by then, if it does."""
 
 
-def learn(manager: SyncManager, envelope: Envelope[Message]) -> SyncManager:
-    """The manager after the message, before any rule looks at it."""
-    message = envelope.message
-    if isinstance(message, ClusterObserved) and _is_late(message.view, manager.cluster):
-        return manager
-    if manager.postmaster.is_late(message):
-        return manager
-    return _learn(manager, know(manager, message), message, envelope.at)
-
-
-def _learn(
+def learn(
     before: SyncManager, manager: SyncManager, message: Message, now: Instant
 ) -> SyncManager:
+    """The manager after the message, before any rule looks at it."""
+    if before.postmaster.is_late(message):
+        return manager
     if isinstance(message, LEASE_HEARS):
         if isinstance(message, BEGINS_OR_ENDS):
             manager = _with_another_lease(manager, message)
@@ -87,10 +78,8 @@ def _learn(
         case ConfigurationApplied():
             return replace(manager, is_catching_up=False)
         case StoreWentBack() if manager.cluster is not None:
-            # What it shows from now on is older, and holds.
-            forgotten = manager.cluster.model_copy(update={"position": None})
-            return replace(manager, cluster=forgotten, store_went_back=True)
-        case ClusterObserved():
+            return replace(manager, store_went_back=True)
+        case ClusterObserved(view=view) if view is manager.cluster:  # else it is late
             known = _noted_takeover(_learn_cluster(before.cluster, manager, now))
             if known.takeover.asked_at is None:
                 return known
@@ -135,16 +124,6 @@ def _with_another_lease(manager: SyncManager, message: Message) -> SyncManager:
         promotion=Promotion() if is_due else None,
         takeover=replace(manager.takeover, first=()),
     )
-
-
-def _is_late(view: ClusterView, known: ClusterView | None) -> bool:
-    """Whether something is missing in it that we know already.  The store's bridge tells no
-    such view; the law of `plan` would break by one, so that it does not rest on that."""
-    if known is None or known.position is None or view.position is None:
-        return False
-    if view.position.is_of_another_store(known.position):
-        return False
-    return view.position.is_behind(known.position)
 
 
 def _learn_cluster(
@@ -287,14 +266,12 @@ def _learn_of_the_promotion(
 ) -> SyncManager:
     """What was in force before counts from here: a standby has no position of its own to
     count from.  The key was claimed just before: nobody but our first standbys can take over."""
-    assert manager.postgres is not None
     promotion = manager.promotion
     is_certain = promotion is not None and promotion.lsn is not None
     names_members = manager.value is not None and manager.value.are_members
     may_be_taken = manager.first_standbys is not None
     return replace(
         manager,
-        postgres=manager.postgres.model_copy(update={"senders": ()}),
         since_lsn=lsn,
         doubtful=(NOBODY,) if names_members and not is_certain else manager.doubtful,
         ask_again_at=now,

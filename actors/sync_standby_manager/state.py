@@ -196,7 +196,7 @@ class SyncManager(Facts):
         """Whether it is being stopped on purpose, as in a switchover, or has been: who may
         take over from it still may, should its host be lost meanwhile."""
         if self.phase == "starting":
-            return self.has_lease and self.intent == "follow_leader"
+            return self.has_lease and self.intent_kind == "follow_leader"
         return self.has_lease and self.phase in ("checkpointing", "stopping", "stopped")
 
     @property

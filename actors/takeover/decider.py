@@ -26,7 +26,9 @@ from regnal.messages.takeover import (
 from regnal.messages.timers import TimerFired
 
 
-def handle(known: Takeover, envelope: Envelope[Message]) -> Step[Takeover]:
+def handle(
+    before: Takeover, known: Takeover, envelope: Envelope[Message]
+) -> Step[Takeover]:
     return all_that_apply(RULES, learn(known, envelope.message), envelope.at)
 
 

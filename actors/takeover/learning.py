@@ -1,6 +1,5 @@
 """How a standby learns of its leader's silence; nothing is decided here."""
 
-from regnal.actors.facts import know
 from regnal.actors.known.upstreams import host_and_port
 from regnal.actors.takeover.state import Promise, Stream, Takeover
 from regnal.messages.base import Message
@@ -19,8 +18,7 @@ from regnal.messages.takeover import (
 )
 
 
-def learn(before: Takeover, message: Message) -> Takeover:
-    known = know(before, message)
+def learn(known: Takeover, message: Message) -> Takeover:
     match message:
         case PhaseChanged(phase=phase):
             return _learn_phase(known, phase)

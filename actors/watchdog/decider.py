@@ -63,9 +63,11 @@ from regnal.messages.probes import FailsafeAnswered
 from regnal.messages.settings import ConfigurationApplied
 
 
-def handle(watchdog: Watchdog, envelope: Envelope[Message]) -> Step[Watchdog]:
+def handle(
+    before: Watchdog, watchdog: Watchdog, envelope: Envelope[Message]
+) -> Step[Watchdog]:
     """One message; see RULES."""
-    step = all_that_apply(RULES, learn(watchdog, envelope), envelope.at)
+    step = all_that_apply(RULES, learn(before, watchdog, envelope), envelope.at)
     state = replace(step.state, prolonged=False)
     if all(message.routine for message in step.said):
         return Step(state, step.said, step.rule)

@@ -2,7 +2,6 @@
 
 from typing import Literal
 
-from regnal.actors.facts import know
 from regnal.actors.known.lease import prolonged_by_all
 from regnal.actors.watchdog.state import Watchdog
 from regnal.messages.base import Instant, Message, Seconds
@@ -45,9 +44,11 @@ FAILED_FOR: Seconds = 60
 a member that takes the lease and has to give it back keeps the others from leading."""
 
 
-def learn(watchdog: Watchdog, envelope: Envelope[Message]) -> Watchdog:
+def learn(
+    before: Watchdog, watchdog: Watchdog, envelope: Envelope[Message]
+) -> Watchdog:
     """The watchdog after the message, before any rule looks at it."""
-    known = _learn(watchdog, know(watchdog, envelope.message), envelope)
+    known = _learn(before, watchdog, envelope)
     return replace(known, leaderless_since=_leaderless_since(known, envelope.at))
 
 

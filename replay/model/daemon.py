@@ -11,6 +11,7 @@ from typing import Any, NamedTuple, TypeVar
 
 from regnal.actors.dcs_watcher.decider import DCS_WATCHER
 from regnal.actors.election.table import ELECTION
+from regnal.actors.facts import Facts
 from regnal.actors.hearers import Hearers
 from regnal.actors.member import Member, hear, started
 from regnal.actors.postgres_supervisor.decider import POSTGRES_SUPERVISOR
@@ -46,6 +47,7 @@ STAMP = HybridTime(0, 0, "model")
 class Mind(NamedTuple):
     """All that a daemon knows."""
 
+    facts: Facts
     states: tuple[Any, ...]
     """Of its deciders, in their order."""
 
@@ -84,8 +86,8 @@ class Daemons:
         """Actor and rule: which of them the exploration has reached."""
 
     def new(self, member: MemberName) -> Token[Mind]:
-        states = started(self._hearers, member).states
-        return self._tokens.of(Mind(tuple(states.values()), (), ()))
+        _, facts, states = started(self._hearers, member)
+        return self._tokens.of(Mind(facts, tuple(states.values()), (), ()))
 
     def hear(self, mind: Token[Mind], message: Token[Message]) -> Heard:
         """A bridge says something; what the daemon then orders."""
@@ -106,9 +108,10 @@ class Daemons:
         key = mind, seconds
         known = self._later.get(key)
         if known is None:
-            states, mailbox, timers = mind.value
+            facts, states, mailbox, timers = mind.value
             known = self._later[key] = self._tokens.of(
                 Mind(
+                    moved(facts, seconds),
                     moved(states, seconds),
                     moved(mailbox, seconds),
                     tuple((name, max(0, due - seconds)) for name, due in timers),
@@ -167,7 +170,7 @@ class Daemons:
             message=mind.mailbox[0],
         )
         states = dict(zip(self._hearers.deciders, mind.states, strict=True))
-        _, turns = hear(Member(self._hearers, states), envelope)
+        member, turns = hear(Member(self._hearers, mind.facts, states), envelope)
         said: list[Message] = []
         for turn in turns:
             step = turn.taken()
@@ -180,7 +183,8 @@ class Daemons:
                     rules.append((turn.actor, step.rule))
         timers = _timers_after(mind.timers, said)
         others = [one for one in said if not isinstance(one, SetTimer | CancelTimer)]
-        return Mind(tuple(states.values()), mind.mailbox[1:], timers), others
+        facts = moved(member.facts, 0)
+        return Mind(facts, tuple(states.values()), mind.mailbox[1:], timers), others
 
 
 def _timers_after(

@@ -6,9 +6,11 @@ from typing import Any
 
 from pydantic_core import PydanticSerializationError
 
+from regnal.actors.facts import names_handed_to
 from regnal.actors.step import Decider
 from regnal.journal.decoding import adapter_of
 from regnal.journal.encoding import json_bytes, plain
+from regnal.journal.former_states import has_shared_facts
 from regnal.messages.frozen import frozen
 
 NOT_THERE = "(not there)"
@@ -66,11 +68,17 @@ def state_changes(
     decider: Decider[Any], written: Mapping[str, Any], recorded: Any, replayed: Any
 ) -> tuple[Changed, ...]:
     """Between a recorded state and ours.  What an actor remembers only since is not in
-    the state as it was `written`, and no difference."""
+    the state as it was `written`, and no difference; nor are facts of which it did not hear
+    then."""
     if recorded == replayed:
         return ()
     found = changes(state_json(decider, recorded), state_json(decider, replayed))
-    return tuple(one for one in found if _is_in(written, one))
+    unheard = () if has_shared_facts(written) else names_handed_to(decider.state)
+    return tuple(
+        one
+        for one in found
+        if _is_in(written, one) and one.path.partition(".")[0] not in unheard
+    )
 
 
 def _is_in(written: Any, changed: Changed) -> bool:

@@ -15,7 +15,7 @@ from typing import Any, NamedTuple, TypeAlias
 from regnal.actors.member import take_turn
 from regnal.actors.step import Decider, Step
 from regnal.journal.chain_check import Damage
-from regnal.journal.decoding import Undecodable, state_of
+from regnal.journal.decoding import Undecodable, made_whole, state_of
 from regnal.journal.places import RecordNumber
 from regnal.journal.reader import EVERYTHING, Record, Window, scan
 from regnal.messages.base import Bytes, Message
@@ -88,9 +88,13 @@ class Player:
 
         self.hearing = Hearing(deciders)
         self._deciders = {decider.name: decider for decider in deciders}
+        self._snapshot: Record | None = None
+        """The last one."""
 
     def take(self, item: Record | Damage) -> Iterator[Played]:
         """One record, or the damage met in its place."""
+        if isinstance(item, Record) and item.kind == "snapshot":
+            item = self._snapshot = made_whole(item, self._snapshot)
         for event in self.hearing.take(item):
             yield from self._play(event)
 
@@ -138,16 +142,15 @@ class Player:
                 yield Passed(actor, event.recorded.record)
             return
         before = self.states[actor]
-        _, step, error = take_turn(self._deciders[actor], before, envelope)
-        if step is not None:
-            self.states[actor] = step.state
+        turn = take_turn(self._deciders[actor], before, envelope)
+        self.states[actor] = turn.state
         yield Replayed(
             actor=actor,
             heard=envelope,
             record=event.record,
             before=before,
-            step=step,
-            error=error,
+            step=turn.step,
+            error=turn.error,
             recorded=event.recorded,
             is_doubtful=event.is_doubtful,
         )

@@ -402,10 +402,9 @@ class Rerun:
         return self.outside.heard(recorded, self.moment(recorded.at))
 
     def _hear(self, actor: PartName, envelope: Envelope[Message]) -> Step[Any] | None:
-        step = take_turn(self._deciders[actor], self.states[actor], envelope).step
-        if step is not None:
-            self.states[actor] = step.state
-        return step
+        turn = take_turn(self._deciders[actor], self.states[actor], envelope)
+        self.states[actor] = turn.state
+        return turn.step
 
     def _hear_again(
         self,

@@ -3,6 +3,8 @@
 from dataclasses import dataclass, field, replace
 from typing import Any, Generic, TypeVar
 
+from regnal.actors.facts import OF_THE_FACTS
+from regnal.actors.member import take_turn
 from regnal.actors.step import Decider, Step
 from regnal.messages.base import Instant, Message, Seconds
 from regnal.messages.cluster import (
@@ -221,6 +223,11 @@ def envelope(message: M, at: Instant = 100.0, name: str = "pg1") -> Envelope[M]:
     )
 
 
+def turn_of(decider: Decider[S], state: S, heard: Envelope[Message]) -> Step[S]:
+    """What the actor does in its turn."""
+    return take_turn(decider, state, heard).taken()
+
+
 @dataclass(frozen=True)
 class Told(Generic[S]):
     """A decider that has heard some messages, and what it said to the last one."""
@@ -247,8 +254,8 @@ class Told(Generic[S]):
         """Hear them one after the other, all at `at` (or at the time of before)."""
         told = self if at is None else replace(self, at=at)
         for message in messages:
-            assert type(message) in self.decider.hears, type(message)
-            step = self.decider.handle(told.state, envelope(message, told.at))
+            assert type(message) in (*self.decider.hears, *OF_THE_FACTS), type(message)
+            step = turn_of(self.decider, told.state, envelope(message, told.at))
             told = replace(told, step=step, said_before=told.said_before + told.said)
         return told
 

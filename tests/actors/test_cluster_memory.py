@@ -18,7 +18,7 @@ from regnal.messages.cluster import (
     SyncState,
 )
 from regnal.messages.memory import ClusterRecalled, KeepClusterMemory
-from tests.actors.builders import configured, envelope, member, view
+from tests.actors.builders import configured, envelope, member, turn_of, view
 
 
 def sync(leader: str, *standbys: str, revision: int) -> SyncState:
@@ -154,32 +154,32 @@ def test_another_cluster_of_that_name_is_another_cluster() -> None:
 
 
 def test_what_is_worth_it_is_kept_once() -> None:
-    keeper = CLUSTER_KEEPER.handle(
-        CLUSTER_KEEPER.initial("a"), envelope(configured(), 1.0)
+    keeper = turn_of(
+        CLUSTER_KEEPER, CLUSTER_KEEPER.initial("a"), envelope(configured(), 1.0)
     ).state
-    first = CLUSTER_KEEPER.handle(keeper, envelope(ClusterObserved(view=NOW), 2.0))
+    first = turn_of(CLUSTER_KEEPER, keeper, envelope(ClusterObserved(view=NOW), 2.0))
     (kept,) = first.said
     assert isinstance(kept, KeepClusterMemory)
     assert [one.name for one in kept.view.members] == ["a", "b", "c"]
     assert kept.view.sync == NOW.sync
     assert (
-        CLUSTER_KEEPER.handle(
-            first.state, envelope(ClusterObserved(view=NOW), 3.0)
+        turn_of(
+            CLUSTER_KEEPER, first.state, envelope(ClusterObserved(view=NOW), 3.0)
         ).said
         == ()
     )
     assert (
-        CLUSTER_KEEPER.handle(
-            first.state, envelope(ClusterObserved(view=EMPTY), 4.0)
+        turn_of(
+            CLUSTER_KEEPER, first.state, envelope(ClusterObserved(view=EMPTY), 4.0)
         ).said
         == ()
     )
-    again = CLUSTER_KEEPER.handle(
-        keeper, envelope(ClusterRecalled(view=kept.view), 1.0)
+    again = turn_of(
+        CLUSTER_KEEPER, keeper, envelope(ClusterRecalled(view=kept.view), 1.0)
     )
     assert (
-        CLUSTER_KEEPER.handle(
-            again.state, envelope(ClusterObserved(view=NOW), 2.0)
+        turn_of(
+            CLUSTER_KEEPER, again.state, envelope(ClusterObserved(view=NOW), 2.0)
         ).said
         == ()
     )

@@ -4,6 +4,12 @@ import pytest
 
 from regnal.actors.facts import Facts, know
 from regnal.messages.base import Message
+from regnal.messages.cluster import (
+    StoreAnswered,
+    StorePosition,
+    StoreUnreachable,
+    StoreWentBack,
+)
 from regnal.messages.lease import (
     LeaderHandedOver,
     LeaderReleased,
@@ -23,7 +29,7 @@ from tests.actors.builders import acquired, configured, phase, primary, seen, st
 def known(*messages: Message) -> Facts:
     facts = Facts("pg1")
     for message in messages:
-        facts = know(facts, message)
+        facts = know(facts, message, 100.0)
     return facts
 
 
@@ -70,8 +76,8 @@ def test_the_late_end_of_a_postmaster_says_nothing_of_the_next():
         )
         for pid in (1, 2)
     )
-    assert know(before, late) is before
-    assert know(before, own).runs == "absent"
+    assert know(before, late, 100.0) is before
+    assert know(before, own, 100.0).runs == "absent"
 
 
 def test_a_promotion_is_known_before_postgresql_is_observed_again():
@@ -98,3 +104,25 @@ def test_the_last_leader_is_remembered_while_nobody_leads():
 )
 def test_what_runs_is_known_from_whoever_tells_it(message, server):
     assert known(message).runs == server
+
+
+def at(revision: int, leader: str):
+    return seen("pg1", "pg2", leader=leader, position=StorePosition(revision=revision))
+
+
+def test_a_view_that_is_late_tells_nothing():
+    assert known(at(9, "pg2"), at(8, "pg1")).leader == "pg2"
+
+
+def test_an_older_view_holds_once_the_store_is_known_to_have_gone_back():
+    newer, older = at(9, "pg2"), at(8, "pg1")
+    went_back = StoreWentBack(before=newer.view.position, now=older.view.position)
+    assert known(newer, went_back, older).leader == "pg1"
+
+
+def test_the_store_is_lost_from_its_first_silence_until_it_answers():
+    silence = StoreUnreachable(error="timed out", unanswered_for=1.0)
+    lost = know(known(silence), silence, 105.0)
+    assert lost.store_lost_at == 100.0
+    assert know(lost, StoreAnswered(), 106.0).store_lost_at is None
+    assert know(lost, seen("pg1"), 106.0).store_lost_at is None

@@ -77,7 +77,7 @@ TOY = Decider(
     hears=(TimerFired, LeaderRenewed, StoreAnswered, StoreUnreachable, LeaderReleased),
     state=Memory,
     initial=lambda member: Memory(),
-    handle=remember,
+    handle=lambda before, memory, envelope: remember(memory, envelope),
 )
 
 

@@ -18,6 +18,7 @@ from regnal.journal.entries import number_of
 from regnal.journal.reader import Record
 from regnal.messages.base import Message
 from regnal.messages.envelope import Envelope
+from tests.actors.builders import turn_of
 
 S = TypeVar("S")
 
@@ -58,7 +59,7 @@ class Replay(Generic[S]):
         """The state when it has heard what is on its way."""
         state = self.state
         for envelope in self._waiting:
-            state = self._decider.handle(state, envelope).state
+            state = turn_of(self._decider, state, envelope).state
         return state
 
     def _take_snapshot(self, record: Record) -> None:
@@ -84,7 +85,7 @@ class Replay(Generic[S]):
         while True:
             assert self._waiting, f"{taken.heard} is not in the journal"
             envelope = self._waiting.popleft()
-            step = self._decider.handle(self.state, envelope)
+            step = turn_of(self._decider, self.state, envelope)
             self.state = step.state
             self._heard = number_of(envelope.id)
             if envelope.id == taken.heard:

@@ -15,6 +15,7 @@ from regnal.journal.entries import Learned
 from regnal.journal.reader import Record
 from regnal.messages.envelope import Envelope, HybridTime
 from regnal.messages.vocabulary import VOCABULARY
+from tests.actors.builders import turn_of
 from tests.examples import examples
 from tests.journal.words import models
 
@@ -51,7 +52,7 @@ def test_a_state_comes_back_as_it_was(
             message=message,
         )
         try:
-            state = decider.handle(state, envelope).state
+            state = turn_of(decider, state, envelope).state
         except (ArithmeticError, AssertionError, LookupError, TypeError, ValueError):
             return  # nonsense that no bridge says
         assert restored(decider, state) == state

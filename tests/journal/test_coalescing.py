@@ -26,6 +26,7 @@ from regnal.messages.cluster import StoreAnswered
 from regnal.messages.envelope import Envelope
 from regnal.messages.lease import LeaderRenewed, RenewLeader
 from regnal.messages.timers import TimerFired
+from tests.actors.builders import turn_of
 from tests.examples import examples, usually
 from tests.journal.builders import IDENTITY, TOY, FakeTime, Memory, records
 from tests.journal.replaying import Replay
@@ -38,7 +39,7 @@ class Heard:
     deadline: Instant = 0.0
 
 
-def listen(heard: Heard, envelope: Envelope[Message]) -> Step[Heard]:
+def listen(before: Heard, heard: Heard, envelope: Envelope[Message]) -> Step[Heard]:
     """Speaks up (without effect) when it hears something else than before."""
     assert isinstance(envelope.message, RenewLeader)
     now = Heard(envelope.message.deadline)
@@ -84,7 +85,7 @@ class Story:
         """The election hears one message."""
         if self.for_election:
             heard = self.for_election.popleft()
-            step = TOY.handle(self.election, heard)
+            step = turn_of(TOY, self.election, heard)
             self.election = step.state
             self._record("election", heard, step)
 
@@ -92,7 +93,7 @@ class Story:
         """The listener hears one message."""
         if self.for_listener:
             heard = self.for_listener.popleft()
-            step = listen(self.listener, heard)
+            step = turn_of(LISTENER, self.listener, heard)
             self.listener = step.state
             self._record("listener", heard, step)
 
@@ -145,9 +146,9 @@ class Story:
         """The states when everybody has heard everything that is said."""
         election, listener = self.election, self.listener
         for envelope in self.for_election:
-            election = TOY.handle(election, envelope).state
+            election = turn_of(TOY, election, envelope).state
         for envelope in self.for_listener:
-            listener = listen(listener, envelope).state
+            listener = turn_of(LISTENER, listener, envelope).state
         return election, listener
 
     def read(self) -> list[Record]:

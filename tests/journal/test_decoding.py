@@ -117,7 +117,7 @@ def test_a_state_without_what_has_to_be_known_is_not_read() -> None:
         hears=(),
         state=Strict,
         initial=lambda member: Strict(0.0),
-        handle=lambda state, envelope: Step(state),
+        handle=lambda before, state, envelope: Step(state),
     )
     with pytest.raises(Undecodable, match="differs in since"):
         state_of(record(kind="snapshot", actor="toy", state={}), strict)

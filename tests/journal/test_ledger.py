@@ -151,7 +151,7 @@ def test_large_states_are_not_written_anew_for_each_little_that_is_left_out(
         hears=(LeaderRenewed,),
         state=Large,
         initial=lambda member: Large(),
-        handle=lambda state, heard: Step(state),
+        handle=lambda before, state, heard: Step(state),
     )
     time = FakeTime()
     stamper = Stamper("pg1", 1, time.clocks)

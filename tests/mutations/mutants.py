@@ -8,6 +8,7 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Any
 
+from regnal.actors import member
 from regnal.actors.election import creation as election_creation
 from regnal.actors.election import following as election_following
 from regnal.actors.election import learning as election_learning
@@ -19,6 +20,7 @@ from regnal.actors.election import reading as election_reading
 from regnal.actors.election import starting as election_starting
 from regnal.actors.election import table as election
 from regnal.actors.election.state import Election
+from regnal.actors.facts import Facts
 from regnal.actors.known import candidates, postmaster
 from regnal.actors.postgres_supervisor import decider as postgres_supervisor
 from regnal.actors.postgres_supervisor import learning as supervisor_learning
@@ -93,6 +95,22 @@ def _heard_as(other: Callable[[Election, Message, Instant], Message]) -> Patch:
     return Patch(election_learning, "learn_of_lease", become)
 
 
+def _all_hear(other: Callable[[Facts, Message, Instant], Message]) -> tuple[Patch, ...]:
+    """The facts and every actor take one message for another."""
+
+    def knowing(know: Any) -> Any:
+        return lambda known, message, now: know(known, other(known, message, now), now)
+
+    def turning(turn: Any) -> Any:
+        def taken(decider: Any, state: Any, news: Any, heard: Any) -> Any:
+            message = other(state, heard.message, heard.at)
+            return turn(decider, state, news, replace(heard, message=message))
+
+        return taken
+
+    return Patch(member, "know", knowing), Patch(member, "_turn", turning)
+
+
 # Law 1 and 3: the lock.
 
 
@@ -110,16 +128,11 @@ def _promote_without_the_lease(
     )
 
 
-def _refusal_is_a_yes(learn: Any) -> Any:
+def _refusal_is_a_yes(known: Facts, message: Message, now: Instant) -> Message:
     """Whoever asked for the lease is told that it got it."""
-
-    def granted(state: Any, *arguments: Any) -> Any:
-        message, now = _message_and_now(arguments)
-        if isinstance(message, LeaseRefused) and message.action == "acquire":
-            message = LeaderAcquired(member=state.member, valid_until=now + 20)
-        return _again(learn, state, arguments, message)
-
-    return granted
+    if isinstance(message, LeaseRefused) and message.action == "acquire":
+        return LeaderAcquired(member=known.member, valid_until=now + 20)
+    return message
 
 
 def _silence_is_a_yes(view: Election, message: Message, now: Instant) -> Message:
@@ -128,28 +141,11 @@ def _silence_is_a_yes(view: Election, message: Message, now: Instant) -> Message
     return message
 
 
-def _count_from_the_answer(learn: Any) -> Any:
+def _count_from_the_answer(known: Facts, message: Message, now: Instant) -> Message:
     """The lease is taken to begin when the answer comes."""
-
-    def later(state: Any, *arguments: Any) -> Any:
-        message, now = _message_and_now(arguments)
-        if isinstance(message, LeaderAcquired | LeaderRenewed):
-            message = message.model_copy(update={"valid_until": now + 20})
-        return _again(learn, state, arguments, message)
-
-    return later
-
-
-def _message_and_now(arguments: tuple[Any, ...]) -> tuple[Message, Instant]:
-    if len(arguments) == 2:
-        return arguments[0], arguments[1]
-    return arguments[0].message, arguments[0].at
-
-
-def _again(learn: Any, state: Any, arguments: tuple[Any, ...], message: Message) -> Any:
-    if len(arguments) == 2:
-        return learn(state, message, arguments[1])
-    return learn(state, replace(arguments[0], message=message))
+    if isinstance(message, LeaderAcquired | LeaderRenewed):
+        return message.model_copy(update={"valid_until": now + 20})
+    return message
 
 
 def _start_again_without_the_lease(
@@ -351,10 +347,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         "take a refusal of the lease for a yes",
-        (
-            Patch(election_learning, "learn_of_lease", _refusal_is_a_yes),
-            Patch(watchdog, "learn", _refusal_is_a_yes),
-        ),
+        _all_hear(_refusal_is_a_yes),
         _only(ASYNCHRONOUS, "late_request", members=3, symmetric=False),
         begins="leaderless",
     ),
@@ -365,10 +358,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         "count the lease from the answer",
-        (
-            Patch(election_learning, "learn_of_lease", _count_from_the_answer),
-            Patch(watchdog, "learn", _count_from_the_answer),
-        ),
+        _all_hear(_count_from_the_answer),
         _only(ASYNCHRONOUS, "late_request", "cut_from_store", faults=2),
     ),
     Mutant(

@@ -398,7 +398,7 @@ def test_a_synchronous_standby_that_leaves_says_so() -> None:
 
 def test_who_was_promoted_before_it_left_does_not_leave() -> None:
     told = STANDBY.hear(LeaveAnnounced(), phase("promoting", "standby"), PROMOTED)
-    assert not told.state.own.asks_to_be_replaced
+    assert not told.state.asks_to_be_replaced
 
 
 def test_the_last_word_is_that_postgres_is_stopped() -> None:

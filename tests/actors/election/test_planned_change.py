@@ -128,7 +128,7 @@ def scheduled(given: Election, late: float, text: str | None = None) -> Election
     )
     clustered = with_cluster(given, failover=wanted)
     assert clustered.cluster is not None
-    known = learn(given, envelope(ClusterObserved(view=clustered.cluster), NOW))
+    known = learn(given, given, envelope(ClusterObserved(view=clustered.cluster), NOW))
     return replace(known, race=replace(known.race, peers_at=given.race.peers_at))
 
 
@@ -678,9 +678,9 @@ def test_who_could_take_over_is_asked_after_the_request() -> None:
     )
     before = replace(fresh, cluster=PROBED.cluster)
     assert WANTED.cluster is not None
-    known = learn(before, envelope(ClusterObserved(view=WANTED.cluster), NOW))
+    known = learn(before, before, envelope(ClusterObserved(view=WANTED.cluster), NOW))
     assert not known.peers_are_fresh(NOW)
-    again = learn(fresh, envelope(ClusterObserved(view=WANTED.cluster), NOW))
+    again = learn(fresh, fresh, envelope(ClusterObserved(view=WANTED.cluster), NOW))
     assert again.peers_are_fresh(NOW)
 
 
@@ -697,4 +697,6 @@ def test_a_member_whose_clock_is_hours_ahead_does_not_hurry_our_schedule() -> No
         hlc=replace(ordinary.hlc, wall_us=ordinary.hlc.wall_us + hours_us),
         ahead_us=hours_us,
     )
-    assert learn(PROBED, follows).requests.schedule_at == pytest.approx(NOW + 20)
+    assert learn(PROBED, PROBED, follows).requests.schedule_at == pytest.approx(
+        NOW + 20
+    )

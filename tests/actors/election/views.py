@@ -25,6 +25,7 @@ from tests.actors.builders import (
     sender,
     settings,
     standby,
+    turn_of,
     view,
 )
 from tests.actors.operator_model import control
@@ -182,7 +183,7 @@ def stopped_at(lsn: int) -> ControlData:
 
 
 def decide(given: Election, when: Message = WAKE, at: Instant = NOW) -> Step[Election]:
-    return ELECTION.handle(given, envelope(when, at))
+    return turn_of(ELECTION, given, envelope(when, at))
 
 
 Expected = Message | type[Message]

@@ -2,6 +2,7 @@
 
 import pytest
 
+from regnal.actors.facts import handed, know
 from regnal.actors.known.own_member import OwnMember, learn
 from regnal.messages.base import Message
 from regnal.messages.daemon import ShutdownRequested
@@ -21,7 +22,7 @@ FULL = DiskRoom(path="/pgdata", free=0, size=1 << 30, free_files=None)
 def after(*heard: Message) -> OwnMember:
     own = OwnMember("pg1")
     for message in heard:
-        own = learn(own, message)
+        own = learn(own, handed(own, know(own, message, 0.0)), message)
     return own
 
 
@@ -37,7 +38,7 @@ def test_a_frozen_primary_is_not_taken_for_one_that_has_stopped() -> None:
     own = after(configured(), primary(), phase("primary"), FROZEN)
     assert own.shown_state == "running"
     assert own.trouble is not None
-    thawed = learn(own, ServiceObserved(silent_for=0.0, waits_for=None))
+    thawed = learn(own, own, ServiceObserved(silent_for=0.0, waits_for=None))
     assert thawed.trouble is None
 
 
@@ -70,5 +71,5 @@ def test_a_primary_has_last_words(why: Message, code: str) -> None:
     assert own.last_words is not None
     assert own.last_words.code == code
     started = PostgresStarted(role="primary", postmaster_pid=2)
-    assert learn(own, started).last_words is None
+    assert learn(own, own, started).last_words is None
     assert after(configured(), standby(), phase("standby"), why).last_words is None

@@ -11,7 +11,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from regnal.actors.dcs_watcher.decider import DCS_WATCHER
-from regnal.actors.deciders import DECIDERS
 from regnal.actors.election.table import ELECTION
 from regnal.actors.incidents.decider import INCIDENTS
 from regnal.actors.known.postmaster import Postmaster, heard_of
@@ -81,8 +80,7 @@ def leading(decider: Decider[Any]) -> Any:
         phase("primary"),
         primary(postmaster_pid=SECOND, synchronous_standby_names=""),
     )
-    heard = (one for one in messages if isinstance(one, decider.hears))
-    return begun(decider, *heard)
+    return begun(decider, *messages)
 
 
 @pytest.mark.parametrize("expected", [False, True])
@@ -91,22 +89,12 @@ def test_the_end_of_the_postmaster_before_changes_nothing(
     decider: Decider[Any], expected: bool
 ) -> None:
     """Law 1: what was started since runs on."""
-    told = leading(decider)
-    reminded = told.hear(renewed()) if type(renewed()) in decider.hears else told
+    reminded = leading(decider).hear(renewed())
 
     late = reminded.hear(ended(FIRST, expected=expected))
 
     assert late.state == reminded.state
     assert not [one for one in late.said if not one.routine]
-
-
-@pytest.mark.parametrize("decider", DECIDERS, ids=lambda decider: decider.name)
-def test_every_actor_that_hears_of_an_end_knows_whose(decider: Decider[Any]) -> None:
-    """By a start, or by what is observed right after it."""
-    if PostmasterExited not in decider.hears:
-        return
-    assert decider in (*HEARERS, INCIDENTS)
-    assert {PostgresStarted, PostgresObserved} & {*decider.hears}
 
 
 def test_an_end_that_is_told_late_is_an_incident_all_the_same() -> None:

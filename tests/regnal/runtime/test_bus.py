@@ -67,10 +67,10 @@ class Running:
         self.gate.open.set()
         self.bus.start()
 
-    def _fail(self, state: int, envelope: Envelope[Message]) -> Step[int]:
+    def _fail(self, before: int, state: int, envelope: Envelope[Message]) -> Step[int]:
         raise ValueError("by mistake")
 
-    def _keep(self, heard: int, envelope: Envelope[Message]) -> Step[int]:
+    def _keep(self, before: int, heard: int, envelope: Envelope[Message]) -> Step[int]:
         self.gate.entered.set()
         assert self.gate.open.wait(PATIENCE)
         self.got.append(envelope)

@@ -55,7 +55,7 @@ def knowing(*messages: Message) -> Election:
     """What election knows: pg2 leads, unless it has heard otherwise since."""
     election = Election("pg1")
     for message in (configured(), seen("pg1", "pg2", leader="pg2"), *messages):
-        election = know(election, message)
+        election = know(election, message, 100.0)
     return election
 
 

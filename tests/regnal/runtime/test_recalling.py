@@ -25,7 +25,7 @@ from regnal.messages.daemon import ShutdownRequested
 from regnal.messages.incidents import IncidentJudged, IncidentsRecalled
 from regnal.messages.lease import LeaderHandedOver, LeaderReleased
 from regnal.runtime.recalling import Here, recall
-from tests.actors.builders import acquired, configured, phase
+from tests.actors.builders import acquired, configured, phase, turn_of
 from tests.actors.incidents.stories import WAKE, acknowledged, exited, held_by, stalled
 from tests.examples import examples
 from tests.journal.builders import FakeTime
@@ -62,7 +62,7 @@ class Life:
             self.ledger.enter(message_entry(heard))
             if not isinstance(message, INCIDENTS.hears):
                 continue
-            step = INCIDENTS.handle(self.state, heard)
+            step = turn_of(INCIDENTS, self.state, heard)
             self.state = step.state
             said = [
                 self.stamper.envelope(m, said_by="incidents", cause=heard, trace=None)

@@ -23,7 +23,7 @@ from regnal.replay.model.values import (
     moved,
     renamed,
 )
-from tests.actors.builders import view
+from tests.actors.builders import turn_of, view
 from tests.actors.election.views import LEADER
 from tests.actors.election.views import NOW as LEADERS_NOW
 
@@ -83,7 +83,8 @@ def test_when_something_happens_makes_no_difference(
 
 
 def _heard(given: Election, message: Message, at: float) -> Election:
-    return ELECTION.handle(
+    return turn_of(
+        ELECTION,
         given,
         Envelope(
             id="", hlc=STAMP, at=at, said_by="", cause=None, trace=None, message=message

@@ -33,7 +33,7 @@ def verified(directory: Path, *deciders: Decider[Any]) -> Verification:
 
 def changed(handle: Any) -> Decider[Any]:
     """The toy actor, as somebody has changed it since."""
-    return replace(TOY, handle=handle)
+    return replace(TOY, handle=lambda before, memory, heard: handle(memory, heard))
 
 
 def test_a_journal_replays_to_the_same(tmp_path: Path) -> None:
@@ -146,7 +146,7 @@ def test_what_an_actor_remembers_only_since_is_no_difference(tmp_path: Path) -> 
     member.beat()
     member.ledger.close()
 
-    def other(memory: Newer, envelope: Envelope[Message]) -> Step[Newer]:
+    def other(before: Newer, memory: Newer, envelope: Envelope[Message]) -> Step[Newer]:
         old = Memory(memory.beat_at, memory.valid_until, memory.answers)
         step = remember(old, envelope)
         state = Newer(
@@ -175,7 +175,9 @@ def test_an_actor_that_the_daemon_did_not_have_is_not_compared(tmp_path: Path) -
     member.ledger.roll("size")
     member.ledger.close()
     chatterbox = replace(
-        TOY, name="chatterbox", handle=lambda state, heard: Step(state, rule="talk")
+        TOY,
+        name="chatterbox",
+        handle=lambda before, state, heard: Step(state, rule="talk"),
     )
     result = verified(tmp_path, TOY, chatterbox)
     assert result.is_same

@@ -1,6 +1,7 @@
 """Changes: what is refused, with which words, and what a change makes of the settings."""
 
 import json
+from dataclasses import replace
 
 import pytest
 
@@ -118,5 +119,5 @@ def test_an_actors_state_takes_other_settings_wherever_they_are() -> None:
     other = SETTINGS.model_copy(update={"ttl": 40})
     state = with_settings(REST.initial("pg1"), SETTINGS, other)
     assert state == REST.initial("pg1")
-    own = with_settings(state.own, None, SETTINGS)  # type: ignore[arg-type]
+    own = replace(state, settings=SETTINGS)
     assert with_settings(own, SETTINGS, other).settings == other

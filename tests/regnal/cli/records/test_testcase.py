@@ -83,8 +83,10 @@ def test_it_fails_with_a_diff_when_a_decider_is_changed(of_today: Path) -> None:
     pg2 = of_today.with_name("takeover") / "pg2"
     assert differences(pg2) == ""
 
-    def other(state: Election, heard: Envelope[Message]) -> Step[Election]:
-        step = ELECTION.handle(state, heard)
+    def other(
+        before: Election, state: Election, heard: Envelope[Message]
+    ) -> Step[Election]:
+        step = ELECTION.handle(before, state, heard)
         return replace(step, rule="dither") if step.rule == TAKEN else step
 
     changed = replace(ELECTION, handle=other)
