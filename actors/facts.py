@@ -17,7 +17,7 @@ from typing import Any, Literal, TypeVar
 
 from regnal.actors.known.lease import OF_THE_LEASE, OwnLease, lease_known
 from regnal.actors.known.postmaster import Postmaster, heard_of
-from regnal.messages.base import Instant, MemberName, Message
+from regnal.messages.base import Instant, MemberName, Message, Seconds
 from regnal.messages.cluster import (
     ClusterObserved,
     ClusterView,
@@ -26,6 +26,7 @@ from regnal.messages.cluster import (
     StoreUnreachable,
     StoreWentBack,
 )
+from regnal.messages.fencing import DisableWatchdog, WatchdogActivated, WatchdogFailed
 from regnal.messages.frozen import frozen, replace
 from regnal.messages.operations import Phase, PhaseChanged
 from regnal.messages.postgres import (
@@ -72,6 +73,9 @@ class Facts:
     intent_kind: str | None = None
     """Of what the supervisor carries out."""
 
+    watchdog_timeout: Seconds | None = None
+    """Of the hardware watchdog; None: none is active."""
+
     @property
     def has_lease(self) -> bool:
         return self.lease.is_ours
@@ -102,6 +106,9 @@ OF_THE_FACTS: tuple[type[Message], ...] = (
     PostgresPromoted,
     PostmasterExited,
     PhaseChanged,
+    WatchdogActivated,
+    WatchdogFailed,
+    DisableWatchdog,
 )
 """The messages that `know` learns from."""
 
@@ -128,6 +135,10 @@ def know(facts: Facts, message: Message, now: Instant) -> Facts:
         case PhaseChanged(phase=phase, intent=intent):
             runs = _SETTLED.get(phase, facts.runs)
             return replace(facts, phase=phase, intent_kind=intent, runs=runs)
+        case WatchdogActivated(timeout=timeout):
+            return replace(facts, watchdog_timeout=timeout)
+        case WatchdogFailed() | DisableWatchdog():
+            return replace(facts, watchdog_timeout=None)
         case _ if isinstance(message, OF_THE_LEASE):
             lease = lease_known(facts.lease, message, facts.settings)
             return replace(facts, lease=lease)

@@ -117,9 +117,13 @@ def _with_shared_facts(actor: PartName, state: Mapping[str, Any]) -> Mapping[str
                 ("name", "scope", "conn_url", "api_url", "version"), ""
             )
             found["settings"] = {**blank, "synchronous_mode": "on"}
+        case "election" if "device_timeout" in found.get("fencing", {}):
+            found["fencing"] = dict(found["fencing"])
+            found["watchdog_timeout"] = found["fencing"].pop("device_timeout")
         case "incidents":
             found["silent_since"] = found.get("store_lost_at")
         case "rest" if "own" in found:
+            found["watchdog_timeout"] = found.pop("device_timeout", None)
             found["served_lease"] = found.pop("lease", {})
             found["store_lost_at"] = 0.0 if found.pop("store_silent", False) else None
             found |= found.pop("own")

@@ -312,9 +312,6 @@ class Fencing:
     answer_by: Instant | None = None
     """When the answer must have come."""
 
-    device_timeout: Seconds | None = None
-    """Of the hardware watchdog; None: none is active."""
-
 
 @frozen
 class Service:

@@ -26,10 +26,7 @@ from regnal.messages.cluster import (
 from regnal.messages.daemon import ShutdownRequested
 from regnal.messages.envelope import Envelope
 from regnal.messages.fencing import (
-    DisableWatchdog,
     FencingJudged,
-    WatchdogActivated,
-    WatchdogFailed,
 )
 from regnal.messages.frozen import replace
 from regnal.messages.incidents import (
@@ -119,10 +116,6 @@ def _learn(
             return replace(view, takeover=replace(view.takeover, due=message))
         case FencingJudged(verdict=verdict, reason=reason):
             return _learn_of_fencing(view, verdict, reason)
-        case WatchdogActivated(timeout=timeout):
-            return replace(view, fencing=replace(view.fencing, device_timeout=timeout))
-        case WatchdogFailed() | DisableWatchdog():
-            return replace(view, fencing=replace(view.fencing, device_timeout=None))
         case RestartWanted(request=request, timeout=timeout):
             return replace(
                 view, requests=replace(view.requests, restart=Restart(request, timeout))

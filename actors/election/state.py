@@ -206,9 +206,7 @@ class Election(Facts):
     def margin(self) -> float:
         """Seconds before the end of the lease at which a primary steps down."""
         assert self.settings is not None
-        return step_down_lead(
-            self.settings, self.fencing.device_timeout, self.lease.ttl
-        )
+        return step_down_lead(self.settings, self.watchdog_timeout, self.lease.ttl)
 
     @property
     def last_moment(self) -> Instant | None:

@@ -16,10 +16,7 @@ from regnal.messages.cluster import (
 )
 from regnal.messages.envelope import Envelope
 from regnal.messages.fencing import (
-    DisableWatchdog,
     FencingJudged,
-    WatchdogActivated,
-    WatchdogFailed,
 )
 from regnal.messages.frozen import replace
 from regnal.messages.lease import (
@@ -70,10 +67,6 @@ def learn(before: Rest, rest: Rest, envelope: Envelope[Message]) -> Rest:
             return replace(beat, store_known=True)
         case FencingJudged(verdict=verdict):
             return replace(rest, watchdog_failed=verdict == "failed")
-        case WatchdogActivated(timeout=timeout):
-            return replace(rest, device_timeout=timeout)
-        case WatchdogFailed() | DisableWatchdog():
-            return replace(rest, device_timeout=None)
         case ConfigurationApplied():
             # A daemon that has just started is alive (P-REST-07).
             return replace(rest, heartbeat_at=rest.heartbeat_at or envelope.at)

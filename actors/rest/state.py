@@ -12,7 +12,6 @@ from regnal.messages.base import (
     JsonText,
     MemberName,
     RequestId,
-    Seconds,
     WallTime,
 )
 from regnal.messages.frozen import frozen
@@ -185,8 +184,6 @@ class Rest(OwnMember):
     """Whether what takes writes here could not be ended with the lease; of the peer's
     words the nearest, and by it other members pass over us."""
 
-    device_timeout: Seconds | None = None
-    """Of the hardware watchdog; None: none is active."""
     heartbeat_at: Instant = 0.0
     dcs_last_seen: int = 0
     """Unix time in seconds; 0: never."""
@@ -231,7 +228,7 @@ class Rest(OwnMember):
             return 0.0
         if settings is None or settings.paused or settings.is_standby_cluster:
             return self.lease_until
-        lead = step_down_lead(settings, self.device_timeout, self.served_lease.ttl)
+        lead = step_down_lead(settings, self.watchdog_timeout, self.served_lease.ttl)
         return self.lease_until - lead
 
     def leads(self, now: Instant) -> bool:

@@ -19,7 +19,7 @@ T = TypeVar("T")
 NOW = 1000.0
 """The instant at which everything happens."""
 
-SPANS = frozenset({"timeout", "device_timeout", "took"})
+SPANS = frozenset({"timeout", "device_timeout", "watchdog_timeout", "took"})
 """Floats in the states of deciders that are no instants."""
 
 MESSAGE_INSTANTS = frozenset(

@@ -53,7 +53,7 @@ from tests.actors.election.views import (
     with_settings,
 )
 
-WATCHED = replace(LEADER, fencing=replace(LEADER.fencing, device_timeout=25))
+WATCHED = replace(LEADER, watchdog_timeout=25)
 REFUSED = replace(
     LEADER, lease=replace(LEADER.lease, until=None, refused=True, disowned=True)
 )
