@@ -10,6 +10,7 @@ from typing import Any, Protocol
 
 import pykka
 
+from regnal.actors.facts import Facts
 from regnal.actors.member import Member, Turn, hear
 from regnal.messages.base import Message
 from regnal.messages.envelope import Envelope
@@ -23,7 +24,9 @@ class Outlet(Protocol):
         the journal has been told that this one is skipped."""
         ...
 
-    def carry_out(self, heard: Envelope[Message], turns: tuple[Turn, ...]) -> None:
+    def carry_out(
+        self, heard: Envelope[Message], facts: Facts, turns: tuple[Turn, ...]
+    ) -> None:
         """Record the turns, then send what was said in them.  Never raises: pykka would
         end the shell for good, and under `tell` nobody hears of it."""
         ...
@@ -49,4 +52,4 @@ class Shell(pykka.ThreadingActor):
         if self._outlet.is_superseded(envelope):
             return
         self._member, turns = hear(self._member, envelope)
-        self._outlet.carry_out(envelope, turns)
+        self._outlet.carry_out(envelope, self._member.facts, turns)

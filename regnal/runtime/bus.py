@@ -14,6 +14,7 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
+from regnal.actors.facts import Facts
 from regnal.actors.hearers import Hearers
 from regnal.actors.member import Turn, started
 from regnal.actors.shell import Outlet, Shell
@@ -62,6 +63,9 @@ class Bus(Outlet):
     def __init__(
         self, journal: JournalWriter, clocks: OtherClocks, hearers: Hearers
     ) -> None:
+        self.facts = Facts(journal.stamper.member)
+        """As of the last message that the member has heard; for any thread to read."""
+
         self._journal = journal
         self._stamper = journal.stamper
         self._clocks = clocks
@@ -140,7 +144,10 @@ class Bus(Outlet):
         self._waiting.popleft()
         return True
 
-    def carry_out(self, heard: Envelope[Message], turns: tuple[Turn, ...]) -> None:
+    def carry_out(
+        self, heard: Envelope[Message], facts: Facts, turns: tuple[Turn, ...]
+    ) -> None:
+        self.facts = facts
         spoken: list[_Recorded] = []
         for turn in turns:
             with self._held_against(turn.actor, heard):

@@ -199,7 +199,7 @@ class Daemon:
         """
         self._refuse_a_second_of_our_name()
         settle_the_process()
-        self._bus.listen(Narrator(self._settings.name))
+        self._bus.listen(Narrator(lambda: self._bus.facts))
         self._bus.on_broken_actor = self._demote_for_a_broken_actor
         self._bus.on_shutdown = self._process.end_in_order
         for bridge in self._bridges:

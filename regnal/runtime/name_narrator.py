@@ -18,13 +18,11 @@ class NameNarrator:
     """Tells each thing once, until it is another."""
 
     def __init__(self) -> None:
-        self._members: tuple[MemberName, ...] = ()
         self._look_alike: tuple[tuple[MemberName, ...], ...] = ()
         self._shared: Collection[str] = ()
 
     def see(self, view: ClusterView) -> None:
-        self._members = tuple(member.name for member in view.members)
-        found = look_alike(self._members)
+        found = look_alike(tuple(member.name for member in view.members))
         for group in found:
             if group not in self._look_alike:
                 logger.warning(
@@ -35,10 +33,10 @@ class NameNarrator:
                 )
         self._look_alike = found
 
-    def hear(self, status: PostgresStatus) -> None:
+    def hear(self, status: PostgresStatus, cluster: ClusterView | None) -> None:
         """What streams from our primary."""
         shared = strangers(status.senders)
-        for member in self._members:
+        for member in (one.name for one in cluster.members) if cluster else ():
             name = sender_key(member)
             if name not in shared or name in self._shared:
                 continue

@@ -10,11 +10,13 @@ what monitoring matches stands before it.
 """
 
 import logging
+from collections.abc import Callable
 
 from regnal.actors.election.data_directory import refuse_an_unusable_data_directory
 from regnal.actors.election.race import leave_the_race_to_a_better_one
 from regnal.actors.election.state import Election
 from regnal.actors.election.table import IDLE, RESULTS
+from regnal.actors.facts import Facts
 from regnal.actors.rest.restart import ACTIONS
 from regnal.actors.rule_list import names_of
 from regnal.actors.step import Step
@@ -35,7 +37,6 @@ from regnal.messages.postgres import (
 )
 from regnal.messages.probes import PeersProbed
 from regnal.messages.reasons import Reason
-from regnal.messages.settings import ConfigurationApplied, Settings
 from regnal.messages.timers import TimerFired
 from regnal.runtime.name_narrator import NameNarrator
 from regnal.runtime.peer_narrator import PeerNarrator
@@ -60,9 +61,8 @@ LEVELS = logging.getLevelNamesMapping()
 class Narrator:
     """A listener of the bus."""
 
-    def __init__(self, member: MemberName) -> None:
-        self._member = member
-        self._settings: Settings | None = None
+    def __init__(self, facts: Callable[[], Facts]) -> None:
+        self._facts = facts
         self._watchdog_trouble: Message | None = None
         self._last_rule = ""
         self._reason: object = None
@@ -85,17 +85,15 @@ class Narrator:
 
     def _look_into(self, message: Message) -> None:
         """What several messages tell together."""
-        is_synchronous = self._settings is not None and self._settings.is_synchronous
+        facts = self._facts()
         match message:
-            case ConfigurationApplied():
-                self._settings = message.settings
             case ClusterObserved(view=view):
                 self._peers.see(view)
-                if is_synchronous:
+                if facts.is_synchronous:
                     self._names.see(view)
             case PostgresObserved(status=status):
-                if is_synchronous and status.in_recovery is False:
-                    self._names.hear(status)
+                if facts.is_synchronous and status.in_recovery is False:
+                    self._names.hear(status, facts.cluster)
             case PeersProbed():
                 self._peers.hear(message)
 
@@ -116,7 +114,8 @@ class Narrator:
         """P-LOG-06: the troubles of a watchdog that is not required."""
         if not isinstance(message, WatchdogFailed | WatchdogNotUsable):
             return False
-        return self._settings is None or self._settings.watchdog_mode != "required"
+        settings = self._facts().settings
+        return settings is None or settings.watchdog_mode != "required"
 
     def _tell_of_election(
         self, heard: Envelope[Message], step: Step[object], knows: Election
@@ -129,7 +128,7 @@ class Narrator:
         ordered = [m for m in step.said if isinstance(m, Command) and not m.routine]
         if not decided and not ordered and not is_beat and rule not in AT_ONCE:
             return
-        reason = step.facts.get("reason") or self._verdict(step)
+        reason = step.facts.get("reason") or _verdict(step, knows.member)
         if reason is not None or rule != self._last_rule:
             self._reason = reason
         text = self._result(rule, knows)
@@ -137,22 +136,15 @@ class Narrator:
             return
         self._last_rule = rule
         if rule not in IDLE or not is_beat:
-            logger.info("Lock owner: %s; I am %s", knows.leader, self._member)
+            logger.info("Lock owner: %s; I am %s", knows.leader, knows.member)
         # The log puts fields behind the sentence, or into the members of a JSON line.
         fields = {} if rule in IDLE else {"rule": rule}
         logger.info("%s%s", "PAUSE: " if knows.paused else "", text, extra=fields)
 
-    def _verdict(self, step: Step[object]) -> Reason | None:
-        """On us, among the candidates of a race; None: there is none."""
-        candidates = step.facts.get("candidates")
-        if not isinstance(candidates, tuple):
-            return None
-        return next((c.verdict for c in candidates if c.member == self._member), None)
-
     def _result(self, rule: str, knows: Election) -> str:
         leader, is_down = knows.leader, knows.phase in ("absent", "stopped")
         values = {
-            "me": self._member,
+            "me": knows.member,
             "leader": leader,
             "kind": "standby leader" if knows.is_standby_cluster else "leader",
             "reason": self._reason,
@@ -163,13 +155,21 @@ class Narrator:
             return "DCS is not accessible"
         if knows.paused and rule in IDLE:
             if is_down or leader is None:
-                return f"no action. I am ({self._member})"
-            rule = "keep_leading" if leader == self._member else "keep_following"
+                return f"no action. I am ({knows.member})"
+            rule = "keep_leading" if leader == knows.member else "keep_following"
         if rule == "keep_following" and is_down:
-            return f"no action. I am ({self._member}), and postgres is not running"
-        if rule == "keep_following" and leader in (None, self._member):
-            return f"no action. I am ({self._member}), a secondary, and nobody leads"
+            return f"no action. I am ({knows.member}), and postgres is not running"
+        if rule == "keep_following" and leader in (None, knows.member):
+            return f"no action. I am ({knows.member}), a secondary, and nobody leads"
         return RESULTS.get(rule, rule.replace("_", " ")).format(**values)
+
+
+def _verdict(step: Step[object], member: MemberName) -> Reason | None:
+    """On it, among the candidates of a race; None: there is none."""
+    candidates = step.facts.get("candidates")
+    if not isinstance(candidates, tuple):
+        return None
+    return next((c.verdict for c in candidates if c.member == member), None)
 
 
 def _logger_of(message: Message) -> logging.Logger:

@@ -4,20 +4,15 @@ import json
 from collections.abc import Callable, Sequence
 from typing import Any
 
+from regnal.actors.facts import Facts
 from regnal.actors.rest.cluster import cluster_document
 from regnal.bridges.metric import Measured, Metric, Sample
 from regnal.journal.stamps import wall_text
 from regnal.messages.base import JsonText, MemberName, Message
-from regnal.messages.cluster import (
-    ClusterObserved,
-    ClusterView,
-    StoreAnswered,
-    StoreUnreachable,
-)
 from regnal.messages.envelope import Envelope, PartName
 from regnal.messages.observing import DaemonAnswer, DaemonsAsked
-from regnal.messages.postgres import PostgresObserved, PostgresStatus, PostmasterExited
-from regnal.messages.settings import ConfigurationApplied, Settings
+from regnal.messages.postgres import PostgresStatus
+from regnal.messages.settings import Settings
 
 SHOWN_INCIDENTS = 10
 
@@ -54,38 +49,22 @@ class ObservedSight:
     def __init__(
         self,
         settings: Settings,
+        facts: Callable[[], Facts],
         listed: Callable[[], Sequence[dict[str, Any]]],
         measured: Callable[[], Sequence[Measured]],
     ) -> None:
-        """`listed`: incidents, as `regnal explain --list -f json` has them.  `measured`:
+        """`settings` hold until the facts have others.  `listed`: incidents, as `regnal explain --list -f json` has them.  `measured`:
         more that there is to tell."""
-        self._settings = settings
+        self._first_settings = settings
+        self._facts = facts
         self._listed = listed
         self._measured = measured
-        self._view: ClusterView | None = None
-        self._store_answers = False
         self._daemons: tuple[DaemonAnswer, ...] = ()
-        self._postgres: PostgresStatus | None = None
 
     def hear(self, part: PartName, envelope: Envelope[Message], step: object) -> None:
         """See `regnal.runtime.bus.Listener`."""
-        match envelope.message:
-            case ClusterObserved(view=view):
-                self._view, self._store_answers = view, True
-            case StoreAnswered():
-                self._store_answers = True
-            case StoreUnreachable():
-                self._store_answers = False
-            case ConfigurationApplied(settings=settings):
-                self._settings = settings
-            case DaemonsAsked(daemons=daemons):
-                self._daemons = daemons
-            case PostgresObserved(status=status):
-                self._postgres = status
-            case PostmasterExited():
-                self._postgres = None
-            case _:
-                pass
+        if isinstance(envelope.message, DaemonsAsked):
+            self._daemons = envelope.message.daemons
 
     def overview(self) -> JsonText:
         return json.dumps(
@@ -96,7 +75,7 @@ class ObservedSight:
                 "own": self._own(),
                 "store_answers": self._store_answers,
                 "cluster": json.loads(self.cluster()),
-                "cluster_is_known": self._view is not None and self._store_answers,
+                "cluster_is_known": self._store_answers,
                 "answers": [
                     {
                         "name": one.name,
@@ -110,20 +89,21 @@ class ObservedSight:
         )
 
     def cluster(self) -> JsonText:
-        if self._view is None:
+        view = self._facts().cluster
+        if view is None:
             return json.dumps({"members": [], "scope": self._settings.scope})
-        return cluster_document(self._view, self._settings)
+        return cluster_document(view, self._settings)
 
     def incidents(self) -> JsonText:
         return json.dumps(self._incidents())
 
     def measured(self) -> Sequence[Measured]:
-        leader = self._view.leader_name if self._view is not None else None
-        members = self._view.members if self._view is not None else ()
+        facts, status = self._facts(), self._postgres
+        leader, members = facts.leader, facts.cluster.members if facts.cluster else ()
         listed = self._listed()
         weights = sorted({"outage", *(one["weight"] for one in listed)})
         outage = next((one for one in listed if one["outage"]), None)
-        accepts = self._postgres is not None and self._postgres.process == "accepting"
+        accepts = status is not None and status.is_accepting
         return (
             Measured(_LEADER, [_of(m.name, m.name == leader) for m in members]),
             Measured(
@@ -145,6 +125,25 @@ class ObservedSight:
             Measured(_LASTED, [Sample(outage["outage"] if outage else 0)]),
             *self._measured(),
         )
+
+    @property
+    def _settings(self) -> Settings:
+        return self._facts().settings or self._first_settings
+
+    @property
+    def _store_answers(self) -> bool:
+        facts = self._facts()
+        return facts.cluster is not None and facts.store_lost_at is None
+
+    @property
+    def _postgres(self) -> PostgresStatus | None:
+        """None: it was not observed, or has ended since."""
+        facts = self._facts()
+        status, ended = facts.postgres, facts.postmaster.former
+        has_ended = (
+            status is not None and ended is not None and status.postmaster_pid == ended
+        )
+        return None if has_ended else status
 
     def _own(self) -> dict[str, Any]:
         """PostgreSQL of this host, in the words of `GET /patroni`; without a role while it is

@@ -141,6 +141,7 @@ class Observer:
         incidents = ObservedIncidents(directory)
         sight = ObservedSight(
             effective.settings,
+            lambda: self._bus.facts,
             lambda: incidents.listed,
             lambda: measured((*self._publishers, *senders)),
         )

@@ -16,14 +16,14 @@ from regnal.messages.fencing import (
     WatchdogNotUsable,
 )
 from regnal.messages.reasons import because
-from regnal.runtime.narrator import Narrator
 from tests.actors.builders import BEAT, configured, envelope
+from tests.regnal.runtime.narrating import Narrating
 
 REASON = because("GUARD_FAILED", error="no memory")
 
 
 def lines(*messages: Message, mode: str = "automatic") -> None:
-    told = Narrator("pg1")
+    told = Narrating("pg1")
     told("configuration_files", envelope(configured(watchdog_mode=mode)), None)
     for message in messages:
         if isinstance(message, WatchdogNotUsable | FencingJudged):

@@ -14,8 +14,8 @@ from regnal.messages.host import (
     MailboxAge,
     StallNoticed,
 )
-from regnal.runtime.narrator import Narrator
 from tests.actors.builders import envelope
+from tests.regnal.runtime.narrating import Narrating
 
 STALLS = Path(__file__).parents[2] / "data" / "stalls"
 ACCOUNT = KernelAccount(ran=0.25, over=4.0, cpus=2)
@@ -76,7 +76,7 @@ def test_one_line_says_what_to_look_at(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     caplog.set_level(logging.INFO)
-    Narrator("pg1")("host", envelope(message), None)
+    Narrating("pg1")("host", envelope(message), None)
     (line,) = caplog.records
     assert line.name == "regnal.runtime.host_narrator"
     assert line.levelno == level

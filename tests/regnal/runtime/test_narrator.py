@@ -33,8 +33,8 @@ from regnal.messages.postgres import ObservePostgres
 from regnal.messages.probes import PeersProbed, PeerStatus
 from regnal.messages.reasons import because
 from regnal.messages.status import PublishIncidents
-from regnal.runtime.narrator import Narrator
 from tests.actors.builders import BEAT, configured, envelope, primary, seen, sender
+from tests.regnal.runtime.narrating import Narrating
 
 ORDER = ReleaseLeader(member="pg1", last_lsn=None, deadline=1.0)
 
@@ -44,8 +44,8 @@ def every_line(caplog: pytest.LogCaptureFixture) -> None:
     caplog.set_level(logging.INFO, "regnal")
 
 
-def narrator(**settings: Any) -> Narrator:
-    told = Narrator("pg1")
+def narrator(**settings: Any) -> Narrating:
+    told = Narrating("pg1")
     told("dcs", envelope(seen("pg1", "pg2", leader="pg2")), None)
     told("configuration_files", envelope(configured(**settings)), None)
     return told
@@ -63,7 +63,7 @@ PG2_LEADS = knowing()
 
 
 def decide(
-    told: Narrator,
+    told: Narrating,
     rule: str,
     *said: Message,
     when: Message = BEAT,

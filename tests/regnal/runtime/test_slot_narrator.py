@@ -18,8 +18,8 @@ from regnal.messages.slots import (
     SlotNameClash,
     SlotNamesClash,
 )
-from regnal.runtime.narrator import Narrator
 from tests.actors.builders import envelope
+from tests.regnal.runtime.narrating import Narrating
 
 
 @pytest.fixture(autouse=True)
@@ -28,7 +28,7 @@ def every_line(caplog: pytest.LogCaptureFixture) -> None:
 
 
 def telling():
-    narrator = Narrator("pg1")
+    narrator = Narrating("pg1")
     return lambda message: narrator("postgres", envelope(message), None)
 
 

@@ -7,7 +7,7 @@ import pytest
 from regnal.actors.deciders import DECIDERS
 from regnal.messages.base import MemberName
 from regnal.replay.simulation.world import World
-from regnal.runtime.narrator import Narrator
+from tests.regnal.runtime.narrating import Narrating
 from tests.scenarios.simulated.builders import (
     forget_the_past,
     others,
@@ -19,7 +19,7 @@ pytestmark = pytest.mark.heavy
 ACTORS = frozenset(decider.name for decider in DECIDERS)
 
 
-def tell(narrator: Narrator, world: World, name: MemberName) -> None:
+def tell(narrator: Narrating, world: World, name: MemberName) -> None:
     """All that the member heard and did since the past was forgotten, as the bus does."""
     heard = set()
     for recorded in world.members[name].steps:
@@ -39,10 +39,10 @@ def world() -> World:
 @pytest.fixture
 def narrators(
     world: World, caplog: pytest.LogCaptureFixture
-) -> dict[MemberName, Narrator]:
+) -> dict[MemberName, Narrating]:
     """That know what there was; their lines are forgotten."""
     caplog.set_level(logging.INFO, "regnal")
-    told = {name: Narrator(name) for name in world.members}
+    told = {name: Narrating(name) for name in world.members}
     for name, narrator in told.items():
         tell(narrator, world, name)
     forget_the_past(world)
@@ -52,7 +52,7 @@ def narrators(
 
 def test_a_quiet_heartbeat_is_one_line(
     world: World,
-    narrators: dict[MemberName, Narrator],
+    narrators: dict[MemberName, Narrating],
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     """LOG-08"""
@@ -73,7 +73,7 @@ def test_a_quiet_heartbeat_is_one_line(
 def test_an_orderly_end_alarms_nobody(
     leads: bool,
     world: World,
-    narrators: dict[MemberName, Narrator],
+    narrators: dict[MemberName, Narrating],
     caplog: pytest.LogCaptureFixture,
 ) -> None:
     """LOG-09: neither in the log of who ends nor in those of the others."""
