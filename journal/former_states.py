@@ -122,6 +122,7 @@ def _with_shared_facts(actor: PartName, state: Mapping[str, Any]) -> Mapping[str
             found["watchdog_timeout"] = found["fencing"].pop("device_timeout")
         case "incidents":
             found["silent_since"] = found.get("store_lost_at")
+            found = _with_reigns(found)
         case "rest" if "own" in found:
             found["watchdog_timeout"] = found.pop("device_timeout", None)
             found["served_lease"] = found.pop("lease", {})
@@ -133,6 +134,20 @@ def _with_shared_facts(actor: PartName, state: Mapping[str, Any]) -> Mapping[str
     if "intent" in found:
         found["intent_kind"] = found.pop("intent")
     return found
+
+
+def _with_reigns(incidents: Mapping[str, Any]) -> dict[str, Any]:
+    found = dict(incidents)
+    key, gone_at = dict(found.pop("key", None) or {}), found.pop("gone_at", None)
+    leader = key.pop("leader", None)
+    found["reigns"] = {
+        "key": leader,
+        "is_led": leader is not None and gone_at is None,
+        "key_at": found.pop("key_at", None) or None,
+        "gone_at": gone_at,
+        "past": [str(revision) for revision in found.pop("past", ())],
+    }
+    return found | key
 
 
 def _with_facts(actor: PartName, state: Mapping[str, Any]) -> Mapping[str, Any]:

@@ -174,8 +174,8 @@ def _wall(state: Incidents, until: Instant | None, now: Instant) -> str | None:
 def set_the_alarm(state: Incidents, now: Instant) -> tuple[Incidents, SetTimer | None]:
     """One timer, for the earliest moment at which a rule may begin to apply."""
     moments: list[Instant | None] = [state.held_until]
-    if state.gone_at is not None and not state.gone_told:
-        moments.append(state.gone_at + SAME_REIGN)
+    if state.reigns.gone_at is not None and not state.gone_told:
+        moments.append(state.reigns.gone_at + SAME_REIGN)
     if state.silent_since is not None and not state.store_told:
         moments.append(state.silent_since + state.heartbeat)
     if state.well_since is not None and state.memory.unsettled:

@@ -5,14 +5,12 @@ from regnal.actors.incidents.state import (
     Happening,
     Hearing,
     Incidents,
-    Key,
 )
 from regnal.messages.base import Instant, MemberName, Message, Seconds
 from regnal.messages.cluster import (
     ClusterObserved,
     ClusterView,
     LeaderView,
-    Revision,
     StoreUnreachable,
 )
 from regnal.messages.daemon import ActorFailed
@@ -30,7 +28,7 @@ from regnal.messages.incidents import (
 from regnal.messages.lease import LeaderHandedOver
 from regnal.messages.operations import Phase, PhaseChanged
 from regnal.messages.postgres import PostmasterExited
-from regnal.messages.reigns import KEYS_REMEMBERED, LATE, is_another
+from regnal.messages.reigns import Reigns
 from regnal.messages.requests import AcknowledgementRequested
 
 REPEATED = 3
@@ -78,7 +76,7 @@ def _remember(state: Incidents, message: Message, now: Instant) -> Incidents:
     match message:
         case IncidentsRecalled(reign=OwnReign(revision=revision, until=until)):
             ours = LeaderView(name=state.member, revision=revision)
-            known = replace(state, key=Key(ours, None, left_at=until))
+            known = replace(state, reigns=Reigns(ours, is_led=True), left_at=until)
             return replace(known, memory=remember(state.memory, message))
         case IncidentsRecalled() | IncidentJudged():
             known = replace(state, memory=remember(state.memory, message))
@@ -102,11 +100,19 @@ def _remember(state: Incidents, message: Message, now: Instant) -> Incidents:
 def _learn_cluster(
     before: ClusterView | None, state: Incidents, view: ClusterView, now: Instant
 ) -> Incidents:
-    leader = view.leader
-    known = replace(state, hearing=replace(state.heard, back=_back(before, view)))
-    if leader and leader.revision in state.past and now - state.key_at < LATE:
+    heard = replace(state.heard, back=_back(before, view))
+    leader, reigns = view.leader, state.reigns
+    known = replace(state, hearing=heard, reigns=reigns.with_key(leader, now))
+    if leader is None or reigns.is_late(leader, now):
         return known
-    return _learn_key(known, view, now)
+    known = replace(known, request=view.failover, left_at=None, gone_told=False)
+    if reigns.ended_by(leader, now) is None:
+        return known
+    return replace(
+        known,
+        handed_over=state.handed_over and leader.name != state.member,
+        hearing=replace(heard, former=state.key, gone_at=reigns.gone_at),
+    )
 
 
 def _back(before: ClusterView | None, now: ClusterView) -> tuple[MemberName, ...]:
@@ -118,38 +124,6 @@ def _back(before: ClusterView | None, now: ClusterView) -> tuple[MemberName, ...
         for m in now.members
         if m.replication_state == "streaming" and m.name not in streamed
     )
-
-
-def _learn_key(state: Incidents, view: ClusterView, now: Instant) -> Incidents:
-    """Learn who holds the key, and whose reign has ended if it is somebody new."""
-    before, leader = state.key, view.leader
-    if leader is None:
-        if before is None or state.gone_at is not None:
-            return state
-        return replace(state, gone_at=now, gone_told=False)
-    is_news = before is None or before.leader.revision != leader.revision
-    known = replace(
-        state,
-        key=Key(leader, view.failover),
-        key_at=now if is_news else state.key_at,
-        past=_past(state, leader),
-        gone_at=None,
-        gone_told=False,
-    )
-    gone_for = 0.0 if state.gone_at is None else now - state.gone_at
-    if before is None or not is_another(before.leader.name, leader.name, gone_for):
-        return known
-    return replace(
-        known,
-        handed_over=state.handed_over and leader.name != state.member,
-        hearing=replace(state.heard, former=before, gone_at=state.gone_at),
-    )
-
-
-def _past(state: Incidents, leader: LeaderView) -> tuple[Revision, ...]:
-    if state.key is None or state.key.leader.revision == leader.revision:
-        return state.past
-    return (*state.past, state.key.leader.revision)[-KEYS_REMEMBERED:]
 
 
 def _answered(state: Incidents, message: Message, now: Instant) -> Incidents:

@@ -97,7 +97,7 @@ def open_when_a_reign_ends(
     if planned:
         parts = tuple(incident for incident in parts if incident.weight == "outage")
     weight: IncidentWeight = "notice" if planned and not parts else "outage"
-    moments = (former.left_at, state.heard.gone_at, state.gone_at)
+    moments = (former.left_at, state.heard.gone_at, state.reigns.gone_at)
     since = next((moment for moment in moments if moment is not None), now)
     if state.leader is None:
         text = f"nobody holds the leader key, which {name} had"
@@ -119,8 +119,8 @@ def open_when_a_reign_ends(
 def _whose_reign_ended(state: Incidents, now: Instant) -> Key | None:
     """None: nobody's, or it is an incident already."""
     former = state.heard.former
-    if former is None and state.gone_at is not None and not state.gone_told:
-        gone_long = now - state.gone_at >= SAME_REIGN
+    if former is None and state.reigns.gone_at is not None and not state.gone_told:
+        gone_long = now - state.reigns.gone_at >= SAME_REIGN
         former = state.key if gone_long else None
     if former is None:
         return None

@@ -10,7 +10,6 @@ from regnal.messages.cluster import (
     ClusterView,
     FailoverRequest,
     LeaderView,
-    Revision,
 )
 from regnal.messages.envelope import MessageId
 from regnal.messages.frozen import frozen
@@ -18,6 +17,7 @@ from regnal.messages.incidents import (
     IncidentName,
     IncidentWhat,
 )
+from regnal.messages.reigns import Reigns
 from regnal.messages.requests import AcknowledgementRequested
 
 LATEST_US = 253_402_300_799_000_000.0
@@ -91,20 +91,15 @@ class Incidents(Facts):
     """The memory of incidents, and how cluster and member are just now."""
 
     memory: Memory = field(default_factory=Memory)
-    key: Key | None = None
-    """None: nobody was ever seen to lead."""
+    reigns: Reigns = field(default_factory=Reigns)
+    request: FailoverRequest | None = None
+    """The failover key when somebody was last seen to lead."""
 
-    key_at: Instant = 0.0
-    """Since when `key` has been there."""
-
-    past: tuple[Revision, ...] = ()
-    """Of keys that were there before `key`: a view that shows one of them may be old."""
-
-    gone_at: Instant | None = None
-    """Since when nobody holds the key; None: somebody does, or ever did."""
+    left_at: Instant | None = None
+    """When our journal ended, if the last key is remembered from there."""
 
     gone_told: bool = False
-    """Whether the end of that reign is an incident already."""
+    """Whether it is an incident already that nobody holds the key."""
 
     handed_over: bool = False
     """Whether we gave the key away in order, since we had it last."""
@@ -144,10 +139,16 @@ class Incidents(Facts):
 
     @property
     def leader(self) -> MemberName | None:
-        """By `key`, which a view that is late does not change."""
-        if self.cluster is None or self.key is None or self.gone_at is not None:
-            return None
-        return self.key.leader.name
+        """By `reigns`, which a view that is late does not change."""
+        key = self.reigns.key
+        is_led = self.cluster is not None and self.reigns.is_led
+        return key.name if key is not None and is_led else None
+
+    @property
+    def key(self) -> Key | None:
+        """None: nobody was ever seen to lead."""
+        key = self.reigns.key
+        return None if key is None else Key(key, self.request, self.left_at)
 
     @property
     def leads(self) -> bool:

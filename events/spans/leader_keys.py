@@ -4,7 +4,6 @@ from regnal.events.spans import episodes, naming
 from regnal.events.spans.commands import OVER
 from regnal.events.spans.memory import Ending, Episode
 from regnal.events.spans.ongoing_episode import OngoingEpisode
-from regnal.events.spans.reigns import Seen, see
 from regnal.events.spans.span import Span, UnixNanos
 from regnal.messages.base import Message
 from regnal.messages.cluster import ClusterView, FailoverRequest, LeaderView
@@ -19,16 +18,20 @@ def hear_view(
     if memory.store_lost:
         memory.store_lost = False
         ongoing.note(envelope, "dcs answered")
-    seen = see(memory, view, envelope.at)
+    before, leader = memory.reigns, view.leader
+    memory.reigns = before.with_key(leader, envelope.at)
     told = _hear_failover_key(ongoing, envelope, view.failover)
-    if memory.is_down:
+    if memory.is_down or before.is_late(leader, envelope.at):
         return told
-    if seen.has_gone:
-        told += _hear_that_nobody_leads(ongoing, envelope)
-    if seen.ended is not None:
-        told += _hear_of_an_ending(ongoing, envelope, seen)
-    elif seen.leader is not None and memory.episode is not None:
-        _note_the_leader(memory.episode, seen.leader)
+    if leader is None:
+        return told + (
+            _hear_that_nobody_leads(ongoing, envelope) if before.is_led else []
+        )
+    ended = before.ended_by(leader, envelope.at)
+    if ended is not None:
+        return told + _hear_of_an_ending(ongoing, envelope, ended, leader)
+    if memory.episode is not None:
+        _note_the_leader(memory.episode, leader)
     return told
 
 
@@ -78,23 +81,29 @@ def _hear_that_nobody_leads(
 
 
 def _hear_of_an_ending(
-    ongoing: OngoingEpisode, envelope: Envelope[Message], seen: Seen
+    ongoing: OngoingEpisode,
+    envelope: Envelope[Message],
+    ended: LeaderView,
+    leader: LeaderView,
 ) -> list[Span]:
-    assert seen.ended is not None
-    assert seen.leader is not None
-    ended, told = seen.ended, ongoing.split_from(seen.ended.revision)
+    revision = str(ended.revision)
+    told = ongoing.split_from(revision)
     if ongoing.memory.episode is None:
         told += ongoing.sign(envelope, "suspicion")
     episode, now = ongoing.episode, ongoing.moment(envelope)
     _end_detection(episode, now)
     if episode.ending is None:
-        episode.ending = Ending(revision=ended.revision, former=ended.leader, at=now)
+        episode.ending = Ending(revision=revision, former=ended.name, at=now)
     ending = episode.ending
     if not episode.ordinal:
-        ending.leader = seen.leader.name
-    ending.is_planned |= seen.is_planned or episode.has_request
+        ending.leader = leader.name
+    # A hand-over changes the name in the key, and not the session that it hangs on.
+    is_same_session = leader.session is not None and leader.session == ended.session
+    ending.is_planned |= (
+        is_same_session and leader.name != ended.name
+    ) or episode.has_request
     episode.gone_at = None
-    episodes.note(episode, "leader key changed", now, {naming.LEADER: seen.leader.name})
+    episodes.note(episode, "leader key changed", now, {naming.LEADER: leader.name})
     if ending.is_planned:
         _forget_detection(episode)
     return told
@@ -104,14 +113,14 @@ def give_up(
     ongoing: OngoingEpisode, envelope: Envelope[Message], to: str | None
 ) -> None:
     """Our own reign is over by our own doing."""
-    reign, episode = ongoing.memory.reign, ongoing.memory.episode
+    reign, episode = ongoing.memory.reigns.key, ongoing.memory.episode
     if reign is None or episode is None or episode.ending is not None:
         return
-    if reign.leader != ongoing.reporter.member:
+    if reign.name != ongoing.reporter.member:
         return
     episode.ending = Ending(
-        revision=reign.revision,
-        former=reign.leader,
+        revision=str(reign.revision),
+        former=reign.name,
         at=ongoing.moment(envelope),
         leader=to,
         is_planned=to is not None or episode.has_request,

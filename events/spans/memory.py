@@ -4,13 +4,16 @@ A value that JSON can hold, as that of the public events; it is bounded: of an i
 with more spans than `MAXIMUM_SPANS` the rest is counted, and not kept.
 """
 
-from pydantic import BaseModel, ConfigDict, Field
+from typing import Any
+
+from pydantic import BaseModel, ConfigDict, Field, model_validator
 
 from regnal.events.spans.naming import RootName
 from regnal.events.spans.span import Attribute, UnixNanos
 from regnal.messages.base import Instant, MemberName
 from regnal.messages.envelope import MessageId, PartName
 from regnal.messages.operations import Phase
+from regnal.messages.reigns import Reigns
 
 MAXIMUM_SPANS = 400
 MAXIMUM_MOMENTS = 60
@@ -147,12 +150,6 @@ class Rule(_Kept):
     candidates: list[str] = []
 
 
-class Reign(_Kept):
-    leader: MemberName
-    revision: str
-    session: str | None = None
-
-
 class Memory(_Kept):
     """All that is remembered of one journal."""
 
@@ -162,23 +159,22 @@ class Memory(_Kept):
     is_down: bool = False
     """Whether the daemon ended in order, and has not started since."""
 
-    reign: Reign | None = None
-    """The last one that was seen."""
-
-    is_led: bool = False
-    """Whether somebody holds the leader key, as last seen."""
-
-    gone_at: Instant | None = None
-    key_at: Instant | None = None
-    """When its present revision was first seen; None: not in this life."""
-
+    reigns: Reigns = Reigns()
     request: str | None = None
     """Revision of the `failover` key as last seen; None: there was none."""
-
-    past: list[str] = []
-    """Revisions of leader keys of before, the newest last."""
 
     rule: Rule | None = None
     episode: Episode | None = None
     told: dict[str, int] = Field(default_factory=dict)
     """Traces that this member had part in, and how often."""
+
+    @model_validator(mode="before")
+    @classmethod
+    def _as_of_today(cls, kept: Any) -> Any:
+        """Up to 0.2.0 what `reigns` has stood side by side here."""
+        if not isinstance(kept, dict) or not isinstance(kept.get("reign"), dict):
+            return kept
+        key = dict(kept["reign"])
+        key["name"] = key.pop("leader", None)
+        names = kept.keys() & {"is_led", "key_at", "gone_at", "past"}
+        return {**kept, "reigns": {"key": key, **{name: kept[name] for name in names}}}

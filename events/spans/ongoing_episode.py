@@ -89,6 +89,7 @@ class OngoingEpisode:
             episode = None
         now = self.moment(envelope)
         if episode is None:
+            key = self.memory.reigns.key
             episode = Episode(
                 opened_by=envelope.id,
                 what=what,
@@ -97,8 +98,8 @@ class OngoingEpisode:
                 anchor=envelope.at,
                 anchor_wall=now,
                 was_leader=self.memory.phase in PRIMARY,
-                leader=self.memory.reign.leader if self.memory.reign else None,
-                revision=self.memory.reign.revision if self.memory.reign else "",
+                leader=key.name if key else None,
+                revision=str(key.revision) if key else "",
             )
             self.memory.episode = episode
         episodes.grow_into(episode, what)
@@ -115,7 +116,11 @@ class OngoingEpisode:
         memory = self.memory
         if memory.store_lost or memory.phase not in _SETTLED:
             return True
-        if memory.reign is not None and not memory.is_led and not memory.is_down:
+        if (
+            memory.reigns.key is not None
+            and not memory.reigns.is_led
+            and not memory.is_down
+        ):
             return True
         return any(
             draft.kind not in INTENT_KINDS if draft.kind else draft.name in _BUSY_PHASES

@@ -13,6 +13,7 @@ from regnal.messages.base import Message
 from regnal.messages.changes import StoreBack, StoreLost
 from regnal.messages.cluster import ClusterObserved, StoreAnswered, StoreUnreachable
 from regnal.messages.envelope import Envelope
+from regnal.messages.frozen import replace
 
 MAXIMUM_TEXT = 500
 """Characters of the answer to a request."""
@@ -134,7 +135,8 @@ def start(
             error = CommandResult({naming.ERROR: "daemon_ended"}, "daemon_ended", text)
         told = ongoing.close(error)
     memory.boot, memory.phase, memory.is_down = started.boot_id, "unknown", False
-    memory.store_lost, memory.gone_at, memory.key_at = False, None, None
+    memory.store_lost = False
+    memory.reigns = replace(memory.reigns, gone_at=None, key_at=None)
     told += ongoing.sign(envelope, "start")
     ongoing.episode.started = True
     return told

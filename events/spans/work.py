@@ -252,9 +252,9 @@ def _begin_promotion(ongoing: OngoingEpisode, now: UnixNanos) -> str | None:
     if episodes.find_phase(episode, "promote") is not None:
         return None
     links = []
-    reign = ongoing.memory.reign
+    reign = ongoing.memory.reigns.key
     if episode.has_request and reign is not None:
-        former = episode.ending.former if episode.ending else reign.leader
+        former = episode.ending.former if episode.ending else reign.name
         if former != ongoing.reporter.member:
             links = [Linked(member=former, phase="", why="handed_over")]
     episodes.phase(episode, "promote", now, {}, links)

@@ -1,5 +1,7 @@
 """Which spans a member's journal is woven into."""
 
+import json
+
 import pytest
 
 from regnal.events.spans import naming
@@ -584,6 +586,21 @@ def test_a_memory_that_cannot_be_read_is_none() -> None:
     takes_over(life)
     life.passes(6.0)
     assert "failover" not in life.names  # who led before is not known
+
+
+def test_the_memory_of_a_release_tells_who_led() -> None:
+    """As `ef7dc73` keeps it in its outbox."""
+    kept = {
+        "phase": "standby",
+        "reign": {"leader": "pg1", "revision": "10"},
+        "is_led": True,
+        "key_at": 100.02000000000001,
+    }
+    life = replica()
+    life.tracer.remember(json.dumps(kept))
+    takes_over(life)
+    life.passes(6.0)
+    assert "failover" in life.names
 
 
 def ends(life: Life) -> list[Span]:
