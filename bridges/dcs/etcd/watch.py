@@ -29,8 +29,12 @@ READ_LIMIT: Seconds = 3.0
 OPEN_LIMIT: Seconds = 3.0
 """For one server to accept the watch."""
 
-LOOK_UP_PERIOD: Seconds = 0.5
+LOOK_UP_PERIOD: Seconds = 0.75
 """Between looks whether the watch is late."""
+
+LOOKS_FOR: Seconds = 1.5
+"""After a request: only its answer can show that the watch owes something, and it is late
+a second after that.  Otherwise the thread sleeps."""
 
 QUIET: Seconds = 10.0
 """So long it has told nothing: does the server that would tell us still answer?  A frozen
@@ -100,6 +104,8 @@ class EtcdWatch:
         self._lock = threading.Lock()
         self._stream: LineStream | None = None
         self._closing = threading.Event()
+        self._asked_at: Instant = 0.0
+        self._endpoints.on_request = self._look_up
 
     def run(self, report: Report) -> None:
         """Report all keys now and after each change; returns after `close`.
@@ -148,9 +154,9 @@ class EtcdWatch:
                 report(self._feed.shown)
             quiet_since = self._clock()
             while not self._closing.is_set():
-                if self._hear(stream, report):
+                if self._hear(stream, report, self._nap(quiet_since)):
                     quiet_since = self._clock()
-                elif self._clock() > quiet_since + QUIET:
+                elif self._clock() >= quiet_since + QUIET:
                     # Where none answers there is no better one to listen to.
                     with contextlib.suppress(StoreUnavailable):
                         self._feed.look(self._clock() + READ_LIMIT)
@@ -176,14 +182,27 @@ class EtcdWatch:
         """The head of its answer says that the server has made the watch."""
         end = self._clock() + OPEN_LIMIT
         while not stream.is_answered:
-            self._hear(stream, report)
+            self._hear(stream, report, LOOK_UP_PERIOD)
             if self._clock() > end or self._closing.is_set():
                 self._endpoints.note_failure(server)
                 raise StreamEnded(f"{server} does not accept the watch")
 
-    def _hear(self, stream: LineStream, report: Report) -> bool:
+    def _look_up(self) -> None:
+        """A request has ended, in whatever thread."""
+        self._asked_at = self._clock()
+        with self._lock:
+            if self._stream is not None:
+                self._stream.nudge()
+
+    def _nap(self, quiet_since: Instant) -> Seconds:
+        now = self._clock()
+        if now < self._asked_at + LOOKS_FOR:
+            return LOOK_UP_PERIOD
+        return quiet_since + QUIET - now
+
+    def _hear(self, stream: LineStream, report: Report, within: Seconds) -> bool:
         """Whether it told anything.  Changes that have come together are one report."""
-        lines = stream.read(LOOK_UP_PERIOD)
+        lines = stream.read(within)
         changes = [self._feed.apply(line) for line in lines]
         if any(changes):
             report(self._feed.shown)

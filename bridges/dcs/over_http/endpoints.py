@@ -7,7 +7,7 @@ that all of the topology has moved away.
 
 import random
 import threading
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 
 from regnal.messages.base import Seconds
 
@@ -25,6 +25,8 @@ class Endpoints:
         self._configured = _shuffled(configured)
         self._topology: tuple[str, ...] = ()
         self._current: str | None = None
+        self.on_request: Callable[[], None] = lambda: None
+        """Told when a server has answered, or has failed to."""
 
     @property
     def current(self) -> str | None:
@@ -63,6 +65,7 @@ class Endpoints:
     def note_answer(self, url: str) -> None:
         with self._lock:
             self._current = url
+        self.on_request()
 
     def note_failure(self, url: str) -> None:
         """`url` goes to the end of the line."""
@@ -74,6 +77,7 @@ class Endpoints:
                 if url in urls:
                     others = tuple(each for each in urls if each != url)
                     setattr(self, name, (*others, url))
+        self.on_request()
 
 
 def _distinct(urls: Iterable[str]) -> tuple[str, ...]:

@@ -45,6 +45,7 @@ class LineStream:
 
     def __init__(self) -> None:
         self._waker = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
+        self._is_ended = False
         self._connection: socket.socket | None = None
         self._parser = httptools.HttpResponseParser(self)
         self._pending = b""
@@ -103,6 +104,9 @@ class LineStream:
         assert connection is not None
         ready = {each for each, _ in poller.poll(max(0.0, within) * 1000)}
         if self._waker in ready:
+            os.eventfd_read(self._waker)
+        if self._is_ended:
+            self.nudge()  # so that whoever reads again does not wait
             raise StreamEnded("it was asked to end")
         if connection.fileno() in ready:
             self._receive(connection)
@@ -113,6 +117,11 @@ class LineStream:
 
     def wake(self) -> None:
         """Make the reader raise StreamEnded; only before `close`."""
+        self._is_ended = True
+        self.nudge()
+
+    def nudge(self) -> None:
+        """Make `read` return at once; only before `close`."""
         os.eventfd_write(self._waker, 1)
 
     def close(self) -> None:

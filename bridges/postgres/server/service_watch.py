@@ -34,6 +34,7 @@ EVERY: Seconds = 2.0
 
 DISK_EVERY: Seconds = 10.0
 TICK: Seconds = 1.0
+"""Between two looks while somebody is waited for, or no server runs."""
 
 DISK_IS_SLOW: Seconds = 2.0
 TELL_AGAIN_AFTER = 1.05
@@ -146,13 +147,20 @@ class ServiceWatch:
 
     def _run(self) -> None:
         looked_at = time.monotonic()
-        while not self._stopping.wait(TICK * (pace := self._server.options.pace)):
+        while not self._stopping.wait(self._nap * (pace := self._server.options.pace)):
             now = time.monotonic()
             ran, looked_at = min(now - looked_at, 2 * TICK * pace), now
             try:
                 self._look(ran, pace)
             except Exception:  # the edge of the thread
                 logger.exception("It was not seen whether clients are served.")
+
+    @property
+    def _nap(self) -> Seconds:
+        """While all is well there is nothing to look at between two visits."""
+        visits = self._visits
+        is_well = visits is not None and not visits.errand.silent_for
+        return EVERY if is_well and not self._disk.silent_for else TICK
 
     def _look(self, ran: Seconds, pace: float) -> None:
         postmaster = self._server.postmaster()
