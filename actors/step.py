@@ -28,6 +28,11 @@ class Step(Generic[S_co]):
     """What the rule saw."""
 
     @property
+    def is_silent(self) -> bool:
+        """Whether the message was only learned, so that there is nothing to record."""
+        return self.rule is None and not self.said and not self.facts
+
+    @property
     def decides_who_writes(self) -> bool:
         return any(isinstance(m, Command) and m.decides_who_writes for m in self.said)
 

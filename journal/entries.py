@@ -1,6 +1,6 @@
 """Entries: what the parts of a member hand to the journal, already in bytes."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
@@ -60,15 +60,12 @@ class StepEntry:
     rule: str | None
     learned: Learned
     heard: MessageId
-    body: Body | None
-    """None: the actor only learned; that is not recorded, but remembered."""
-
+    body: Body
     messages: tuple[MessageEntry, ...]
 
     @property
     def bodies(self) -> Iterator[Body]:
-        if self.body is not None:
-            yield self.body
+        yield self.body
         for message in self.messages:
             yield message.body
 
@@ -93,6 +90,13 @@ class NoteEntry:
 Entry = MessageEntry | StepEntry | NoteEntry
 
 
+class Learning(NamedTuple):
+    """Where actors stand that only learned of a message: that is not recorded, but
+    remembered for the next snapshot."""
+
+    learned: Mapping[PartName, Learned]
+
+
 class Group(NamedTuple):
     """Records that are written together, or not at all."""
 
@@ -115,8 +119,6 @@ class Loss:
     def add(self, entry: Entry, hlc: HybridTime) -> None:
         if isinstance(entry, StepEntry):
             self.learned[entry.actor] = entry.learned
-            if entry.body is None:
-                return
         self.count += 1
         self.last = hlc_text(hlc)
         self.first = self.first or self.last
@@ -147,14 +149,15 @@ def step_entry(
     step: Step[Any],
     said: Sequence[Envelope[Message]],
     stamp: tuple[HybridTime, Instant],
-) -> StepEntry:
+) -> StepEntry | Learning:
     """`stamp` is when the step was taken."""
-    is_silent = not said and not step.facts and step.rule is None
+    if step.is_silent:
+        return Learning({actor: Learned(step.state, heard.id)})
     return StepEntry(
         actor=actor,
         rule=step.rule,
         learned=Learned(step.state, heard.id),
         heard=heard.id,
-        body=None if is_silent else step_body(actor, heard.id, step, said, *stamp),
+        body=step_body(actor, heard.id, step, said, *stamp),
         messages=tuple(message_entry(envelope) for envelope in said),
     )

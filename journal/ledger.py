@@ -25,6 +25,7 @@ from regnal.journal.entries import (
     Entry,
     Group,
     Learned,
+    Learning,
     NoteEntry,
     StepEntry,
 )
@@ -114,10 +115,10 @@ class Ledger:
         self._mend_segment()
         return recovered.finished
 
-    def enter(self, entry: Entry) -> None:
+    def enter(self, entry: Entry | Learning) -> None:
         """Hold the entry, or let it wait for `write`.  Never fails."""
-        if isinstance(entry, StepEntry) and entry.body is None:
-            self._audience.learn({entry.actor: entry.learned})
+        if isinstance(entry, Learning):
+            self._audience.learn(entry.learned)
             return
         held = self._coalescer.hold(entry)
         if held is None:

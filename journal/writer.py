@@ -17,7 +17,7 @@ import logging
 import os
 import threading
 from collections import deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from queue import Empty, SimpleQueue
 from typing import Any, NamedTuple
@@ -25,9 +25,10 @@ from typing import Any, NamedTuple
 from regnal.actors.step import Decider, Step
 from regnal.journal.entries import (
     Entry,
+    Learned,
+    Learning,
     Loss,
     NoteEntry,
-    StepEntry,
     message_entry,
     size_of,
     step_entry,
@@ -72,7 +73,7 @@ _LONGEST_NAP: Seconds = 60.0
 
 
 class _Item(NamedTuple):
-    entry: Entry | Loss | None
+    entry: Entry | Learning | Loss | None
     """None: somebody only waits for what came before."""
 
     size: Bytes
@@ -209,7 +210,18 @@ class JournalWriter:
         else:
             stamp = self.stamper.stamp(), self._clocks.boot()
         entry = step_entry(actor, heard, step, said, stamp)
+        if isinstance(entry, Learning):
+            self._remember(entry)
+            return NOTHING_TO_WAIT_FOR
         return self._put(entry, stamp[0], self._ticket(said, durable=durable))
+
+    def record_learning(
+        self, heard: Envelope[Message], states: Mapping[PartName, object]
+    ) -> None:
+        """As `record_step` for all actors that only learned of the message, at less cost."""
+        self._tell_of_a_stuck_disk()
+        learned = {actor: Learned(state, heard.id) for actor, state in states.items()}
+        self._remember(Learning(learned))
 
     def wait_for(self, ticket: Ticket) -> Kept:
         """Wait until the step is kept as well as it must be, or patience ends."""
@@ -301,17 +313,22 @@ class JournalWriter:
             self._queue_up(_Item(entry, size, ticket))
         return ticket or NOTHING_TO_WAIT_FOR
 
+    def _remember(self, learning: Learning) -> None:
+        """It is heard with the next record: most of what a quiet member's actors do is of
+        this kind, and the writer sleeps through it."""
+        with self._lock:
+            if self._loss.count:
+                self._loss.learned.update(learning.learned)  # behind what is missing
+            else:
+                self._queue.append(_Item(learning, 0, None))
+
     def _hand_in(self, item: _Item | None) -> None:
         self._queue_up(item)
         self.go_on()
 
     def _queue_up(self, item: _Item | None) -> None:
-        """What an actor only learned is heard with the next record: most of what a quiet
-        member's actors do is of that kind, and the writer sleeps through it."""
         self._queue.append(item)
-        entry = item and item.entry
-        if not isinstance(entry, StepEntry) or entry.body is not None:
-            self._has_news = True
+        self._has_news = True
 
     # What the writer's thread does.
 

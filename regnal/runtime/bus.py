@@ -11,7 +11,7 @@ import logging
 import threading
 import traceback
 from collections import deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any, NamedTuple
 
 from regnal.actors.facts import Facts
@@ -149,10 +149,15 @@ class Bus(Outlet):
     ) -> None:
         self.facts = facts
         spoken: list[_Recorded] = []
+        learned: dict[PartName, object] = {}
         for turn in turns:
+            if turn.step is not None and turn.step.is_silent:
+                learned[turn.actor] = turn.state
+                continue
             with self._held_against(turn.actor, heard):
                 spoken += self._record(turn.actor, heard, turn.taken())
                 self._failures.pop(turn.actor, None)
+        self._note_learning(heard, learned)
         # The orders of one actor need not wait for the disk with those of another.
         for one in sorted(spoken, key=lambda one: one.ticket.is_durable):
             with self._held_against(one.actor, heard):
@@ -169,12 +174,20 @@ class Bus(Outlet):
         the journal takes that together with the steps that follow."""
         return not self._waiting
 
+    def _note_learning(
+        self, heard: Envelope[Message], learned: Mapping[PartName, object]
+    ) -> None:
+        """To be handed the facts shows nothing of whether an actor works."""
+        self._journal.record_learning(heard, learned)
+        for actor in self._failures.keys() & learned:
+            if type(heard.message) in self._hearers.deciders[actor].hears:
+                del self._failures[actor]
+
     def _record(
         self, actor: PartName, heard: Envelope[Message], step: Step[object]
     ) -> tuple[_Recorded, ...]:
         """Nothing, if there is nothing to send."""
         if not step.said and not step.facts:
-            # The journal's snapshots must know the state all the same.
             self._journal.record_step(actor, heard, step, (), durable=False)
             return ()
         with self._lock:

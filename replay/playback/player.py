@@ -114,7 +114,7 @@ class Player:
             return None
         for envelope, _ in self.hearing.waiting(actor):
             step = take_turn(self._deciders[actor], state, envelope).step
-            if step is None or step.said or step.facts or step.rule is not None:
+            if step is None or not step.is_silent:
                 break
             state = step.state
         return state

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 from regnal.actors.step import Decider, Step
-from regnal.journal.entries import Entry, message_entry, step_entry
+from regnal.journal.entries import Entry, Learning, message_entry, step_entry
 from regnal.journal.ledger import Identity, Ledger
 from regnal.journal.options import MEBIBYTE, JournalOptions
 from regnal.journal.stamps import Stamper
@@ -84,7 +84,7 @@ class Recorder:
         on, since nobody stopped it."""
         self.end(orderly=False)
 
-    def _enter(self, entry: Entry) -> None:
+    def _enter(self, entry: Entry | Learning) -> None:
         if self._ledger is not None:
             self._ledger.enter(entry)
             self._ledger.tick()

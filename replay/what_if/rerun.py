@@ -381,7 +381,7 @@ class Rerun:
             if waiting.envelope.at > until:
                 break
             step = take_turn(self._deciders[name], then, waiting.envelope).step
-            if step is None or step.said or step.facts or step.rule:
+            if step is None or not step.is_silent:
                 break  # of this a record will tell
             now = self._in_place_of(waiting.envelope)
             other = self._hear_again(name, waiting.envelope, now, then, step)

@@ -27,7 +27,7 @@ def step_lines(member: MemberName, directory: Path, window: Window) -> Iterator[
         if not isinstance(played, Replayed) or played.is_doubtful:
             continue
         step = played.step
-        if step is None or step.said or step.facts or step.rule is not None:
+        if step is None or not step.is_silent:
             yield {
                 "member": member,
                 "actor": played.actor,
