@@ -6,7 +6,9 @@ some seconds later.  And it writes through mapped memory, so that on a full disk
 ends the whole process.
 """
 
+import contextlib
 import os
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +18,12 @@ import pysyncobj.serializer
 import pysyncobj.syncobj
 from pysyncobj import SyncObj
 from pysyncobj.config import SERIALIZER_STATE
-from pysyncobj.journal import FileJournal, MemoryJournal
+from pysyncobj.journal import (
+    FIRST_RECORD_OFFSET,
+    LAST_RECORD_OFFSET_OFFSET,
+    FileJournal,
+    MemoryJournal,
+)
 from pysyncobj.serializer import Serializer
 
 from regnal.bridges.dcs.raft.disk import (
@@ -25,6 +32,9 @@ from regnal.bridges.dcs.raft.disk import (
     on_the_disk,
     replace_for_good,
 )
+
+_NUMBER = 4
+"""Bytes of a size or a place in the library's file."""
 
 
 def keep_for_good() -> None:
@@ -71,11 +81,11 @@ class LastingJournal(FileJournal):  # type: ignore[misc]  # untyped library
 
     @on_the_disk
     def deleteEntriesTo(self, entryTo: int) -> None:  # noqa: N802, N803  # the library's
-        """Whatever is left is added again."""
+        """Whatever is left is added again: to another file, until all of it is there."""
         self._is_rewriting = True
-        super().deleteEntriesTo(entryTo)
+        with self._FileJournal__journalFile.written_anew():
+            super().deleteEntriesTo(entryTo)
         self._is_rewriting = False
-        self.flush()
 
     def setRaftCommitIndex(self, raftCommitIndex: int) -> None:  # noqa: N802, N803
         """Every heartbeat tells the same again, which need not be written each second."""
@@ -88,9 +98,25 @@ class WrittenFile:
 
     @on_the_disk
     def __init__(self, name: str, defaultContent: bytes) -> None:  # noqa: N803  # theirs
+        self._name = name
         self._descriptor = os.open(name, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         if os.fstat(self._descriptor).st_size == 0:
             self.write(0, defaultContent)
+        self._drop_a_torn_entry()
+
+    @contextlib.contextmanager
+    def written_anew(self) -> Iterator[None]:
+        """What is written in the block replaces all entries at its end, or never."""
+        written, head = f"{self._name}.tmp", self.read(0, FIRST_RECORD_OFFSET)
+        other = os.open(
+            written, os.O_RDWR | os.O_CREAT | os.O_TRUNC | os.O_CLOEXEC, 0o600
+        )
+        # By the same number: whoever has given up waiting for this closes that.
+        os.dup2(other, self._descriptor, inheritable=False)
+        os.close(other)
+        self.write(0, head)
+        yield
+        replace_for_good(written, self._name)
 
     @on_the_disk
     def write(self, offset: int, values: bytes) -> None:
@@ -104,6 +130,27 @@ class WrittenFile:
     @on_the_disk
     def flush(self) -> None:
         os.fdatasync(self._descriptor)
+
+    def _drop_a_torn_entry(self) -> None:
+        """The head says where the entries end, and may have reached the disk without the last
+        of them.  That one was not acknowledged.  Damage before a whole entry is something else."""
+        end, place = self._number_at(LAST_RECORD_OFFSET_OFFSET), FIRST_RECORD_OFFSET
+        while place < end and self._is_whole(place):
+            place += self._number_at(place) + 2 * _NUMBER
+        if place >= end:
+            return
+        last = end - self._number_at(end - _NUMBER) - 2 * _NUMBER
+        if last <= place or not self._is_whole(last):
+            self.write(LAST_RECORD_OFFSET_OFFSET, place.to_bytes(_NUMBER, "little"))
+
+    def _is_whole(self, place: int) -> bool:
+        """An entry has its size before it, and behind it."""
+        size = self._number_at(place)
+        return size > 0 and self._number_at(place + _NUMBER + size) == size
+
+    def _number_at(self, offset: int) -> int:
+        """0 beyond the end."""
+        return int.from_bytes(self.read(offset, _NUMBER), "little")
 
     def _destroy(self) -> None:
         close_when_written(self._descriptor)

@@ -12,8 +12,9 @@ from hypothesis import strategies as st
 
 from regnal.bridges.dcs.contract import StoreMisconfigured
 from regnal.bridges.dcs.raft import plain_pickle as raft_pickle
+from regnal.bridges.dcs.raft.disk import DiskFailed
 from regnal.bridges.dcs.raft.entries import LogEntry, without_repetition
-from regnal.bridges.dcs.raft.journal import LastingJournal
+from regnal.bridges.dcs.raft.journal import LastingJournal, keep_for_good
 from regnal.bridges.dcs.raft.replicated_map import Condition, RaftMap
 from regnal.bridges.dcs.raft.settings import raft_settings
 
@@ -346,22 +347,70 @@ def test_a_node_answers_for_what_is_on_its_disk(
 ) -> None:
     """DCS-RAFT-05: each entry, what is left of a log, and a vote."""
     file = str(tmp_path / "journal")
-    journal = LastingJournal(file)
+    journal = opened(file)
     forced: list[int] = []
     monkeypatch.setattr(journal, "flush", lambda: forced.append(len(journal)))
     for index in (1, 2, 3):
         journal.add(b"change", index, 1)
-    journal.deleteEntriesTo(1)
-    assert forced == [1, 2, 3, 2]
+    assert forced == [1, 2, 3]
     synced: list[int] = []
     monkeypatch.setattr("os.fsync", synced.append)
-    journal.setCurrentTerm(7, "node2")
+    journal.deleteEntriesTo(1)
     assert len(synced) == 2  # the file, and its name
+    journal.setCurrentTerm(7, "node2")
+    assert len(synced) == 4
     again = LastingJournal(file)
     assert (again.getCurrentTerm(), again.getVotedForNodeId()) == (7, "node2")
     assert [entry[1] for entry in again] == [2, 3]
     for each in (journal, again):
         each._destroy()
+
+
+def opened(file, *indexes):
+    keep_for_good()
+    journal = LastingJournal(str(file))
+    for index in indexes:
+        journal.add(b"change", index, 1)
+    return journal
+
+
+def indexes_in(file):
+    journal = opened(file)
+    journal._destroy()
+    return [entry[1] for entry in journal]
+
+
+def test_a_cut_of_the_log_that_breaks_off_loses_nothing(tmp_path, monkeypatch):
+    """DCS-RAFT-05"""
+    file = tmp_path / "journal"
+    journal = opened(file, 1, 2, 3)
+
+    def full(*_):
+        raise OSError("No space left on device")
+
+    monkeypatch.setattr(journal, "add", full)
+    with pytest.raises(DiskFailed):
+        journal.deleteEntriesTo(1)
+    journal._destroy()
+    assert indexes_in(file) == [1, 2, 3]
+
+
+def test_the_log_goes_on_behind_its_cut(tmp_path):
+    journal = opened(tmp_path / "journal", 1, 2, 3)
+    journal.deleteEntriesTo(1)
+    journal.add(b"change", 4, 1)
+    journal._destroy()
+    assert indexes_in(tmp_path / "journal") == [2, 3, 4]
+
+
+@pytest.mark.parametrize("missing", [4, 10, 30])
+@pytest.mark.parametrize("filler", [b"", b"\0"], ids=["too short", "zeros"])
+def test_an_entry_that_a_power_failure_tore_is_dropped(tmp_path, missing, filler):
+    """DCS-RAFT-05: the head of the file was on the disk, the entry of 30 bytes was not."""
+    file = tmp_path / "journal"
+    opened(file, 1, 2, 3)._destroy()
+    file.write_bytes(file.read_bytes()[:-missing] + filler * missing)
+    assert indexes_in(file) == [1, 2]
 
 
 def test_a_log_in_which_nothing_happens_writes_nothing(tmp_path: Path) -> None:
