@@ -51,7 +51,12 @@ Adviser = Callable[[Circumstances], Iterator[Advice]]
 
 
 def advice(told: Circumstances) -> tuple[Advice, ...]:
-    return tuple(one for adviser in ADVISERS for one in adviser(told))
+    """Once for each setting, though several candidates or races speak for it."""
+    found: dict[str, Advice] = {}
+    for adviser in ADVISERS:
+        for one in adviser(told):
+            found.setdefault(one.setting, one)
+    return tuple(found.values())
 
 
 def shorter_lease(told: Circumstances) -> Iterator[Advice]:

@@ -128,6 +128,15 @@ def test_more_synchronous_standbys_are_advised_where_there_was_one_more() -> Non
     assert "synchronous_node_count" not in advised
 
 
+def test_a_setting_is_advised_once_though_several_races_speak_for_it() -> None:
+    late = {"code": "CANDIDATE_NOT_SYNCHRONOUS", "parameters": []}
+    scene = race(lost(synchronous_mode="on"), late)
+    look = Look(scene.evidence(), scene.gap())
+    found = hindrances(look)
+    told = Circumstances(look, "host_lost", found * 2, None, look.settings)
+    assert [one.setting for one in advice(told)].count("synchronous_node_count") == 1
+
+
 def test_a_promotion_that_took_most_of_the_outage_is_the_cause() -> None:
     """And not who was passed over in the moment after it."""
     reason = {"code": "PROMOTION_TIMEOUT", "parameters": []}
