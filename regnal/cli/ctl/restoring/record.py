@@ -70,10 +70,6 @@ class Record:
             before = before.previous
         return tuple(found)
 
-    def is_the_same(self, other: "Record | None") -> bool:
-        """Whether both are of one restore, at whatever step."""
-        return other is not None and self.began == other.began
-
 
 def read_record(view: ClusterView) -> Record | None:
     """None: there was none."""
