@@ -231,6 +231,8 @@ FOR_A_LEADER: Mapping[str, str] = {
     "CANDIDATE_LAG": "start the members that are away, which have more",
     "CANDIDATE_NOT_SYNCHRONOUS": "start the synchronous standby or the former leader, which "
     "have all that was acknowledged",
+    "CANDIDATE_NOT_IN_FAILSAFE": "start the former leader; if it takes no writes for certain, "
+    "set failsafe_mode to false",
     "CANDIDATE_NOFAILOVER": "start another member, or remove the tag",
     "CANDIDATE_TIMELINE": "start a member that has the cluster's history",
     "CANDIDATE_DIVERGED": "start a member that has the cluster's history",

@@ -4,7 +4,7 @@ A member *could lead* when nothing is wrong with its host, its daemon, its Postg
 way to the store, the store answers, and its data may lead: by the lag that is allowed or, in
 synchronous mode, by the key `sync` and the votes of others that are as well.  Where that key
 is lost, all members must be well.  Where it came from a backup it may name somebody who lacks
-acknowledged rows: that one could not.
+acknowledged rows: that one could not.  Nor could one that the key `failsafe` does not name.
 
 Time counts while nobody takes writes, somebody could lead, and whoever holds the lease is not
 busy with its PostgreSQL: starting it after a crash, stopping it in good order, or promoting it.
@@ -132,6 +132,9 @@ def _may_lead(cluster: Cluster, name: MemberName, well: list[MemberName]) -> boo
         return False
     if settings.crash_loop_limit or settings.is_standby_cluster:
         return False
+    listed = cluster.store.keys.failsafe if settings.failsafe_mode else None
+    if listed and all(one.name != name for one in listed):
+        return False  # the leader may go on without having asked it (P-FSAFE-03)
     others = [one for one in well if one != name and _talk(cluster, name, one)]
     if not settings.is_synchronous:
         status = cluster.store.keys.status

@@ -1,6 +1,7 @@
 """`regnal simulate`."""
 
 import json
+import re
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -157,3 +158,22 @@ def test_an_aimed_fault_is_played_and_told() -> None:
     )
     assert told.exit_code == 0, told.output
     assert json.loads(told.output)["outage_seconds"] > 30 + 15
+
+
+def test_members_that_the_failsafe_key_does_not_name_wait_and_say_why(config, tmp_path):
+    """P-FSAFE-03: the leader was alone when it wrote that key, and is lost."""
+    dynamic = (
+        "bootstrap: {dcs: {failsafe_mode: true, postgresql: {use_pg_rewind: true}}}"
+    )
+    config.write_text(re.sub("bootstrap.*", dynamic, CONFIG).replace("pg07", "pg1"))
+    faults = (
+        "45.88 kill_host @sync 48.7",
+        "46.58 suspend_host @primary 48.7",
+        "93.99 suspend_host @primary 90",
+    )
+    story = tmp_path / "story"
+    options = (f"--fault={fault}" for fault in faults)
+    result = simulate("-c", config, "--seed", "77000256", *options, "--journals", story)
+    assert result.exit_code == 0, result.output
+    told = "".join(path.read_text() for path in story.glob("*/*.jsonl"))
+    assert "is not in the failsafe key; start the former leader" in told
