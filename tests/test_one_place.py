@@ -1,0 +1,104 @@
+"""A new rule and a new store are each written in one place, as CONTRIBUTING.md says.
+
+For an option that is `regnal/configuration/test_one_row.py`.  Each test changes a copy of the
+program as a developer would, and runs it.
+"""
+
+import os
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+import regnal
+
+pytestmark = pytest.mark.heavy
+
+RULE = """
+@logged_as("looking out of the window, as ({me})")
+def look_out_of_the_window(view: Election, now: Instant) -> Conclusion[Election] | None:
+    \"""There is nothing else to do.\"""
+    return Conclusion(view)
+"""
+
+KIND = """
+from regnal.bridges.dcs.kind import TEXT, StoreBridge, StoreKind
+from regnal.bridges.schema.kinds import Section
+
+ATTIC = StoreKind(
+    Section({"door": TEXT}),
+    StoreBridge("regnal.bridges.dcs.attic.store", "attic"),
+    addresses=("door",),
+    variables="REGNAL_",
+)
+"""
+
+STORE = """
+from regnal.bridges.dcs.contract import StoreMisconfigured
+
+def open_store(request):
+    raise StoreMisconfigured(f"the {request.options['door']} door is locked")
+"""
+
+
+@pytest.fixture
+def copy(tmp_path):
+    shutil.copytree(Path(regnal.__file__).parent, tmp_path / "regnal")
+    return tmp_path / "regnal"
+
+
+def change(file, old, new):
+    text = file.read_text()
+    assert old in text
+    file.write_text(text.replace(old, new, 1))
+
+
+def run(copy, *arguments, **variables):
+    done = subprocess.run(
+        [sys.executable, *arguments],
+        cwd=copy.parent,
+        env={**os.environ, "PYTHONPATH": str(copy.parent), **variables},
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    return done.stdout + done.stderr
+
+
+def test_a_rule_is_a_function_and_its_line_in_the_table(copy):
+    following = copy / "actors/election/following.py"
+    following.write_text(following.read_text() + RULE)
+    change(
+        copy / "actors/election/table.py",
+        "    following.keep_following,\n",
+        "    following.look_out_of_the_window,\n    following.keep_following,\n",
+    )
+
+    table = run(copy, "-m", "regnal", "rules")
+    assert "look_out_of_the_window" in table
+    assert "There is nothing else to do." in table
+    story = ("--fault", "40 kill_host @primary 5", "--journals", "story")
+    run(copy, "-m", "regnal", "simulate", *story)
+    journals = (copy.parent / "story").glob("*/*.jsonl")
+    assert any('"rule":"look_out_of_the_window"' in j.read_text() for j in journals)
+
+
+def test_a_store_is_a_folder_and_its_line_in_the_list(copy):
+    folder = copy / "bridges/dcs/attic"
+    folder.mkdir()
+    (folder / "kind.py").write_text(KIND)
+    (folder / "store.py").write_text(STORE)
+    stores = copy / "configuration/stores.py"
+    change(
+        stores, "\nSTORES", "from regnal.bridges.dcs.attic.kind import ATTIC\nSTORES"
+    )
+    change(stores, '"consul": CONSUL,', '"attic": ATTIC, "consul": CONSUL,')
+    (copy.parent / "ctl.yml").write_text("scope: demo\nattic: {door: front}\n")
+
+    ctl = ("-c", "from regnal.cli.ctl.commands import main; main()", "-c", "ctl.yml")
+    assert "the front door is locked" in run(copy, *ctl, "list")
+    assert "the back door is locked" in run(
+        copy, *ctl, "list", REGNAL_ATTIC_DOOR="back"
+    )
