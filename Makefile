@@ -93,7 +93,7 @@ coverage: servers  ## all tests but the slow ones, measured
 	$(BIN)/coverage run -m pytest -m "not slow and not faults" $(ARGS)
 	$(BIN)/coverage report
 
-conformance: servers  ## try what every store promises, and write its table in docs/stores.md anew
+conformance: servers  ## try what every store promises, and write its table in docs/store-promises.md anew
 	$(BIN)/python -m pytest tests/bridges/dcs/test_conformance.py --junitxml=$(VENV)/conformance.xml $(ARGS)
 	$(BIN)/python tools/write-conformance $(VENV)/conformance.xml
 
