@@ -5,7 +5,9 @@ from typing import Any
 
 from pydantic_core import to_json
 
+from regnal.actors.facts import Facts, names_handed_to
 from regnal.messages.base import format_lsn
+from regnal.messages.frozen import replace
 from regnal.replay.playback.rebuild import ActorState, Rebuilt
 from regnal.replay.rendering.text import Style, plain
 
@@ -18,11 +20,14 @@ _SETTINGS = (
 )
 """Those that a failover is about; --full and --json have all."""
 
+_FACTS = names_handed_to(Facts)
+
 
 def rebuilt_text(
     rebuilt: Rebuilt, *, style: Style = plain, is_full: bool = False
 ) -> str:
-    """What differs from the state in which a daemon starts; `is_full`: everything."""
+    """What differs from the state in which a daemon starts, and each fact at the first
+    actor that has it; `is_full`: everything."""
     when = rebuilt.at[:-1].replace("T", " ")[:-3]
     head = f"{rebuilt.member} at record {rebuilt.record}, {when}"
     lines = [style(head, "heading")]
@@ -32,8 +37,10 @@ def rebuilt_text(
         lines.append("  how it saw the cluster is not known")
     else:
         lines += [f"  {line}" for line in _cluster(rebuilt.cluster)]
+    told: dict[str, Any] = {}
     for actor in rebuilt.actors:
-        lines += ["", *_actor(actor, style, is_full=is_full)]
+        shown = actor if is_full else _without_facts_told(actor, told)
+        lines += ["", *_actor(shown, style, is_full=is_full)]
     lines += [f"  not used: {trouble}" for trouble in rebuilt.troubles]
     return "\n".join(lines)
 
@@ -73,6 +80,17 @@ def _postgres(seen: dict[str, Any]) -> str:
         if status[name] is not None:
             told.append(f"{name.removesuffix('_lsn')} {format_lsn(status[name])}")
     return ", ".join(told)
+
+
+def _without_facts_told(actor: ActorState, told: dict[str, Any]) -> ActorState:
+    """The facts that it has first are added to `told`."""
+    if actor.state is None:
+        return actor
+    facts = {name: actor.state[name] for name in _FACTS if name in actor.state}
+    again = {name for name in facts if name in told and told[name] == facts[name]}
+    told.update(facts)
+    own = {name: value for name, value in actor.state.items() if name not in again}
+    return replace(actor, state=own)
 
 
 def _actor(actor: ActorState, style: Style, *, is_full: bool) -> Sequence[str]:

@@ -7,15 +7,17 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from regnal.actors.deciders import DECIDERS
+from regnal.actors.hearers import Hearers
+from regnal.actors.member import hear, started
 from regnal.actors.step import Decider
 from regnal.journal.audience import Audience
-from regnal.journal.decoding import state_of
+from regnal.journal.decoding import Undecodable, made_whole, state_of
 from regnal.journal.encoding import NO_HASH, line
 from regnal.journal.entries import Learned
 from regnal.journal.reader import Record
 from regnal.messages.envelope import Envelope, HybridTime
 from regnal.messages.vocabulary import VOCABULARY
-from tests.actors.builders import turn_of
+from tests.actors.builders import configured, envelope, primary, seen, turn_of
 from tests.examples import examples
 from tests.journal.words import models
 
@@ -42,7 +44,7 @@ def test_a_state_comes_back_as_it_was(
     state = decider.initial("pg1")
     assert restored(decider, state) == state
     for number, message in enumerate(heard, 1):
-        envelope = Envelope(
+        one = Envelope(
             id=f"pg1/1/{number}",
             hlc=HybridTime(1_795_000_000_000_000 + number, 0, "pg1"),
             at=1000.0 + number,
@@ -52,7 +54,33 @@ def test_a_state_comes_back_as_it_was(
             message=message,
         )
         try:
-            state = turn_of(decider, state, envelope).state
+            state = turn_of(decider, state, one).state
         except (ArithmeticError, AssertionError, LookupError, TypeError, ValueError):
             return  # nonsense that no bridge says
         assert restored(decider, state) == state
+
+
+def snapshots_of_a_member():
+    member = started(Hearers(DECIDERS), "pg1")
+    for message in (configured(), seen("pg1", "pg2"), primary()):
+        member, _ = hear(member, envelope(message))
+    audience = Audience("pg1", DECIDERS)
+    audience.learn({a: Learned(state, "pg1/1/3") for a, state in member.states.items()})
+    bodies = audience.snapshot({"hlc": "2026-11-23T07:31:02.114901Z+3/pg1", "at": 1.0})
+    lines = (line(n, body, NO_HASH)[0] for n, body in enumerate(bodies, 1))
+    return member, [Record(n, "snapshot", text) for n, text in enumerate(lines, 1)]
+
+
+def test_the_facts_are_written_once_and_come_back_to_every_actor():
+    member, records = snapshots_of_a_member()
+    assert sum("cluster" in record.fields["state"] for record in records) == 1
+    whole = None
+    for decider, record in zip(DECIDERS, records, strict=True):
+        whole = made_whole(record, whole)
+        assert state_of(whole, decider) == member.states[decider.name]
+
+
+def test_a_state_is_not_guessed_where_the_record_before_it_is_lost():
+    _, records = snapshots_of_a_member()
+    with pytest.raises(Undecodable, match="goes on from one that is not here"):
+        state_of(made_whole(records[3], records[1]), DECIDERS[3])

@@ -123,6 +123,14 @@ def test_state_shows_the_cluster_as_each_member_saw_it() -> None:
     assert "\nelection\n" in result.output
 
 
+def test_state_tells_what_all_actors_know_once() -> None:
+    brief, full = (
+        run("state", MUSEUM / "pg2", "--at", LATER, *more) for more in ((), ("--full",))
+    )
+    assert brief.output.count("\n  settings: ") == 1
+    assert full.output.count("\n  settings: ") > 1
+
+
 def test_state_at_a_record_is_the_state_that_the_step_left() -> None:
     before, after = (
         documents("state", MUSEUM / "pg2", "--at", record, "-a", "election")[0]
