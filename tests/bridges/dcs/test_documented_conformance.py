@@ -1,11 +1,11 @@
-"""The table of docs/stores.md is that of the tests."""
+"""The table of docs/store-promises.md is that of the tests."""
 
 import re
 from pathlib import Path
 
 from tests.bridges.dcs import test_conformance
 
-PAGE = Path(__file__).parents[3] / "docs" / "stores.md"
+PAGE = Path(__file__).parents[3] / "docs" / "store-promises.md"
 
 
 def test_the_table_names_every_test_of_the_contract() -> None:

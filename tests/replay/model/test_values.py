@@ -28,7 +28,7 @@ from tests.actors.election.views import LEADER
 from tests.actors.election.views import NOW as LEADERS_NOW
 
 SOURCES = Path(__file__).parents[3]
-ELSEWHERE = {"incidents.py", "status.py", "envelope.py", "base.py"}
+ELSEWHERE = {"incidents.py", "status.py", "envelope.py", "base.py", "reigns.py"}
 """Messages that none of the model's actors hears or keeps."""
 
 AT_NOW = moved(LEADER, LEADERS_NOW - NOW)

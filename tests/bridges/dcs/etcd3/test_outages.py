@@ -3,7 +3,6 @@
 import contextlib
 import itertools
 import json
-import math
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -32,7 +31,7 @@ from tests.servers.etcd import (
 )
 from tests.servers.ports import free_port
 from tests.servers.tcp_proxy import TcpProxy
-from tests.waiting import PATIENCE, not_held_up, wait_for
+from tests.waiting import FOREVER, PATIENCE, not_held_up, wait_for
 
 pytestmark = [pytest.mark.server, needs_etcd]
 
@@ -564,7 +563,7 @@ def shown(
         TcpProxy(cluster.servers[0].client_port) as proxy,
         pytest.MonkeyPatch.context() as patch,
     ):
-        patch.setattr(etcd_watch, "QUIET", math.inf)
+        patch.setattr(etcd_watch, "QUIET", FOREVER)
         store = opening("ours", clock, hosts=[proxy.host], use_proxies=True)
         with Watching(store) as watching:
             store.touch_member("ours", "{}", TTL, clock.soon())
