@@ -108,7 +108,8 @@ def _ask_whether_the_store_answers(manager: SyncManager, now: Instant) -> Said:
 
 def stop_the_beats(manager: SyncManager, now: Instant) -> Said:
     """A standby takes no writes, and claims the key before it does.  Its guard may have beaten
-    for an earlier daemon, and would end PostgreSQL once it is promoted."""
+    for an earlier daemon, and would end PostgreSQL once it is promoted; or each time that
+    a primary is started again, though the key lets nobody take over."""
     takeover, settings = manager.takeover, manager.settings
     is_standby = manager.phase == "standby" or _has_stepped_down(manager, now)
     if is_standby and (manager.is_being_promoted or first_standbys.candidates(manager)):
@@ -116,7 +117,8 @@ def stop_the_beats(manager: SyncManager, now: Instant) -> Said:
     may_beat = takeover.may_beat
     if may_beat is None:
         is_used = settings is not None and settings.takeover_after is not None
-        may_beat = is_used and is_standby
+        is_down = manager.phase == "stopped" and manager.cluster is not None
+        may_beat = is_used and (is_standby or (is_down and manager.has_lease))
     if not may_beat:
         return None
     wished = wished_beats(manager) or _beats_beforehand(manager)

@@ -119,9 +119,10 @@ def _forget_the_promise(end: Callable[[Scene, int], None]) -> Any:
 
 
 def _deaf_to_an_old_promise(learn: Any) -> Any:
-    def heard(known: Any, heard: Any) -> Any:
-        message = heard.message if isinstance(heard, Envelope) else heard
-        return known if isinstance(message, PromiseFound) else learn(known, heard)
+    def heard(*given: Any) -> Any:
+        *_, known, last = given
+        message = last.message if isinstance(last, Envelope) else last
+        return known if isinstance(message, PromiseFound) else learn(*given)
 
     return heard
 

@@ -25,6 +25,7 @@ from regnal.messages.takeover import (
 )
 from tests.actors.builders import (
     Told,
+    acquired,
     begun,
     configured,
     member,
@@ -227,6 +228,19 @@ def test_the_beats_of_an_earlier_daemon_end_once() -> None:
     told = begun(SYNC_STANDBY_MANAGER, ON, seen(*members()), phase("standby"))
     assert told.of(StopBeats)
     assert not told.hear(phase("standby")).of(StopBeats)
+
+
+@pytest.mark.parametrize(("after", "is_ended"), [(None, True), (2.0, False)])
+def test_they_end_before_a_primary_starts_again_unless_the_key_counts_on_them(
+    after, is_ended
+):
+    """TAKE-07: a guard that is still bound would end it, start after start."""
+    sync = key("pg2").model_copy(update={"takeover_after": after})
+    told = begun(
+        SYNC_STANDBY_MANAGER, ON, seen(*members(), sync=sync), phase("stopped")
+    )
+    assert StopBeats() not in told.all_said
+    assert bool(told.hear(acquired()).of(StopBeats)) == is_ended
 
 
 def test_without_takeovers_there_are_no_beats_to_end() -> None:
