@@ -6,6 +6,7 @@ instead.  Two states that differ only in when they were reached are then one.
 """
 
 from dataclasses import dataclass, fields, is_dataclass
+from functools import cache
 from typing import Any, Generic, TypeVar
 
 from regnal.messages.base import Value
@@ -122,26 +123,39 @@ class Tokens:
 
 def moved(value: T, seconds: float) -> T:
     """The value as it is `seconds` later, seen from then."""
-    return _moved(value, seconds, "")  # type: ignore[no-any-return]
+    return _moved(value, seconds)  # type: ignore[no-any-return]
 
 
-def _moved(value: Any, seconds: float, name: str) -> Any:
+def _moved(value: Any, seconds: float) -> Any:
+    """The very same, if it has no instant that moves."""
     if isinstance(value, TIMELESS):
         return value
     if isinstance(value, Value):
         return _moved_message(value, seconds)
-    if is_dataclass(value) and not isinstance(value, type):
-        changed = {}
-        for field in fields(value):
-            old = getattr(value, field.name)
-            if isinstance(old, float) and field.name not in SPANS:
-                changed[field.name] = _instant(old, seconds, field.name)
-            elif isinstance(old, Value | tuple) or is_dataclass(old):
-                changed[field.name] = _moved(old, seconds, field.name)
-        return replace(value, **changed) if changed else value
     if isinstance(value, tuple):
-        return tuple(_moved(one, seconds, name) for one in value)
-    return value
+        return tuple(_moved(one, seconds) for one in value)
+    kind: type = type(value)
+    changed = {}
+    for name in _fields_that_may_move(kind):
+        old = getattr(value, name)
+        if type(old) in _PLAIN:
+            continue
+        if isinstance(old, float):
+            new = _instant(old, seconds, name)
+            if new != old:
+                changed[name] = new
+        elif old != () and (new := _moved(old, seconds)) is not old:
+            changed[name] = new
+    return replace(value, **changed) if changed else value
+
+
+_PLAIN = frozenset({type(None), bool, int, str, *TIMELESS})
+
+
+@cache
+def _fields_that_may_move(kind: type) -> tuple[str, ...]:
+    found = fields(kind) if is_dataclass(kind) else ()
+    return tuple(one.name for one in found if one.name not in SPANS)
 
 
 def _moved_message(value: Value, seconds: float) -> Value:
@@ -151,7 +165,7 @@ def _moved_message(value: Value, seconds: float) -> Value:
         if name in MESSAGE_INSTANTS and isinstance(old, float | int):
             changed[name] = _instant(float(old), seconds, name)
         elif isinstance(old, Value | tuple):
-            new = _moved(old, seconds, name)
+            new = _moved(old, seconds)
             if new != old:
                 changed[name] = new
     return value.model_copy(update=changed) if changed else value
