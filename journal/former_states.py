@@ -92,6 +92,12 @@ _SUBJECTS_OF_ELECTION: Mapping[str, Mapping[str, str]] = {
 _FORGOTTEN = frozenset({"watchdog_failed"})
 """What election knew in 0.1.0 and asks the watchdog for since."""
 
+_SYNCHRONOUS = {
+    **dict.fromkeys(("name", "scope", "conn_url", "api_url", "version"), ""),
+    "synchronous_mode": "on",
+}
+"""Settings for the cluster's keeper, which knew no more of them, and reads no more."""
+
 
 def as_of_today(actor: PartName, state: Mapping[str, Any]) -> Mapping[str, Any]:
     """The state as this release would have written it."""
@@ -111,12 +117,9 @@ def _with_shared_facts(actor: PartName, state: Mapping[str, Any]) -> Mapping[str
         case "postgres_supervisor":
             pid, former = found.pop("started_pid", None), found.pop("former_pid", None)
             return {**found, "postmaster": {"pid": pid, "former": former}}
-        case "cluster_keeper" if found.pop("is_synchronous", False):
-            # It knew no more of them, and reads no more.
-            blank = dict.fromkeys(
-                ("name", "scope", "conn_url", "api_url", "version"), ""
-            )
-            found["settings"] = {**blank, "synchronous_mode": "on"}
+        case "cluster_keeper":
+            if found.pop("is_synchronous", False):
+                found["settings"] = _SYNCHRONOUS
         case "election" if "device_timeout" in found.get("fencing", {}):
             found["fencing"] = dict(found["fencing"])
             found["watchdog_timeout"] = found["fencing"].pop("device_timeout")

@@ -5,6 +5,7 @@ of the guard and of its observer is done at once, what it orders of the store an
 PostgreSQL is on its way from then on.
 """
 
+from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from math import ceil
@@ -123,6 +124,10 @@ class Scene:
         self.hosts = list(state.hosts)
         self.store = state.store
         self._at_keys: set[int] = set()
+        self._orders: deque[tuple[int, Token[Message]]] = deque()
+        """Given, and not obeyed yet.  One that is answered at once may lead to others: as
+        in a daemon these come behind all that were given before."""
+
         self.rules: list[tuple[int, str, str]] = []
         """Member, actor and rule of what was decided in this move."""
 
@@ -181,8 +186,9 @@ class Scene:
         mind, orders, rules = heard
         self.rules += [(index, actor, rule) for actor, rule in rules]
         self.change(index, daemon=mind)
-        for order in orders:
-            self._obey(index, order)
+        self._orders.extend((index, order) for order in orders)
+        while self._orders:
+            self._obey(*self._orders.popleft())
 
     def observe(self, index: int) -> None:
         """The monitor looks at PostgreSQL."""
