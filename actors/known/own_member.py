@@ -161,7 +161,8 @@ class OwnMember(Facts):
             return str(because("DISK_FULL", directory=self._full_disk))
         if self.clients_miss is not None:
             return str(because("CLIENTS_WAIT", step=MISSING[self.clients_miss]))
-        if self.unfit is not None:
+        # Why it gave way tells a person more than that it did.
+        if self.unfit is not None and not (self.stands_aside and self.failure):
             remedy = FOR_A_LEADER.get(self.unfit.code)
             why = "; ".join(filter(None, (str(self.unfit), remedy)))
             return f"does not take the lead: {why}"

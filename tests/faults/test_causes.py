@@ -209,7 +209,9 @@ def test_the_leader_key_is_deleted(lab: Lab) -> None:
     lab.etcd.delete_leader_key("demo")
     wait_a_little(3)
     lab.stage.wait_until_complete()
-    story = lab.explained()
+    # It stops no writes, so that `latest` would be an outage of before.
+    investigation = lab.investigation()
+    story = investigation.story(investigation.incidents[-1])
     assert story.verdict.cause == "dcs_key_deleted"
     assert story.former == leader.name
 

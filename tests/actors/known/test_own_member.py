@@ -5,9 +5,12 @@ import pytest
 from regnal.actors.facts import handed, know
 from regnal.actors.known.own_member import OwnMember, learn
 from regnal.messages.base import Message
+from regnal.messages.candidacy import CandidacyJudged
 from regnal.messages.daemon import ShutdownRequested
 from regnal.messages.host import DiskRoom
+from regnal.messages.operations import IntentFailed
 from regnal.messages.postgres import PostgresStarted, PostmasterExited
+from regnal.messages.reasons import because
 from regnal.messages.service import ServiceObserved
 from tests.actors.builders import configured, phase, primary, standby
 
@@ -73,3 +76,12 @@ def test_a_primary_has_last_words(why: Message, code: str) -> None:
     started = PostgresStarted(role="primary", postmaster_pid=2)
     assert learn(own, own, started).last_words is None
     assert after(configured(), standby(), phase("standby"), why).last_words is None
+
+
+def test_who_gave_way_after_a_failure_tells_the_failure():
+    """SBY-10: that has the remedy."""
+    failed = IntentFailed(intent="follow_leader", reason=because("DATA_DIRECTORY_GONE"))
+    gave_way = CandidacyJudged(reason=because("GAVE_WAY"))
+    assert "gave the lead up" in after(configured(), standby(), gave_way).trouble
+    own = after(configured(), standby(), failed, gave_way)
+    assert own.trouble == str(failed.reason)
