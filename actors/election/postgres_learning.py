@@ -6,6 +6,7 @@ from regnal.actors.election.knowledge import (
     Leaving,
     Service,
     Shutdown,
+    Takeover,
 )
 from regnal.actors.election.state import Election
 from regnal.messages.base import Instant, Message
@@ -97,6 +98,9 @@ def learn_of_postgres(
             return replace(
                 view,
                 control=control,
+                takeover=_without_first_standbys(view.takeover)
+                if stopped or phase == "primary"
+                else view.takeover,
                 leaving=view.leaving if phase == "standby" else Leaving(),
                 following=replace(
                     view.following,
@@ -140,6 +144,12 @@ def learn_of_postgres(
             )
         case _:
             return _learn_of_intents(view, message, now)
+
+
+def _without_first_standbys(takeover: Takeover) -> Takeover:
+    """They are chosen for one promotion.  Who steps down, and is promoted again by the same
+    lease, has other standby names by then, and a guard that is not bound (law 4)."""
+    return replace(takeover, first_standbys=None)
 
 
 def _look_at_the_standby(

@@ -13,7 +13,7 @@ from regnal.messages.operations import DemotePostgres
 from regnal.messages.reasons import because
 from regnal.messages.store import WriteSync
 from regnal.messages.takeover import FirstStandbysChosen, StandbysHeard, TakeoverDue
-from tests.actors.builders import seen
+from tests.actors.builders import phase, seen
 from tests.actors.election.views import (
     CRASHED,
     LEADER,
@@ -197,6 +197,14 @@ def test_the_claim_names_the_first_standbys_and_all_that_we_have() -> None:
     (claim,) = (one for one in step.said if isinstance(one, WriteSync))
     assert claim.standbys == ()
     assert claim.first_standbys == FIRST.model_copy(update={"lsn": 900})
+
+
+@pytest.mark.parametrize("reached", ["primary", "stopped"])
+def test_first_standbys_are_not_named_for_a_second_promotion(reached) -> None:
+    """TAKE-13, law 4: commits may wait for others by then."""
+    chosen = decide(PREPARING, FirstStandbysChosen(first=FIRST)).state
+    assert chosen.takeover.first_standbys == FIRST
+    assert decide(chosen, phase(reached)).state.takeover.first_standbys is None
 
 
 def test_first_standbys_that_come_too_late_are_not_named() -> None:
