@@ -1,6 +1,6 @@
 """The audience: what each actor has heard, and the state that it came to.
 
-Every actor hears the messages of its classes in the order of the journal.  So the
+Every actor is given its messages (`actors/hearers.py`) in the order of the journal.  So the
 state of an actor and the last message that it heard are all that replay needs to
 know of what came before; a *snapshot* is just that, for every actor.
 """

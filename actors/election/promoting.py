@@ -172,8 +172,7 @@ def promote_with_the_lease(view: Election, now: Instant) -> Conclusion[Election]
     """Law 3: with the lease in hand and time to spare; law 2: fencing stands."""
     if not is_about_to_promote(view, now) or view.fencing.answer != "stands":
         return None
-    is_synchronous = view.settings is not None and view.settings.is_synchronous
-    if is_synchronous and not _sync_is_ours(view):
+    if view.is_synchronous and not _sync_is_ours(view):
         return None
     race = replace(
         view.race, sync_is_claimed=False, is_elected=False, awaits_since=None

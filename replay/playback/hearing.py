@@ -5,7 +5,7 @@
         for event in hearing.take(item): ...
     for event in hearing.finish(): ...
 
-Every actor hears the messages of its classes in the order of the journal, as the bus of
+Every actor is given its messages (`Hearers`) in the order of the journal, as the bus of
 the daemon gave them to it.  That it has heard one is known from its next step, its next
 failure or its next snapshot; until then the message waits.  Nothing is decided here.
 
@@ -52,7 +52,7 @@ class Recorded:
 
 @frozen
 class Failed:
-    """The actor could not handle the message, and went on from its last state."""
+    """The actor could not handle the message, and has only the facts of it."""
 
     record: RecordNumber
     failure: ActorFailed
