@@ -20,6 +20,7 @@ from regnal.bridges.dcs.contract import StoreUnavailable
 from regnal.bridges.dcs.over_http.host_names import HostNames
 from regnal.bridges.dcs.raft.abstention import Abstention, others_can_decide
 from regnal.bridges.dcs.raft.admission import (
+    FIRST_LISTEN,
     Electorate,
     answer_who_asks,
     listen_first,
@@ -106,6 +107,9 @@ class RaftNode:
         self._abstention: Abstention | None = None
         """None: the disk is of use."""
 
+        self.listens_until: Instant = 0.0
+        """A node that names nobody first listens for others: that is no outage."""
+
         self.in_contact = False
         """Whether a majority and the Raft leader are connected, and all that they
         agreed on before we came is in the map."""
@@ -114,6 +118,8 @@ class RaftNode:
         """Start the thread, unless it runs."""
         with self._started:
             if not self._thread.ident and not self._closing.is_set():
+                if not self._settings.partner_addrs:
+                    self.listens_until = self._clock() + FIRST_LISTEN
                 self._thread.start()
 
     def call_on_change(self, listener: Callable[[], None]) -> None:

@@ -80,7 +80,7 @@ class RaftStore:
     def watch(self, report: Callable[[ClusterView], None]) -> None:
         self._node.start()
         seen = told = -1
-        in_contact_at = self._clock()
+        in_contact_at = max(self._clock(), self._node.listens_until)
         while not self._closed:
             seen = self._wait_for_change(seen)
             if self._node.in_contact:

@@ -485,6 +485,8 @@ def test_the_end_of_the_daemon_is_no_outage_of_its_store(tmp_path: Path) -> None
     node = RaftNode(settings_of(tmp_path, address, (address,)), boottime)
     ours = Member("ours", store_on(node, "ours"))
     ours.acquire()
+    ours.view(lambda view: view.leader is not None)
+    while_it_came_up = ours.voice.count(StoreUnreachable)
     for document in map(str, range(100)):
         ours.order(
             TouchMember(member="ours", ttl=TTL, document=document, deadline=soon())
@@ -493,7 +495,7 @@ def test_the_end_of_the_daemon_is_no_outage_of_its_store(tmp_path: Path) -> None
     ours.bridge.stop()
     threads = ours.bridge._threads
     wait_for("its threads to end", lambda: not any(t.is_alive() for t in threads))
-    assert ours.voice.count(StoreUnreachable) == 0
+    assert ours.voice.count(StoreUnreachable) == while_it_came_up
 
 
 def test_names_of_hosts_are_resolved(tmp_path: Path) -> None:

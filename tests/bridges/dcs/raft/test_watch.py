@@ -15,6 +15,7 @@ class NodeOutOfContact:
     """It has seen a change since it came up, and counts how often it is looked at."""
 
     looks = 0
+    listens_until = 0.0
 
     def start(self) -> None: ...
 
@@ -36,3 +37,15 @@ def test_who_is_out_of_contact_waits_between_two_looks(
     with pytest.raises(StoreUnavailable):
         store.watch(lambda view: None)
     assert 2 <= node.looks <= 8
+
+
+def test_a_node_that_listens_for_others_first_is_no_outage(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(raft_store, "CONTACT_GRACE", 0.02)
+    node: Any = NodeOutOfContact()
+    node.listens_until = boottime() + 0.2
+    store = raft_store.RaftStore(node, Place("service", "demo"), "ours", boottime)
+    with pytest.raises(StoreUnavailable):
+        store.watch(lambda view: None)
+    assert boottime() > node.listens_until
