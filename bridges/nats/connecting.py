@@ -1,11 +1,21 @@
-"""How the configuration's options are said to the NATS library."""
+"""How a connection to NATS begins and ends: our options in the library's words."""
 
+import asyncio
+import contextlib
 import ssl
 from typing import Any
+
+from nats.aio.client import Client
+from nats.errors import Error
 
 from regnal.bridges.nats.options import NatsOptions
 from regnal.bridges.renewed_context import RenewedContext, Source
 from regnal.bridges.trust import trusting_context
+from regnal.messages.base import Seconds
+
+CLOSE_WITHIN: Seconds = 0.75
+"""For a connection to end in order.  After a TLS handshake that failed the library would
+wait for ever."""
 
 
 def account(options: NatsOptions) -> dict[str, Any]:
@@ -33,3 +43,17 @@ def encryption(options: NatsOptions) -> dict[str, Any]:
 
     files = (options.cafile, options.certfile, options.keyfile)
     return {"tls": RenewedContext(Source(read, files))}
+
+
+async def hang_up(client: Client) -> None:
+    """Ends the connection in whatever state it is, and leaves no socket open."""
+    try:
+        # The library asserts that it has begun to connect.
+        with contextlib.suppress(Error, OSError, ValueError, AssertionError):
+            async with asyncio.timeout(CLOSE_WITHIN):
+                await client.close()
+    finally:
+        # The library calls itself closed first and closes the socket last.  If it is cut
+        # short in between, a second `close` does nothing.
+        if client._transport:
+            client._transport.close()

@@ -9,7 +9,6 @@ Without it, sent is what the server has taken; who does not listen just then mis
 """
 
 import asyncio
-import contextlib
 import ssl
 import threading
 from collections.abc import Callable, Sequence
@@ -28,7 +27,7 @@ from nats.js.errors import (
     ServiceUnavailableError,
 )
 
-from regnal.bridges.nats.connecting import account, encryption
+from regnal.bridges.nats.connecting import account, encryption, hang_up
 from regnal.bridges.nats.options import NatsOptions, StreamPlan
 from regnal.bridges.nats.subjects import overlap
 from regnal.bridges.outgoing import NotSent, Outgoing, PartlyTaken
@@ -39,7 +38,6 @@ CONNECT_TIMEOUT = 5
 
 ACKNOWLEDGE_WITHIN: Seconds = 5.0
 
-CLOSE_WITHIN: Seconds = 1.0
 
 SEND_WITHIN: Seconds = 60.0
 """All messages of one call, the connection included."""
@@ -278,11 +276,7 @@ class NatsSink:
     async def _drop(self) -> None:
         client, self._client = self._client, None
         if client is not None:
-            # After a TLS handshake that failed the library would wait for ever; and it
-            # asserts that it has begun to connect.
-            with contextlib.suppress(Error, OSError, ValueError, AssertionError):
-                async with asyncio.timeout(CLOSE_WITHIN):
-                    await client.close()
+            await hang_up(client)
 
     async def _leave(self) -> None:
         await self._drop()

@@ -26,14 +26,13 @@ from nats.js.errors import (
     ServiceUnavailableError,
 )
 
-from regnal.bridges.nats.connecting import account, encryption
+from regnal.bridges.nats.connecting import account, encryption, hang_up
 from regnal.bridges.nats.options import NatsOptions
 from regnal.messages.base import Seconds
 
 CONNECT_TIMEOUT = 5
 """Seconds."""
 
-CLOSE_WITHIN: Seconds = 1.0
 
 SILENCE: Seconds = 10.0
 """Of a server that should be sending."""
@@ -172,10 +171,7 @@ class StreamReader:
         return {**ours, **encryption(self._options)}
 
     async def _disconnect(self) -> None:
-        # After a TLS handshake that failed the library would wait for ever.
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(CLOSE_WITHIN):
-                await self._client.close()
+        await hang_up(self._client)
         # The client may be closing already, in a task of its own.
         others = asyncio.all_tasks() - {asyncio.current_task()}
         if others:

@@ -15,11 +15,11 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, NamedTuple, Self
 
-import nats
 import pytest
 from nats.aio.client import Client
 from nats.js import JetStreamContext
 
+from regnal.bridges.nats.connecting import hang_up
 from tests.servers.ports import free_port
 from tests.waiting import PATIENCE
 
@@ -168,11 +168,14 @@ class NatsServer:
         user, password = self.account or (None, None)
 
         async def connected() -> None:
-            client = await nats.connect(self.url, user=user, password=password)
+            client = Client()
             try:
+                await client.connect(
+                    self.url, user=user, password=password, connect_timeout=PATIENCE
+                )
                 await work(client)
             finally:
-                await client.close()
+                await hang_up(client)
 
         asyncio.run(connected())
 

@@ -10,9 +10,11 @@ from typing import Self
 import nats
 import nats.errors
 import pytest
+from nats.aio.client import Client
 from nats.js.api import KeyValueConfig
 from nats.js.errors import APIError
 
+from regnal.bridges.nats.connecting import hang_up
 from tests.servers.nats import BINARY
 from tests.servers.ports import free_port
 from tests.servers.processes import ServerProcess
@@ -78,14 +80,14 @@ class NatsCluster:
         bucket = KeyValueConfig(bucket="ready", replicas=3)
         end = time.monotonic() + PATIENCE
         while time.monotonic() < end:
+            client = Client()
             try:
-                client = await nats.connect(self.urls, connect_timeout=1)
-                try:
-                    await client.jetstream(timeout=2).create_key_value(bucket)
-                finally:
-                    await client.close()
+                await client.connect(self.urls, allow_reconnect=False)
+                await client.jetstream(timeout=2).create_key_value(bucket)
             except (nats.errors.Error, APIError, OSError, TimeoutError):
                 await asyncio.sleep(0.1)
             else:
                 return
+            finally:
+                await hang_up(client)
         pytest.fail(f"no cluster: {[s.log.read_text()[-500:] for s in self.servers]}")

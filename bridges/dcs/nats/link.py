@@ -24,7 +24,7 @@ from regnal.bridges.dcs.contract import (
     StoreUnavailable,
 )
 from regnal.bridges.dcs.nats.repeated_request import RepeatedRequest, Reply, cancel
-from regnal.bridges.nats.connecting import account, encryption
+from regnal.bridges.nats.connecting import account, encryption, hang_up
 from regnal.bridges.nats.options import NatsOptions
 from regnal.messages.base import Instant, Seconds
 
@@ -41,9 +41,6 @@ LAST_PAUSE: Seconds = 1.0
 
 CONNECT_LIMIT = 1
 """Seconds for a server to greet us."""
-
-CLOSE_LIMIT: Seconds = 0.75
-"""For a connection to end in order."""
 
 PING = 1
 """Seconds between questions whether the server is still there; two without answer end the
@@ -135,7 +132,7 @@ class NatsLink:
         await cancel(self._asking)
         if self._dialing is not None:
             with contextlib.suppress(*UNANSWERED):
-                await _close(await self._dialing)
+                await hang_up(await self._dialing)
         others = asyncio.all_tasks() - {asyncio.current_task()}
         await cancel(others)
 
@@ -210,7 +207,7 @@ class NatsLink:
                 **self._tls,
             )
         except UNANSWERED:
-            await _close(client)
+            await hang_up(client)
             raise
         return client
 
@@ -218,7 +215,7 @@ class NatsLink:
         """The next request finds another connection, to another server."""
         if client is self.connection:
             self._dialing = None
-            leaving = asyncio.create_task(_close(client))
+            leaving = asyncio.create_task(hang_up(client))
             self._leaving.add(leaving)
             leaving.add_done_callback(self._leaving.discard)
 
@@ -231,12 +228,6 @@ async def _is_there(client: Client, within: Seconds) -> bool:
     except UNANSWERED:
         return False
     return True
-
-
-async def _close(client: Client) -> None:
-    with contextlib.suppress(nats.errors.Error, OSError, asyncio.TimeoutError):
-        async with asyncio.timeout(CLOSE_LIMIT):
-            await client.close()
 
 
 async def _hear_nothing(_: Exception) -> None:
