@@ -56,4 +56,4 @@ async def hang_up(client: Client) -> None:
         # The library calls itself closed first and closes the socket last.  If it is cut
         # short in between, a second `close` does nothing.
         if client._transport:
-            client._transport.close()
+            client._transport.close()  # type: ignore[no-untyped-call]  # it has no types
