@@ -169,6 +169,15 @@ def names_handed_to(kind: type) -> tuple[str, ...]:
     return tuple(one.name for one in fields(Facts) if one.name not in its_own)
 
 
+def running(status: PostgresStatus) -> Server | None:
+    """None: it does not tell."""
+    if status.process == "absent":
+        return "absent"
+    if status.in_recovery is None:
+        return None
+    return "standby" if status.in_recovery else "primary"
+
+
 def as_promoted(status: PostgresStatus, promoted: PostgresPromoted) -> PostgresStatus:
     """As it is until it is observed again."""
     return status.model_copy(
@@ -214,7 +223,7 @@ def _know_postgres(facts: Facts, message: Message) -> Facts:
     known = replace(facts, postmaster=heard_of(facts.postmaster, message))
     match message:
         case PostgresObserved(status=status):
-            return replace(known, postgres=status, runs=_running(status) or facts.runs)
+            return replace(known, postgres=status, runs=running(status) or facts.runs)
         case PostmasterExited():
             return replace(known, runs="absent")
         case PostgresPromoted() if facts.postgres is not None:
@@ -231,12 +240,3 @@ _SETTLED: dict[Phase, Server] = {
     "stopped": "absent",
     "absent": "absent",
 }
-
-
-def _running(status: PostgresStatus) -> Server | None:
-    """None: it does not tell."""
-    if status.process == "absent":
-        return "absent"
-    if status.in_recovery is None:
-        return None
-    return "standby" if status.in_recovery else "primary"

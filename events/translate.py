@@ -45,7 +45,7 @@ from regnal.events.safety import (
 from regnal.events.told import Told
 from regnal.events.tracing import TraceName, reign_trace
 from regnal.messages import changes, daemon, incidents
-from regnal.messages.base import Message
+from regnal.messages.base import Message, kind_of
 from regnal.messages.cluster import ClusterObserved
 from regnal.messages.envelope import Envelope
 from regnal.messages.postgres import PostmasterExited
@@ -74,7 +74,7 @@ HEARD: tuple[type[Message], ...] = (
     *POSTGRES,
 )
 
-KINDS = frozenset(word.model_fields["kind"].default for word in HEARD)
+KINDS = frozenset(kind_of(word) for word in HEARD)
 """Of the messages that are told, or of which something is remembered: no other needs to
 be read."""
 

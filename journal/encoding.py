@@ -20,7 +20,7 @@ from pydantic_core import PydanticSerializationError, from_json, to_json
 
 from regnal.actors.step import Step
 from regnal.journal.stamps import hlc_text
-from regnal.messages.base import Instant, Message
+from regnal.messages.base import Instant, Message, kind_of
 from regnal.messages.envelope import Envelope, HybridTime, MessageId, PartName
 from regnal.messages.masking import SecretMask
 
@@ -184,13 +184,6 @@ def step_likeness(
             return None
         parts.append(part)
     return hashlib.sha256(b"\0".join(parts)).digest()
-
-
-@cache
-def kind_of(word: type[Message]) -> str:
-    """The name by which the journal knows a message for ever."""
-    kind: str = word.model_fields["kind"].default
-    return kind
 
 
 @cache

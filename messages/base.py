@@ -115,3 +115,9 @@ class Command(Message):
     is_noticed: ClassVar[bool] = True
     """Whether it has an effect outside the daemon: then the step that says it is written
     before it is sent."""
+
+
+def kind_of(word: type[Message]) -> str:
+    """The name by which the journal knows a message for ever."""
+    kind: str = word.model_fields["kind"].default
+    return kind

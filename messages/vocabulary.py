@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from regnal.messages.backups import BackupsNotWatched, BackupsObserved
-from regnal.messages.base import Message
+from regnal.messages.base import Message, kind_of
 from regnal.messages.callbacks import (
     CallbackEnded,
     CallbackFailed,
@@ -495,7 +495,5 @@ _WORDS: tuple[type[Message], ...] = (
     StoreDelayed,
 )
 
-VOCABULARY: Mapping[str, type[Message]] = {
-    word.model_fields["kind"].default: word for word in _WORDS
-}
+VOCABULARY: Mapping[str, type[Message]] = {kind_of(word): word for word in _WORDS}
 """Kind to class; a test checks that no message is missing."""

@@ -3,7 +3,7 @@
 from regnal.actors.postgres_supervisor.state import Supervisor, has_failed_to_begin
 from regnal.actors.postgres_supervisor.transitions import TRANSITIONS, Transition
 from regnal.actors.step import Step
-from regnal.messages.base import Command, Message
+from regnal.messages.base import Command, Message, kind_of
 from regnal.messages.frozen import replace
 from regnal.messages.operations import (
     BecomePrimary,
@@ -82,7 +82,7 @@ def _speak(
     commands: tuple[Command, ...],
     taken: list[str],
 ) -> Step[Supervisor]:
-    kind = type(commands[0]).model_fields["kind"].default
+    kind = kind_of(type(commands[0]))
     state = supervisor.state
     if not has_failed_to_begin(supervisor):
         state = STATE_TEXTS.get(supervisor.phase, state)

@@ -13,6 +13,9 @@ from pathlib import Path
 
 from regnal.messages.fencing import GuardFenced
 
+GUARD_RECORD = "guard.jsonl"
+"""Its name in the journal's directory."""
+
 LONGEST = 1_000_000
 """Bytes of the record beyond which it is begun anew, once it has been told."""
 

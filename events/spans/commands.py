@@ -18,7 +18,7 @@ from regnal.messages import (
     slots,
     store,
 )
-from regnal.messages.base import Message, format_lsn
+from regnal.messages.base import Message, format_lsn, kind_of
 from regnal.messages.cluster import KeyRefused, KeyUnconfirmed
 from regnal.messages.postgres import Upstream
 from regnal.messages.reasons import Reason
@@ -113,8 +113,8 @@ _KEYS: dict[type[Message], str] = {
 }
 
 
-INTENT_KINDS = frozenset(word.model_fields["kind"].default for word in INTENTS)
-OPERATION_KINDS = frozenset(word.model_fields["kind"].default for word in OPERATIONS)
+INTENT_KINDS = frozenset(kind_of(word) for word in INTENTS)
+OPERATION_KINDS = frozenset(kind_of(word) for word in OPERATIONS)
 
 
 class CommandResult(NamedTuple):
@@ -129,10 +129,6 @@ class CommandResult(NamedTuple):
 
 OVER = CommandResult({})
 """It is over, and there is nothing to say of that."""
-
-
-def kind_of(word: type[Message]) -> str:
-    return str(word.model_fields["kind"].default)
 
 
 def command_attributes(message: Message) -> Attributes:

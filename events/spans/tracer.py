@@ -22,7 +22,6 @@ from regnal.events.spans.commands import (
     INTENTS,
     OUTCOMES,
     CommandResult,
-    kind_of,
 )
 from regnal.events.spans.memory import Memory, Rule
 from regnal.events.spans.ongoing_episode import Clock, OngoingEpisode
@@ -30,7 +29,7 @@ from regnal.events.spans.span import Span
 from regnal.events.spans.troubles import hear, start
 from regnal.messages import daemon, fencing, incidents, lease, operations, requests
 from regnal.messages import postgres as pg
-from regnal.messages.base import Instant, JsonText, Message
+from regnal.messages.base import Instant, JsonText, Message, kind_of
 from regnal.messages.changes import StoreBack, StoreLost
 from regnal.messages.cluster import ClusterObserved, StoreAnswered, StoreUnreachable
 from regnal.messages.envelope import Envelope

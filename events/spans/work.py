@@ -14,7 +14,6 @@ from regnal.events.spans.commands import (
     answer_of,
     command_attributes,
     intent_attributes,
-    kind_of,
     reason_attributes,
 )
 from regnal.events.spans.leader_keys import give_up
@@ -24,7 +23,7 @@ from regnal.events.spans.ongoing_episode import PRIMARY, OngoingEpisode
 from regnal.events.spans.span import Span, UnixNanos
 from regnal.messages import fencing, lease, operations, probes
 from regnal.messages import postgres as pg
-from regnal.messages.base import Message
+from regnal.messages.base import Message, kind_of
 from regnal.messages.cluster import KeyWritten
 from regnal.messages.envelope import Envelope
 from regnal.messages.reasons import Reason

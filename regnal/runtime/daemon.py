@@ -27,6 +27,7 @@ from regnal.bridges.dcs.contract import (
     StoreUnfit,
 )
 from regnal.bridges.guard.bridge import GuardBridge
+from regnal.bridges.guard.record import GUARD_RECORD
 from regnal.bridges.http.bridge import HttpBridge
 from regnal.bridges.http.options import RestOptions
 from regnal.bridges.http.prober import is_alive
@@ -80,9 +81,6 @@ from regnal.runtime.timers import Timers
 from regnal.runtime.view_pacing import PacedVoice
 
 logger = logging.getLogger(__name__)
-
-GUARD_RECORD = "guard.jsonl"
-"""The guard's own small journal, in the journal's directory."""
 
 FIRST_LOOK = 3.0
 """Seconds that the start waits for the store, to see whether our name is free."""

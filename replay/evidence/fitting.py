@@ -8,38 +8,71 @@ draws conclusions has to expect the worst of every field.
 import math
 import re
 from collections.abc import Sequence
-from typing import Any
+from copy import deepcopy
+from typing import Any, NamedTuple
 
 from pydantic import ValidationError
 from pydantic_core import to_json
 
+from regnal.messages.base import Message
 from regnal.messages.vocabulary import VOCABULARY
-
-_HARMLESS = frozenset({"extra_forbidden", "missing"})
-"""As in journals of a newer and of an older version."""
 
 MOST_ERRORS = 100
 """Of one message; one that has more says nothing."""
 
+Paths = list[Sequence[int | str]]
 
-def unfit(kind: str, data: dict[str, Any]) -> int:
-    """Takes out of the data of such a message what cannot be in it; how much that was."""
+
+class Fitted(NamedTuple):
+    message: Message | None
+    """None: of a type that is not known, or what is left of it makes none."""
+
+    misfits: int = 0
+    """How much was taken out."""
+
+
+def fitted(kind: str, data: dict[str, Any]) -> Fitted:
+    """Takes out of the data of such a message what cannot be in it.
+
+    Fields that only a newer version knows stay in the data, and are not in the message.
+    """
     word = VOCABULARY.get(kind)
     if word is None:
-        return 0
+        return Fitted(None)
+    message, wrong, _ = _validated(word, data)
+    if message is not None:
+        return Fitted(message)
+    misfits = _take_all_out(data, wrong)
+    message, _, unknown = _validated(word, data)
+    if unknown:
+        known = deepcopy(data)
+        _take_all_out(known, unknown)
+        message, _, _ = _validated(word, known)
+    return Fitted(message, misfits)
+
+
+def _validated(
+    word: type[Message], data: dict[str, Any]
+) -> tuple[Message | None, Paths, Paths]:
+    """The message; or where the data are wrong, and where they have what it has not."""
+    everything: Paths = [(name,) for name in data]
     try:
-        word.model_validate_json(to_json(data), strict=True)
+        return word.model_validate_json(to_json(data), strict=True), [], []
     except ValidationError as error:
         found = error.errors(
             include_url=False, include_context=False, include_input=False
         )
-        paths = [one["loc"] for one in found if one["type"] not in _HARMLESS]
     except ValueError:  # what is deep or odd beyond what JSON can hold
-        paths = [(name,) for name in data]
-    else:
-        return 0
-    if len(paths) > MOST_ERRORS:
-        paths = [(name,) for name in data]
+        return None, everything, []
+    wrong: Paths = []
+    unknown: Paths = []
+    for one in found:
+        if one["type"] != "missing":
+            (unknown if one["type"] == "extra_forbidden" else wrong).append(one["loc"])
+    return None, everything if len(wrong) > MOST_ERRORS else wrong, unknown
+
+
+def _take_all_out(data: dict[str, Any], paths: Paths) -> int:
     # From the end: what is taken out of a list moves what follows.
     return sum(
         _take_out(data, path) for path in sorted(paths, key=_order, reverse=True)

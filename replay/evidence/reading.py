@@ -12,8 +12,9 @@ from typing import Any
 
 from regnal.journal.chain_check import Damage
 from regnal.journal.reader import EVERYTHING, Record, Window, scan
-from regnal.messages.base import Instant, Seconds
-from regnal.replay.evidence.fitting import unfit, with_plain_numbers
+from regnal.messages.base import Instant, Message, Seconds
+from regnal.replay.evidence.fitting import fitted, with_plain_numbers
+from regnal.replay.evidence.track import Mark, When
 
 FOREVER: Seconds = 1e10
 """No host runs for three hundred years."""
@@ -32,6 +33,9 @@ class Entry:
     record: Record
     at: Instant
     incarnation: int
+    message: Message | None = None
+    """None: the record is of something else, or makes none."""
+
     misfits: int = 0
     """What had to be left out of its data: see `fitting`."""
 
@@ -65,6 +69,13 @@ class Entry:
     @property
     def hlc(self) -> str:
         return str(self.fields.get("hlc", ""))
+
+    def mark(self, when: When, what: str, data: Any) -> Mark:
+        """That something happened, as this record shows."""
+        message = self.fields.get("heard" if self.kind == "step" else "id", "")
+        return Mark(
+            when, what, mapping(data), self.number, str(message), self.incarnation
+        )
 
 
 Wanted = Callable[[bytes], bool]
@@ -100,7 +111,7 @@ def entries(
                 fields[name] = with_plain_numbers(item.line, fields[name])
         entry = Entry(item, float(at), incarnation)
         if item.kind == "message":
-            entry.misfits = unfit(entry.type, entry.data)
+            entry.message, entry.misfits = fitted(entry.type, entry.data)
         yield entry
 
 
@@ -113,3 +124,8 @@ def _is_wanted(record: Record, wanted: Wanted) -> bool:
         match = _ACTOR.search(head)
         return match is None or wanted(b"%b/%b" % (match[1], match[2] or b""))
     return True
+
+
+def mapping(value: Any) -> dict[str, Any]:
+    """Whatever a forged record has in its place: nothing."""
+    return value if isinstance(value, dict) else {}

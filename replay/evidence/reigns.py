@@ -5,7 +5,6 @@ A reign is told by the revision of its key, which all who watched agree on.
 
 from collections.abc import Iterable
 from itertools import pairwise
-from typing import Any
 
 from regnal.actors.incidents.names import reign_incident
 from regnal.messages.base import MemberName
@@ -27,9 +26,6 @@ class Reign:
 
     ended: Moment | None
     """When somebody first saw the key gone, or in other hands; None: nobody did."""
-
-    request: dict[str, Any] | None
-    """The failover key when the reign was first seen."""
 
     was_gone: bool = False
     """Whether somebody saw that nobody had the key when it ended."""
@@ -53,7 +49,6 @@ def reigns(evidence: Evidence) -> tuple[Reign, ...]:
                 revisions=joined[-1].revisions + reign.revisions,
                 began=joined[-1].began,
                 ended=reign.ended,
-                request=joined[-1].request,
                 was_gone=reign.was_gone,
             )
         else:
@@ -68,15 +63,14 @@ def _is_same(before: Reign, reign: Reign) -> bool:
 
 def _single(tracks: Iterable[Track], clocks: Clocks) -> list[Reign]:
     """One for each revision."""
-    began: dict[tuple[str, str], tuple[Moment, dict[str, Any] | None]] = {}
+    began: dict[tuple[str, str], Moment] = {}
     ended: dict[tuple[str, str], Moment] = {}
     gone: set[tuple[str, str]] = set()
     for track in tracks:
         for key in track.leader_keys:
             if key.holder is not None:
                 name, moment = _name(key), clocks.moment(key.when)
-                if name not in began or moment < began[name][0]:
-                    began[name] = (moment, key.request)
+                began[name] = min(moment, began.get(name, moment))
         for key, following in pairwise(track.leader_keys):
             if key.holder is not None and _name(key) != _name(following):
                 moment = clocks.moment(following.when)
@@ -89,10 +83,9 @@ def _single(tracks: Iterable[Track], clocks: Clocks) -> list[Reign]:
             revisions=(name[1],),
             began=moment,
             ended=ended.get(name),
-            request=request,
             was_gone=name in gone,
         )
-        for name, (moment, request) in began.items()
+        for name, moment in began.items()
     ]
 
 

@@ -1,10 +1,20 @@
 """What the observations of PostgreSQL show: its state, its WAL, and that it crashed."""
 
-from typing import Any
-
-from regnal.messages.base import Seconds
-from regnal.replay.evidence.reading import Entry
-from regnal.replay.evidence.track import Mark, NamesSeen, Owed, Position, Track, When
+from regnal.actors.facts import running
+from regnal.messages.base import LSN, Seconds
+from regnal.messages.observing import ServerStopping
+from regnal.messages.postgres import (
+    PostgresObserved,
+    PostgresPromoted,
+    PostgresStatus,
+    ReplicationEnded,
+    StopPostgres,
+    SynchronousStandbysSet,
+)
+from regnal.messages.service import ServiceObserved
+from regnal.messages.takeover import ReceivingStopped
+from regnal.replay.evidence.reading import Entry, mapping
+from regnal.replay.evidence.track import NamesSeen, Owed, Position, Track, When
 
 POSITION_EVERY: Seconds = 1.0
 """Of the WAL positions of a primary that writes all the time."""
@@ -22,44 +32,48 @@ class ServerTracker:
         """Since when that one does not answer."""
 
     def take(self, entry: Entry, when: When) -> None:
-        """An observation of the monitor."""
-        status = mapping(entry.data.get("status"))
-        state, recovery = _state_of(status), status.get("in_recovery")
-        when = self._or_of_the_crash(entry, status, when)
-        lane = self.track.lane("postgres")
-        if not (lane and lane[-1].state == "stopping" and state != "absent"):
-            self.track.change("postgres", when, state, entry.number)
-        receiver = mapping(status.get("receiver"))
-        if receiver.get("status") == "streaming":
-            self.track.change("replication", when, "streaming", entry.number)
-        elif recovery is not True:
-            self.track.change("replication", when, "none", entry.number)
-        received, replayed = status.get("received_lsn"), status.get("replayed_lsn")
-        if (
-            state == "standby"
-            and isinstance(received, int)
-            and isinstance(replayed, int)
-        ):
-            note_position(self.track.to_replay, when, max(0, received - replayed))
-        if state == "primary":
-            note_position(self.track.positions, when, status.get("write_lsn"))
-            value = status.get("synchronous_standby_names")
-            names = self.track.standby_names
-            if not names or names[-1].value != value:
-                self.note_standby_names(when, status.get("write_lsn"), value)
-            for sender in map(mapping, status.get("senders") or ()):
-                name = str(sender.get("application_name"))
-                known = self.track.received.setdefault(name, [])
-                note_position(known, when, sender.get("flush_lsn"))
+        track, number = self.track, entry.number
+        match entry.message:
+            case PostgresObserved() as observed:
+                self._take_status(
+                    observed.status, self._dated(observed, entry, when), number
+                )
+            case ServiceObserved(silent_for=silent_for) if silent_for > 0:
+                # It is told late that clients wait, and for how long they have.
+                since = when._replace(at=when.at - silent_for)
+                track.change("service", since, "silent", number)
+            case ServiceObserved():
+                track.change("service", when, "given", number)
+            case ReplicationEnded() | ReceivingStopped():
+                track.change("replication", when, "ended", number)
+            case PostgresPromoted(lsn=lsn):
+                track.change("postgres", when, "primary", number)
+                _note_position(track.positions, when, lsn)
+            case StopPostgres() | ServerStopping():
+                track.change("postgres", when, "stopping", number)
+            case SynchronousStandbysSet() as named:
+                waits = named.commits_wait is not False
+                self._note_names(when, named.lsn, named.value, commits_wait=waits)
 
-    def take_service(self, entry: Entry, when: When) -> None:
-        """It is told late that clients wait, and for how long they have."""
-        silent_for = entry.data.get("silent_for")
-        if isinstance(silent_for, int | float) and silent_for > 0:
-            since = when._replace(at=when.at - silent_for)
-            self.track.change("service", since, "silent", entry.number)
-        else:
-            self.track.change("service", when, "given", entry.number)
+    def _take_status(self, status: PostgresStatus, when: When, number: int) -> None:
+        track, state = self.track, _state_of(status)
+        if state == "absent" or not self._is_stopping:
+            track.change("postgres", when, state, number)
+        if status.receiver is not None and status.receiver.status == "streaming":
+            track.change("replication", when, "streaming", number)
+        elif not status.in_recovery:
+            track.change("replication", when, "none", number)
+        received, replayed = status.received_lsn, status.replayed_lsn
+        if state == "standby" and received is not None and replayed is not None:
+            _note_position(track.to_replay, when, max(0, received - replayed))
+        if state == "primary":
+            _note_position(track.positions, when, status.write_lsn)
+            names = status.synchronous_standby_names
+            if not track.standby_names or track.standby_names[-1].value != names:
+                self._note_names(when, status.write_lsn, names)
+            for sender in status.senders:
+                known = track.received.setdefault(sender.application_name, [])
+                _note_position(known, when, sender.flush_lsn)
 
     def take_debts(self, entry: Entry, when: When) -> None:
         """What a synchronous standby confirms comes within milliseconds."""
@@ -71,46 +85,43 @@ class ServerTracker:
             if isinstance(flushed, int) and isinstance(lasted, float) and lasted >= 1:
                 self.track.owed.append(Owed(when, name, flushed, lasted))
 
-    def note_standby_names(
-        self, when: When, lsn: Any, value: Any, *, commits_wait: bool = True
+    @property
+    def _is_stopping(self) -> bool:
+        lane = self.track.lane("postgres")
+        return bool(lane) and lane[-1].state == "stopping"
+
+    def _note_names(
+        self,
+        when: When,
+        lsn: LSN | None,
+        names: str | None,
+        *,
+        commits_wait: bool = True,
     ) -> None:
         """For whom commits wait from there on."""
-        if isinstance(lsn, int) and isinstance(value, str):
-            seen = NamesSeen(when, lsn, value, commits_wait)
-            self.track.standby_names.append(seen)
+        if lsn is not None and names is not None:
+            self.track.standby_names.append(NamesSeen(when, lsn, names, commits_wait))
 
-    def _or_of_the_crash(
-        self, entry: Entry, status: dict[str, Any], when: When
-    ) -> When:
+    def _dated(self, observed: PostgresObserved, entry: Entry, when: When) -> When:
         """A postmaster that goes on, and recovers all the same, lost one of its processes
         (see restart_after_crash): then since it did not answer; else `when`."""
-        process, pid = status.get("process"), status.get("postmaster_pid")
+        process, pid = observed.status.process, observed.status.postmaster_pid
         if process == "accepting":
             self._answering, self._silent_since = pid, None
         if pid is None or pid != self._answering or process == "accepting":
             return when
         since = self._silent_since = self._silent_since or when
-        lane = self.track.lane("postgres")
-        if process != "starting" or (lane and lane[-1].state == "stopping"):
+        if process != "starting" or self._is_stopping:
             return when
         self._answering = None
-        facts = {"pid": pid, "oom_killed": entry.data.get("oom_killed")}
-        self.track.marks.append(
-            Mark(
-                since,
-                "backend_crashed",
-                facts,
-                entry.number,
-                str(entry.fields.get("id")),
-                entry.incarnation,
-            )
-        )
+        facts = {"pid": pid, "oom_killed": observed.oom_killed}
+        self.track.marks.append(entry.mark(since, "backend_crashed", facts))
         return since
 
 
-def note_position(known: list[Position], when: When, lsn: Any) -> None:
-    """If it is one; of those in quick succession the last is kept."""
-    if not isinstance(lsn, int):
+def _note_position(known: list[Position], when: When, lsn: LSN | None) -> None:
+    """If it is known; of those in quick succession the last is kept."""
+    if lsn is None:
         return
     if len(known) > 1 and _is_soon_after(known[-2].when, when):
         known[-1] = Position(when, lsn)
@@ -118,20 +129,12 @@ def note_position(known: list[Position], when: When, lsn: Any) -> None:
         known.append(Position(when, lsn))
 
 
-def _state_of(status: dict[str, Any]) -> str:
+def _state_of(status: PostgresStatus) -> str:
     """The state of the lane `postgres` that a status shows."""
-    process = str(status.get("process"))
-    if process in ("absent", "starting"):
-        return process
-    if status.get("in_recovery") is None:
-        return "unknown"
-    return "standby" if status["in_recovery"] else "primary"
+    if status.process == "starting":
+        return "starting"
+    return running(status) or "unknown"
 
 
 def _is_soon_after(earlier: When, later: When) -> bool:
     return earlier.boot == later.boot and later.at - earlier.at < POSITION_EVERY
-
-
-def mapping(value: Any) -> dict[str, Any]:
-    """Whatever a forged record has in its place: nothing."""
-    return value if isinstance(value, dict) else {}

@@ -6,7 +6,7 @@ model checker to say; so is how their servers change.
 
 from typing import Literal
 
-from regnal.messages.base import Command, Message
+from regnal.messages.base import Command, Message, kind_of
 from regnal.messages.postgres import (
     CheckpointDone,
     CheckpointPostgres,
@@ -158,6 +158,4 @@ NOT_CONNECTED = because("CONNECTION_FAILED", error="imagined")
 
 
 def failed(command: Command, reason: Reason = NOT_CONNECTED) -> OperationFailed:
-    return OperationFailed(
-        command=type(command).model_fields["kind"].default, reason=reason
-    )
+    return OperationFailed(command=kind_of(type(command)), reason=reason)

@@ -16,7 +16,7 @@ from regnal.actors.hearers import Hearers
 from regnal.actors.member import hear, started
 from regnal.actors.step import Decider
 from regnal.journal.stamps import Clocks, Microseconds, Stamper
-from regnal.messages.base import Instant, MemberName, Message, Seconds
+from regnal.messages.base import Instant, MemberName, Message, Seconds, kind_of
 from regnal.messages.daemon import DaemonStarted
 from regnal.messages.envelope import Envelope, PartName
 from regnal.messages.timers import SetTimer, TimerFired
@@ -209,7 +209,7 @@ class RecordedDaemon:
     def _envelope(
         self, message: Message, cause: Envelope[Message] | None
     ) -> Envelope[Message]:
-        kind = type(message).model_fields["kind"].default
+        kind = kind_of(type(message))
         subject = type(message).__module__.rpartition(".")[2]
         part = SAID_BY_ANOTHER.get(kind) or SAID_BY.get(subject, subject)
         return self._stamper.from_bridge(part, message, cause)

@@ -12,7 +12,7 @@ from math import ceil
 from typing import Any, NamedTuple
 
 from regnal.bridges.dcs.key_commands import WriteCommand
-from regnal.messages.base import MemberName, Message
+from regnal.messages.base import MemberName, Message, kind_of
 from regnal.messages.cluster import StoreAnswered, StoreUnreachable
 from regnal.messages.daemon import ExitDaemon, ShutdownCompleted
 from regnal.messages.fencing import ArmGuard, DisarmGuard, GuardArmed
@@ -458,7 +458,7 @@ class Scene:
         if not operations:
             return
         self.change(index, operations=operations[1:])
-        kind = type(operations[0].command.value).model_fields["kind"].default
+        kind = kind_of(type(operations[0].command.value))
         self.tell(index, OperationCancelled(command=kind))
         self.observe(index)
 

@@ -10,7 +10,7 @@ from math import ceil
 from typing import Any
 
 from regnal.actors.step import Decider
-from regnal.messages.base import Command, Message
+from regnal.messages.base import Command, Message, kind_of
 from regnal.messages.cluster import ClusterObserved
 from regnal.messages.lease import (
     HandOverLeader,
@@ -190,7 +190,7 @@ class World:
         command = request.command.value
         if not host.linked:
             return
-        kind = type(command).model_fields["kind"].default
+        kind = kind_of(type(command))
         if isinstance(command, AT_ONCE):
             if request.held or not host.frozen:
                 scene = Scene(self.around, state)
@@ -252,7 +252,7 @@ class World:
             scene.not_answered(index)
             scene.tell(index, unconfirmed(command))
             scene.see_to_keys(index)
-            kind = type(command).model_fields["kind"].default
+            kind = kind_of(type(command))
             yield Move("no answer in time", index, kind), scene
 
     def _stray(self, state: State, number: int, stray: Stray) -> Made:
@@ -265,7 +265,7 @@ class World:
         )
         check_takeover(scene, command, answer)
         scene.changed(store)
-        kind = type(command).model_fields["kind"].default
+        kind = kind_of(type(command))
         return Move("the store carries out, long after", stray.member, kind), scene
 
     def _expiry(self, state: State) -> Iterator[Made]:
@@ -294,7 +294,7 @@ class World:
         if not host.operations or host.frozen or host.daemon is None:
             return
         command = host.operations[0].command.value
-        kind = type(command).model_fields["kind"].default
+        kind = kind_of(type(command))
         scene = Scene(self.around, state)
         if host.operations[0].begun:
             answer = outcome(host.server, command)
@@ -423,7 +423,7 @@ class World:
             scene.change(index, events=host.events[1:])
             scene.tell(index, token.value)
             scene.observe(index)
-            kind = type(token.value).model_fields["kind"].default
+            kind = kind_of(type(token.value))
             yield Move("the monitor says", index, kind), scene
         for name, due in host.daemon.value.timers:
             if due == 0:
@@ -438,7 +438,7 @@ class World:
             scene = Scene(self.around, state)
             scene.witnessed.append(Serves(index))
             scene.learned(index, self.around.daemons.serve(host.daemon))
-            kind = type(message).model_fields["kind"].default
+            kind = kind_of(type(message))
             yield Move("its actors hear", index, kind), scene
 
     def _watch(self, state: State, index: int) -> Iterator[Made]:

@@ -22,11 +22,10 @@ from regnal.actors.hearers import Hearers
 from regnal.actors.step import Decider
 from regnal.journal.chain_check import Damage
 from regnal.journal.decoding import StepTaken, Undecodable, envelope_of, step_of
-from regnal.journal.encoding import kind_of
 from regnal.journal.entries import number_of
 from regnal.journal.places import RecordNumber
 from regnal.journal.reader import Record
-from regnal.messages.base import MemberName, Message
+from regnal.messages.base import MemberName, Message, kind_of
 from regnal.messages.daemon import SHELL, ActorFailed, ObservationSuperseded
 from regnal.messages.envelope import Envelope, MessageId, PartName
 from regnal.messages.frozen import frozen

@@ -12,11 +12,10 @@ from pathlib import Path
 from typing import Any, Literal, TypeAlias
 
 from regnal.actors.step import Decider, Step
-from regnal.journal.encoding import kind_of
 from regnal.journal.places import RecordNumber
 from regnal.journal.reader import EVERYTHING, Window
 from regnal.journal.stamps import wall_text
-from regnal.messages.base import Bytes
+from regnal.messages.base import Bytes, kind_of
 from regnal.messages.envelope import PartName
 from regnal.messages.frozen import frozen
 from regnal.replay.playback.differing import Changed, as_json, changes

@@ -4,7 +4,7 @@ import math
 from collections.abc import Callable
 from functools import partial
 
-from regnal.messages.base import Command, Instant, Message, Seconds
+from regnal.messages.base import Command, Instant, Message, Seconds, kind_of
 from regnal.messages.envelope import Envelope
 from regnal.messages.postgres import (
     CancelOperation,
@@ -260,7 +260,7 @@ class SimulatedOperator:
         envelope, self._current = self._current, None
         for one in (envelope, *waiting):
             if one is not None:
-                kind = type(one.message).model_fields["kind"].default
+                kind = kind_of(type(one.message))
                 self._answer(OperationCancelled(command=kind), one)
 
     def _finish(

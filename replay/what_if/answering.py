@@ -3,7 +3,7 @@
 from typing import Any
 
 from regnal.actors.step import Step
-from regnal.journal.encoding import kind_of
+from regnal.messages.base import kind_of
 from regnal.messages.settings import Settings
 from regnal.replay.evidence.incidents import Incident
 from regnal.replay.playback.differing import as_json

@@ -13,10 +13,9 @@ from pathlib import Path
 from typing import NamedTuple
 
 from regnal.journal.decoding import Undecodable, envelope_of
-from regnal.journal.encoding import kind_of
 from regnal.journal.places import RecordNumber
 from regnal.journal.reader import Record, scan
-from regnal.messages.base import Instant, Message, Seconds
+from regnal.messages.base import Instant, Message, Seconds, kind_of
 from regnal.messages.cluster import StoreAnswered, StoreUnreachable
 from regnal.messages.envelope import Envelope, MessageId, PartName
 from regnal.messages.host import StallNoticed

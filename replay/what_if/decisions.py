@@ -12,8 +12,8 @@ from typing import Any
 
 from regnal.actors.election.table import ELECTION
 from regnal.actors.step import Step
-from regnal.journal.encoding import json_bytes, kind_of, plain
-from regnal.messages.base import Command, Message
+from regnal.journal.encoding import json_bytes, plain
+from regnal.messages.base import Command, Message, kind_of
 from regnal.messages.changes import (
     ConfigurationKeyChanged,
     LeaderElected,

@@ -9,7 +9,6 @@ from collections import deque
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from regnal.journal.encoding import kind_of
 from regnal.journal.places import RecordNumber
 from regnal.messages.base import (
     Command,
@@ -17,6 +16,7 @@ from regnal.messages.base import (
     MemberName,
     Message,
     Outcome,
+    kind_of,
 )
 from regnal.messages.cluster import ClusterObserved
 from regnal.messages.envelope import Envelope, HybridTime, MessageId, PartName

@@ -3,9 +3,8 @@
 from collections.abc import Sequence
 from typing import Literal, NamedTuple, TypeAlias
 
-from regnal.journal.encoding import kind_of
 from regnal.journal.places import RecordNumber
-from regnal.messages.base import Message
+from regnal.messages.base import Message, kind_of
 from regnal.messages.envelope import Envelope
 from regnal.messages.frozen import frozen
 from regnal.messages.probes import ProbePeers

@@ -12,9 +12,8 @@ from typing import Any
 
 from regnal.actors.deciders import DECIDERS
 from regnal.actors.step import Step
-from regnal.journal.encoding import kind_of
 from regnal.journal.reader import Window
-from regnal.messages.base import MemberName
+from regnal.messages.base import MemberName, kind_of
 from regnal.replay.playback.differing import as_json
 from regnal.replay.playback.player import Replayed, play
 

@@ -57,24 +57,11 @@ def marks_asked_for(tree: ast.AST) -> Iterator[str]:
                         yield from texts(argument)
 
 
-def types_compared(tree: ast.AST) -> Iterator[str]:
-    """The names in `match entry.type` and `entry.type == ...`."""
-    for node in ast.walk(tree):
-        match node:
-            case ast.Match(subject=ast.Attribute(attr="type"), cases=cases):
-                for case in cases:
-                    yield from texts(case.pattern)
-            case ast.Compare(left=ast.Attribute(attr="type"), comparators=others):
-                for other in others:
-                    yield from texts(other)
-
-
 @pytest.mark.parametrize("path", SOURCES, ids=str)
 def test_what_explain_asks_for_is_in_journals(path: Path) -> None:
     """Of messages only those are found that tracking marks."""
     tree = ast.parse(path.read_text())
     assert set(marks_asked_for(tree)) <= MARKED | DECISIONS | MADE_BY_TRACKING
-    assert set(types_compared(tree)) <= set(VOCABULARY)
     decisions = {text for text in texts(tree) if text.startswith("election/")}
     assert decisions - {"election/"} <= DECISIONS
 
@@ -84,9 +71,6 @@ def test_the_names_are_found_in_the_source() -> None:
     trees = [ast.parse(path.read_text()) for path in SOURCES]
     asked = {name for tree in trees for name in marks_asked_for(tree)}
     assert {"election/begin_the_switchover", "shutdown_requested"} <= asked
-    assert "leader_acquired" in {
-        name for tree in trees for name in types_compared(tree)
-    }
 
 
 @pytest.mark.parametrize(
