@@ -146,6 +146,18 @@ def know(facts: Facts, message: Message, now: Instant) -> Facts:
             return _know_postgres(facts, message)
 
 
+def know_afterwards(facts: Facts, message: Message, now: Instant) -> Facts:
+    """`know`, for whoever reads a journal.
+
+    Records may be missing there, and among them the word that the store went back.  So no
+    view counts as late: all that follow would.
+    """
+    known = know(facts, message, now)
+    return (
+        known if known.store_position is None else replace(known, store_position=None)
+    )
+
+
 def handed(state: S, facts: Facts) -> S:
     """The state with these facts; the very same, if it has them, or does not begin with any."""
     kind: type = type(state)

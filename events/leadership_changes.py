@@ -76,7 +76,7 @@ def promoted(
     event = PostgresPromoted(
         timeline=message.timeline,
         lsn=message.lsn,
-        conn_url=memory.conn_urls.get(reporter.member),
+        conn_url=memory.conn_url_of(reporter.member),
     )
     trace = reign_trace(memory.former.revision) if memory.former is not None else None
     return Known(
@@ -109,7 +109,7 @@ def _end(memory: Memory, change: Change, reporter: Reporter) -> Event | None:
         "incident": change.incident,
         "former": change.former,
         "leader": leader,
-        "conn_url": memory.conn_urls.get(leader),
+        "conn_url": memory.conn_url_of(leader),
         "timeline": promotion.timeline,
         "lsn": promotion.lsn,
         "leaderless_seconds": max(0.0, change.noted_at - change.began_at),

@@ -5,10 +5,11 @@ the same events as if it had never ended.
 """
 
 import json
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
-from pydantic import BaseModel, ConfigDict
+from pydantic import BaseModel, ConfigDict, field_serializer, model_validator
 
+from regnal.actors.facts import Facts
 from regnal.messages.base import (
     LSN,
     Bytes,
@@ -18,12 +19,15 @@ from regnal.messages.base import (
     RequestId,
     Timeline,
 )
-from regnal.messages.cluster import ClusterView, Revision
+from regnal.messages.cluster import ClusterView
 
 MAXIMUM_INCIDENTS = 20
 MAXIMUM_REQUESTS = 50
 MAXIMUM_REFUSALS = 100
 """Of more the oldest are forgotten."""
+
+_OF_THE_CLUSTER = frozenset({"is_led", "conn_urls", "view_config", "config_revision"})
+"""What a memory had in place of the facts, up to 0.2.0."""
 
 
 class _Kept(BaseModel):
@@ -79,18 +83,15 @@ class Memory(_Kept):
     former: Reign | None = None
     """The one that ended last."""
 
-    is_led: bool = False
-    """Whether somebody holds the leader key, as last seen."""
+    facts: Facts = Facts(member="")
+    """Of them the cluster is read, and kept."""
 
     is_seen: bool = False
     """Whether the cluster was observed since the daemon's start."""
 
-    conn_urls: dict[MemberName, str] = {}
     config: JsonText | None = None
     """The dynamic configuration as last told; None: there was none."""
 
-    view_config: JsonText | None = None
-    config_revision: str = ""
     state: str | None = None
     role: str | None = None
     timeline: Timeline | None = None
@@ -104,32 +105,42 @@ class Memory(_Kept):
     refusals: dict[str, str] = {}
     """Slots, and why they could not be changed."""
 
+    @field_serializer("facts")
+    def _what_is_read(self, facts: Facts) -> dict[str, Any]:
+        """Without what grows: the members' whole documents, and the history."""
+        if facts.cluster is None:
+            return {"member": ""}
+        view = facts.cluster.model_dump(
+            exclude_defaults=True, exclude={"members": {"__all__": {"document"}}}
+        )
+        return {"member": "", "cluster": view | {"history": None}}
+
+    @model_validator(mode="before")
+    @classmethod
+    def _as_of_today(cls, kept: Any) -> Any:
+        if isinstance(kept, dict) and kept.keys() & _OF_THE_CLUSTER:
+            return kept | {"facts": {"member": "", "cluster": _cluster_in(kept)}}
+        return kept
+
+    def conn_url_of(self, member: MemberName) -> str | None:
+        cluster = self.facts.cluster
+        shown = cluster.member(member) if cluster else None
+        return (shown.conn_url or None) if shown else None
+
     def with_view(self, view: ClusterView) -> "Memory":
-        """The cluster was observed."""
-        known: dict[str, object] = {
-            "conn_urls": {m.name: m.conn_url for m in view.members if m.conn_url},
-            "view_config": view.config,
-            "config_revision": _text(view.config_revision),
-            "is_led": view.leader is not None,
-        }
+        """The cluster was observed; the facts do not have this view yet."""
+        known: dict[str, object] = {}
         if not self.is_seen:
             known |= {"is_seen": True, "config": view.config}  # found, not changed
-        leader = view.leader
-        if leader is None:
-            if self.is_led:
-                known["former"] = self.reign
-        else:
-            reign = Reign(
-                leader=leader.name,
-                revision=_text(leader.revision),
-                position=_position(view),
+        going_on = self.reign if self.facts.leader is not None else None
+        if going_on is not None and going_on.leader != view.leader_name:
+            known["former"], going_on = going_on, None
+        if view.leader is not None:
+            known["reign"] = Reign(
+                leader=view.leader.name,
+                revision=str(view.leader.revision),
+                position=max(_position(view), going_on.position if going_on else 0),
             )
-            if self.is_led and self.reign and self.reign.leader != reign.leader:
-                known["former"] = self.reign
-            elif self.is_led and self.reign:
-                furthest = max(self.reign.position, reign.position)
-                reign = reign.model_copy(update={"position": furthest})
-            known["reign"] = reign
         return self.model_copy(update=known)
 
     def change_called(self, incident: str) -> Change | None:
@@ -231,8 +242,22 @@ def _object(document: JsonText | None) -> dict[str, object]:
     return content if isinstance(content, dict) else {}
 
 
-def _text(revision: Revision | None) -> str:
-    return "" if revision is None else str(revision)
+def _cluster_in(kept: dict[str, Any]) -> dict[str, Any]:
+    """As much of a view as a memory of 0.2.0 has."""
+    reign, urls = kept.get("reign"), kept.get("conn_urls")
+    leader = None
+    if kept.get("is_led") and isinstance(reign, dict):
+        leader = {"name": reign.get("leader"), "revision": reign.get("revision")}
+    unknown = {"api_url": None, "state": "", "role": "", "version": None}
+    return dict.fromkeys(ClusterView.model_fields) | {
+        "leader": leader,
+        "members": [
+            {"name": name, "conn_url": url, **unknown}
+            for name, url in (urls.items() if isinstance(urls, dict) else ())
+        ],
+        "config": kept.get("view_config"),
+        "config_revision": kept.get("config_revision") or None,
+    }
 
 
 def _position(view: ClusterView) -> LSN:

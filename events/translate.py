@@ -9,6 +9,7 @@ journal gives the same events, however often and by whomever it is read.
 
 from typing import NamedTuple
 
+from regnal.actors.facts import know_afterwards
 from regnal.events.base import Event
 from regnal.events.cloud import CloudEvent, Reporter, Said, cloud_event
 from regnal.events.from_postgres import POSTGRES, postgres_told
@@ -89,6 +90,9 @@ def translate(
 ) -> Translation:
     """`time`: when it was said, as the events shall show it."""
     memory, told = _told(memory, envelope, reporter)
+    facts = know_afterwards(memory.facts, envelope.message, envelope.at)
+    if facts is not memory.facts:
+        memory = memory.model_copy(update={"facts": facts})
     said = Said(envelope.id, time)
     events = []
     for one in told:
@@ -208,15 +212,18 @@ def _of_leader(
     elected = LeaderElected(
         leader=message.member,
         previous=message.previous,
-        conn_url=memory.conn_urls.get(message.member),
+        conn_url=memory.conn_url_of(message.member),
         revision=revision,
     )
     return Told(elected, f"{message.member}/{revision}" if revision else None, trace)
 
 
 def _of_configuration(memory: Memory, *, removed: bool) -> tuple[Memory, list[Told]]:
-    before, after = memory.config, memory.view_config
-    revision = memory.config_revision or None
+    before, after, revision = memory.config, None, None
+    if (cluster := memory.facts.cluster) is not None:
+        after = cluster.config
+        if cluster.config_revision is not None:
+            revision = str(cluster.config_revision) or None
     changed = ConfigurationChanged(
         options=changed_options(before, after), removed=removed
     )

@@ -15,8 +15,7 @@ def hear_view(
 ) -> list[Span]:
     """What the store shows."""
     memory = ongoing.memory
-    if memory.store_lost:
-        memory.store_lost = False
+    if memory.facts.store_lost_at is not None:
         ongoing.note(envelope, "dcs answered")
     before, leader = memory.reigns, view.leader
     memory.reigns = before.with_key(leader, envelope.at)

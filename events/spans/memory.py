@@ -6,13 +6,13 @@ with more spans than `MAXIMUM_SPANS` the rest is counted, and not kept.
 
 from typing import Any
 
-from pydantic import BaseModel, ConfigDict, Field, model_validator
+from pydantic import BaseModel, ConfigDict, Field, field_serializer, model_validator
 
+from regnal.actors.facts import Facts
 from regnal.events.spans.naming import RootName
 from regnal.events.spans.span import Attribute, UnixNanos
 from regnal.messages.base import Instant, MemberName
 from regnal.messages.envelope import MessageId, PartName
-from regnal.messages.operations import Phase
 from regnal.messages.reigns import Reigns
 
 MAXIMUM_SPANS = 400
@@ -20,6 +20,8 @@ MAXIMUM_MOMENTS = 60
 MAXIMUM_OWNERS = 400
 MAXIMUM_TRACES = 50
 """Of more the oldest are forgotten; of spans of one incident the newest are left out."""
+
+NO_FACTS = Facts(member="")
 
 Key = str
 """Names a span within an episode: a phase (`elect`, `elect#2`), or the id of the message
@@ -154,8 +156,9 @@ class Memory(_Kept):
     """All that is remembered of one journal."""
 
     boot: str = ""
-    phase: Phase = "unknown"
-    store_lost: bool = False
+    facts: Facts = NO_FACTS
+    """Since the daemon's start, as of the message before."""
+
     is_down: bool = False
     """Whether the daemon ended in order, and has not started since."""
 
@@ -168,13 +171,30 @@ class Memory(_Kept):
     told: dict[str, int] = Field(default_factory=dict)
     """Traces that this member had part in, and how often."""
 
+    @field_serializer("facts")
+    def _what_is_read(self, facts: Facts) -> dict[str, Any]:
+        return {
+            "member": "",
+            "phase": facts.phase,
+            "store_lost_at": facts.store_lost_at,
+        }
+
     @model_validator(mode="before")
     @classmethod
     def _as_of_today(cls, kept: Any) -> Any:
-        """Up to 0.2.0 what `reigns` has stood side by side here."""
-        if not isinstance(kept, dict) or not isinstance(kept.get("reign"), dict):
+        """Up to 0.2.0 what `facts` and `reigns` have stood side by side here."""
+        if not isinstance(kept, dict):
             return kept
-        key = dict(kept["reign"])
-        key["name"] = key.pop("leader", None)
-        names = kept.keys() & {"is_led", "key_at", "gone_at", "past"}
-        return {**kept, "reigns": {"key": key, **{name: kept[name] for name in names}}}
+        today: dict[str, Any] = {}
+        if kept.keys() & {"phase", "store_lost"}:
+            today["facts"] = {
+                "member": "",
+                "phase": kept.get("phase", "unknown"),
+                "store_lost_at": 0.0 if kept.get("store_lost") else None,
+            }
+        if isinstance(kept.get("reign"), dict):
+            key = dict(kept["reign"])
+            key["name"] = key.pop("leader", None)
+            names = kept.keys() & {"is_led", "key_at", "gone_at", "past"}
+            today["reigns"] = {"key": key, **{name: kept[name] for name in names}}
+        return kept | today

@@ -97,7 +97,7 @@ class OngoingEpisode:
                 last=now,
                 anchor=envelope.at,
                 anchor_wall=now,
-                was_leader=self.memory.phase in PRIMARY,
+                was_leader=self.memory.facts.phase in PRIMARY,
                 leader=key.name if key else None,
                 revision=str(key.revision) if key else "",
             )
@@ -114,7 +114,7 @@ class OngoingEpisode:
 
     def is_busy(self, episode: Episode) -> bool:
         memory = self.memory
-        if memory.store_lost or memory.phase not in _SETTLED:
+        if memory.facts.store_lost_at is not None or memory.facts.phase not in _SETTLED:
             return True
         if (
             memory.reigns.key is not None
@@ -194,7 +194,7 @@ class OngoingEpisode:
                 return []
         told = self._tell(episode)
         maker = SpanMaker(self.reporter, episode)
-        return [*told, maker.whole(self.memory.phase)]
+        return [*told, maker.whole(self.memory.facts.phase)]
 
     def by_rule(self, envelope: Envelope[Message]) -> Attributes:
         found: Attributes = {naming.MESSAGE: envelope.id}
@@ -229,7 +229,7 @@ class OngoingEpisode:
                 last=first.start,
                 anchor=instant,
                 anchor_wall=first.start,
-                was_leader=self.memory.phase in PRIMARY,
+                was_leader=self.memory.facts.phase in PRIMARY,
                 count=len(moving),
                 open=[one.model_copy(update={"parent": None}) for one in moving],
             )

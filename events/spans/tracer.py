@@ -14,6 +14,7 @@ from typing import get_args
 
 from pydantic import ValidationError
 
+from regnal.actors.facts import know_afterwards
 from regnal.events.cloud import Reporter
 from regnal.events.spans import naming
 from regnal.events.spans.commands import (
@@ -144,4 +145,6 @@ class Tracer:
             return start(self._ongoing, envelope, message)
         told = self._ongoing.tick(envelope.at)
         told += hear(self._ongoing, envelope)
+        memory = self._ongoing.memory
+        memory.facts = know_afterwards(memory.facts, message, envelope.at)
         return told + self._ongoing.tell_what_is_known()

@@ -3,6 +3,7 @@
 from regnal.events.spans import episodes, naming
 from regnal.events.spans.commands import OVER, Attributes, CommandResult
 from regnal.events.spans.leader_keys import hear_view
+from regnal.events.spans.memory import NO_FACTS
 from regnal.events.spans.naming import RootName
 from regnal.events.spans.ongoing_episode import OngoingEpisode, nanos
 from regnal.events.spans.span import Span
@@ -45,17 +46,15 @@ def hear(ongoing: OngoingEpisode, envelope: Envelope[Message]) -> list[Span]:
             told = ongoing.sign(envelope, "fencing")
             ongoing.note(envelope, "guard fenced", {naming.PID: pid})
             return told
-        case pg.ReplicationEnded() if ongoing.memory.phase == "standby":
+        case pg.ReplicationEnded() if ongoing.memory.facts.phase == "standby":
             return _suspect(ongoing, envelope)
         case StoreUnreachable(error=error):
             told = ongoing.sign(envelope, "upkeep")
-            ongoing.memory.store_lost = True
             ongoing.note(envelope, "dcs unreachable", {naming.REASON_TEXT: error})
             return told
         case StoreLost():
             return ongoing.sign(envelope, "dcs outage")
         case StoreAnswered() | StoreBack():
-            ongoing.memory.store_lost = False
             ongoing.note(envelope, "dcs answered")
             return []
         case daemon.ShutdownRequested():
@@ -113,7 +112,7 @@ def _suspect(ongoing: OngoingEpisode, envelope: Envelope[Message]) -> list[Span]
 
 def _hear_stream(ongoing: OngoingEpisode, envelope: Envelope[Message]) -> None:
     episode = ongoing.memory.episode
-    if episode is None or ongoing.memory.phase != "standby" or episode.gone_at:
+    if episode is None or ongoing.memory.facts.phase != "standby" or episode.gone_at:
         return
     now = ongoing.moment(envelope)
     episode.awaits_stream = False
@@ -134,8 +133,7 @@ def start(
             memory.episode.error = text = "the daemon ended"
             error = CommandResult({naming.ERROR: "daemon_ended"}, "daemon_ended", text)
         told = ongoing.close(error)
-    memory.boot, memory.phase, memory.is_down = started.boot_id, "unknown", False
-    memory.store_lost = False
+    memory.boot, memory.facts, memory.is_down = started.boot_id, NO_FACTS, False
     memory.reigns = replace(memory.reigns, gone_at=None, key_at=None)
     told += ongoing.sign(envelope, "start")
     ongoing.episode.started = True

@@ -65,7 +65,6 @@ def hear_of_work(ongoing: OngoingEpisode, envelope: Envelope[Message]) -> list[S
 def _hear_decision(ongoing: OngoingEpisode, envelope: Envelope[Message]) -> None:
     message, episode = envelope.message, ongoing.memory.episode
     if isinstance(message, operations.PhaseChanged):
-        ongoing.memory.phase = message.phase
         if episode is not None and message.phase in PRIMARY:
             episode.awaits_stream = False
         return
@@ -228,7 +227,7 @@ def _end_command(ongoing: OngoingEpisode, envelope: Envelope[Message]) -> None:
                 episodes.end(episode, election, now, answer)
             parent = None
     match outcome:
-        case lease.LeaderAcquired() if ongoing.memory.phase in _STANDBY:
+        case lease.LeaderAcquired() if ongoing.memory.facts.phase in _STANDBY:
             parent = _begin_promotion(ongoing, now) or parent
         case lease.LeaderReleased():
             give_up(ongoing, envelope, None)

@@ -4,7 +4,7 @@ What a message means for the lease, the store or the postmaster is said by `know
 Here is only when a lane is looked at, and what its states are called.
 """
 
-from regnal.actors.facts import Facts, know
+from regnal.actors.facts import Facts, know_afterwards
 from regnal.messages.cluster import (
     ClusterObserved,
     ClusterView,
@@ -51,11 +51,12 @@ class FactTracker:
     def take(self, entry: Entry, when: When) -> None:
         if entry.message is None:
             return
-        before, self.facts = self.facts, know(self.facts, entry.message, when.at)
+        before = self.facts
+        self.facts = know_afterwards(before, entry.message, when.at)
         for lane, state in _shown(before, self.facts, entry):
             self.track.change(lane, when, state, entry.number)
         match entry.message:
-            case ClusterObserved(view=view) if view is self.facts.cluster:
+            case ClusterObserved(view=view):
                 self._note_the_keys(view, entry, when)
             case ConfigurationApplied():
                 self._note_the_settings(entry, when)

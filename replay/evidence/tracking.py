@@ -12,7 +12,7 @@ from regnal.actors.facts import OF_THE_FACTS
 from regnal.bridges.guard.record import GUARD_RECORD, fencing_in
 from regnal.journal.chain_check import Damage
 from regnal.journal.reader import EVERYTHING, Window
-from regnal.messages.base import Seconds, kind_of
+from regnal.messages.base import Message, Seconds, kind_of
 from regnal.messages.cluster import ClusterObserved
 from regnal.messages.daemon import DaemonStarted
 from regnal.messages.host import ClockStepped
@@ -117,7 +117,13 @@ MARKED = frozenset(
 )
 """Messages that are marks by themselves."""
 
-FOLLOWED = (*OF_THE_FACTS, ServiceObserved, TouchMember, RenewLeader, ObservingBegan)
+FOLLOWED: tuple[type[Message], ...] = (
+    *OF_THE_FACTS,
+    ServiceObserved,
+    TouchMember,
+    RenewLeader,
+    ObservingBegan,
+)
 """Messages that are read besides."""
 
 _READ = frozenset(kind.encode() for kind in (*MARKED, *map(kind_of, FOLLOWED)))

@@ -2,7 +2,7 @@
 
 import pytest
 
-from regnal.actors.facts import Facts, know
+from regnal.actors.facts import Facts, know, know_afterwards
 from regnal.messages.base import Message
 from regnal.messages.cluster import (
     StoreAnswered,
@@ -126,3 +126,13 @@ def test_the_store_is_lost_from_its_first_silence_until_it_answers():
     assert lost.store_lost_at == 100.0
     assert know(lost, StoreAnswered(), 106.0).store_lost_at is None
     assert know(lost, seen("pg1"), 106.0).store_lost_at is None
+
+
+def test_who_reads_a_journal_takes_a_view_though_the_store_s_return_is_missing() -> (
+    None
+):
+    newer = seen("pg1", position=StorePosition(revision=900))
+    restored = seen("pg1", leader="pg2", position=StorePosition(revision=5))
+    assert known(newer, restored).leader == "pg1"
+    read = know_afterwards(know_afterwards(Facts("pg1"), newer, 1.0), restored, 2.0)
+    assert read.leader == "pg2"

@@ -315,5 +315,32 @@ def test_every_event_has_the_shape_of_its_type(demo: dict[str, list[Record]]) ->
             assert word.model_validate(event.data).model_dump(mode="json") == event.data
 
 
+def test_the_memory_of_a_release_tells_who_led_and_where() -> None:
+    """As `ef7dc73` keeps it in its outbox."""
+    kept = Memory.model_validate(
+        {
+            "reign": {"leader": "pg1", "revision": "10"},
+            "is_led": True,
+            "is_seen": True,
+            "conn_urls": {"pg1": "postgres://pg1/postgres"},
+            "config": '{"ttl":30}',
+            "view_config": '{"ttl":30,"pause":true}',
+            "config_revision": "5",
+        }
+    )
+    changed, paused, elected, lost = told(
+        ConfigurationKeyChanged(removed=False),
+        LeaderElected(member="pg1", previous=None),
+        ClusterObserved(view=NOBODY),
+        LeaderLost(previous="pg1"),
+        memory=kept,
+    )
+    assert changed.data["options"] == ["pause"]
+    assert paused.data["paused"] is True
+    assert paused.id.endswith("/5")
+    assert elected.data["conn_url"] == "postgres://pg1/postgres"
+    assert lost.data["revision"] == "10"
+
+
 def test_a_memory_that_cannot_be_read_is_none() -> None:
-    assert read("pg1", (), "rubbish").memory == "{}"
+    assert read("pg1", (), "rubbish").memory == read("pg1", ()).memory

@@ -11,7 +11,12 @@ from regnal.events.spans.span_maker import part_id
 from regnal.events.tracing import root_id, trace_id
 from regnal.messages.base import Message
 from regnal.messages.changes import StoreBack, StoreLost
-from regnal.messages.cluster import FailoverRequest, KeyWritten, StoreUnreachable
+from regnal.messages.cluster import (
+    FailoverRequest,
+    KeyWritten,
+    StoreAnswered,
+    StoreUnreachable,
+)
 from regnal.messages.daemon import (
     DaemonStarted,
     ShutdownCompleted,
@@ -432,6 +437,7 @@ def test_an_outage_of_the_store_lasts_until_it_answers() -> None:
     life.says(StoreLost(error="timed out"))
     life.passes(60.0)
     assert life.spans == []
+    life.says(StoreAnswered())
     life.says(StoreBack(away_for=60.0))
     life.passes(6.0)
     root = life.span("dcs outage")
