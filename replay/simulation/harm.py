@@ -132,6 +132,7 @@ def _start(stage: Stage, name: MemberName) -> None:
 
 
 def _kill_postgres(stage: Stage, names: tuple[str, ...], amount: float) -> None:
+    stage.hosts[names[0]].postgres_killed_at = stage.scheduler.now
     stage.kill_postgres(names[0])
 
 

@@ -2,7 +2,7 @@
 
 from dataclasses import dataclass, field
 
-from regnal.messages.base import Command, MemberName, Seconds
+from regnal.messages.base import Command, Instant, MemberName, Seconds
 from regnal.replay.simulation.scheduler import Scheduler
 
 EPOCH_US = 1_800_000_000_000_000
@@ -39,6 +39,9 @@ class Host:
 
     late_end: Seconds = 0.0
     """How much later than it is seen the end of a postmaster is told: children hang."""
+
+    postgres_killed_at: Instant | None = None
+    """When a fault last did so; None: none has."""
 
     tells_ends: bool = True
     """Whether the WAL of a server that crashed can be read to its end without a recovery."""

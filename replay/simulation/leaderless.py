@@ -8,8 +8,9 @@ acknowledged rows: that one could not.  Nor could one that the key `failsafe` do
 
 Time counts while nobody takes writes, somebody could lead, and whoever holds the lease is not
 busy with its PostgreSQL: starting it after a crash, stopping it in good order, or promoting it.
-A promotion that was broken off was no reason to wait: its time is counted afterwards.
-Where whoever won the lease is struck, too, that has to end first: time counts from then on.
+A promotion that was broken off, other than by a fault, was no reason to wait: its time is
+counted afterwards.  Where whoever won or renewed the lease is struck, too, that has to end
+first: time counts from then on.
 """
 
 from typing import Protocol
@@ -68,8 +69,11 @@ class Leaderless:
         self._looked_at = cluster.now
         self._counted: Seconds = 0.0
         self._promoting: Seconds = 0.0
-        self._struck: MemberName | None = None
-        """Who has the lease, and was well no longer after it was won."""
+        self._promoted: MemberName | None = None
+        """Whose promotion was seen last."""
+
+        self._struck: tuple[MemberName, Instant] | None = None
+        """Who has the lease and until when, if it was well no longer after it was granted."""
 
     def look(self) -> str:
         """The law that is broken; empty: it holds."""
@@ -80,10 +84,12 @@ class Leaderless:
             self._counted = self._promoting = 0.0
             return ""
         holder = cluster.store.keys.holder
-        if self._is_struck(holder):
+        if self._is_struck():
             self._counted = self._promoting = 0.0
+        if self._is_killed_in_its_promotion(since=cluster.now - passed):
+            self._promoting = 0.0
         if holder is not None and cluster.is_promoting(holder):
-            self._promoting += passed
+            self._promoted, self._promoting = holder, self._promoting + passed
             return ""
         if holder is None or not _is_busy(cluster.postgres[holder]):
             self._counted += self._promoting + passed
@@ -96,13 +102,21 @@ class Leaderless:
             f"{able[0]} could"
         )
 
-    def _is_struck(self, holder: MemberName | None) -> bool:
-        """Whether the holder of the lease was struck since we looked last."""
-        if holder is None or self._cluster.is_attentive(holder):
+    def _is_struck(self) -> bool:
+        """Whether the holder of the lease was struck since we looked last.  Between two
+        looks it may have come back, renewed the lease, and been struck again."""
+        lock = self._cluster.store.keys.lock
+        if lock is None or self._cluster.is_attentive(lock.name):
             self._struck = None
             return False
-        is_new, self._struck = self._struck != holder, holder
-        return is_new
+        before, self._struck = self._struck, (lock.name, lock.ends_at)
+        return before != self._struck
+
+    def _is_killed_in_its_promotion(self, since: Instant) -> bool:
+        if self._promoted is None:
+            return False
+        killed_at = self._cluster.hosts[self._promoted].postgres_killed_at
+        return killed_at is not None and killed_at >= since
 
 
 def able_to_lead(cluster: Cluster) -> list[MemberName]:

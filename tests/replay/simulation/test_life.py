@@ -101,6 +101,38 @@ def test_a_member_that_may_not_be_mended_is_stranded_and_no_failure() -> None:
     assert lived.lost > 0
 
 
+@pytest.mark.parametrize(
+    ("seed", "faults"),
+    [
+        pytest.param(
+            77000248,
+            (
+                "30.04:start_postgres freeze_daemon @sender 34.7",
+                "30.04 kill_host @primary 22.7",
+            ),
+            id="it comes back, renews its lease and freezes",
+        ),
+        pytest.param(
+            77000257,
+            (
+                "168.23 late_promotion @standby 200 94.3",
+                "169.23 suspend_host @primary 60",
+                "222.53 cut_pair @standby,@last 49.7",
+                "270.63 kill_postgres @standby",
+            ),
+            id="its successor is killed in a long promotion",
+        ),
+    ],
+)
+def test_what_a_second_fault_costs_is_not_held_against_the_rules(
+    seed: int, faults: tuple[str, ...]
+) -> None:
+    settings = {"failsafe_mode": True}
+    lived = live(Life(NAMES, seed, in_order(map(parse_fault, faults)), settings))
+    assert not lived.is_broken, lived.why
+    assert max(outage.duration for outage in lived.outages) > 45
+
+
 def test_events_that_never_let_time_pass_end_the_run() -> None:
     scheduler = Scheduler(seed=1)
 
