@@ -9,6 +9,7 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 
 import psycopg2
@@ -16,7 +17,7 @@ import pytest
 
 from regnal.demo.binaries import unprivileged_user
 from regnal.demo.cluster import free_ports
-from tests.contract.comparison import plain
+from tests.contract.comparison import assert_alike, plain
 from tests.contract.product import NAMES, Side, wait
 
 pytestmark = pytest.mark.server
@@ -56,10 +57,13 @@ SERVICES = (
 def test_check_patroni_tells_the_same(
     ours: Side, peer: Side, service: str, leader: int, replica: int
 ) -> None:
-    for member, status in zip(NAMES, (leader, replica), strict=True):
+    def ask(member: str, status: int) -> tuple[object, object]:
+        """The lag is part of the output, and PostgreSQL writes by itself now and then."""
         mine, theirs = (check(side, member, service) for side in (ours, peer))
-        assert mine == theirs
-        assert mine[0] == status, mine
+        return (mine[0], mine), (status, theirs)
+
+    for member, status in zip(NAMES, (leader, replica), strict=True):
+        assert_alike(partial(ask, member, status), member)
 
 
 def check(side: Side, member: str, service: str) -> tuple[int, str]:
