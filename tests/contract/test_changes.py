@@ -9,7 +9,7 @@ from typing import Any
 
 import pytest
 
-from tests.contract.comparison import Printed, run_both
+from tests.contract.comparison import Printed, assert_alike, run_both
 from tests.contract.product import Side, wait
 
 pytestmark = pytest.mark.server
@@ -26,8 +26,7 @@ def test_a_switchover_there_and_a_failover_back(ours: Side, peer: Side) -> None:
         assert f'"{leader}"' in outcome(mine.output)
         for side in (ours, peer):
             side.wait_until_complete(leader)
-    mine, theirs = run_both(ours, peer, "history", "-f", "json")
-    assert mine == theirs
+    assert_alike(lambda: run_both(ours, peer, "history", "-f", "json"))
 
 
 def outcome(printed: str) -> str:

@@ -5,6 +5,7 @@ REST-01 to REST-16, METRICS-01, P-REST-21.
 
 import json
 import re
+from functools import partial
 
 import pytest
 
@@ -62,8 +63,9 @@ def test_a_lag_of_nothing(etcd: EtcdCluster, ours: Side, peer: Side) -> None:
         wait("the last byte", lambda side=side: is_at_rest(etcd, side))
     for member in NAMES:
         for path in NO_LAG:
-            mine, theirs = ask_both(ours, peer, member, "GET", path)
-            assert mine == theirs, (member, path)
+            assert_alike(
+                partial(ask_both, ours, peer, member, "GET", path), (member, path)
+            )
 
 
 def is_at_rest(etcd: EtcdCluster, side: Side) -> bool:
@@ -78,8 +80,9 @@ def test_a_check_by_its_status_alone(ours: Side, peer: Side, method: str) -> Non
     checks = [path for path in CHECKS if not re.match("/(liveness|readiness)", path)]
     for member in NAMES:
         for path in checks:
-            mine, theirs = ask_both(ours, peer, member, method, path)
-            assert mine == theirs, (member, path)
+            assert_alike(
+                partial(ask_both, ours, peer, member, method, path), (member, path)
+            )
 
 
 def test_metrics_have_the_same_names_types_and_labels(ours: Side, peer: Side) -> None:
