@@ -17,6 +17,8 @@ LIMIT = 63
 
 def sender_name(name: str) -> str:
     """What PostgreSQL shows of an application_name or a cluster_name."""
+    if name.isascii() and name.isprintable():
+        return name[:LIMIT]  # nearly every name, and asked for at every message
     shown = name.encode(errors="replace")[:LIMIT]
     return "".join(chr(byte) if 32 <= byte <= 126 else "?" for byte in shown)
 

@@ -121,9 +121,9 @@ def stop_the_beats(manager: SyncManager, now: Instant) -> Said:
         may_beat = is_used and (is_standby or (is_down and manager.has_lease))
     if not may_beat:
         return None
-    wished = wished_beats(manager) or _beats_beforehand(manager)
-    is_over = not takeover.may_be_taken and wished is None
-    if not is_standby and not is_over:
+    if not is_standby and (
+        takeover.may_be_taken or wished_beats(manager) or _beats_beforehand(manager)
+    ):
         return None
     stopped = replace(manager, takeover=EarlyTakeover(may_beat=False))
     return Conclusion(stopped, said=(StopBeats(),))
@@ -146,8 +146,10 @@ def _has_stepped_down(manager: SyncManager, now: Instant) -> bool:
 def send_beats_to_the_standbys(manager: SyncManager, now: Instant) -> Said:
     """Whether they hear us, before anything depends on it."""
     takeover = manager.takeover
+    if takeover.may_be_taken:
+        return None
     wished = wished_beats(manager) or _beats_beforehand(manager)
-    if wished is None or takeover.may_be_taken:
+    if wished is None:
         return None
     is_so = takeover.order is not None and wished == takeover.order.unbound
     if is_so and not (_is_binding(takeover) and takeover.heard != "all"):
@@ -157,10 +159,13 @@ def send_beats_to_the_standbys(manager: SyncManager, now: Instant) -> Said:
 
 def bind_the_guard(manager: SyncManager, now: Instant) -> Said:
     """All hear us: PostgreSQL is to end in time if that changes."""
-    takeover, wished = manager.takeover, wished_beats(manager)
-    if wished is None or takeover.may_be_taken or _is_binding(takeover):
+    takeover = manager.takeover
+    if takeover.may_be_taken or _is_binding(takeover):
         return None
     if takeover.heard != "all" or now < takeover.rest_until:
+        return None
+    wished = wished_beats(manager)
+    if wished is None:
         return None
     return _order(manager, wished.model_copy(update={"binding": True}), now)
 
@@ -273,9 +278,10 @@ def wished_beats(manager: SyncManager) -> SendBeats | None:
     electors = first or manager.electors
     if electors is None or not manager.is_primary:
         return None
-    if manager.unsettled or len(manager.doubtful) > 0 or not manager.is_protected:
+    if manager.unsettled or len(manager.doubtful) > 0:
         return None
-    return beats_for(manager, electors)
+    beats = beats_for(manager, electors)
+    return beats if beats is not None and manager.is_protected else None
 
 
 def _beats_beforehand(manager: SyncManager) -> SendBeats | None:
