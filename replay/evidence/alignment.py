@@ -11,8 +11,9 @@ too, the wall clocks are believed, and that is told.
 An order made so contradicts no cause that crossed from one host to another.
 """
 
+from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from statistics import median
 
 from regnal.messages.base import MemberName, Seconds
@@ -28,6 +29,9 @@ a disciplined one): a bound of one time holds at another with so much more room.
 
 SIMULTANEOUS: Seconds = 0.25
 """How far apart watchers may see a revision of the leader key, each way."""
+
+CATCHING_UP: Seconds = 1.0
+"""After the store has answered, until what was missed has been told."""
 
 SKEW_WORTH_TELLING: Seconds = 0.5
 
@@ -112,11 +116,13 @@ def aligned(tracks: Iterable[Track]) -> Clocks:
     """The clocks of all boots in these tracks."""
     tracks = tuple(tracks)
     boots = _boots(tracks)
-    samples = _samples(tracks)
+    samples = _samples(tracks, late_too=True)
     if not boots:
         return Clocks({}, {}, 0.0, ())
     reference = max(boots, key=lambda boot: (_reach(samples, boot), boots[boot]))
-    chains = _chains(reference, samples)
+    # What was found late may have been old.  It is a true bound, but no offset lies near it.
+    chains = _extended({reference: ()}, _samples(tracks, late_too=False))
+    chains = _extended(chains, samples)
     opinions = _opinions(tracks, chains)
     epoch = _agreed(opinions)
     skews = tuple(
@@ -157,11 +163,14 @@ def _boots(tracks: Sequence[Track]) -> dict[Boot, int]:
     return dict(boots)
 
 
-def _samples(tracks: Sequence[Track]) -> Samples:
+def _samples(tracks: Sequence[Track], *, late_too: bool) -> Samples:
     published = {track.member: track.published for track in tracks}
     samples: Samples = defaultdict(list)
     for track in tracks:
+        is_late = _catching_up(track)
         for stamp in track.seen:
+            if not late_too and is_late(stamp.seen):
+                continue
             written = published.get(stamp.member, {}).get(stamp.hlc)
             if written is not None and written.boot != stamp.seen.boot:
                 pair = (written.boot, stamp.seen.boot)
@@ -173,8 +182,9 @@ def _simultaneous(tracks: Sequence[Track], known: Samples) -> Samples:
     """The leader key as all saw it, for pairs that have no stamps in both directions."""
     first: dict[str, dict[Boot, Seconds]] = defaultdict(dict)
     for track in tracks:
+        is_late = _catching_up(track)
         for key in track.leader_keys:
-            if key.revision:
+            if key.revision and not is_late(key.when):
                 first[key.revision].setdefault(key.when.boot, key.when.at)
     samples: Samples = defaultdict(list)
     for seen in first.values():
@@ -186,14 +196,30 @@ def _simultaneous(tracks: Sequence[Track], known: Samples) -> Samples:
     return {pair: [*known.get(pair, ()), *found] for pair, found in samples.items()}
 
 
+def _catching_up(track: Track) -> Callable[[When], bool]:
+    """Tells whether it had only just begun to watch, or to hear the store again: what it saw
+    then may have been there for long."""
+    begins = sorted(one.when for one in track.lane("store") if one.state == "reachable")
+
+    def is_catching_up(seen: When) -> bool:
+        index = bisect_right(begins, seen)
+        if not index:
+            return False
+        last = begins[index - 1]
+        return last.boot == seen.boot and seen.at - last.at < CATCHING_UP
+
+    return is_catching_up
+
+
 def _reach(samples: Samples, boot: Boot) -> int:
     return sum(len(found) for pair, found in samples.items() if boot in pair)
 
 
-def _chains(reference: Boot, samples: Samples) -> dict[Boot, tuple[Offsets, ...]]:
-    """How to come from each boot that can be reached to the reference."""
-    chains: dict[Boot, tuple[Offsets, ...]] = {reference: ()}
-    frontier = [reference]
+def _extended(
+    known: dict[Boot, tuple[Offsets, ...]], samples: Samples
+) -> dict[Boot, tuple[Offsets, ...]]:
+    """How to come to the reference from each boot that the samples tie to a known one."""
+    chains, frontier = dict(known), list(known)
     while frontier:
         near = frontier.pop(0)
         for far in sorted({boot for pair in samples for boot in pair} - set(chains)):

@@ -8,6 +8,7 @@ from regnal.messages.postgres import (
     PostgresPromoted,
     PostgresStatus,
     ReplicationEnded,
+    RestartPostgres,
     StopPostgres,
     SynchronousStandbysSet,
 )
@@ -49,7 +50,7 @@ class ServerTracker:
             case PostgresPromoted(lsn=lsn):
                 track.change("postgres", when, "primary", number)
                 _note_position(track.positions, when, lsn)
-            case StopPostgres() | ServerStopping():
+            case StopPostgres() | RestartPostgres() | ServerStopping():
                 track.change("postgres", when, "stopping", number)
             case SynchronousStandbysSet() as named:
                 waits = named.commits_wait is not False

@@ -18,6 +18,7 @@ from regnal.messages.daemon import DaemonStarted
 from regnal.messages.host import ClockStepped
 from regnal.messages.lease import LeaderRenewed, LeaseUnconfirmed, RenewLeader
 from regnal.messages.observing import ObservingBegan
+from regnal.messages.postgres import RestartPostgres
 from regnal.messages.service import ServiceObserved
 from regnal.messages.store import TouchMember
 from regnal.replay.evidence.fact_tracking import FactTracker
@@ -119,6 +120,7 @@ MARKED = frozenset(
 
 FOLLOWED: tuple[type[Message], ...] = (
     *OF_THE_FACTS,
+    RestartPostgres,
     ServiceObserved,
     TouchMember,
     RenewLeader,

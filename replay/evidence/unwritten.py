@@ -33,14 +33,38 @@ def _whole(evidence: Evidence, reign: Reign) -> Writable:
     if reign.ended is None:
         return Writable(reign.holder, since, evidence.end, "open")
     stopping, streams = stopping_at(evidence, reign), _streams_lost(evidence, reign)
+    back = _back_at(evidence, Writable(reign.holder, since, reign.ended, "key"))
+    if back is not None and streams is not None and streams < back:
+        streams = None  # of a trouble that was over
     if stopping is not None and (streams is None or stopping < streams):
         return Writable(reign.holder, since, max(since, stopping), "last_sign")
     if streams is not None:
         return Writable(reign.holder, since, max(since, streams), "standbys")
     lived = lived_until(evidence, reign)
     if lived is not None:
-        return Writable(reign.holder, since, max(since, lived), "last_sign")
+        ran = since if back is None else _ran_until(evidence, back, reign.ended)
+        return Writable(reign.holder, since, max(ran, lived), "last_sign")
     return Writable(reign.holder, since, reign.ended, "key")
+
+
+def _back_at(evidence: Evidence, whole: Writable) -> Moment | None:
+    """When its primary ran again after an interruption; None: there was none, or it said
+    later that it runs no more."""
+    last = evidence.last_sign(whole.member, whole.until)
+    if last is None or (last.role, last.state) != ("primary", "running"):
+        return None
+    return max((back for _, back in _interruptions(evidence, whole)), default=None)
+
+
+def _ran_until(evidence: Evidence, back: Moment, ended: Moment) -> Moment:
+    """At least: when the last standby streamed from it again."""
+    resumed = (
+        span.since
+        for member in evidence.members
+        for span in evidence.lane(member, "replication")
+        if span.state == "streaming" and back < span.since < ended
+    )
+    return max(resumed, default=back)
 
 
 def _without_interruptions(evidence: Evidence, whole: Writable) -> Iterator[Writable]:
@@ -48,7 +72,7 @@ def _without_interruptions(evidence: Evidence, whole: Writable) -> Iterator[Writ
     of itself, and the streams from it ended meanwhile."""
     since = whole.since
     for ended, back in _interruptions(evidence, whole):
-        if since < ended < back < whole.until:
+        if since < ended < back <= whole.until:
             yield Writable(whole.member, since, ended, "standbys")
             since = back
     yield Writable(whole.member, since, whole.until, whole.known)
@@ -61,7 +85,7 @@ def _interruptions(
     away: Moment | None = None
     ran = whole.since
     for sign in evidence.published.get(whole.member, ()):
-        if not whole.since < sign.moment < whole.until:
+        if not whole.since < sign.moment <= whole.until:
             continue
         if sign.state != "running":
             away = sign.moment if away is None else away

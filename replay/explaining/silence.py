@@ -139,6 +139,11 @@ def started_again(look: Look) -> Finding | None:
     """Its PostgreSQL was not there for a while, and its daemon was."""
     if look.gap.successor != look.member:
         return None
+    if any(
+        sign.state == "restarting" and look.just_before <= sign.moment <= look.end
+        for sign in look.evidence.published.get(look.member, ())
+    ):
+        return Finding("restart_requested", certainty="probable")
     return Finding(
         "postgres_crashed",
         certainty="probable",

@@ -98,6 +98,19 @@ def test_without_anything_in_common_the_wall_clock_is_believed_and_told() -> Non
     assert abs(clocks.moment(at("pg2", 10.0, 700.0)) - 10.0) < 0.001
 
 
+def test_a_stamp_that_was_old_when_it_was_found_moves_no_clock() -> None:
+    """pg2 was cut off, and finds what pg1 wrote 47 s before; its own is seen at once."""
+    first, second = host("pg1", 5.0, 0.0), host("pg2", 700.0, 0.0)
+    first.published["old"] = at("pg1", 71.0, 5.0)
+    second.change("store", at("pg2", 118.0, 700.0), "reachable", 1)
+    second.seen.append(Stamp("pg1", "old", at("pg2", 118.0, 700.0)))
+    second.published["new"] = at("pg2", 118.1, 700.0)
+    first.seen.append(Stamp("pg2", "new", at("pg1", 118.104, 5.0)))
+    clocks = aligned([first, second])
+    assert clocks.skews == ()
+    assert abs(clocks.moment(at("pg2", 50.0, 700.0)) - 50.0) < 0.01
+
+
 def test_one_host_needs_no_alignment() -> None:
     first, second = host("pg1", 5.0, 0.0), host("pg1", 5.0, 0.0)
     second.member = "pg2"

@@ -15,6 +15,8 @@ from regnal.messages.requests import Caller, SwitchoverRequested
 from regnal.replay.explaining.explain import Investigation
 from regnal.replay.explaining.story import Story
 from regnal.replay.rendering.text import story_text
+from regnal.replay.simulation.faults import in_order, parse_fault
+from regnal.replay.simulation.life import Life, live
 from regnal.replay.simulation.network import STORE
 from regnal.replay.simulation.world import World
 from tests.scenarios.simulated.builders import (
@@ -27,6 +29,8 @@ from tests.scenarios.simulated.builders import (
 pytestmark = pytest.mark.heavy
 
 ANN = Caller(address="10.0.0.9", username="ann", user_agent=None)
+
+NAMES = ("pg1", "pg2", "pg3")
 
 Play = Callable[[World], None]
 
@@ -230,3 +234,30 @@ def test_a_standby_is_missed_as_well(
     story = explained(harm_a_standby)
     assert (story.kind, story.weight) == ("replica_lost", "degraded")
     assert (story.verdict.cause, story.verdict.certainty) == (cause, certainty)
+
+
+def causes_in(journals: Path, *names: MemberName) -> list[str]:
+    """Of the outages, in their order."""
+    found = Investigation({name: journals / name for name in names})
+    stories = map(found.story, found.incidents)
+    return [story.verdict.cause for story in stories if story.outage is not None]
+
+
+@pytest.mark.parametrize(
+    ("fault", "cause"),
+    [
+        ("kill_postgres", "postgres_killed"),
+        ("stop_postgres", "postgres_stopped_by_hand"),
+        ("restart_postgres", "restart_requested"),
+    ],
+)
+@pytest.mark.parametrize("lost_at", [42, 50])
+def test_a_host_that_is_lost_after_a_trouble_that_was_over(
+    fault: str, cause: str, lost_at: int, tmp_path: Path
+) -> None:
+    """Both are told, with its journal and without."""
+    faults = (f"40 {fault} @primary", f"{lost_at} kill_host @primary 45")
+    lived = live(Life(NAMES, 1, in_order(map(parse_fault, faults))), tmp_path)
+    lost = lived.outages[-1].after.split()[-1]
+    assert causes_in(tmp_path, *NAMES) == [cause, "host_lost"]
+    assert causes_in(tmp_path, *sorted(set(NAMES) - {lost})) == [cause, "host_lost"]
