@@ -182,10 +182,12 @@ class SyncManager(Facts):
 
     @property
     def is_primary(self) -> bool:
-        """Whether it is for us to choose."""
+        """Whether it is for us to choose.  The end of the postmaster is heard before phase
+        and status tell of it (SYNC-21)."""
         return (
             self.has_lease
             and self.phase == "primary"
+            and self.runs != "absent"
             and self.postgres is not None
             and self.postgres.is_accepting
             and self.postgres.in_recovery is False

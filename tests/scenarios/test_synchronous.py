@@ -1,11 +1,19 @@
 """Synchronous mode on real servers: what was acknowledged is never lost."""
 
+import os
+import signal
 import time
 
 import pytest
 
 from tests.scenarios.journals import assert_explained
-from tests.servers.members import Stage, heard, last_record, synchronous_standbys
+from tests.servers.members import (
+    Stage,
+    heard,
+    last_record,
+    postmaster_pid,
+    synchronous_standbys,
+)
 
 pytestmark = pytest.mark.server
 
@@ -36,6 +44,25 @@ def test_nothing_acknowledged_is_lost_with_the_host_of_the_primary(
     cluster.wait_until_complete()
     assert cluster.writer.missing() == []
     assert_explained(cluster.members, "host_lost", former=victim, leader=successor)
+
+
+def test_the_synchronous_standby_takes_the_place_of_a_primary_that_crashed(
+    cluster: Stage,
+) -> None:
+    """SYNC-21: with `primary_start_timeout: 0` it is not started again."""
+    cluster.ctl("edit-config", "--force", "-s", "primary_start_timeout=0")
+    victim = cluster.leader()
+    cluster.wait("a synchronous standby", lambda: bool(synchronous_standbys(cluster)))
+    cluster.wait_for_commits(200)
+    (standby,) = synchronous_standbys(cluster)
+    begin = last_record(victim)
+    os.kill(postmaster_pid(victim), signal.SIGKILL)
+    cluster.wait("its end", lambda: bool(heard(victim, "release_leader", begin)))
+    assert not heard(victim, "write_sync", begin)
+    assert cluster.wait_for_another_leader(victim).name == standby
+    cluster.wait_until_complete()
+    cluster.ctl("edit-config", "--force", "-s", "primary_start_timeout=null")
+    assert cluster.writer.missing() == []
 
 
 def test_a_synchronous_standby_is_restarted_once_it_was_replaced(

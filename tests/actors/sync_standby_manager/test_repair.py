@@ -12,6 +12,7 @@ from regnal.messages.cluster import (
 )
 from regnal.messages.postgres import (
     ObservePostgres,
+    PostmasterExited,
     SynchronousStandbysRefused,
 )
 from regnal.messages.store import ReadCluster, WriteSync
@@ -131,3 +132,13 @@ def test_what_postgres_refused_is_tried_again_at_the_next_beat() -> None:
     told = told.hear(SynchronousStandbysRefused(value="pg2", error="x"))
     assert told.hear(streams("pg2")).said == ()
     assert sets(told.hear(BEAT)) == "pg2"
+
+
+def test_the_end_of_the_postmaster_takes_nobody_out_of_the_key() -> None:
+    """SYNC-21: that the value is no longer known does not make it another one."""
+    told = leading("pg2", sync=key("pg2"), value="pg2")
+    exited = PostmasterExited(
+        pid=1, exit_status=None, signal=9, expected=False, control=None
+    )
+    assert writes(told.hear(exited)) is None
+    assert writes(told.hear(BEAT)) is None

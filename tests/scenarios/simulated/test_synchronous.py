@@ -240,3 +240,23 @@ def test_the_key_is_written_again_after_a_wiped_store() -> None:
     world.run(60)
     assert primary_of(world) == leader
     assert standbys_of(world)
+
+
+@MODES
+@pytest.mark.parametrize("takeover_after", [None, 2.0])
+@pytest.mark.parametrize("trouble", ["no second start", "full disk"])
+def test_a_standby_takes_the_place_of_a_primary_that_stays_down(
+    mode: str, takeover_after: float | None, trouble: str
+) -> None:
+    """SYNC-21: the key names it still."""
+    timeout = 0 if trouble == "no second start" else 300
+    world = synchronous(
+        mode, takeover_after=takeover_after, primary_start_timeout=timeout
+    )
+    old = primary_of(world)
+    world.hosts[old].disk_is_full = trouble == "full disk"
+    world.kill_postgres(old)
+    wait_for_another_primary(world, old, within=5)
+    world.hosts[old].disk_is_full = False
+    world.run(40)
+    assert_at_rest(world)
