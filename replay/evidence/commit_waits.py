@@ -1,7 +1,7 @@
 """Episodes in which commits waited: a primary was there, and nobody could write."""
 
-from collections.abc import Iterator, Sequence
-from itertools import pairwise
+from collections.abc import Collection, Iterator, Sequence
+from itertools import groupby, pairwise
 from typing import NamedTuple
 
 from regnal.actors.known.standby_names import PLACEHOLDER, parse_standby_names
@@ -78,10 +78,13 @@ def _for_somebody_to_come(evidence: Evidence) -> Iterator[_Wait]:
                 yield _Wait(leader, since, until, former, is_for_them=False)
 
 
-def _needed(value: str) -> tuple[str, ...]:
-    """Standbys without which no commit ends."""
+def _needed(value: str, silent: Collection[str]) -> tuple[str, ...]:
+    """Those of the silent ones that commits wait for; none, where enough others confirm."""
     names = parse_standby_names(value)
-    return names.names if names is not None and names.needs_all else ()
+    if names is None:
+        return ()
+    missed = tuple(name for name in names.names if name in silent)
+    return missed if len(names.names) - len(missed) < names.count else ()
 
 
 def _knew_others(evidence: Evidence, member: MemberName, moment: Moment) -> bool:
@@ -97,18 +100,22 @@ def _knew_others(evidence: Evidence, member: MemberName, moment: Moment) -> bool
 
 
 def _for_the_silent(evidence: Evidence) -> Iterator[_Wait]:
-    """For a standby that was connected, until it was let go or confirmed again."""
+    """For standbys that were connected, until they were let go or confirmed again."""
     for leader, track in evidence.tracks.items():
         last: _Wait | None = None
-        for owed in track.owed:
-            seen_at = evidence.clocks.moment(owed.when)
-            since = min(
-                seen_at - owed.lasted, _written_at(evidence, track, owed.flushed)
-            )
-            until = _let_go(evidence, track, owed.standby, seen_at)
-            if until is None:
+        for when, at_one_look in groupby(track.owed, key=lambda owed: owed.when):
+            silent = {owed.standby: owed for owed in at_one_look}
+            seen_at = evidence.clocks.moment(when)
+            needed, until = _waited_for(evidence, track, silent, seen_at)
+            if not needed:
                 continue
-            wait = _Wait(leader, since, until, (owed.standby,), is_for_them=True)
+            # Commits waited at least since the last of them fell silent.
+            since = max(
+                min(seen_at - owed.lasted, _written_at(evidence, track, owed.flushed))
+                for name, owed in silent.items()
+                if name in needed
+            )
+            wait = _Wait(leader, since, until, needed, is_for_them=True)
             if last is not None and since > last.until:
                 yield last
             elif last is not None:
@@ -128,20 +135,19 @@ def _written_at(evidence: Evidence, track: Track, lsn: LSN) -> Moment:
     return evidence.end
 
 
-def _let_go(
-    evidence: Evidence, track: Track, standby: str, seen_at: Moment
-) -> Moment | None:
-    """When commits waited for it no more, as far as that is known then; None: they did not
-    wait for it."""
-    is_needed = False
+def _waited_for(
+    evidence: Evidence, track: Track, silent: Collection[str], seen_at: Moment
+) -> tuple[tuple[str, ...], Moment]:
+    """For which of them commits waited, and until when, as far as that is known then."""
+    needed: tuple[str, ...] = ()
     for names in track.standby_names:
         moment = evidence.clocks.moment(names.when)
         if moment > seen_at + SOON:
             break
-        was_needed, is_needed = is_needed, standby in _needed(names.value)
-        if moment > seen_at and was_needed and not is_needed:
-            return moment
-    return seen_at if is_needed else None
+        before, needed = needed, _needed(names.value, silent)
+        if moment > seen_at and before and not needed:
+            return before, moment
+    return needed, seen_at
 
 
 SOON: Seconds = 2.0

@@ -355,7 +355,8 @@ CAUSES: Mapping[str, Cause] = {
         "{member}, a synchronous standby, was connected and confirmed nothing",
         "the leader saw it receive WAL and not confirm it",
         "see what stood still there: its disk, its network; with remote_apply a query that "
-        "holds up replay. A second standby takes its place within seconds",
+        "holds up replay. A second standby takes its place within seconds. If all fell silent "
+        "at once, look at the leader's network",
     ),
     "replica_rebuilt": Cause(
         "{member} was rewound or cloned", "the operation's outcome", "none"

@@ -41,7 +41,7 @@ def cause_of(evidence: Evidence, episode: Episode) -> Finding:
         case "switchover_failed":
             return _switchover(evidence, episode)
         case "commits_waited" if len(episode.members) > 1:
-            leader, standby = episode.members
+            leader, standby, *_ = episode.members
             return Finding("standby_silent", {"member": standby, "leader": leader})
         case _:
             return Finding(PLAIN[episode.kind])

@@ -261,3 +261,22 @@ def test_a_host_that_is_lost_after_a_trouble_that_was_over(
     lost = lived.outages[-1].after.split()[-1]
     assert causes_in(tmp_path, *NAMES) == [cause, "host_lost"]
     assert causes_in(tmp_path, *sorted(set(NAMES) - {lost})) == [cause, "host_lost"]
+
+
+@pytest.mark.parametrize(
+    ("mode", "cut", "is_told"),
+    [
+        ("on", "@primary", True),
+        ("quorum", "@primary", True),
+        ("quorum", "@sync", False),
+    ],
+)
+def test_commits_that_waited_for_all_standbys(
+    mode: str, cut: str, is_told: bool, tmp_path: Path
+) -> None:
+    """In quorum mode none waits while one of two confirms."""
+    faults = in_order([parse_fault(f"38 cut_from_peers {cut} 30")])
+    lived = live(Life(NAMES, 1, faults, {"synchronous_mode": mode}), tmp_path)
+    found = Investigation({name: tmp_path / name for name in NAMES})
+    causes = {found.story(incident).verdict.cause for incident in found.incidents}
+    assert bool(lived.outages) == ("standby_silent" in causes) == is_told
