@@ -3,19 +3,25 @@
 import json
 import os
 import signal
+from contextlib import closing
 
 import psutil
 import pytest
+import yaml
 
+from regnal.bridges.dcs.contract import SyncDraft
 from regnal.demo.cluster import (
     Amend,
     Document,
     Member,
     processes_of,
 )
+from regnal.runtime.open_store import open_store
+from tests.bridges.dcs.members import soon
 from tests.scenarios.journals import assert_explained
 from tests.servers.etcd import needs_etcd
 from tests.servers.members import (
+    TTL,
     Stage,
     heard,
     last_record,
@@ -95,6 +101,72 @@ def test_a_leader_whose_daemon_was_killed_returns_and_leads_again(
     assert cluster.leader() is former
     assert postmaster_pid(former) == postmaster
     assert cluster.writer.missing() == []
+
+
+@pytest.mark.slow
+def test_the_guard_of_an_earlier_daemon_does_not_end_a_primary_that_starts_again(
+    cluster: Stage,
+) -> None:
+    """TAKE-07: the daemon ended between forbidding the takeover and telling its guard."""
+    leader = cluster.leader()
+    wait_until_it_may_be_replaced(cluster, leader, 0)
+    cluster.cluster.kill_daemon(leader)
+    forbid_the_takeover(leader)
+    former = postmaster_pid(leader)
+    os.kill(former, signal.SIGKILL)
+    begin = last_record(leader)
+    cluster.cluster.start(leader)
+    cluster.wait("its start", lambda: bool(heard(leader, "postgres_started", begin)))
+    cluster.wait_until_complete()
+    wait_until_it_may_be_replaced(cluster, leader, begin)
+    assert len(heard(leader, "start_postgres", begin)) == 1
+    assert cluster.leader() is leader
+    assert cluster.writer.missing() == []
+
+
+def forbid_the_takeover(leader: Member) -> None:
+    """In the store alone."""
+    document = yaml.safe_load(leader.configuration.read_text())
+    where = {"namespace": "service", "scope": document["scope"]}
+    store = open_store("etcd3", document["etcd3"], **where, member=None, ttl=TTL)
+    with closing(store):
+        sync = store.read(soon()).sync
+        draft = SyncDraft(sync.leader, sync.standbys, sync.quorum)
+        assert store.write_sync(draft, sync.revision, soon()).written
+
+
+@pytest.mark.slow
+def test_a_second_promotion_by_the_same_lease_names_no_standbys_of_the_first(
+    cluster: Stage,
+) -> None:
+    """TAKE-13, law 4: it stepped down while the store and the other daemons stood still."""
+    former, (leader, _) = cluster.leader(), cluster.replicas()
+    wait_until_it_may_be_replaced(cluster, former, 0)
+    begin = last_record(leader)
+    names = (f"--leader={former.name}", f"--candidate={leader.name}")
+    cluster.ctl("switchover", "demo", *names, "--force")
+    cluster.wait_until_complete()
+    wait_until_it_may_be_replaced(cluster, leader, begin)
+    (first,) = first_standbys_named(leader, begin)
+    begin = last_record(leader)
+    cluster.store.stop(cluster)
+    for other in set(cluster.members) - {leader}:
+        cluster.cluster.signal_daemon(other, signal.SIGSTOP)
+    cluster.wait("a standby of it", lambda: cluster.is_in_recovery(leader) is True)
+    cluster.store.go_on(cluster)
+    cluster.wait(
+        "its promotion", lambda: bool(heard(leader, "promote_postgres", begin))
+    )
+    cluster.let_everything_go_on()
+    cluster.wait_until_complete()
+    again = first_standbys_named(leader, begin)
+    assert first["timeline"] not in [one["timeline"] for one in again]
+    assert cluster.writer.missing() == []
+
+
+def first_standbys_named(leader: Member, since: int) -> list[dict]:
+    claims = (one["data"] for one in heard(leader, "write_sync", since))
+    return [one["first_standbys"] for one in claims if one["first_standbys"]]
 
 
 def stand_still(member: Member) -> None:
