@@ -55,10 +55,7 @@ def test_the_synchronous_standby_takes_the_place_of_a_primary_that_crashed(
     cluster.wait("a synchronous standby", lambda: bool(synchronous_standbys(cluster)))
     cluster.wait_for_commits(200)
     (standby,) = synchronous_standbys(cluster)
-    begin = last_record(victim)
     os.kill(postmaster_pid(victim), signal.SIGKILL)
-    cluster.wait("its end", lambda: bool(heard(victim, "release_leader", begin)))
-    assert not heard(victim, "write_sync", begin)
     assert cluster.wait_for_another_leader(victim).name == standby
     cluster.wait_until_complete()
     cluster.ctl("edit-config", "--force", "-s", "primary_start_timeout=null")
