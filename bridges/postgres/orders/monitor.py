@@ -228,10 +228,12 @@ class Monitor:
             return self._not_accepting(
                 "starting" if is_starting else "unresponsive", postmaster
             )
+        if not postmaster.is_running:
+            # A backend has outlived it, and WAL senders may not have: they are not lost.
+            return self._status_without_postmaster()
         self._watch_processes(answer)
-        if kills is not None and killed is not None and postmaster.is_running:
-            # Not only a backend of one that is gone answered: it outlived these.
-            kills.note(killed)
+        if kills is not None and killed is not None:
+            kills.note(killed)  # it has outlived these
         return self._complete(answer, postmaster)
 
     def _ask(self, postmaster: Postmaster) -> MonitorResult:

@@ -218,6 +218,26 @@ def test_what_is_left_of_removed_data_is_as_good_as_nothing(
 
 
 @pytest.mark.server
+def test_an_answer_while_the_postmaster_ended_shows_no_server_that_runs(
+    new_member: NewMember, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """SYNC-21: its WAL senders may have ended first, and would be taken for lost standbys."""
+    member = new_member.make()
+    member.do(START_PRIMARY, PostgresStarted)
+    member.observe_until(lambda status: status.is_accepting, "accepting")
+    ask = member.bridge._monitor._ask
+
+    def ask_while_it_ends(postmaster):
+        answer = ask(postmaster)
+        os.kill(postmaster.pid, signal.SIGKILL)
+        member.wait_until(lambda: not postmaster.is_running)
+        return answer
+
+    monkeypatch.setattr(member.bridge._monitor, "_ask", ask_while_it_ends)
+    assert member.observe().process == "absent"
+
+
+@pytest.mark.server
 def test_a_server_that_does_not_answer_is_told_apart_from_a_dead_one(
     primary: Driven,
 ) -> None:
