@@ -4,7 +4,9 @@ A member *could lead* when nothing is wrong with its host, its daemon, its Postg
 way to the store, the store answers, and its data may lead: by the lag that is allowed or, in
 synchronous mode, by the key `sync` and the votes of others that are as well.  Where that key
 is lost, all members must be well.  Where it came from a backup it may name somebody who lacks
-acknowledged rows: that one could not.  Nor could one that the key `failsafe` does not name.
+acknowledged rows: that one could not.  Nor could one that the key `failsafe` does not name;
+and in that mode nobody could while a daemon is so young that its former life may have let
+the leader go on.
 
 Time counts while nobody takes writes, somebody could lead, and whoever holds the lease is not
 busy with its PostgreSQL: starting it after a crash, stopping it in good order, or promoting it.
@@ -20,6 +22,7 @@ from regnal.messages.cluster import SyncState
 from regnal.messages.postgres import PromotePostgres
 from regnal.messages.settings import Settings
 from regnal.replay.simulation.host import Host
+from regnal.replay.simulation.member import SimulatedMember
 from regnal.replay.simulation.network import STORE, Network
 from regnal.replay.simulation.postgres import SimulatedPostgres
 from regnal.replay.simulation.store import SimulatedStore
@@ -33,6 +36,7 @@ class Cluster(Protocol):
 
     postgres: dict[MemberName, SimulatedPostgres]
     hosts: dict[MemberName, Host]
+    members: dict[MemberName, SimulatedMember]
     network: Network
     store: SimulatedStore
     lossy: float
@@ -124,7 +128,17 @@ def able_to_lead(cluster: Cluster) -> list[MemberName]:
     if cluster.is_paused or cluster.store.is_troubled or cluster.lossy:
         return []
     well = [name for name in sorted(cluster.postgres) if _is_well(cluster, name)]
+    if any(_may_have_promised(cluster, name) for name in well):
+        return []
     return [name for name in well if _may_lead(cluster, name, well)]
+
+
+def _may_have_promised(cluster: Cluster, name: MemberName) -> bool:
+    """P-FSAFE-06: it takes no lease for a ttl, and those behind it leave the race to it."""
+    settings, member = cluster.settings_of(name), cluster.members[name]
+    if not settings.failsafe_mode or member.daemon is None or member.incarnation == 1:
+        return False
+    return cluster.now < member.daemon.started_at + settings.ttl
 
 
 def _is_well(cluster: Cluster, name: MemberName) -> bool:

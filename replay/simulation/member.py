@@ -45,6 +45,7 @@ class Daemon:
     name: MemberName
     stamper: Stamper
     member: Member
+    started_at: Instant
     alive: bool = True
     frozen: bool = False
     frozen_at: Instant = 0.0
@@ -119,6 +120,7 @@ class SimulatedMember:
             name=self.name,
             stamper=Stamper(self.name, self._incarnation, clocks),
             member=started(self._hearers, self.name),
+            started_at=self._scheduler.now,
         )
         if self._recorder is not None:
             self._recorder.begin(self.daemon.stamper, self._host.boot_id)

@@ -122,6 +122,15 @@ def test_a_member_that_may_not_be_mended_is_stranded_and_no_failure() -> None:
             ),
             id="its successor is killed in a long promotion",
         ),
+        pytest.param(
+            201000626,
+            (
+                "33.03 cut_pair @primary,@standby 90",
+                "41.03 kill_host @primary 120",
+                "41.13 kill_host @last 20.6",
+            ),
+            id="the best standby starts anew, and may have let it go on",
+        ),
     ],
 )
 def test_what_a_second_fault_costs_is_not_held_against_the_rules(
