@@ -21,6 +21,7 @@ from tests.faults.lab import TTL, Lab, wait_a_little
 from tests.faults.network import needs_namespaces
 from tests.servers.etcd import needs_etcd
 from tests.servers.members import heard, last_record, postmaster_pid
+from tests.waiting import wait_for
 
 pytestmark = [pytest.mark.faults, needs_namespaces, needs_etcd]
 
@@ -150,14 +151,23 @@ def test_the_daemon_gets_too_little_of_a_cpu(lab: Lab) -> None:
         lab.stage.wait_for_commits()
     finally:
         (group / "cpu.cfs_quota_us").write_text("-1")
-        for left in (group / "cgroup.procs").read_text().split():
-            (group.parent / "cgroup.procs").write_text(left)
-        group.rmdir()
+        wait_for("its removal", lambda: is_removed(group))
     lab.stage.wait_until_complete()
     story = lab.explained("leader_changed")
     assert story.verdict.cause == "daemon_stalled"
     assert story.former == leader.name
     check_outage(lab, story, before)
+
+
+def is_removed(group: Path) -> bool:
+    """The daemon starts programs in it, and these end, while it is emptied."""
+    try:
+        for left in (group / "cgroup.procs").read_text().split():
+            (group.parent / "cgroup.procs").write_text(left)
+        group.rmdir()
+    except OSError:
+        return False
+    return True
 
 
 def test_the_leader_is_cut_off_from_the_dcs(lab: Lab) -> None:
