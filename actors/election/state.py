@@ -333,15 +333,26 @@ class Election(Facts):
         """Until when the answers of the members count.
 
         A member that said it runs as primary may have stopped since, once the key is
-        free: it is asked anew, first soon and then ever later.
+        free: it is asked anew, first soon and then ever later.  So is a leader that answered
+        as a standby: it may have been promoted since, and lost the key without knowing.
         """
         asked_at, gone_at = self.race.peers_at, self.race.leader_gone_at
+        if gone_at is not None and asked_at < gone_at and self._leader_was_a_standby:
+            return gone_at
         if gone_at is None or running_primary(self.race.peers, self.member) is None:
             return asked_at + PROBE_FRESH_FOR
         if asked_at < gone_at:
             return gone_at
         patience = max(PRIMARY_FRESH_FOR, asked_at - gone_at)
         return asked_at + min(patience, PROBE_FRESH_FOR)
+
+    @property
+    def _leader_was_a_standby(self) -> bool:
+        """When the members were asked last."""
+        return any(
+            peer.name == self.last_leader and peer.answered and peer.role == "replica"
+            for peer in self.race.peers
+        )
 
     def peers_are_fresh(self, now: Instant) -> bool:
         return now < self.peers_are_fresh_until

@@ -211,12 +211,17 @@ def _was_refused(look: Look) -> Happening | None:
 
 
 def the_key_was_deleted(look: Look) -> Finding | None:
-    """A definite no to a renewal, and nobody else had the key."""
+    """A definite no to a renewal, and nobody else had the key; or it saw the key go, and
+    another was quicker."""
     for trouble in look.lease_troubles:
         if trouble.what != "lease_refused" or trouble.data.get("action") != "renew":
             continue
         if trouble.data.get("holder") is None:
             return Finding("dcs_key_deleted", {}, (trouble,))
+    if any(trouble.what == "lease_unconfirmed" for trouble in look.lease_troubles):
+        return None  # it may have expired
+    if look.missed_its_key is not None and look.demotion_reason == "LEASE_GONE":
+        return Finding("dcs_key_deleted", {}, (look.missed_its_key,))
     return None
 
 

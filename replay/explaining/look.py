@@ -115,6 +115,11 @@ class Look:
         return self._last("election/restart_this_member", JUST_NOW)
 
     @cached_property
+    def missed_its_key(self) -> Happening | None:
+        """The step with which it asked for a key again that was gone before its time."""
+        return self._last("election/retake_a_deleted_lease", JUST_NOW)
+
+    @cached_property
     def stopped_for_a_restore(self) -> Happening | None:
         """Of the whole cluster; the last checkpoint may have taken its time."""
         return self._last("election/stop_for_a_restore", LOOK_BACK)

@@ -342,3 +342,62 @@
     0.1.0-fencing/pg1: { 554: start_as_standby, 567: wait_for_the_supervisor, 669: keep_following }
     db97242/switchover_rest/0002:
       { 356: start_as_standby, 371: wait_for_the_supervisor, 372: wait_for_the_supervisor, 483: keep_following }
+
+- why: >-
+    A leader that answered as a standby before it had the key is asked anew once the key is free:
+    it may have been promoted since.
+  actor: election
+  records:
+    db97242/pre_promote_refuses/0002:
+      473: keep_following
+      473: keep_following
+      473: keep_following
+      495: acquire_as_the_best_candidate
+      495: acquire_as_the_best_candidate
+      495: acquire_as_the_best_candidate
+      500: keep_following
+      500: keep_following
+      500: keep_following
+      585: probe_the_members_on_suspicion
+      585: probe_the_members_on_suspicion
+      585: probe_the_members_on_suspicion
+      610: keep_following
+      610: keep_following
+      610: keep_following
+      636: acquire_as_the_best_candidate
+      636: acquire_as_the_best_candidate
+      636: acquire_as_the_best_candidate
+      651: want_fencing_before_the_promotion
+      653: wait_for_fencing_before_the_promotion
+      759: keep_following
+      759: keep_following
+      759: keep_following
+      773: acquire_as_the_best_candidate
+      773: acquire_as_the_best_candidate
+      773: acquire_as_the_best_candidate
+      780: keep_following
+      780: keep_following
+      780: keep_following
+    db97242/pre_promote_refuses/0003:
+      403: leave_the_race_to_a_better_one
+      403: leave_the_race_to_a_better_one
+      403: leave_the_race_to_a_better_one
+      422: acquire_as_the_next_candidate
+      422: acquire_as_the_next_candidate
+      422: acquire_as_the_next_candidate
+      428: keep_following
+      428: keep_following
+      428: keep_following
+      552: keep_following
+      555: probe_the_members_on_suspicion
+      555: probe_the_members_on_suspicion
+      555: probe_the_members_on_suspicion
+      680: keep_following
+      680: keep_following
+      680: keep_following
+      691: leave_the_race_to_a_better_one
+      691: leave_the_race_to_a_better_one
+      691: leave_the_race_to_a_better_one
+      813: keep_following
+      813: keep_following
+      813: keep_following

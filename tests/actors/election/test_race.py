@@ -750,6 +750,18 @@ def test_a_primary_that_gave_the_key_up_is_asked_anew() -> None:
         assert replace(suspicious, race=race).peers_are_fresh_until == NOW + fresh_for
 
 
+@pytest.mark.parametrize(("asked_at", "is_fresh"), [(NOW - 1, False), (NOW, True)])
+def test_what_the_last_leader_answered_before_its_promotion_is_asked_anew(
+    asked_at: float, is_fresh: bool
+) -> None:
+    """P-ELEC-06: it may run as primary by now."""
+    race = replace(
+        RACER.race, peers=(peer("pg2"),), peers_at=asked_at, leader_gone_at=NOW
+    )
+    assert replace(RACER, race=race, last_leader="pg2").peers_are_fresh(NOW) == is_fresh
+    assert replace(RACER, race=race, last_leader="pg3").peers_are_fresh(NOW)
+
+
 def test_a_leader_that_stops_for_a_switchover_is_not_waited_for() -> None:
     """ELEC-25: the peer's API answers nothing while PostgreSQL stops."""
     suspicious = replace(

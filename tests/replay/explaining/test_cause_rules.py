@@ -147,6 +147,14 @@ def key_deleted() -> Scene:
     return scene.leads("pg2", 51.0)
 
 
+def key_deleted_and_taken() -> Scene:
+    scene = three().key(None, 50.0)
+    scene.mark("pg1", 50.1, "election/retake_a_deleted_lease")
+    scene.mark("pg1", 50.2, "lease_refused", action="acquire", holder="pg2")
+    scene.steps_down("pg1", 50.3, "LEASE_GONE")
+    return scene.leads("pg2", 50.4)
+
+
 def no_answer(*away: str, slow: bool = False, others: bool = True) -> Scene:
     """No answer for these members from 40 on; pg1 steps down at 65."""
     scene = three()
@@ -394,6 +402,7 @@ CASES = [
     ),
     Case("the_store_was_put_back", emptied_store, "dcs_emptied"),
     Case("the_key_was_deleted", key_deleted, "dcs_key_deleted"),
+    Case("the_key_was_deleted", key_deleted_and_taken, "dcs_key_deleted"),
     Case(
         "the_store_gave_the_lease_away",
         lambda: refused_for("pg2").leads("pg2", 51.0),

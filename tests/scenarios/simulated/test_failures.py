@@ -210,6 +210,27 @@ def test_a_deleted_leader_key_is_taken_back_by_the_primary() -> None:
     assert world.primaries == {leader}
 
 
+@pytest.mark.parametrize("seed", range(3))
+def test_a_key_that_is_deleted_just_after_a_failover_is_taken_back_too(
+    seed: int,
+) -> None:
+    """P-ELEC-06: in the race before, the leader has answered as a standby."""
+    world = running(seed=seed)
+    old = primary_of(world)
+    world.kill_host(old)
+    wait_for_another_primary(world, old, within=TTL + SILENT_HOST)
+    leader = primary_of(world)
+    (standby,) = others(world, leader, old)
+    world.run(1.5)
+    world.observe(standby)  # by now it is ahead of what the leader answered
+    world.run(0.1)
+    forget_the_past(world)
+    world.store.delete_leader_key()
+    world.run(1)
+    assert world.primaries == {leader}
+    assert "acquire_as_the_best_candidate" not in rules_of(world, standby)
+
+
 def test_a_deleted_leader_key_that_another_took_ends_the_primary() -> None:
     """ELEC-02: a definite no; law 1."""
     world = running()
