@@ -290,9 +290,18 @@ LONG_CHANGE: Seconds = 10.0
 """Nobody who asks for a switchover wants to be without a primary for so long."""
 
 
+def asked_by(before: Writable, after: Writable | None) -> Moment:
+    """Until when a request may be what ended this writing.  One that came when the member
+    wrote again is of the next gap."""
+    soon = before.until + JUST_NOW
+    if after is not None and after.member == before.member:
+        return min(soon, after.since)
+    return soon
+
+
 def _is_wanted(evidence: Evidence, before: Writable, after: Writable | None) -> bool:
     since = max(before.since, before.until - PLANNED_LOOK_BACK)
-    until = before.until + JUST_NOW
+    until = asked_by(before, after)
     member = before.member
     if evidence.first(since, until, "shutdown_requested", member=member) is not None:
         return True
@@ -306,6 +315,9 @@ def _is_wanted(evidence: Evidence, before: Writable, after: Writable | None) -> 
         return _went_as_asked(switchover, before, after)
     is_same = after is not None and after.member == member
     restarted = evidence.last(
-        before.until - JUST_NOW, until, "election/restart_this_member", member=member
+        max(since, before.until - JUST_NOW),
+        until,
+        "election/restart_this_member",
+        member=member,
     )
     return is_same and restarted is not None

@@ -135,7 +135,7 @@ def postgres_ended(look: Look) -> Finding | None:
         return None
     code = code_of_end(exited)
     facts = {"ended_by": _how(exited), "pid": exited.data.get("pid")}
-    if _how(exited) == "unknown":
+    if _how(exited) == "unknown" and code == "postgres_crashed":
         return Finding(
             code,
             facts,

@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from regnal.replay.evidence.evidence import Happening
+from regnal.replay.evidence.standbys import was_shut_down
 
 SIGKILL = 9
 BY_HAND = (2, 3, 15)
@@ -15,6 +16,9 @@ def code_of_end(ended: Happening) -> str:
     if ended.what == "backend_crashed":
         is_for_memory = bool(ended.data.get("oom_killed"))
         return "backend_oom_killed" if is_for_memory else "backend_crashed"
+    is_told = (ended.data.get("signal"), ended.data.get("exit_status")) != (None, None)
+    if not is_told and was_shut_down(ended):
+        return "postgres_stopped_by_hand"  # another daemon had started it
     return code_of_exit({**ended.data, "status": ended.data.get("exit_status")})
 
 

@@ -12,6 +12,7 @@ from regnal.replay.evidence.gaps import (
     JUST_NOW,
     LOOK_BACK,
     Gap,
+    asked_by,
     renewal_troubles,
     stalls_around,
 )
@@ -105,7 +106,7 @@ class Look:
         """The daemon's own end, asked for."""
         return self.evidence.last(
             max(self.gap.began - JUST_NOW, self.gap.before.since),
-            self.ended_writing + JUST_NOW,
+            asked_by(self.gap.before, self.gap.after),
             "shutdown_requested",
             member=self.member,
         )
@@ -279,7 +280,7 @@ class Look:
     def _last(self, what: str, back: Seconds) -> Happening | None:
         return self.evidence.last(
             max(self.gap.before.since, self.ended_writing - back),
-            self.ended_writing + JUST_NOW,
+            asked_by(self.gap.before, self.gap.after),
             what,
             member=self.member,
         )

@@ -368,6 +368,11 @@ CASES = [
     Case("postgres_ended", lambda: crashed(exit_status=0), "postgres_stopped_by_hand"),
     Case(
         "postgres_ended",
+        lambda: crashed(control={"state": "shut down"}),
+        "postgres_stopped_by_hand",
+    ),
+    Case(
+        "postgres_ended",
         crashed,
         "postgres_crashed",
         ("postgres_killed", "postgres_stopped_by_hand"),

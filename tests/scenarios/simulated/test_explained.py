@@ -280,3 +280,29 @@ def test_commits_that_waited_for_all_standbys(
     found = Investigation({name: tmp_path / name for name in NAMES})
     causes = {found.story(incident).verdict.cause for incident in found.incidents}
     assert bool(lived.outages) == ("standby_silent" in causes) == is_told
+
+
+@pytest.mark.parametrize(
+    ("faults", "causes"),
+    [
+        (
+            ("40 kill_postgres @primary", "41.2 restart_postgres @primary"),
+            [("postgres_killed", "outage"), ("restart_requested", "notice")],
+        ),
+        (
+            ("40 restart_postgres @primary", "41.2 kill_postgres @primary"),
+            [("restart_requested", "notice"), ("postgres_killed", "outage")],
+        ),
+        (
+            ("40 kill_postgres @primary", "41.2 stop_daemon @primary 10"),
+            [("postgres_killed", "outage"), ("leader_shut_down", "notice")],
+        ),
+    ],
+)
+def test_a_crash_is_not_laid_to_a_request_just_before_or_after_it(
+    faults: tuple[str, ...], causes: list[tuple[str, str]], tmp_path: Path
+) -> None:
+    live(Life(NAMES, 1, in_order(map(parse_fault, faults))), tmp_path)
+    found = Investigation({name: tmp_path / name for name in NAMES})
+    stories = [found.story(one) for one in found.incidents if one.gap is not None]
+    assert [(story.verdict.cause, story.weight) for story in stories] == causes
