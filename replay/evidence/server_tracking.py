@@ -1,6 +1,6 @@
 """What the observations of PostgreSQL show: its state, its WAL, and that it crashed."""
 
-from regnal.actors.facts import running
+from regnal.actors.facts import Facts, running
 from regnal.messages.base import LSN, Seconds
 from regnal.messages.observing import ServerStopping
 from regnal.messages.postgres import (
@@ -32,9 +32,11 @@ class ServerTracker:
         self._silent_since: When | None = None
         """Since when that one does not answer."""
 
-    def take(self, entry: Entry, when: When) -> None:
+    def take(self, entry: Entry, when: When, facts: Facts) -> None:
         track, number = self.track, entry.number
         match entry.message:
+            case PostgresObserved(status=status) if _is_of_the_former(status, facts):
+                pass  # the look began before its end was told
             case PostgresObserved() as observed:
                 self._take_status(
                     observed.status, self._dated(observed, entry, when), number
@@ -128,6 +130,11 @@ def _note_position(known: list[Position], when: When, lsn: LSN | None) -> None:
         known[-1] = Position(when, lsn)
     else:
         known.append(Position(when, lsn))
+
+
+def _is_of_the_former(status: PostgresStatus, facts: Facts) -> bool:
+    pid, known = status.postmaster_pid, facts.postmaster
+    return pid is not None and pid == known.former and pid != known.pid
 
 
 def _state_of(status: PostgresStatus) -> str:

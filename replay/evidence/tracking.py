@@ -302,7 +302,7 @@ class Tracker:
         if entry.type in MARKED:
             track.marks.append(entry.mark(when, entry.type, entry.data))
         self._facts.take(entry, when)
-        self._server.take(entry, when)
+        self._server.take(entry, when, self._facts.facts)
         match entry.message:
             case ClusterObserved(view=view):
                 self._members.take_view(view, when)

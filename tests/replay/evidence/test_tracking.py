@@ -53,12 +53,21 @@ def test_a_primary_that_restarts_by_itself_takes_no_writes_meanwhile() -> None:
     assert journal.postgres == [(5.0, "primary"), (50.0, "starting"), (52.0, "primary")]
 
 
-def test_the_late_word_of_a_former_postmaster_s_end_ends_no_primary() -> None:
-    def exited(pid: int) -> PostmasterExited:
-        return PostmasterExited(
-            pid=pid, exit_status=None, signal=9, expected=False, control=None
-        )
+def exited(pid: int) -> PostmasterExited:
+    return PostmasterExited(
+        pid=pid, exit_status=None, signal=9, expected=False, control=None
+    )
 
+
+def test_a_late_look_at_a_postmaster_that_has_ended_shows_no_primary() -> None:
+    journal = Journal()
+    journal.say(5.0, primary(postmaster_pid=100))
+    journal.say(50.0, exited(100))
+    journal.say(50.002, primary(postmaster_pid=100, process="unresponsive"))
+    assert journal.postgres == [(5.0, "primary"), (50.0, "absent")]
+
+
+def test_the_late_word_of_a_former_postmaster_s_end_ends_no_primary() -> None:
     journal = Journal()
     journal.say(5.0, primary(postmaster_pid=100))
     journal.say(50.0, primary(postmaster_pid=200))
