@@ -17,6 +17,7 @@ from typing import Any, BinaryIO
 from pydantic import ValidationError
 from pydantic_core import from_json
 
+from regnal.actors.facts import Facts, know_afterwards
 from regnal.actors.incidents.decider import INCIDENTS
 from regnal.actors.incidents.memory import FOLDED, Memory, remember
 from regnal.journal.decoding import Undecodable, envelope_of
@@ -222,18 +223,21 @@ def _own_reign(newest: _Found, here: Here, by: Seconds) -> OwnReign | None:
     """Whether we led to the end of that life, without giving the key away."""
     if newest.view is None or newest.is_given_away:
         return None
+    observed = _message(newest.view)
+    if observed is None:
+        return None
+    member = str(_object(newest.view).get("id")).rsplit("/", 2)[0]
+    facts = know_afterwards(Facts(member), observed, here.now)
+    key = facts.cluster.leader if facts.cluster else None
+    if key is None or key.name != member:
+        return None
     try:
-        record = _object(newest.view)
-        leader = record["data"]["view"]["leader"]
-        member = str(record["id"]).rpartition("/")[0].rpartition("/")[0]
-        if leader["name"] != member:
-            return None
         until = min(float(_object(newest.last)["at"]) + by, here.now)
-        if here.now - until > OWN_REIGN_WITHIN:
-            return None
-        return OwnReign(revision=leader["revision"], until=until)
     except (KeyError, TypeError, ValueError):
         return None
+    if here.now - until > OWN_REIGN_WITHIN:
+        return None
+    return OwnReign(revision=key.revision, until=until)
 
 
 def _memory_in(snapshot: dict[str, Any]) -> Memory:
