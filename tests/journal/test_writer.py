@@ -238,7 +238,7 @@ def test_all_threads_start_at_once_and_end_with_the_journal(tmp_path: Path) -> N
         assert started == {"journal-writer", "journal-sync", "journal-retention"}
         speaker.order("acquire", durable=True)
         assert {t.name for t in set(threading.enumerate()) - before} == started
-    assert set(threading.enumerate()) == before
+    assert set(threading.enumerate()) <= before
 
 
 def test_a_reader_can_wait_for_what_comes(tmp_path: Path) -> None:

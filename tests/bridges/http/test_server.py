@@ -480,7 +480,7 @@ def test_a_client_of_ip_version_6_is_named_by_its_address(
 def test_many_clients_at_once(api: Api) -> None:
     """REST-45: no thread for each of them."""
     api.publish(primary())
-    before = threading.active_count()
+    before = set(threading.enumerate())
     clients = [
         socket.create_connection(("127.0.0.1", api.port), PATIENCE) for _ in range(300)
     ]
@@ -489,7 +489,7 @@ def test_many_clients_at_once(api: Api) -> None:
     for client in clients:
         with client:
             assert read_all(client).startswith(b"HTTP/1.1 200")
-    assert threading.active_count() == before
+    assert set(threading.enumerate()) <= before
 
 
 @pytest.mark.parametrize("sent", [b"", b"GET /pri", b"GET / HTTP/1.1\r\n\r\n"])
@@ -720,14 +720,14 @@ def test_other_options_need_no_other_listener() -> None:
 
 def test_it_stops_with_clients_connected() -> None:
     """REST-44, REST-45."""
-    before = threading.active_count()
+    before = set(threading.enumerate())
     with serving(journal=FixedJournal(lambda: iter(()))) as running:
         idle = running.connect()
         idle.connect()
         waiting = running.connect()
         waiting.request("POST", "/reload")
         running.daemon.heard()
-    assert threading.active_count() == before
+    assert set(threading.enumerate()) <= before
     idle.close()
     waiting.close()
 
