@@ -185,6 +185,16 @@ def check(upstream: Driven) -> CheckDivergence:
     return CheckDivergence(upstream=upstream_of(upstream), timeout=10.0)
 
 
+def stop_with_everything(standby: Driven, primary: Driven) -> None:
+    """Once it has replayed the table `t`, the last that the primary made."""
+    (written,) = sql(primary.options, "SELECT pg_current_wal_flush_lsn()::text")[0]
+    standby.observe_until(
+        lambda status: (status.received_lsn or 0) >= parse_lsn(written), "received"
+    )
+    standby.wait_until(lambda: sql(standby.options, "SELECT to_regclass('t')")[0][0])
+    standby.do(STOP_FAST, PostgresStopped)
+
+
 def diverge(primary: Driven, standby: Driven) -> None:
     """Let the primary commit what the standby does not hear of, and crash; promote
     the standby."""
@@ -194,9 +204,7 @@ def diverge(primary: Driven, standby: Driven) -> None:
         "SELECT pg_reload_conf()",
         "CREATE TABLE t (a int)",
     )
-    written = primary.observe().write_lsn or 0
-    standby.observe_until(lambda s: (s.received_lsn or 0) >= written, "received")
-    standby.do(STOP_FAST, PostgresStopped)
+    stop_with_everything(standby, primary)
     sql(
         primary.options,
         "INSERT INTO t VALUES (1)",
@@ -243,7 +251,7 @@ def test_a_crashed_primary_tells_how_far_its_wal_really_goes(
     """pg_control knows its last checkpoint alone: here one after the divergence."""
     primary, standby = pair
     sql(primary.options, "CREATE TABLE t (a int)")
-    standby.do(STOP_FAST, PostgresStopped)
+    stop_with_everything(standby, primary)
     sql(primary.options, "INSERT INTO t VALUES (1)", "CHECKPOINT")
     sql(primary.options, "INSERT INTO t VALUES (2)")
     (end,) = sql(primary.options, "SELECT pg_current_wal_flush_lsn()::text")[0]
