@@ -185,26 +185,21 @@ def check(upstream: Driven) -> CheckDivergence:
     return CheckDivergence(upstream=upstream_of(upstream), timeout=10.0)
 
 
-def stop_with_everything(standby: Driven, primary: Driven) -> None:
-    """Once it has replayed the table `t`, the last that the primary made."""
-    (written,) = sql(primary.options, "SELECT pg_current_wal_flush_lsn()::text")[0]
-    standby.observe_until(
-        lambda status: (status.received_lsn or 0) >= parse_lsn(written), "received"
-    )
-    standby.wait_until(lambda: sql(standby.options, "SELECT to_regclass('t')")[0][0])
+def share_a_table_and_part(primary: Driven, standby: Driven) -> None:
+    """The standby is stopped with all there is; from then on only the test commits."""
+    sql(primary.options, "ALTER SYSTEM SET autovacuum = off", "SELECT pg_reload_conf()")
+    vacuuming = "SELECT 1 FROM pg_stat_activity WHERE backend_type LIKE 'autovacuum%'"
+    primary.wait_until(lambda: not sql(primary.options, vacuuming))
+    sql(primary.options, "CREATE TABLE t (a int)")
+    written = primary.observe().write_lsn
+    standby.observe_until(lambda s: (s.received_lsn or 0) >= written, "received")
     standby.do(STOP_FAST, PostgresStopped)
 
 
 def diverge(primary: Driven, standby: Driven) -> None:
     """Let the primary commit what the standby does not hear of, and crash; promote
     the standby."""
-    sql(
-        primary.options,
-        "ALTER SYSTEM SET autovacuum = off",  # it commits, too
-        "SELECT pg_reload_conf()",
-        "CREATE TABLE t (a int)",
-    )
-    stop_with_everything(standby, primary)
+    share_a_table_and_part(primary, standby)
     sql(
         primary.options,
         "INSERT INTO t VALUES (1)",
@@ -250,8 +245,7 @@ def test_a_crashed_primary_tells_how_far_its_wal_really_goes(
 ) -> None:
     """pg_control knows its last checkpoint alone: here one after the divergence."""
     primary, standby = pair
-    sql(primary.options, "CREATE TABLE t (a int)")
-    stop_with_everything(standby, primary)
+    share_a_table_and_part(primary, standby)
     sql(primary.options, "INSERT INTO t VALUES (1)", "CHECKPOINT")
     sql(primary.options, "INSERT INTO t VALUES (2)")
     (end,) = sql(primary.options, "SELECT pg_current_wal_flush_lsn()::text")[0]
