@@ -554,7 +554,7 @@ def test_a_watch_that_is_not_accepted_goes_to_the_next_server(
 
 @contextlib.contextmanager
 def shown(
-    cluster: EtcdCluster, opening: Opening
+    cluster: EtcdCluster, opening: Opening, leads: bool = False
 ) -> Iterator[tuple[Store, TcpProxy, TurnedClock]]:
     """A member whose key its own watch has told of; what it asks goes through the proxy,
     but for the watch's questions after its silence."""
@@ -568,6 +568,10 @@ def shown(
         with Watching(store) as watching:
             store.touch_member("ours", "{}", TTL, clock.soon())
             watching.until(lambda view: view.member("ours") is not None)
+            if leads:
+                assert store.acquire_leader("ours", TTL, clock.soon()).granted
+                # A watch that still owes the key when the clock turns counts as late.
+                watching.until(lambda view: view.leader is not None)
             yield store, proxy, clock
 
 
@@ -599,9 +603,7 @@ def test_what_an_idle_member_asks_in_four_heartbeats(
     leads: bool, asked: list[str], untouched: EtcdCluster, opening: Opening
 ) -> None:
     """P-DCS-05: the lock is prolonged at each one, and nothing is written"""
-    with shown(untouched, opening) as (store, proxy, clock):
-        if leads:
-            assert store.acquire_leader("ours", TTL, clock.soon()).granted
+    with shown(untouched, opening, leads) as (store, proxy, clock):
         proxy.asked.clear()
         for _ in range(4):
             clock.beat()
