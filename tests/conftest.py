@@ -11,7 +11,7 @@ from xdist.scheduler import LoadFileScheduling
 
 from tests.examples import BRIEF, QUICK, THOROUGH
 
-pytest_plugins = ["tests.left_journals"]
+pytest_plugins = ["tests.lagging", "tests.left_journals"]
 
 # A machine that is busy with real servers is no reason to call a property slow.  The quick
 # suite tries the same examples every time: new ones are for `make test-slow`.

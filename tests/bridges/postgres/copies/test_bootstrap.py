@@ -250,11 +250,11 @@ def test_half_a_data_directory_is_not_asked_what_it_is(
     ordered = member.order(CREATE)
     member.wait_until(made.exists)
 
-    status = member.observe()
+    status, logged = member.observe(), list(caplog.records)
     go_on.write_text("now\n")
 
     assert (status.process, status.system_identifier) == ("absent", None)
-    assert [record for record in caplog.records if "pg_controldata" in record.msg] == []
+    assert [record for record in logged if "pg_controldata" in record.msg] == []
     assert isinstance(member.answer_to(ordered), OperationFailed)
 
 
