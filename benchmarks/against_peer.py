@@ -29,7 +29,7 @@ import urllib3
 import yaml
 
 from regnal.demo.binaries import postgres_directory
-from regnal.demo.cluster import free_ports
+from regnal.demo.ports import free_ports
 from regnal.demo.writer import Writer
 
 USER = pwd.getpwnam("postgres") if os.geteuid() == 0 else None

@@ -28,7 +28,7 @@ from benchmarks.against_peer import (
     Product,
     cpu_seconds,
 )
-from regnal.demo.cluster import free_ports
+from regnal.demo.ports import free_ports
 
 CALM = 60
 """Seconds after the start, in which the first looks and incidents are over."""

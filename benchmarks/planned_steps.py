@@ -28,7 +28,7 @@ import yaml
 
 from benchmarks.against_peer import DEFAULT, USER, Etcd, Members, Product, wait_for
 from benchmarks.pgbench import under_pgbench
-from regnal.demo.cluster import free_ports
+from regnal.demo.ports import free_ports
 
 CLIENTS = 4
 PAUSE = 0.005

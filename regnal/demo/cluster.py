@@ -5,7 +5,6 @@ import json
 import os
 import secrets
 import signal
-import socket
 import subprocess
 import sys
 import threading
@@ -18,6 +17,7 @@ import urllib3
 import yaml
 
 from regnal.demo.binaries import AS_WE_ARE, NothingToRun, User
+from regnal.demo.ports import free_ports
 from regnal.messages.frozen import frozen
 
 SCOPE = "demo"
@@ -409,12 +409,3 @@ def processes_of(member: Member) -> list[int]:
 
 def _is_within(text: str, directory: Path) -> bool:
     return text == str(directory) or f"{directory}/" in text
-
-
-def free_ports(count: int) -> list[int]:
-    """Ports of the loopback that nobody uses just now."""
-    with contextlib.ExitStack() as held:
-        sockets = [held.enter_context(socket.socket()) for _ in range(count)]
-        for one in sockets:
-            one.bind(("127.0.0.1", 0))
-        return [int(one.getsockname()[1]) for one in sockets]

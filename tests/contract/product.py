@@ -24,7 +24,7 @@ import psutil
 import yaml
 
 from regnal.demo.binaries import postgres_directory, unprivileged_user
-from regnal.demo.cluster import free_ports
+from regnal.demo.ports import free_ports
 
 SCOPE = "shop"
 NAMES = ("a", "b")

@@ -18,7 +18,7 @@ import pytest
 import yaml
 
 from regnal.demo.binaries import unprivileged_user
-from regnal.demo.cluster import free_ports
+from regnal.demo.ports import free_ports
 from tests.contract import keys
 from tests.contract.day import Access, Day
 from tests.contract.product import SCOPE, Side, own_programs, peer_programs

@@ -16,7 +16,7 @@ import pytest
 import yaml
 
 from regnal.demo.binaries import unprivileged_user
-from regnal.demo.cluster import free_ports
+from regnal.demo.ports import free_ports
 from tests.contract.product import (
     ACCOUNT,
     NAMES,

@@ -16,7 +16,7 @@ import psycopg2
 import pytest
 
 from regnal.demo.binaries import unprivileged_user
-from regnal.demo.cluster import free_ports
+from regnal.demo.ports import free_ports
 from tests.contract.comparison import assert_alike, plain
 from tests.contract.product import NAMES, Side, wait
 

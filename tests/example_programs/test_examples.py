@@ -27,8 +27,9 @@ from regnal.events.leadership import FailoverStarted, LeaderElected
 from regnal.events.postgres import PostgresPromoted
 from regnal.journal.event_layout import STREAM, message_id, subject_of
 from tests.bridges.postgres.conftest import as_postgres
-from tests.bridges.postgres.servers import BIN_DIR, free_port, initdb
+from tests.bridges.postgres.servers import BIN_DIR, initdb
 from tests.servers.nats import NatsServer, Published, needs_nats
+from tests.servers.ports import free_port
 from tests.servers.webhook import receiving
 from tests.waiting import PATIENCE, wait_for
 
@@ -60,7 +61,7 @@ def postgres() -> Iterator[Server]:
     control = [str(BIN_DIR / "pg_ctl"), "-D", str(folder / "data"), "-w"]
     with as_postgres():
         folder.mkdir()
-        server = Server(folder, free_port())
+        server = Server(folder, str(free_port()))
         start(server, control)
     try:
         yield server
@@ -163,7 +164,7 @@ def test_pgbouncer_follows_the_primary(postgres: Server) -> None:
 
 
 def _follow_the_primary(postgres: Server) -> None:
-    folder, port = postgres.folder, free_port()
+    folder, port = postgres.folder, str(free_port())
     (folder / "databases.ini").write_text(
         f"[databases]\napp = host=127.0.0.1 port={postgres.port}\n"
     )

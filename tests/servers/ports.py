@@ -1,11 +1,8 @@
 """Ports for servers that a test starts."""
 
-import socket
+from regnal.demo.ports import free_ports
 
 
 def free_port() -> int:
-    """A TCP port of the loopback that nobody uses now."""
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        port: int = listener.getsockname()[1]
-        return port
+    """A port of the loopback that nobody uses, and that no other test gets."""
+    return free_ports(1)[0]

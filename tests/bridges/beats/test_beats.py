@@ -30,6 +30,7 @@ from regnal.messages.takeover import (
     TellStance,
 )
 from tests.bridges.guard.pretending import Said, end, ends, order, postmaster
+from tests.servers.ports import free_port
 from tests.waiting import FOREVER, PATIENCE, wait_for
 
 KEY = b"the cluster's"
@@ -95,13 +96,6 @@ def test_how_many_answer(found: Heard, heard: str, write_until: float | None) ->
     beats = SendBeats(to=(), needed=1, after=2.0, binding=True)
     told = judged(beats, found, now=100.0)
     assert (told.heard, told.write_until) == (heard, write_until)
-
-
-def free_port() -> int:
-    with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as one:
-        one.bind((HOME, 0))
-        port: int = one.getsockname()[1]
-        return port
 
 
 Make = Callable[[Said], BeatsBridge]

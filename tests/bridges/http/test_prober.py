@@ -42,6 +42,7 @@ from tests.bridges.http.running import (
     serving,
 )
 from tests.bridges.http.test_tls import certificate
+from tests.servers.ports import free_port
 from tests.waiting import PATIENCE, not_held_up
 
 DOCUMENT = json.dumps(
@@ -521,8 +522,7 @@ def test_a_daemon_of_our_name_is_noticed(caplog: pytest.LogCaptureFixture) -> No
 
 
 def url_of_nobody() -> str:
-    with socket.create_server(("127.0.0.1", 0)) as taken:
-        return f"http://127.0.0.1:{taken.getsockname()[1]}/patroni"
+    return f"http://127.0.0.1:{free_port()}/patroni"
 
 
 def test_the_cause_of_an_answer_is_the_question() -> None:

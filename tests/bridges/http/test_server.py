@@ -39,6 +39,7 @@ from tests.bridges.http.running import (
     serving,
     snapshot,
 )
+from tests.servers.ports import free_port
 from tests.waiting import PATIENCE, wait_for
 
 
@@ -634,11 +635,6 @@ def test_one_address_or_a_name(host: str) -> None:
         connection.request("GET", "/patroni")
         assert read_reply(connection).status == 200
         connection.close()
-
-
-def free_port() -> int:
-    with socket.create_server(("127.0.0.1", 0)) as taken:
-        return int(taken.getsockname()[1])
 
 
 def test_a_taken_port_is_told_with_its_option() -> None:

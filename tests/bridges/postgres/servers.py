@@ -4,7 +4,6 @@ import dataclasses
 import os
 import shutil
 import signal
-import socket
 import subprocess
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -14,6 +13,7 @@ from typing import Any
 import psycopg2
 
 from regnal.bridges.postgres.programs.options import Credentials, PostgresOptions
+from tests.servers.ports import free_port
 from tests.servers.postgres import postgres_programs
 
 BIN_DIR = postgres_programs()
@@ -30,16 +30,9 @@ PG_HBA = (
 )
 
 
-def free_port() -> str:
-    """A TCP port of the loopback that nobody uses now."""
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        return str(listener.getsockname()[1])
-
-
 def options_for(folder: Path, name: str = "pg1", **changes: Any) -> PostgresOptions:
     """What a member called `name`, living in `folder`, would be configured with."""
-    port = free_port()
+    port = str(free_port())
     data_dir = folder / name
     plain = PostgresOptions(
         name=name,

@@ -15,8 +15,9 @@ from click.testing import CliRunner
 
 from regnal.cli.generate import generate_config_command
 from tests.bridges.postgres.conftest import playground, template  # noqa: F401
-from tests.bridges.postgres.servers import BIN_DIR, SUPERUSER, free_port
+from tests.bridges.postgres.servers import BIN_DIR, SUPERUSER
 from tests.servers.etcd import EtcdCluster, needs_etcd
+from tests.servers.ports import free_port
 from tests.waiting import PATIENCE, wait_for
 
 REGNAL = str(Path(sys.executable).parent / "regnal")
@@ -39,7 +40,7 @@ def server(playground: Path, template: Path) -> Iterator[dict[str, Any]]:  # noq
     """One that somebody started with pg_ctl: its port and its data directory."""
     data = playground / "data"
     subprocess.run(["cp", "-a", str(template), str(data)], check=True)
-    port = free_port()
+    port = str(free_port())
     with (data / "postgresql.conf").open("a", encoding="utf-8") as conf:
         conf.write(SET_BY_HAND.format(port=port, folder=playground))
     (data / "pg_hba.conf").write_text(HBA)

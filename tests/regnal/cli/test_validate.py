@@ -13,7 +13,8 @@ import yaml
 
 from regnal.configuration.source import ConfigurationSource
 from tests.regnal.configuration.builders import document
-from tests.regnal.runtime.test_preflight import free_port, no_store, programs
+from tests.regnal.runtime.test_preflight import no_store, programs
+from tests.servers.ports import free_port
 
 pytestmark = pytest.mark.heavy
 

@@ -21,6 +21,7 @@ from regnal.runtime.preflight import (
 from regnal.runtime.reachability import store_endpoints, store_problems
 from tests.regnal.configuration.builders import document, laid_over, loaded
 from tests.servers.etcd import EtcdCluster, needs_etcd
+from tests.servers.ports import free_port
 
 NEEDS_NO_ROOT = pytest.mark.skipif(os.geteuid() == 0, reason="root may do everything")
 
@@ -48,11 +49,6 @@ def programs(tmp_path: Path) -> Path:
 def listening(host: str = "127.0.0.1") -> Iterator[int]:
     with socket.create_server((host, 0)) as server:
         yield server.getsockname()[1]
-
-
-def free_port() -> int:
-    with listening() as port:
-        return port
 
 
 @pytest.fixture

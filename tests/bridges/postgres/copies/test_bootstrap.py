@@ -27,10 +27,10 @@ from tests.bridges.postgres.servers import (
     REPLICATION,
     REWIND,
     SUPERUSER,
-    free_port,
     options_for,
     sql,
 )
+from tests.servers.ports import free_port
 from tests.servers.postgres import postgres_major
 
 pytestmark = pytest.mark.server
@@ -327,7 +327,7 @@ def backup(playground: Path) -> Path:
     data_dir, archive = playground / "backup", playground / "archive"
     archive.mkdir()
     run(f"{BIN_DIR}/initdb", "-D", str(data_dir), "-U", "postgres", "-A", "trust", "-N")
-    port = free_port()
+    port = str(free_port())
     (data_dir / "postgresql.auto.conf").write_text(
         f"archive_mode = on\narchive_command = 'cp %p {archive}/%f'\n"
         f"unix_socket_directories = '{playground}'\nport = {port}\n"

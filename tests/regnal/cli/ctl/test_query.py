@@ -10,8 +10,9 @@ from pathlib import Path
 import pytest
 
 from tests.bridges.postgres.conftest import as_postgres
-from tests.bridges.postgres.servers import BIN_DIR, SUPERUSER, free_port, initdb
+from tests.bridges.postgres.servers import BIN_DIR, SUPERUSER, initdb
 from tests.regnal.cli.ctl.runs import Ctl, store_with
+from tests.servers.ports import free_port
 
 pytestmark = pytest.mark.server
 
@@ -21,7 +22,7 @@ SQL = "SELECT 1 a, NULL b, date '2030-01-02' c, 1.5 d, true e, 'x' f"
 @pytest.fixture(scope="module")
 def address() -> Iterator[str]:
     """`127.0.0.1:port` of a server that lets everybody in from this host."""
-    port = free_port()
+    port = str(free_port())
     with as_postgres():
         folder = Path(tempfile.mkdtemp(prefix="regnal-query-", dir="/tmp"))
         initdb(folder / "data")
