@@ -159,10 +159,11 @@ _PATHS: Mapping[str, tuple[Any, Callable[[Collector, Any], Any]]] = {
 
 @contextmanager
 def http_collector(
-    tls: Certificates | None = None, *, port: int = 0
+    tls: Certificates | None = None, *, port: int = 0, status: int = 200
 ) -> Iterator[Collector]:
     """`tls`: a client must show a certificate of the same authority."""
     collector = Collector()
+    collector.status = status
 
     class Handler(BaseHTTPRequestHandler):
         protocol_version = "HTTP/1.1"

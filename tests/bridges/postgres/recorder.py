@@ -139,6 +139,11 @@ class Driven:
         )
         return message.status
 
+    def postmaster_pid(self) -> int:
+        pid = self.observe().postmaster_pid
+        assert pid is not None, "PostgreSQL does not run"
+        return pid
+
     def observe_until(
         self, found: Callable[[PostgresStatus], bool], what: str
     ) -> PostgresStatus:

@@ -85,7 +85,7 @@ def test_the_log_goes_to_stderr(log: LogSystem, stderr: Stderr) -> None:
     log.configure(options())
     logger.info("Promoted to %s.", "leader", extra={"timeline": 3})
     logger.debug("not asked for")
-    assert log.close()
+    assert log.close(PATIENCE)
     assert stderr.getvalue().endswith(" INFO: Promoted to leader. timeline=3\n")
     assert stderr.getvalue().count("\n") == 1
 
@@ -97,7 +97,7 @@ def test_what_came_before_the_configuration_is_written(
     logger.info("early")
     logger.debug("early and not asked for")
     log.configure(options(format="%(message)s"))
-    assert log.close()
+    assert log.close(PATIENCE)
     assert stderr.getvalue() == "early\n"
 
 
@@ -106,7 +106,7 @@ def test_the_early_log_is_written_though_no_configuration_was_found(
 ) -> None:
     """P-LOG-04, LOG-05"""
     logger.error("no configuration")
-    assert log.close()
+    assert log.close(PATIENCE)
     assert "ERROR: no configuration" in stderr.getvalue()
 
 
@@ -115,7 +115,7 @@ def test_nothing_is_lost_at_the_end(log: LogSystem, stderr: Stderr) -> None:
     log.configure(options(format="%(message)s", max_queue_size=10_000))
     for number in range(5000):
         logger.info("%d", number)
-    assert log.close()
+    assert log.close(PATIENCE)
     assert stderr.getvalue().split() == [str(number) for number in range(5000)]
 
 
@@ -126,7 +126,7 @@ def test_the_file_rotates_by_size(log: LogSystem, tmp_path: Path) -> None:
     )
     for _ in range(100):
         logger.info("x" * 99)
-    assert log.close()
+    assert log.close(PATIENCE)
     names = sorted(path.name for path in tmp_path.iterdir())
     assert names == [FILE_NAME, FILE_NAME + ".1", FILE_NAME + ".2"]
     assert all(path.stat().st_size <= 1000 for path in tmp_path.iterdir())
@@ -167,7 +167,7 @@ def test_a_reload_that_fails_leaves_the_log_as_it_was(
     with pytest.raises(ConfigurationError):
         log.configure(options(dir=str(tmp_path / "none"), level="ERROR"))
     logger.info("still here")
-    assert log.close()
+    assert log.close(PATIENCE)
     assert stderr.getvalue() == "still here\n"
 
 
@@ -183,7 +183,7 @@ def test_reload_changes_file_level_and_loggers(
     other.debug("two")
     logger.info("three")
     logger.error("four")
-    assert log.close()
+    assert log.close(PATIENCE)
     assert stderr.getvalue() == "one\n"
     assert (tmp_path / FILE_NAME).read_text() == "four\n"
 
@@ -232,7 +232,7 @@ def test_heartbeats_are_silenced_as_with_the_peer(
     narrator.logger.info("no action. I am (pg1), the leader with the lock")
     narrator.logger.warning("a person should look")
     log.configure(options())  # other tests want their lines
-    assert log.close()
+    assert log.close(PATIENCE)
     assert "no action" not in stderr.getvalue()
     assert "a person should look" in stderr.getvalue()
 
@@ -285,7 +285,7 @@ def test_json_lines(log: LogSystem, stderr: Stderr) -> None:
         )
     )
     logger.warning("Odd: %s", "ü", extra={"lag": 5, "odd": {1, 2}.__class__})
-    assert log.close()
+    assert log.close(PATIENCE)
     line = json.loads(stderr.getvalue())
     assert line["message"] == "Odd: ü"
     assert line["level"] == "WARNING"
@@ -301,7 +301,7 @@ def test_json_lines_have_the_fields_of_a_format_text(
     """P-LOG-01"""
     log.configure(options(type="json", format="%(levelname)s %(name)s %(message)s"))
     logger.warning("x")
-    assert log.close()
+    assert log.close(PATIENCE)
     assert json.loads(stderr.getvalue()) == {
         "levelname": "WARNING",
         "name": "regnal.test",
@@ -324,7 +324,7 @@ def test_repeated_heartbeats_can_be_left_out(log: LogSystem, stderr: Stderr) -> 
     ]
     for line in lines:
         logger.info(line)
-    assert log.close()
+    assert log.close(PATIENCE)
     assert stderr.getvalue().splitlines() == [lines[n] for n in (0, 2, 4, 6, 7)]
 
 
@@ -332,7 +332,7 @@ def test_heartbeats_are_repeated_by_default(log: LogSystem, stderr: Stderr) -> N
     log.configure(options(format="%(message)s"))
     logger.info("no action. I am (a)")
     logger.info("no action. I am (a)")
-    assert log.close()
+    assert log.close(PATIENCE)
     assert stderr.getvalue().count("no action") == 2
 
 
@@ -361,7 +361,7 @@ def test_a_writer_that_is_stuck_delays_nobody(
         lines: list[str] = []
         drain = threading.Thread(target=lambda: lines.extend(iter(reader.readline, "")))
         drain.start()
-        assert log.close()
+        assert log.close(PATIENCE)
         stream.close()
         drain.join(PATIENCE)
     lines = [line for line in lines if line.strip("-\n")]
@@ -382,7 +382,7 @@ def test_a_full_disk_is_told_once_and_the_writer_goes_on(
     (tmp_path / "good").mkdir()
     log.configure(options(dir=str(tmp_path / "good"), format="%(message)s"))
     logger.info("kept")
-    assert log.close()
+    assert log.close(PATIENCE)
     assert stderr.getvalue().count("cannot be written") == 1
     assert "No space left" in stderr.getvalue()
     assert (tmp_path / "good" / FILE_NAME).read_text().endswith("kept\n")
@@ -393,7 +393,7 @@ def test_a_bad_log_call_does_not_end_the_writer(log: LogSystem, stderr: Stderr) 
     log.configure(options(format="%(message)s"))
     logger.info("%d apples", "two")
     logger.info("good")
-    assert log.close()
+    assert log.close(PATIENCE)
     assert stderr.getvalue() == "%d apples ('two',)\ngood\n"
 
 
@@ -401,7 +401,7 @@ def test_closing_ends_the_thread(log: LogSystem) -> None:
     """LOG-06"""
     log.configure(options())
     assert any(thread.name == "log" for thread in threading.enumerate())
-    log.close()
+    log.close(PATIENCE)
     assert not any(thread.name == "log" for thread in threading.enumerate())
 
 

@@ -194,8 +194,7 @@ def test_an_outage_loses_nothing_and_is_told_once(
         wait_for("attempts", lambda: one.tally.failures > 3)
         assert one.waiting > 0
         assert one.tally.trouble is not None
-        with http_collector(port=port) as collector:
-            collector.status = 503
+        with http_collector(port=port, status=503) as collector:
             wait_for("its answer", lambda: collector.attempts > 2)
             collector.status = 200
             wait_for("all spans", lambda: received(collector).keys() >= told.keys())

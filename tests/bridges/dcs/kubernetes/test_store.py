@@ -468,12 +468,11 @@ def test_after_a_failed_list_there_is_a_pause(api: KubernetesApi) -> None:
     """DCS-K8S-06"""
     store = store_of()
     api.trouble = lambda method, path: 403
-    times = []
+    began = boottime()
     for _ in range(2):
         with pytest.raises(StoreDenied):
             store.watch(lambda view: None)
-        times.append(boottime())
-    assert times[1] - times[0] >= 1.0
+    assert boottime() - began >= 1.0
 
 
 def test_pods_that_have_said_nothing_yet_are_no_members(api: KubernetesApi) -> None:

@@ -370,7 +370,7 @@ def diverge(primary: Driven, standby: Driven) -> None:
     sql(primary.options, "CREATE TABLE t (a int)")
     standby.do(STOP_FAST, PostgresStopped)
     sql(primary.options, "INSERT INTO t SELECT generate_series(1, 10000)")
-    os.kill(primary.observe().postmaster_pid or 0, signal.SIGKILL)
+    os.kill(primary.postmaster_pid(), signal.SIGKILL)
     primary.observe_until(lambda status: status.process == "absent", "ended")
     alone = StartPostgres(role="standby", upstream=None, timeout=60.0)
     standby.do(alone, PostgresStarted)
@@ -422,7 +422,7 @@ def test_a_crashed_primary_of_which_the_new_one_has_all_follows_as_it_is(
     standby.observe_until(
         lambda status: (status.replayed_lsn or 0) >= flushed, "replayed"
     )
-    os.kill(primary.observe().postmaster_pid or 0, signal.SIGKILL)
+    os.kill(primary.postmaster_pid(), signal.SIGKILL)
     primary.observe_until(lambda status: status.process == "absent", "ended")
     standby.do(PROMOTE, PostgresPromoted)
     standby.do(CHECKPOINT, CheckpointDone)
@@ -783,7 +783,7 @@ def crash_within_a_record(primary: Driven, *standbys: Driven, files: int = 1) ->
             lambda status: (status.received_lsn or 0) > begun + files * WAL_FILE,
             "a piece",
         )
-    os.kill(primary.observe().postmaster_pid or 0, signal.SIGKILL)
+    os.kill(primary.postmaster_pid(), signal.SIGKILL)
     os.kill(writer, signal.SIGKILL)
     primary.observe_until(lambda status: status.process == "absent", "ended")
     writing.join(timeout=PATIENCE)
@@ -824,7 +824,7 @@ def test_wal_that_was_ready_is_archived_before_recovery(
     )
     member.do(START_PRIMARY, PostgresStarted)
     sql(member.options, "CREATE TABLE t ()", "SELECT pg_switch_wal()")
-    os.kill(member.observe().postmaster_pid or 0, signal.SIGKILL)
+    os.kill(member.postmaster_pid(), signal.SIGKILL)
     member.observe_until(lambda status: status.process == "absent", "ended")
     archive.mkdir()
 
@@ -838,7 +838,7 @@ def test_what_recovery_leaves_is_not_archived_by_it(new_member: NewMember) -> No
     """PG-31, PG-33: a start that failed in recovery mode can be recovered, too."""
     member = new_member.make()
     member.do(START_PRIMARY, PostgresStarted)
-    os.kill(member.observe().postmaster_pid or 0, signal.SIGKILL)
+    os.kill(member.postmaster_pid(), signal.SIGKILL)
     member.observe_until(lambda status: status.process == "absent", "ended")
     (member.options.data_dir / "standby.signal").touch()
 

@@ -71,7 +71,7 @@ def test_a_receiver_that_has_reached_nobody_is_none(
     primary, standby = pair
     find = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'walreceiver'"
     ((former,),) = sql(standby.options, find)
-    postmaster = primary.observe().postmaster_pid or 0
+    postmaster = primary.postmaster_pid()
     os.kill(postmaster, signal.SIGSTOP)
     try:
         os.kill(former, signal.SIGTERM)
@@ -253,10 +253,10 @@ def test_a_server_that_does_not_answer_is_told_apart_from_a_dead_one(
         assert status.is_primary
         assert status.write_lsn == before.write_lsn
         assert status.postmaster_pid == before.postmaster_pid
+        heard = len(primary.voice.said)
     finally:
         os.kill(backend, signal.SIGCONT)
         os.kill(before.postmaster_pid, signal.SIGCONT)
-    heard = len(primary.voice.said)
     primary.voice.wait_for(
         PostgresObserved,
         lambda said: (
@@ -311,7 +311,7 @@ def test_the_loss_of_a_standby_is_seen_by_its_primary(
     heard = len(primary.voice.said)
     began = now()
 
-    os.kill(standby.observe().postmaster_pid or 0, signal.SIGKILL)
+    os.kill(standby.postmaster_pid(), signal.SIGKILL)
 
     _, said = primary.voice.wait_for(
         PostgresObserved,

@@ -34,7 +34,7 @@ def test_a_group_that_may_write_to_the_data_ends_nothing(new_member: NewMember) 
     member.do(START_PRIMARY, PostgresStarted)
 
     assert stat.S_IMODE(data.stat().st_mode) == 0o700
-    os.kill(member.observe().postmaster_pid or 0, signal.SIGKILL)
+    os.kill(member.postmaster_pid(), signal.SIGKILL)
     member.observe_until(lambda status: status.process == "absent", "ended")
     data.chmod(0o777)
     member.do(RecoverCrashed(timeout=60.0), CrashRecovered)
@@ -55,7 +55,7 @@ def test_directories_that_a_copy_left_out_are_made(new_member: NewMember) -> Non
 def test_who_is_locked_out_lets_itself_in_again(primary: Driven) -> None:
     """By no session, since a new daemon has none."""
     file = primary.options.data_dir / "pg_hba.conf"
-    pid = primary.observe().postmaster_pid or 0
+    pid = primary.postmaster_pid()
     primary.stop_bridge()
     file.write_text("local all nobody trust\n")
     os.kill(pid, signal.SIGHUP)

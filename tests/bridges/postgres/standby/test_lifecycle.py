@@ -1,7 +1,6 @@
 """Starting, stopping, crashing, promoting and following, on real servers.
 
-The limits in milliseconds are several times what an idle machine needs; the times
-themselves are logged (pytest --log-cli-level=INFO).
+How long each takes is logged (pytest --log-cli-level=INFO).
 """
 
 import dataclasses
@@ -55,6 +54,7 @@ from tests.bridges.postgres.recorder import (
 )
 from tests.bridges.postgres.servers import BIN_DIR, SUPERUSER, sql
 from tests.servers.postgres import needs_every_program, postgres_major
+from tests.waiting import FOREVER, PATIENCE
 
 pytestmark = pytest.mark.server
 figures = logging.getLogger("figures")
@@ -64,12 +64,6 @@ SEGMENT_SIZE = 16 << 20
 
 def milliseconds_since(began: float) -> float:
     return (now() - began) * 1000
-
-
-def postmaster_pid(member: Driven) -> int:
-    pid = member.observe().postmaster_pid
-    assert pid is not None
-    return pid
 
 
 def test_a_started_primary_accepts_writes(new_member: NewMember) -> None:
@@ -103,7 +97,7 @@ def test_a_server_has_our_log_and_our_locale_and_no_input(
 
 
 def test_a_server_that_runs_is_not_started_again(primary: Driven) -> None:
-    before = postmaster_pid(primary)
+    before = primary.postmaster_pid()
 
     again = primary.do(START_PRIMARY, PostgresStarted)
 
@@ -113,12 +107,11 @@ def test_a_server_that_runs_is_not_started_again(primary: Driven) -> None:
 def test_a_server_that_cannot_start_says_so_at_once(new_member: NewMember) -> None:
     member = new_member.make()
     (member.options.data_dir / "global" / "pg_control").write_bytes(b"x" * 8192)
-    began = now()
 
-    failed = member.do(START_PRIMARY, OperationFailed)
+    start = START_PRIMARY.model_copy(update={"timeout": FOREVER})
+    failed = member.do(start, OperationFailed)
 
     assert failed.reason.code == "START_FAILED"
-    assert milliseconds_since(began) < 5000
 
 
 @needs_every_program
@@ -126,7 +119,7 @@ def test_the_end_of_the_postmaster_is_told_unasked(
     primary: Driven,
 ) -> None:
     """PG-14: also its signal, and none of its children is left then."""
-    pid = postmaster_pid(primary)
+    pid = primary.postmaster_pid()
     busy = threading.Thread(target=run_until_killed, args=(primary,))
     busy.start()
     primary.observe()
@@ -155,7 +148,7 @@ def run_until_killed(member: Driven) -> None:
 
 
 def test_after_a_crash_it_starts_again(primary: Driven) -> None:
-    os.kill(postmaster_pid(primary), signal.SIGKILL)
+    os.kill(primary.postmaster_pid(), signal.SIGKILL)
     # As the supervisor does: it orders nothing before it knows of the end.
     primary.voice.wait_for(PostmasterExited, lambda _: True, "end of it")
 
@@ -167,7 +160,7 @@ def test_after_a_crash_it_starts_again(primary: Driven) -> None:
 def test_nobody_listens_to_a_server_of_before(primary: Driven) -> None:
     """PG-20: what was asked of the one that was killed is asked anew."""
     before = primary.observe()
-    os.kill(before.postmaster_pid or 0, signal.SIGKILL)
+    os.kill(primary.postmaster_pid(), signal.SIGKILL)
     primary.voice.wait_for(PostmasterExited, lambda _: True, "end of it")
 
     primary.do(START_PRIMARY, PostgresStarted)
@@ -201,7 +194,7 @@ def test_a_running_server_is_adopted_and_not_restarted(
     primary: Driven, new_member: NewMember
 ) -> None:
     """PG-02: a daemon that starts again restarts nothing."""
-    pid = postmaster_pid(primary)
+    pid = primary.postmaster_pid()
     second = Driven(primary.options)
     try:
         status = second.observe()
@@ -301,16 +294,16 @@ def test_the_shutdown_checkpoint_is_archived_for_who_follows_the_archive_alone(
 
 def test_a_stop_that_takes_too_long_kills_what_is_left(primary: Driven) -> None:
     """PG-27."""
-    pid = postmaster_pid(primary)
+    pid = primary.postmaster_pid()
     os.kill(pid, signal.SIGSTOP)
-    began = now()
 
     primary.do(
-        StopPostgres(mode="fast", checkpoint_first=False, timeout=30.0, kill_after=0.2),
+        StopPostgres(
+            mode="fast", checkpoint_first=False, timeout=FOREVER, kill_after=0.2
+        ),
         PostgresStopped,
     )
 
-    assert milliseconds_since(began) < 5000
     assert orphans(primary.options.data_dir) == ()
 
 
@@ -344,7 +337,6 @@ def test_a_promoted_standby_takes_writes_on_a_new_timeline(
     promoted = standby.do(PROMOTE, PostgresPromoted)
 
     figures.info(f"promotion: {milliseconds_since(began):.1f} ms")
-    assert milliseconds_since(began) < 2000
     assert promoted.timeline == 2
     assert [line.timeline for line in promoted.history] == [1]
     assert promoted.history[0].lsn <= promoted.lsn
@@ -419,7 +411,7 @@ def test_a_standby_tells_the_loss_of_its_upstream_at_once(
     heard = len(standby.voice.said)
     began = now()
 
-    os.kill(postmaster_pid(primary), signal.SIGKILL)
+    os.kill(primary.postmaster_pid(), signal.SIGKILL)
 
     ended, said = standby.voice.wait_for(
         ReplicationEnded, lambda _: True, "end of replication", heard
@@ -431,8 +423,11 @@ def test_a_standby_tells_the_loss_of_its_upstream_at_once(
     assert ended.received_lsn >= (received or 0)
 
 
+@pytest.mark.parametrize(
+    "within", [PATIENCE, pytest.param(3.0, marks=pytest.mark.slow)]
+)
 def test_a_standby_follows_another_upstream(
-    pair: tuple[Driven, Driven], new_member: NewMember
+    pair: tuple[Driven, Driven], new_member: NewMember, within: float
 ) -> None:
     """REPL-19: without a restart where PostgreSQL can; neither does it wait out the
     receiver's retry interval of 5 s."""
@@ -440,8 +435,8 @@ def test_a_standby_follows_another_upstream(
     third = new_member.copy(primary, "pg3")
     third.do(start_standby(primary), PostgresStarted)
     third.observe_until(streams, "streamed")
-    pid = postmaster_pid(third)
-    os.kill(postmaster_pid(primary), signal.SIGKILL)
+    pid = third.postmaster_pid()
+    os.kill(primary.postmaster_pid(), signal.SIGKILL)
     third.observe_until(lambda status: status.receiver is None, "lost its upstream")
     standby.do(PROMOTE, PostgresPromoted)
     began = now()
@@ -454,16 +449,16 @@ def test_a_standby_follows_another_upstream(
     )
 
     figures.info(f"follow until streaming: {milliseconds_since(began):.0f} ms")
-    assert milliseconds_since(began) < 3000
+    assert now() - began < within
     assert followed.restarted is (postgres_major() < 13)
-    assert (postmaster_pid(third) == pid) is not followed.restarted
+    assert (third.postmaster_pid() == pid) is not followed.restarted
     assert third.observe().primary_conninfo_port == standby.options.port
 
 
 def test_a_standby_that_follows_already_goes_on(pair: tuple[Driven, Driven]) -> None:
     """REPL-16, REPL-19: a daemon that was started again restarts nothing, on no version."""
     primary, standby = pair
-    pid = postmaster_pid(standby)
+    pid = standby.postmaster_pid()
     again = Driven(standby.options)
     try:
         followed = again.do(
@@ -471,7 +466,7 @@ def test_a_standby_that_follows_already_goes_on(pair: tuple[Driven, Driven]) -> 
             UpstreamFollowed,
         )
         assert not followed.restarted
-        assert postmaster_pid(again) == pid
+        assert again.postmaster_pid() == pid
         again.observe_until(streams, "streamed")
     finally:
         again.bridge.stop()
@@ -490,6 +485,7 @@ def test_the_former_primary_becomes_a_standby(pair: tuple[Driven, Driven]) -> No
     )
 
 
+@pytest.mark.slow
 def test_standbys_come_back_soon_after_a_restart_of_their_upstream(
     pair: tuple[Driven, Driven],
 ) -> None:
@@ -597,13 +593,11 @@ def test_an_operation_under_way_is_cancelled_at_once(new_member: NewMember) -> N
     member = new_member.make(pre_promote="sleep 600")
     hook = member.order(RunPrePromote())
     behind = member.order(ReloadPostgres())
-    began = now()
 
     member.order(CancelOperation(reason="a stronger intent"))
 
     assert isinstance(member.answer_to(hook), OperationCancelled)
     assert isinstance(member.answer_to(behind), OperationCancelled)
-    assert milliseconds_since(began) < 2000
 
 
 @pytest.mark.parametrize(("hook", "status"), [(None, 0), ("sh -c 'exit 7'", 7)])

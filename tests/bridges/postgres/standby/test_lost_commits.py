@@ -209,7 +209,7 @@ def diverge(primary: Driven, standby: Driven) -> None:
         "SELECT pg_switch_wal()",
         "DROP TABLE u",
     )
-    os.kill(primary.observe().postmaster_pid or 0, signal.SIGKILL)
+    os.kill(primary.postmaster_pid(), signal.SIGKILL)
     primary.observe_until(lambda status: status.process == "absent", "ended")
     alone = StartPostgres(role="standby", upstream=None, timeout=60.0)
     standby.do(alone, PostgresStarted)
@@ -249,7 +249,7 @@ def test_a_crashed_primary_tells_how_far_its_wal_really_goes(
     sql(primary.options, "INSERT INTO t VALUES (1)", "CHECKPOINT")
     sql(primary.options, "INSERT INTO t VALUES (2)")
     (end,) = sql(primary.options, "SELECT pg_current_wal_flush_lsn()::text")[0]
-    os.kill(primary.observe().postmaster_pid or 0, signal.SIGKILL)
+    os.kill(primary.postmaster_pid(), signal.SIGKILL)
     primary.observe_until(lambda status: status.process == "absent", "ended")
     alone = StartPostgres(role="standby", upstream=None, timeout=60.0)
     standby.do(alone, PostgresStarted)
