@@ -75,6 +75,9 @@ class Electorate:
         self._absent_since: dict[str, Instant] = {}
         """Others without a connection, noted by the Raft leader."""
 
+        self._heard_of: frozenset[str] = frozenset()
+        """Counted only since a partner that did not know this node has named them."""
+
         self._alone_since = clock()
         self._request: AdmissionRequest | None = None
         self._has_told_of_strangers = False
@@ -95,8 +98,19 @@ class Electorate:
             self._lead(raft)
         else:
             self._absent_since.clear()
+            self._forget_hearsay(raft)
         if self._list is not None:
             self._call_who_is_absent(self._list, raft)
+
+    def _forget_hearsay(self, raft: SyncObj) -> None:
+        """A Raft leader of our own partners counts this node: it is no outsider, and the one
+        that said so has other files.  With more voters it might find no majority."""
+        leader = raft._getLeader()
+        if not self._heard_of or leader is None or leader.id in self._heard_of:
+            return
+        if raft.isNodeConnected(leader):
+            count_only(raft, _others(raft) - self._heard_of)
+            self._heard_of = frozenset()
 
     def _call_who_is_absent(self, known: VoterList, raft: SyncObj) -> None:
         now = self._clock()
@@ -125,7 +139,7 @@ class Electorate:
             return
         if self._settings.self_addr:
             _remember(self._settings.voters_file, applied)
-        self._list = applied
+        self._list, self._heard_of = applied, frozenset()
         count_only(raft, applied.addresses)
         logger.info("The voters of Raft are %s.", ", ".join(sorted(applied.addresses)))
 
@@ -168,7 +182,7 @@ class Electorate:
             self._alone_since = now
         elif self._request is None and now > self._alone_since + ALONE_LIMIT:
             # Also those of whom another has told.
-            counted = sorted(node.id for node in raft.otherNodes)
+            counted = sorted(_others(raft))
             partners = dict.fromkeys((*self._settings.partner_addrs, *counted))
             origin = None if _is_new(raft) else origin_of(self._state.entries) or "?"
             self._request = AdmissionRequest(self._settings, tuple(partners), origin)
@@ -179,7 +193,10 @@ class Electorate:
             self._alone_since = now
 
     def _learn(self, request: "AdmissionRequest", raft: SyncObj) -> None:
-        if raft.selfNode is None or _is_new(raft) or request.is_outsider:
+        if raft.selfNode is None or _is_new(raft):
+            count_too(raft, request.voters)
+        elif request.is_outsider:
+            self._heard_of |= request.voters - _others(raft)
             count_too(raft, request.voters)
         if request.stranger is not None and not self._has_told_of_strangers:
             self._has_told_of_strangers = True
@@ -230,7 +247,9 @@ class AdmissionRequest:
         address = self._settings.self_addr
         if address is not None and address not in status["voters"]:
             if self._origin not in (None, status["origin"]):
-                self.stranger = partner
+                # Who was started a moment ago may not know his own past yet.
+                if status["origin"] is not None:
+                    self.stranger = partner
                 return False
             self.is_outsider = True
             self._tell(partner, ["add", address])
@@ -294,6 +313,10 @@ def count_too(raft: SyncObj, addresses: frozenset[str]) -> None:
     for address in sorted(addresses):
         # Whoever is counted already is passed over.
         raft._SyncObj__doChangeCluster(["add", address])
+
+
+def _others(raft: SyncObj) -> frozenset[str]:
+    return frozenset(node.id for node in raft.otherNodes)
 
 
 def _is_settled(raft: SyncObj) -> bool:

@@ -20,11 +20,13 @@ from regnal.bridges.dcs.raft.journal import LastingJournal
 from regnal.bridges.dcs.raft.node import RaftNode
 from regnal.bridges.dcs.raft.settings import RaftTimings
 from regnal.bridges.dcs.raft.store import RaftStore
+from regnal.bridges.dcs.raft.voters import origin_of
 from regnal.messages.cluster import KeyWritten, LeaderStatus, StoreUnreachable
 from regnal.messages.store import TouchMember
 from regnal.runtime.open_store import open_store
 from tests.bridges.dcs.members import Member
 from tests.bridges.dcs.raft.nodes import (
+    QUICK,
     SharedNode,
     settings_of,
     start_nodes,
@@ -32,7 +34,7 @@ from tests.bridges.dcs.raft.nodes import (
 from tests.bridges.dcs.watching import Watching
 from tests.journal.disks import FreezableDisk, freezable_disk
 from tests.servers.ports import free_port
-from tests.waiting import PATIENCE, not_held_up, wait_for
+from tests.waiting import FOREVER, PATIENCE, not_held_up, wait_for
 
 # pysyncobj leaves it to the interpreter to close what it has read.
 pytestmark = [
@@ -427,6 +429,47 @@ def test_nodes_are_changed_one_after_the_other(changed: str, tmp_path: Path) -> 
             assert [each.name for each in view.members] == ["m0", "m1", "m2"]
     finally:
         for node in (*before, *after):
+            node.end()
+
+
+def test_who_hears_of_its_new_address_too_early_keeps_its_contact(
+    tmp_path: Path,
+) -> None:
+    """DCS-RAFT-02: one node has the new address of the third already.  That one, alone for a
+    moment, takes itself for an outsider and counts four; but the Raft leader counts it."""
+    first, second, third = nodes = start_nodes(tmp_path)
+    old = tuple(str(node.address) for node in nodes)
+    new = (*old[:2], f"127.0.0.1:{free_port()}")
+    never_leads = dataclasses.replace(
+        QUICK,
+        min_timeout=FOREVER,
+        max_timeout=FOREVER + 1,
+        connection_timeout=FOREVER + 1,
+    )
+    try:
+        wait_for(
+            "an origin", lambda: all(origin_of(node.map.entries) for node in nodes)
+        )
+        first.compact()
+        wait_for("its dump", settings_of(tmp_path, old[0], old).dump_file.exists)
+        first.end()
+        second.end()
+        nodes.append(
+            SharedNode(
+                settings_of(tmp_path, old[0], new, timings=never_leads), boottime
+            )
+        )
+        nodes[-1].start()
+        wait_for("four to be counted", lambda: new[2] in third.partners)
+
+        nodes.append(SharedNode(settings_of(tmp_path, old[1], old), boottime))
+        nodes[-1].start()
+
+        wait_for("its contact", lambda: third.in_contact)
+        assert sorted(third.partners) == sorted(old[:2])
+        assert store_on(third, "ours").write_config("1", None, soon()).written
+    finally:
+        for node in nodes:
             node.end()
 
 

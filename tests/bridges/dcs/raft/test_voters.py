@@ -7,7 +7,9 @@ import pytest
 
 from regnal.bridges.dcs.clock import boottime
 from regnal.bridges.dcs.raft import library as raft_library
+from regnal.bridges.dcs.raft.admission import AdmissionRequest, tell
 from regnal.bridges.dcs.raft.voters import Absent, next_voters, wishes
+from regnal.demo.ports import free_ports
 from tests.bridges.dcs.raft.nodes import SharedNode, settings_of
 from tests.bridges.dcs.raft.test_outages import observer, soon, store_on
 from tests.servers.ports import free_port
@@ -42,13 +44,15 @@ def test_the_voters_change_by_one(
     assert after == (then and set(then))
 
 
-@pytest.fixture
-def start(tmp_path: Path) -> Iterator[Starting]:
-    """A node that names these partners."""
+@pytest.fixture(params=["rising", "falling"])
+def start(tmp_path: Path, request: pytest.FixtureRequest) -> Iterator[Starting]:
+    """A node that names these partners.  Of two nodes the one with the greater address calls
+    the other, so that the order of addresses matters."""
     nodes = []
+    ports = iter(sorted(free_ports(8), reverse=request.param == "falling"))
 
     def one(*partners: SharedNode, password: str | None = "secret") -> SharedNode:
-        address = f"127.0.0.1:{free_port()}"
+        address = f"127.0.0.1:{next(ports)}"
         named = tuple(str(partner.address) for partner in partners)
         nodes.append(
             SharedNode(settings_of(tmp_path, address, named, password), boottime)
@@ -162,3 +166,20 @@ def test_who_names_nobody_and_lost_its_files_does_not_lead_alone(
         assert store_on(again, "a").read(soon()).config == "{}"
     finally:
         again.end()
+
+
+def test_who_has_not_applied_its_log_yet_is_no_stranger(tmp_path: Path) -> None:
+    """DCS-RAFT-07: as after a restart, until there is a Raft leader.  Nobody is told to move
+    files away for that."""
+    ours, theirs, absent = (f"127.0.0.1:{free_port()}" for _ in range(3))
+    node = SharedNode(settings_of(tmp_path, theirs, (absent,)), boottime)
+    node.start()
+    try:
+        wait_for("its answer", lambda: tell(theirs, ["status"], None))
+        request = AdmissionRequest(settings_of(tmp_path, ours, ()), (theirs,), "origin")
+        request.ask()
+        wait_for("the end of the request", lambda: request.is_answered)
+    finally:
+        node.end()
+
+    assert (request.stranger, request.is_outsider) == (None, False)
