@@ -50,7 +50,9 @@ class Etcd2Feed:
         stream.open(rounds.names, rounds.context, url, None, headers, OPEN_LIMIT)
 
     def begin(self, deadline: Instant) -> bool:
-        self.read(deadline)
+        known = self._cache.shown.position
+        if self.read(deadline).position.revision < known.revision:
+            raise StreamEnded("the server is behind what was read")
         self._cache.owe_nothing()
         return self._has_news()
 

@@ -31,6 +31,8 @@ class Etcd3Feed:
         self._prefix = prefix
         self._clock = clock
         self.cache = WatchCache()
+        self._watched_since = 0
+        """The revision after which the watch is to tell of changes."""
 
     @property
     def shown(self) -> Shown:
@@ -48,11 +50,12 @@ class Etcd3Feed:
         self.cache.load(key_values(reply.body), reply.header)
 
     def open(self, stream: LineStream, server: str) -> None:
+        self._watched_since = self.cache.revision
         request = {
             "create_request": {
                 "key": encoded(self._prefix),
                 "range_end": encoded(range_end(self._prefix)),
-                "start_revision": str(self.cache.revision + 1),
+                "start_revision": str(self._watched_since + 1),
             }
         }
         rounds, servers = self._client.rounds, self._client.servers
@@ -74,6 +77,10 @@ class Etcd3Feed:
             error = str(result.get("cancel_reason") or "the watch was cancelled")
         if error is not None:
             self._refuse(error)
+        revision = header_of(result).revision
+        if result.get("created") and 0 < revision < self._watched_since:
+            # It would accept that, and be silent until it has come so far.
+            raise StreamEnded("the server is behind what was read")
         events = result.get("events")
         changes = [
             WatchEvent(key, event.get("type") == "DELETE")
@@ -81,7 +88,7 @@ class Etcd3Feed:
             if isinstance(event, dict)
             and (key := key_value(event.get("kv"))) is not None
         ]
-        self.cache.apply(changes, header_of(result).revision)
+        self.cache.apply(changes, revision)
         return bool(changes)
 
     def look(self, deadline: Instant) -> None:

@@ -1,6 +1,7 @@
 """A store that was put back from a backup, came back empty, or is another one (KNOW-07)."""
 
 import shutil
+import threading
 import urllib.request
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -8,6 +9,9 @@ from typing import Any
 
 import pytest
 
+from regnal.bridges.dcs.etcd.watch import Feed
+from regnal.bridges.dcs.etcd2.watch import Etcd2Feed
+from regnal.bridges.dcs.etcd3.watch import Etcd3Feed
 from regnal.messages.cluster import (
     ClusterObserved,
     ClusterView,
@@ -23,7 +27,7 @@ from tests.servers.etcd import EtcdCluster, EtcdServer, needs_etcd
 from tests.servers.nats import NatsServer, needs_nats
 from tests.servers.tcp_proxy import TcpProxy
 from tests.servers.zookeeper import ZooKeeperEnsemble, needs_zookeeper
-from tests.waiting import wait_for
+from tests.waiting import PATIENCE, wait_for
 
 pytestmark = pytest.mark.server
 
@@ -71,26 +75,69 @@ def heard_after_it_went_back(member: Member) -> ClusterObserved:
     return following
 
 
+def back_up(cluster: EtcdCluster, backup: Path) -> None:
+    (server,) = cluster.servers
+    server.kill()
+    shutil.copytree(server.folder, backup)
+    cluster.start(server)
+
+
+def put_back(cluster: EtcdCluster, backup: Path) -> None:
+    (server,) = cluster.servers
+    server.kill()
+    shutil.rmtree(server.folder)
+    shutil.move(backup, server.folder)
+    cluster.start(server)
+
+
 @needs_etcd
 @pytest.mark.parametrize("section", ["etcd", "etcd3"])
 def test_an_etcd_that_was_put_back_from_a_backup(
     section: str, join: Joining, tmp_path: Path
 ) -> None:
     with EtcdCluster(tmp_path, size=1, with_v2=True) as cluster:
-        (server,) = cluster.servers
         member = join(section, {"hosts": cluster.hosts})
         write(member, FORMER)
-        server.kill()
-        shutil.copytree(server.folder, tmp_path / "backup")
-        cluster.start(server)
+        back_up(cluster, tmp_path / "backup")
         write(member, LATER)
 
-        server.kill()
-        shutil.rmtree(server.folder)
-        shutil.move(tmp_path / "backup", server.folder)
-        cluster.start(server)
+        put_back(cluster, tmp_path / "backup")
         assert heard_after_it_went_back(member).view.config == FORMER
         write(member, '{"ttl":23}')
+
+
+@needs_etcd
+@pytest.mark.parametrize(
+    ("section", "feed"), [("etcd", Etcd2Feed), ("etcd3", Etcd3Feed)]
+)
+def test_an_etcd_that_was_put_back_between_the_read_and_the_watch(
+    section: str,
+    feed: type[Feed],
+    join: Joining,
+    tmp_path: Path,
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """It accepts a watch from a revision that it has not reached."""
+    is_put_back, open_at_once = threading.Event(), feed.open
+
+    def open_late(*arguments: Any) -> None:
+        is_put_back.wait(PATIENCE)
+        open_at_once(*arguments)
+
+    with EtcdCluster(tmp_path, size=1, with_v2=True) as cluster:
+        writer = join(section, {"hosts": cluster.hosts})
+        write(writer, FORMER)
+        back_up(cluster, tmp_path / "backup")
+        write(writer, LATER)
+        monkeypatch.setattr(feed, "open", open_late)
+        member = join(section, {"hosts": cluster.hosts})
+        member.view(lambda view: view.config == LATER)
+
+        put_back(cluster, tmp_path / "backup")
+        cluster.wait_until_ready()
+        is_put_back.set()
+
+        assert heard_after_it_went_back(member).view.config == FORMER
 
 
 @needs_etcd
@@ -117,16 +164,11 @@ def test_an_etcd_that_was_put_back_and_has_counted_on_since(
         with TcpProxy(server.client_port) as way:
             member = join(section, {"hosts": [way.host], "use_proxies": True})
             former = name_in_sync("pg1", None)
-            server.kill()
-            shutil.copytree(server.folder, tmp_path / "backup")
-            cluster.start(server)
+            back_up(cluster, tmp_path / "backup")
             name_in_sync("pg2", former)
 
             way.pause()
-            server.kill()
-            shutil.rmtree(server.folder)
-            shutil.move(tmp_path / "backup", server.folder)
-            cluster.start(server)
+            put_back(cluster, tmp_path / "backup")
             cluster.wait_until_ready()
             write_much(server, section)
             way.resume()
