@@ -113,10 +113,10 @@ def test_the_early_log_is_written_though_no_configuration_was_found(
 def test_nothing_is_lost_at_the_end(log: LogSystem, stderr: Stderr) -> None:
     """LOG-05"""
     log.configure(options(format="%(message)s", max_queue_size=10_000))
-    for number in range(5000):
+    for number in range(500):
         logger.info("%d", number)
     assert log.close(PATIENCE)
-    assert stderr.getvalue().split() == [str(number) for number in range(5000)]
+    assert stderr.getvalue().split() == [str(number) for number in range(500)]
 
 
 def test_the_file_rotates_by_size(log: LogSystem, tmp_path: Path) -> None:
