@@ -241,15 +241,19 @@ class StallWatch:
 
     def _tell_stall(self, baseline: Baseline, now: Look, accounts: Accounts) -> None:
         time.sleep(SIGNAL_GRACE)
-        before = baseline.look
+        before, mailboxes = baseline.look, self._mailboxes()
+        account = accounts.since(baseline.reading, now.ran - before.ran)
+        continued = signal.SIGCONT in self._signals_since()
+        # A starved daemon needs many seconds for that, and they belong to the stall.
+        now = self._look()
         self._voice.say(
             StallNoticed(
                 missing=round(absence(before, now), 3),
                 suspended=round(suspended(before, now), 3),
                 wall_step=round(wall_step(before, now), 3),
-                continued=signal.SIGCONT in self._signals_since(),
-                account=accounts.since(baseline.reading, now.ran - before.ran),
-                mailboxes=self._mailboxes(),
+                continued=continued,
+                account=account,
+                mailboxes=mailboxes,
             )
         )
 

@@ -15,6 +15,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal
 
+import psutil
+
 from regnal.demo.binaries import postgres_directory, unprivileged_user
 from regnal.demo.cluster import (
     Amend,
@@ -232,8 +234,10 @@ def let_all_go_on(lab: Lab) -> None:
         lab.store.let_go_on()
     for member in lab.stage.members:
         for pid in processes_of(member):
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, signal.SIGCONT)
+            # A daemon would lay its next stall to a SIGCONT that it did not need.
+            with contextlib.suppress(psutil.NoSuchProcess):
+                if (process := psutil.Process(pid)).status() == psutil.STATUS_STOPPED:
+                    process.resume()
 
 
 def wait_a_little(seconds: float) -> None:

@@ -329,6 +329,22 @@ def test_a_suspended_host_is_told_as_that() -> None:
     assert diagnose(told).code == "suspended"
 
 
+def test_a_stall_that_goes_on_while_it_is_looked_into_is_told_whole() -> None:
+    """A starved daemon needs many seconds to read what the kernel has counted."""
+    turned = TurnedClocks()
+
+    def slow_mailboxes() -> tuple[MailboxAge, ...]:
+        if turned.suspended:
+            turned.suspended = 600.0
+        return ()
+
+    with watching(turned, slow_mailboxes) as voice:
+        turned.suspended = 2.0
+        told = voice.said.get(timeout=PATIENCE)
+    assert isinstance(told, StallNoticed)
+    assert told.missing >= 600.0 - NAP
+
+
 def test_actors_that_are_late_are_told_with_what_the_kernel_counted() -> None:
     ages = (age("election", LATE + 1), age("rest", LATE / 2))
     # Nobody is late for what came before the watch began.
