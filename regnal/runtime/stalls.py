@@ -244,8 +244,9 @@ class StallWatch:
         before, mailboxes = baseline.look, self._mailboxes()
         account = accounts.since(baseline.reading, now.ran - before.ran)
         continued = signal.SIGCONT in self._signals_since()
-        # A starved daemon needs many seconds for that, and they belong to the stall.
+        # A starved or busy daemon needs seconds for that, and they belong to the stall.
         now = self._look()
+        account = account.model_copy(update={"ran": round(now.ran - before.ran, 6)})
         self._voice.say(
             StallNoticed(
                 missing=round(absence(before, now), 3),

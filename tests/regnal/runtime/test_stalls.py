@@ -329,9 +329,12 @@ def test_a_suspended_host_is_told_as_that() -> None:
     assert diagnose(told).code == "suspended"
 
 
-def test_a_stall_that_goes_on_while_it_is_looked_into_is_told_whole() -> None:
+def test_a_stall_that_goes_on_while_it_is_looked_into_is_told_whole(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
     """A starved daemon needs many seconds to read what the kernel has counted."""
     turned = TurnedClocks()
+    monkeypatch.setattr(time, "process_time", lambda: turned.suspended / 2)
 
     def slow_mailboxes() -> tuple[MailboxAge, ...]:
         if turned.suspended:
@@ -343,6 +346,7 @@ def test_a_stall_that_goes_on_while_it_is_looked_into_is_told_whole() -> None:
         told = voice.said.get(timeout=PATIENCE)
     assert isinstance(told, StallNoticed)
     assert told.missing >= 600.0 - NAP
+    assert told.account.ran >= 299.0
 
 
 def test_actors_that_are_late_are_told_with_what_the_kernel_counted() -> None:
