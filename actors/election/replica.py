@@ -16,6 +16,7 @@ from regnal.messages.base import Instant
 from regnal.messages.frozen import replace
 from regnal.messages.operations import (
     FollowLeader,
+    IntentRefused,
     ReinitializeMember,
     RestartInPlace,
 )
@@ -32,6 +33,9 @@ COMPARE_AGAIN_AFTER = 30.0
 
 Two members can have created the same timeline number independently.
 """
+
+RESTART_PATIENCE = 10.0
+"""Seconds for which a change of upstream may take before it causes restarts to be rejected."""
 
 REPLAY_PAUSE_MIN_VERSION = 140000
 REPLAY_PAUSE_GRACE = 10.0
@@ -199,6 +203,36 @@ def restart_this_member(state: Election, now: Instant) -> RuleResult[Election] |
                 timeout=request.timeout or settings.start_timeout,
                 request=request.request,
                 reason=because("RESTART_REQUESTED"),
+            ),
+        ),
+    )
+
+
+@logged_as(
+    "not restarting postgres, because the comparison with the leader has not finished"
+)
+def reject_a_restart_during_a_long_comparison(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Reject a restart request that waits for a comparison of histories, or for its rewind.
+
+    The comparison is repeated for as long as the upstream cannot be queried.
+    """
+    request = state.requests.restart
+    if request is None or state.busy != "follow_leader":
+        return None
+    is_overdue = now >= state.following.told_at + RESTART_PATIENCE
+    if state.phase in ("standby", "following") or (
+        state.phase == "checking" and not is_overdue
+    ):
+        return None
+    return RuleResult(
+        replace(state, requests=replace(state.requests, restart=None)),
+        emitted=(
+            IntentRefused(
+                intent="restart_in_place",
+                reason=because("IN_PROGRESS", action="follow"),
+                request=request.request,
             ),
         ),
     )

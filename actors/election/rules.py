@@ -249,6 +249,7 @@ INTERRUPTION_RULES: tuple[Rule[Election], ...] = (
     switchover.make_way_for_a_request_while_starting,
     startup.make_way_after_a_long_start,
     replica.reinitialize_this_member,
+    replica.reject_a_restart_during_a_long_comparison,
 )
 """Act without waiting for the PostgreSQL operation that is in progress."""
 

@@ -6,7 +6,8 @@ from typing import Any
 import pytest
 
 from regnal.messages.cluster import HistoryLine
-from regnal.messages.operations import FollowLeader
+from regnal.messages.operations import FollowLeader, IntentRefused
+from regnal.messages.requests import RestartWanted
 from tests.actors.builders import cluster_observed, member, standby, tags
 from tests.actors.election.views import (
     NOW,
@@ -148,3 +149,19 @@ def test_a_nostream_replica_on_an_abandoned_timeline_is_compared_with_the_leader
         one.check_divergence for one in step.emitted if isinstance(one, FollowLeader)
     ]
     assert checks == ([True] if compares else [])
+
+
+@pytest.mark.parametrize(
+    ("phase", "waited", "is_rejected"),
+    [("checking", 1, False), ("checking", 10, True), ("rewinding", 1, True)],
+)
+def test_a_restart_does_not_wait_indefinitely_for_a_comparison(
+    phase: Any, waited: float, is_rejected: bool
+) -> None:
+    following = replace(STANDBY.following, told_at=NOW - waited)
+    view = replace(STANDBY, busy="follow_leader", phase=phase, following=following)
+    step = decide(view, RestartWanted(request="r1", timeout=None))
+    rejected = [one.request for one in step.emitted if isinstance(one, IntentRefused)]
+    assert rejected == (["r1"] if is_rejected else [])
+    assert (step.state.requests.restart is None) == is_rejected
+    assert step.state.busy == "follow_leader"

@@ -120,6 +120,7 @@ def status_fields(case: Case, sender: str | None) -> dict[str, Any]:
     }
 
 
+@pytest.mark.extended
 @pytest.mark.parametrize("seed", SEEDS)
 def test_health_checks_fail_only_and_always_with_proof(seed: int) -> None:
     for tag, paused in itertools.product(TAGS, (False, True)):

@@ -210,6 +210,11 @@ def test_rule_fires(
             replace(RESTART, busy="follow_leader"),
             id="one thing at a time",
         ),
+        pytest.param(
+            replica.reject_a_restart_during_a_long_comparison,
+            replace(RESTART, busy="follow_leader", phase="following"),
+            id="a change of upstream has a deadline",
+        ),
         pytest.param(replica.look_whether_we_stream, STANDBY, id="it streams already"),
         pytest.param(
             replica.compare_histories_of_a_standby_that_does_not_stream,
