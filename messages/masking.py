@@ -17,6 +17,11 @@ from regnal.messages.secret_patterns import (
     may_have_secret,
     secret_spans,
 )
+from regnal.messages.shell_commands import (
+    COMMAND_SECTION,
+    is_command_option,
+    safe_parts,
+)
 
 MASK = "***"
 
@@ -27,6 +32,14 @@ _IN_JSON = re.compile(
     r'(?:(?P<colon>\s*:\s*)(?P<value>"(?:[^"\\]|\\.)*"?|-?[0-9][0-9.eE+-]*|true|false))?'
 )
 """Pattern for a JSON string and, if the string is a key, its scalar value."""
+
+_STRING = r'"(?:[^"\\]|\\.)*"'
+_COMMAND_SECTION = re.compile(COMMAND_SECTION, re.IGNORECASE)
+_COMMANDS_IN_JSON = re.compile(
+    rf'(?P<start>"(?:{COMMAND_SECTION})"\s*:\s*\{{)(?P<members>(?:{_STRING}|[^"{{}}])*)',
+    re.IGNORECASE,
+)
+"""Pattern for the start of a JSON object of commands, and its members."""
 
 _PATH = re.compile(r"(?P<before>://[^/?#]*)[/?#].*")
 """Pattern for the part of a URL that follows the host."""
@@ -49,13 +62,36 @@ def masked(value: Any) -> Any:
             name: MASK
             if (SECRET_NAME.search(name) and inner is not None)
             or (isinstance(inner, str) and is_secret_name(name))
-            else masked(_SECTION_MASKS.get(name, _unchanged)(inner))
+            else masked(
+                _without_arguments(name, _SECTION_MASKS.get(name, _unchanged)(inner))
+            )
             for name, inner in value.items()
         }
     if isinstance(value, list):
         return [masked(inner) for inner in value]
     if isinstance(value, str):
         return masked_text(value)
+    return value
+
+
+def masked_command(command: str, mask: Masking = lambda secret: MASK) -> str:
+    """Return the program and the placeholders of a shell command, with one mask for the rest."""
+    parts = safe_parts(command)
+    if parts is None:
+        return command
+    program, placeholders = parts
+    return " ".join([*program, mask(command), *placeholders])
+
+
+def _without_arguments(name: str, value: Any) -> Any:
+    """Mask the value of an option if it is a command or a section of commands."""
+    if isinstance(value, str) and is_command_option(name):
+        return masked_command(value)
+    if isinstance(value, dict) and _COMMAND_SECTION.fullmatch(name):
+        return {
+            key: masked_command(inner) if isinstance(inner, str) else inner
+            for key, inner in value.items()
+        }
     return value
 
 
@@ -120,11 +156,16 @@ class SecretMask:
 
     def mask_values(self, value: Any) -> Any:
         """Return a copy in which the secrets in all strings and embedded documents are
-        masked. Field names are not checked, because no message has a field for a
+        masked. Field names only identify commands, because no message has a field for a
         secret.
         """
         if isinstance(value, dict):
-            return {name: self.mask_values(inner) for name, inner in value.items()}
+            return {
+                name: self._mask_command(inner)
+                if isinstance(inner, str) and name.endswith("_command")
+                else self.mask_values(inner)
+                for name, inner in value.items()
+            }
         if isinstance(value, list):
             return [self.mask_values(inner) for inner in value]
         return self.mask_text(value) if isinstance(value, str) else value
@@ -137,6 +178,7 @@ class SecretMask:
             return self._mask_plain(text)
         if not _is_json(text):
             text = self._mask_plain(text)
+        text = _COMMANDS_IN_JSON.sub(self._mask_section, text)
         result = _IN_JSON.sub(self._mask_member, text)
         return result if _is_plain(result) else self._mask_nested(result)
 
@@ -153,24 +195,30 @@ class SecretMask:
     def _mask_member(self, found: re.Match[str]) -> str:
         name, value = found["string"], found["value"]
         if value is None:
-            return self._mask_literal(name)
+            return _mask_literal(name, self.mask_text)
         is_string = value.startswith('"')
         if is_secret_name(name.strip('"')) if is_string else SECRET_NAME.search(name):
             if not _EXISTING_MASK.fullmatch(value.strip('"')):
                 value = f'"{self._mask_for(value)}"'
         elif is_string:
-            value = self._mask_literal(value)
+            is_command = is_command_option(name.strip('"'))
+            value = _mask_literal(
+                value, self._mask_command if is_command else self.mask_text
+            )
         return f"{name}{found['colon']}{value}"
 
-    def _mask_literal(self, literal: str) -> str:
-        """Mask a JSON string after decoding it. A command then gets the same masks inside a
-        document as in a field of a message, which replay depends on."""
-        try:
-            text = json.loads(literal) if "\\" in literal else literal[1:-1]
-        except ValueError:
-            return literal
-        result = self.mask_text(text)
-        return literal if result == text else json.dumps(result)
+    def _mask_section(self, section: re.Match[str]) -> str:
+        def mask_member(found: re.Match[str]) -> str:
+            value = found["value"]
+            if value is None or not value.startswith('"'):
+                return found[0]
+            value = _mask_literal(value, self._mask_command)
+            return f"{found['string']}{found['colon']}{value}"
+
+        return section["start"] + _IN_JSON.sub(mask_member, section["members"])
+
+    def _mask_command(self, command: str) -> str:
+        return masked_command(command, self._mask_for)
 
     def _mask_nested(self, text: str) -> str:
         """Mask each list or object under a secret key as a whole."""
@@ -189,6 +237,17 @@ class SecretMask:
 _NESTED = re.compile(
     rf'"[^"]*(?:{SECRET_NAME.pattern})[^"]*"\s*:\s*[\[{{]', re.IGNORECASE
 )
+
+
+def _mask_literal(literal: str, mask: Masking) -> str:
+    """Mask a JSON string after decoding it. A command then gets the same masks inside a
+    document as in a field of a message, which replay depends on."""
+    try:
+        text = json.loads(literal) if "\\" in literal else literal[1:-1]
+    except ValueError:
+        return literal
+    result = mask(text)
+    return literal if result == text else json.dumps(result)
 
 
 def _is_json(text: str) -> bool:

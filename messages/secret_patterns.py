@@ -9,6 +9,8 @@ import re
 from collections.abc import Iterator
 from typing import TypeAlias
 
+from regnal.messages.shell_commands import COMMAND_PARAMETER
+
 TextRange: TypeAlias = tuple[int, int]
 
 SECRET_NAME = re.compile(
@@ -54,16 +56,19 @@ _SEPARATE_VALUE = re.compile(
 
 _OPTIONS_OF_PROGRAMS = (
     ("sshpass", r"-[a-zA-Z]*?p"),
-    ("curl", r"-[a-zA-Z]*?[uUHbEd]|--(?:proxy-)?(?:user|header)|--cookie|--cert|--data[\w-]*"),
+    ("curl", r"-[a-zA-Z]*?[uUHbEd]|--(?:proxy-)?(?:user|header)|--cookie|--cert|--data[\w-]*|--json"),
     ("wget", r"--header|--post-data"),
     ("openssl", r"-[kK](?=\s)|-pass(?:in|out)"),
-    ("7z[ar]?|rar|mysql|mysqldump|az|docker|mosquitto_pub", r"-p"),
+    ("7z[arz]?|rar|aescrypt|ncftp(?:put|get)|mysql|mysqldump|az|docker|mosquitto_pub", r"-p"),
     ("zip|unzip|mosquitto_pub|ipmitool", r"-P"),
     ("ccrypt|ccencrypt|ccdecrypt|swift", r"-K"),
-    ("ossutil(?:64)?|coscli|mcrypt", r"-k"),
+    ("ossutil(?:64)?|obsutil|coscli|mcrypt", r"-k"),
+    ("gcloud", r"--decryption-keys"),
+    ("ldap(?:search|add|modify|delete|whoami)", r"-w"),
+    ("snmp(?:trap|inform|get|set|walk)", r"-[cAX]"),
     ("redis-cli|http|https", r"-a"),
-    ("lftp|smbclient", r"-[uU]|--user"),
-    ("mc|mcli", r"(?:alias set|config host add)(?:\s+\S+){3}"),
+    ("lftp|smbclient|etcdctl", r"-[uU]|--user"),
+    ("mc|mcli", r"(?:alias set|config host add)(?:\s+--(?:api|path)\s+\S+|\s+-\S+)*(?:\s+\S+){3}"),
 )  # fmt: skip
 """Options that take a secret although their name does not say so."""
 
@@ -85,6 +90,13 @@ _STANDALONE_PATTERNS = tuple(
         r"://[^/\s:\"]*:(?!\d+(?:/[\w/]*)?,)(?P<secret>(?:(?!://)[^\s\"])*)@",
         r"https?://(?P<secret>[^/\s:\"@]+)@",
         r"\bpassword\s+(?P<secret>E?'(?:[^']|'')*')",
+        r"\bpassword\s+(?P<secret>(?P<tag>\$\w{0,60}\$).*?(?:(?P=tag)|\Z))",
+        # PostgreSQL's messages and configuration lines that quote a whole command.
+        r"\bfailed archive command was: (?P<secret>[^\n]+)",
+        rf'\b(?:{COMMAND_PARAMETER}" changed to|executing \w+[ _]command) "(?P<secret>[^\n]+)"',
+        r'\b(?:archive_cleanup|recovery_end)_command "(?P<secret>[^\n]+)"',
+        rf"\b{COMMAND_PARAMETER}[ \t]*=[ \t]*'(?P<secret>(?:[^'\\\n]|\\.|'')+)",
+        r"<\((?:echo|printf)\s+(?P<secret>(?:'[^']*'|\"[^\"]*\"|[^)'\"]){1,500})",
         (
             r"\b(?:authorization|cookie|x-[\w-]{0,60}(?:key|token|secret|auth)):[ \t]*"
             r"(?P<secret>[^'\"\n]+)"
@@ -113,7 +125,9 @@ _RANDOM = re.compile(r"(?=.*\d)(?=.*[a-z])(?:.*[A-Z].*|[0-9a-f-]+)")
 _HINTS = (
     *(b"=", b" -", b'"-', b"|", b"<<<", b"pass", b"pw", b"secret", b"token", b"key"),
     *(b"auth", b"credential", b"signature", b"string", b"bearer", b"sas", b"cookie"),
-    *(b"alias set", b"host add"),
+    *(b"alias set", b"host add", b"<("),
+    *(b"_command", b" command", b'"command', b"callbacks"),
+    *(b"pre_promote", b"before_stop", b"post_init", b"post_bootstrap"),
 )
 _URL_HINT = re.compile(rb'://(?:[^\s"@]{0,2000}@|[^\s"/]*/[^\s"]{20})')
 

@@ -27,6 +27,10 @@ _SIMPLE: dict[object, st.SearchStrategy[Any]] = {
 }
 
 
+_COMMANDS = st.sampled_from([None, "", "fetch %f %p"])
+"""Shell commands without arguments that the journal would mask."""
+
+
 def values(annotation: Any) -> st.SearchStrategy[Any]:
     """Values of a field with this annotation."""
     simple = _SIMPLE.get(annotation)
@@ -54,7 +58,10 @@ def values(annotation: Any) -> st.SearchStrategy[Any]:
 def models(model_type: type[BaseModel]) -> st.SearchStrategy[Any]:
     return st.builds(
         model_type,
-        **{name: values(f.annotation) for name, f in model_type.model_fields.items()},
+        **{
+            name: _COMMANDS if name.endswith("_command") else values(field.annotation)
+            for name, field in model_type.model_fields.items()
+        },
     )
 
 

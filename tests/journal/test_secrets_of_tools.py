@@ -66,6 +66,18 @@ COMMANDS = [
         "lftp -u me,§ h",
         "smbclient //h/s -U me%§",
         "7z a -p§ %f.7z %p",
+        "7zz a -p§ %f.7z %p",
+        "aescrypt -e -p § %p",
+        "ncftpput -u u -p § h /x %p",
+        "obsutil cp %p obs://b -i=id -k=§",
+        "gcloud storage cp --decryption-keys=§ gs://b/%f %p",
+        "mc alias set --api S3v4 s3 https://s3.example id §",
+        "etcdctl --user root:§ get x",
+        "curl --json § https://h/",
+        "ldapsearch -D x -w §",
+        "snmptrap -v2c -c § h",
+        "gpg --passphrase-file <(echo § §) -c %p",
+        "psql -c 'ALTER ROLE x PASSWORD $a$§ $$ §$a$'",
         "psql 'host=h password=§;§&§'",
     )
 ]
@@ -80,11 +92,11 @@ def quotings(command: str) -> list[str]:
 def test_command_is_masked_alike_in_a_field_and_in_a_document(command: str) -> None:
     for text in quotings(command):
         assert CANARY not in masked_text(text), text
-        record = json_bytes({"field": text, "config": json.dumps({"command": text})})
+        record = json_bytes({"field": text, "config": json.dumps({"text": text})})
         written = mask_secrets(record)
         assert CANARY.encode() not in written, text
         shown = json.loads(written)
-        assert json.loads(shown["config"])["command"] == shown["field"]
+        assert json.loads(shown["config"])["text"] == shown["field"]
         assert mask_secrets(written) == written, text
 
 
@@ -166,7 +178,7 @@ def test_unrecognized_archive_command_is_masked(tmp_path: Path, line: str) -> No
     parameters = {"archive_command": f"A_KEY={CANARY} upload %p"}
     postgresql = {"data_dir": str(tmp_path), "parameters": parameters}
     ctl.configure({**CONFIGURATION, "name": "n1", "postgresql": postgresql})
-    assert "`A_KEY=*** upload %p`" in ctl(*line.split()).output
+    assert "`upload *** %p`" in ctl(*line.split()).output
 
 
 def test_reason_is_masked() -> None:
@@ -207,7 +219,7 @@ def exported(journal: Path, *options: str) -> tuple[bytes, Path]:
 
 def test_export_of_an_old_journal_is_masked_and_verifies(old_journal: Path) -> None:
     content, unpacked = exported(old_journal)
-    assert b"archive-push" in content
+    assert b"pgbackrest" in content
     assert CANARY.encode() not in content
     assert verify(unpacked).is_intact
     assert verify(unpacked).records == verify(old_journal).records
@@ -249,5 +261,5 @@ def test_old_journal_is_displayed_and_served_with_masks(old_journal: Path) -> No
         arguments = ["journal", "show", str(old_journal), option]
         outputs.append(CliRunner().invoke(regnal, arguments).output)
     for output in outputs:
-        assert "archive-push" in output
+        assert "pgbackrest" in output
         assert CANARY not in output

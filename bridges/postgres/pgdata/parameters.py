@@ -31,7 +31,9 @@ from regnal.bridges.postgres.pgdata.controlled_parameters import (
 )
 from regnal.messages.application_name import sender_name
 from regnal.messages.frozen import frozen
+from regnal.messages.masking import masked_command
 from regnal.messages.secret_patterns import is_secret_name
+from regnal.messages.shell_commands import is_command_option
 
 logger = logging.getLogger("regnal.bridges.postgres.disk.parameters")
 
@@ -237,7 +239,8 @@ def _format_value(name: str, values: Mapping[str, str]) -> str:
         return "its default"
     if "conninfo" in name or is_secret_name(name):
         return "(hidden)"
-    return repr(values[name])
+    value = values[name]
+    return repr(masked_command(value) if is_command_option(name) else value)
 
 
 def _normalize_names(

@@ -68,6 +68,7 @@ from regnal.configuration.problems import ConfigurationError
 from regnal.configuration.tree import Document
 from regnal.messages.base import MemberName, Seconds, Timeline
 from regnal.messages.cluster import MemberView
+from regnal.messages.masking import masked_command
 
 ARCHIVE_TIMEOUT: Seconds = 60
 """Timeout for archiving one WAL segment. It is short, so that broken archiving does not
@@ -435,7 +436,7 @@ class LocalMember:
                 "`regnalctl edit-config -s backup.tool=commands`"
             )
         if location is None:
-            description = f"`{command}`" if command else "not set"
+            description = f"`{masked_command(command)}`" if command else "not set"
             raise click.ClickException(
                 f"archive_command is {description}, which names no known backup tool: docs/backups.md "
                 "describes how to configure one"
