@@ -17,6 +17,7 @@ from regnal.messages.lease import AcquireLeader, ReleaseLeader
 from regnal.messages.operations import (
     BecomePrimary,
     FollowLeader,
+    IntentRefused,
     ReinitializeMember,
     RestartInPlace,
 )
@@ -138,6 +139,12 @@ RESTART = replace(
             RESTART,
             RestartInPlace,
             id="REST-18: a restart",
+        ),
+        pytest.param(
+            replica.reject_a_restart_during_a_long_comparison,
+            replace(RESTART, busy="follow_leader", phase="rewinding"),
+            IntentRefused,
+            id="a restart does not wait for a rewind",
         ),
         pytest.param(
             replica.look_whether_we_stream,
