@@ -436,10 +436,13 @@ class LocalMember:
                 "`regnalctl edit-config -s backup.tool=commands`"
             )
         if location is None:
-            description = f"`{masked_command(command)}`" if command else "not set"
+            problem = "is not set"
+            if command:
+                shown = f"`{masked_command(command)}`, arguments masked"
+                problem = f"({shown}) names no known backup tool"
             raise click.ClickException(
-                f"archive_command is {description}, which names no known backup tool: docs/backups.md "
-                "describes how to configure one"
+                f"archive_command {problem}: docs/backups.md describes how to "
+                "configure a backup tool"
             )
         return location
 

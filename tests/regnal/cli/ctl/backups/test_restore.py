@@ -136,7 +136,9 @@ def test_unknown_backup_tool_error_shows_archive_command(tmp_path: Path) -> None
     local_ctl.configure({**CONFIGURATION, "postgresql": postgresql})
     result = local_ctl("backup")
     assert result.exit_code == 1
-    assert "archive_command is `cp %p /srv/%f`" in result.output
+    assert (
+        "archive_command (`cp *** %p %f`, arguments masked) names no" in result.output
+    )
 
 
 @pytest.mark.slow
