@@ -192,7 +192,7 @@ class _LimitedReader:
         if self._count > MAXIMUM_SIZE:
             raise BundleRejected(
                 f"{self._name} is too large: it unpacks to more than {MAXIMUM_SIZE} "
-                "bytes; export it again with --since and --until"
+                "bytes; export a shorter period"
             )
         if self._count > max(RATIO_CHECK_THRESHOLD, MAXIMUM_RATIO * self._raw.count):
             raise BundleRejected(

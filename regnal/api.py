@@ -8,7 +8,6 @@ credentials and certificates. Warnings go to the logger `regnal.api`.
 """
 
 import logging
-import re
 from collections.abc import Generator, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
@@ -58,13 +57,6 @@ __all__ = [
 ]
 
 logger = logging.getLogger(__name__)
-
-_COMMAND_LINE_TERMS = {
-    "--list prints": "list_incidents() returns",
-    "--config": "config_file",
-    "--since": "`since`",
-}
-"""Advice in the messages of the `regnal` command, with its equivalent in this module."""
 
 Place = str | PathLike[str]
 
@@ -393,14 +385,8 @@ def _as_regnal_error() -> Iterator[None]:
         CertificateUnusable,
         EventSourceUnusable,
     ) as error:
-        raise RegnalError(_translate(str(error))) from error
+        raise RegnalError(str(error)) from error
 
 
 def _warn(text: str) -> None:
-    logger.warning("%s", _translate(text))
-
-
-def _translate(text: str) -> str:
-    for term, equivalent in _COMMAND_LINE_TERMS.items():
-        text = re.sub(rf"(?<!\S){re.escape(term)}", equivalent, text)
-    return text
+    logger.warning("%s", text)

@@ -18,11 +18,14 @@ from regnal.messages.base import Seconds
 CONNECT_TIMEOUT: Seconds = 5.0
 
 ACCESS_REMEDIES = {
-    401: "give the credentials, with --config or as http://NAME:PASSWORD@HOST:PORT",
+    401: "give the credentials in ctl.authentication of a configuration file",
     403: "use a host in its restapi.allowlist, and ctl.certfile if it requires a "
     "client certificate",
 }
-"""Advice for the user, keyed by the HTTP status with which a member denies access."""
+"""Advice for the user, keyed by the HTTP status with which a member denies access.
+
+It names no command-line option, because `regnal`, `regnalctl` and the Python API share it.
+"""
 
 
 class CertificateUnusable(Exception):

@@ -115,9 +115,7 @@ class LogInvestigation:
     def build_report(self, incident: LogIncident) -> Story:
         problems = self.problems
         if len(self.incidents) > 1:
-            text = (
-                f"these logs show {len(self.incidents)} incidents, which --list prints"
-            )
+            text = f"these logs show {len(self.incidents)} incidents"
             problems += (Trouble(code="OTHER_INCIDENTS", text=text),)
         return build_log_report(incident, self._intervals, problems)
 

@@ -358,7 +358,8 @@ class _LimitedBody:
             raise OSError("the download was canceled")
         if time.monotonic() > self._until:
             raise OSError(
-                f"the download took longer than {DOWNLOAD_TIMEOUT:.0f} s; use --since"
+                f"the download took longer than {DOWNLOAD_TIMEOUT:.0f} s; "
+                "specify a later start time"
             )
         try:
             chunk = read_some(self._response, size)
@@ -367,7 +368,8 @@ class _LimitedBody:
         self._remaining -= len(chunk)
         if self._remaining < 0:
             raise OSError(
-                f"the journal is larger than {MAX_JOURNAL_SIZE} bytes; use --since"
+                f"the journal is larger than {MAX_JOURNAL_SIZE} bytes; "
+                "specify a later start time"
             )
         return chunk
 

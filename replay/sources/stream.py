@@ -156,7 +156,9 @@ class _StreamImport:
             if count % PROGRESS_INTERVAL == 0:
                 self._request.progress("reading the stream", self._size, None)
             if self._size > MAX_READ_SIZE or time.monotonic() > until:
-                self._report_incomplete("the stream is too large; use --since")
+                self._report_incomplete(
+                    "the stream is too large; specify a later start time"
+                )
                 return
 
     def _select_scope(self, subjects: Mapping[str, int]) -> str:
@@ -204,8 +206,8 @@ class _StreamImport:
                 "no_journal",
                 self._location.shown,
                 (
-                    f"{self._location.shown}: nothing was published in this period; use an "
-                    "earlier --since"
+                    f"{self._location.shown}: nothing was published in this period; specify "
+                    "an earlier start time"
                 ),
             )
         if self._invalid_count:

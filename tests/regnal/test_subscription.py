@@ -105,7 +105,7 @@ def test_members_are_discovered_after_an_outage_and_at_a_new_address(
 @pytest.mark.parametrize(
     ("restriction", "advice"),
     [
-        ({"credentials": BasicCredentials("a", "b")}, "401: .* with config_file or"),
+        ({"credentials": BasicCredentials("a", "b")}, "401: .* in ctl.authentication"),
         ({"allowlist": ("127.0.0.2",)}, "403: .*restapi.allowlist"),
     ],
     ids=["401", "403"],

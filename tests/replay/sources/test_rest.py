@@ -208,6 +208,8 @@ def test_credentials_are_sent_when_required() -> None:
             assert case.journals == ()
             assert codes(case) == ["member_refused"] * 3
             assert has_problem(case, ["401", "give the credentials"])
+            # regnalctl and the Python API show the same text, and have other options.
+            assert not has_problem(case, ["--"])
         with open_journals([url], client=replace(CLIENT, credentials=account)) as case:
             assert names(case) == list(MEMBERS)
         with open_journals([url.replace("//", "//admin:s3%20cret@")]) as case:
@@ -344,11 +346,13 @@ def test_download_size_and_duration_are_limited(
     monkeypatch.setattr(rest, "MAX_JOURNAL_SIZE", 30_000)
     with cluster(ALL) as running, open_journals([url_of(running["pg1"])]) as case:
         assert codes(case).count("answer_cut_off") == 3
-        assert has_problem(case, ["is larger than 30000 bytes; use --since"])
+        assert has_problem(
+            case, ["is larger than 30000 bytes; specify a later start time"]
+        )
     monkeypatch.setattr(rest, "MAX_JOURNAL_SIZE", 10**9)
     monkeypatch.setattr(rest, "DOWNLOAD_TIMEOUT", 0.0)
     with cluster(ALL) as running, open_journals([url_of(running["pg1"])]) as case:
-        assert has_problem(case, ["took longer than 0 s; use --since"])
+        assert has_problem(case, ["took longer than 0 s; specify a later start time"])
 
 
 def test_progress_covers_all_members_together() -> None:

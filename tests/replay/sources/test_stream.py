@@ -230,7 +230,9 @@ def test_amount_read_is_limited(
     with open_journals([server.url]) as case:
         assert names(case) == ["pg1"]
         assert codes(case)[0] == "answer_cut_off"
-        assert has_problem(case, ["was read only in part", "use --since"])
+        assert has_problem(
+            case, ["was read only in part", "specify a later start time"]
+        )
 
 
 def test_missing_library_error_names_the_package_to_install(

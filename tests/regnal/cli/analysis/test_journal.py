@@ -364,7 +364,7 @@ def test_credentials_come_from_a_configuration(tmp_path: Path) -> None:
         rejected = run("verify", url)
         allowed = run("verify", url, "-c", file)
     assert rejected.exit_code == 2
-    assert "give the credentials, with --config" in rejected.output
+    assert "give the credentials in ctl.authentication" in rejected.output
     assert allowed.exit_code == 0
     file.write_text("ctl: [")
     assert run("verify", url, "-c", file).exit_code == 1
