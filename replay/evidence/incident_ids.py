@@ -11,7 +11,7 @@ from regnal.actors.incidents.ids import term_incident_id
 from regnal.messages.base import Seconds
 from regnal.messages.incidents import IncidentOpened
 from regnal.replay.evidence.evidence import Evidence, MemberEvent
-from regnal.replay.evidence.incidents import DetectedIncident
+from regnal.replay.evidence.incidents import FAULT_KINDS, DetectedIncident
 from regnal.replay.evidence.terms import LeadershipTerm
 
 OPENING_DELAY: Seconds = 3.0
@@ -66,7 +66,7 @@ def _find_owner(
         for term in terms:
             if opened.content.incident in [*map(term_incident_id, term.revisions)]:
                 return find_end_of_term(term, incidents)
-    if what in ("store_outage", "stall", "actor_failed", "second_primary"):
+    if what in FAULT_KINDS:
         return _last(
             one
             for one in incidents

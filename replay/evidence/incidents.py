@@ -1,7 +1,8 @@
 """Divide a cluster's history into incidents, each with its own time window.
 
 Every write outage (see `find_outages`) is an incident. Every other minor incident (see
-`minor_incidents`) is a separate incident, unless it falls within the window of an outage.
+`minor_incidents`) is a separate incident, unless it is part of an outage or of the
+recovery from one.
 """
 
 from collections.abc import Iterable, Sequence
@@ -99,10 +100,19 @@ outage.
 """
 
 
+DAEMON_FAULT_KINDS = ("stall", "actor_failed")
+"""The minor incidents that affect only the daemon of one member."""
+
+FAULT_KINDS = (*DAEMON_FAULT_KINDS, "store_outage", "second_primary")
+"""The minor incidents for which a member opens an incident with its own ID."""
+
+
 def _find_owner(
     outages: Sequence[DetectedIncident], minor_incident: MinorIncident
 ) -> int | None:
     for index, outage in enumerate(outages):
+        if _is_independent(minor_incident, outage):
+            continue
         if outage.started - LEAD_TIME <= minor_incident.started <= outage.ended:
             return index
         # A daemon's last record can predate its exit, so its episode may seem to start
@@ -117,6 +127,25 @@ def _find_owner(
         ):
             return index
     return None
+
+
+def _is_independent(minor_incident: MinorIncident, incident: DetectedIncident) -> bool:
+    """Return True for a fault that began after writes resumed, or in the daemon of a
+    member that was neither the former leader nor the successor.
+
+    The cause and the duration of the outage do not describe such a fault.
+    """
+    if minor_incident.kind not in FAULT_KINDS or incident.outage is None:
+        return False
+    resumed = incident.outage.ended
+    if resumed is None:
+        return False
+    if minor_incident.started > resumed:
+        return True
+    return minor_incident.kind in DAEMON_FAULT_KINDS and not any(
+        member in (incident.member, incident.successor)
+        for member in minor_incident.members
+    )
 
 
 def _truncate_overlaps(found: Sequence[DetectedIncident]) -> list[DetectedIncident]:
