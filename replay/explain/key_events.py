@@ -133,7 +133,7 @@ def _find_cause_event(context: OutageContext, root: CauseFinding) -> _KeyEvent |
         return _KeyEvent(2, since, context.member, text)
     if isinstance(stopping := root.facts.get("stopping_at"), float):
         return _KeyEvent(
-            2, stopping, context.member, "PostgreSQL was shut down cleanly"
+            2, stopping, context.member, "it published that PostgreSQL was stopping"
         )
     if not root.shown_by:
         return None

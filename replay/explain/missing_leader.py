@@ -69,7 +69,10 @@ def observe_missing_leader(context: OutageContext) -> Symptom | None:
         postgres = "kept_running" if stopped_at - last_alive > cycle else "vanished"
     polls = find_failed_polls(context, last_alive, term.ended)
     daemon = _most_informative(port for _, port in probes or polls[-1:])
-    if daemon not in ("refused", "silent") and (outage := detect_dcs_outage(context)):
+    # A DCS outage also ends the signs of life, so a PostgreSQL that outlived them is no
+    # evidence of a frozen daemon, and one probe can time out on a busy host.
+    is_gone = daemon == "refused" or (daemon == "silent" and postgres != "kept_running")
+    if not is_gone and (outage := detect_dcs_outage(context)):
         return outage
     postgres_port = _most_informative(_find_postgres_probes(context, last_alive))
     return symptoms.OutsideView(
@@ -200,5 +203,5 @@ def detect_restart(context: OutageContext) -> Symptom | None:
     ):
         return symptoms.RestartRequest(is_certain=False)
     return detect_dcs_outage(context) or symptoms.PostgresAbsence(
-        state="down", detail="it exited and was started again"
+        state="down", detail="it was unavailable, and its member remained the leader"
     )

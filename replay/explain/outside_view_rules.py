@@ -44,11 +44,18 @@ def others_lost_the_store(seen: OutsideView) -> CauseFinding | None:
 def its_postgres_outlived_it(seen: OutsideView) -> CauseFinding | None:
     if seen.postgres != "kept_running":
         return None
+    outlived = "its PostgreSQL kept running after the daemon's last sign of life"
     if seen.daemon == "refused":
-        detail = "its port refuses connections, and its PostgreSQL kept running"
+        detail = f"its port refuses connections, and {outlived}"
         return suggests(seen, "daemon_killed", detail=detail)
-    detail = "it does not respond, and its PostgreSQL kept running"
-    return suggests(seen, "daemon_frozen", "daemon_stalled", detail=detail)
+    # A daemon that loses the DCS also leaves no sign of life there.
+    others = ("daemon_stalled", CUT_OFF)
+    if seen.daemon is None:
+        return suggests(
+            seen, "daemon_frozen", "daemon_killed", *others, detail=outlived
+        )
+    detail = f"it does not respond, and {outlived}"
+    return suggests(seen, "daemon_frozen", *others, detail=detail)
 
 
 def its_postgres_shut_down(seen: OutsideView) -> CauseFinding | None:

@@ -13,6 +13,7 @@ from regnal.replay.explain.classify import extract_symptoms
 from regnal.replay.explain.clauses import describe_cause
 from regnal.replay.explain.outage import measure_outage
 from regnal.replay.explain.outage_context import OutageContext
+from regnal.replay.explain.symptoms import OutsideView
 from tests.replay.scenarios import WALL, Scenario
 
 REFUSED = "[Errno 111] Connection refused"
@@ -99,6 +100,20 @@ def test_most_probable_cause_is_inferred_from_the_other_members(case: Case) -> N
     assert case.phrase in finding.detail
     assert finding.missing == ("the journal of pg1, the former leader",)
     assert measure_outage(analysis).since - WALL == pytest.approx(case.writes_ended)
+
+
+def test_one_timed_out_probe_during_a_dcs_outage_shows_no_frozen_daemon() -> None:
+    scenario = unresponsive_leader(NO_RESPONSE, streams_end=65.0)
+    scenario.cut_from_dcs("pg2", 55.0, 77.0).cut_from_dcs("pg3", 55.0, 77.0)
+    analysis = OutageContext(scenario.evidence(), scenario.gap())
+    _, finding = find_root_cause(extract_symptoms(analysis))
+    assert (finding.code, finding.certainty) == ("dcs_down", "probable")
+
+
+def test_daemon_that_nobody_probed_is_not_described_as_unresponsive() -> None:
+    _, finding = find_root_cause([OutsideView(postgres="kept_running")])
+    assert "respond" not in finding.detail
+    assert "leader_cut_off_from_dcs" in finding.alternatives
 
 
 def test_host_that_responds_is_not_described_as_lost() -> None:

@@ -69,7 +69,7 @@ EXPECTED = {
         "host_lost", "host_lost", "probable", "could not reach it", 21.1
     ),
     "peer_crashed": ExpectedReport(
-        "postgres_crashed", "postgres_crashed", "probable", "was started again", 8.6
+        "postgres_crashed", "postgres_crashed", "probable", "remained the leader", 8.6
     ),
     "peer_took_over": ExpectedReport(
         "host_lost", "host_lost", "shown", "pg3 took over", 22.3
