@@ -30,13 +30,13 @@ DESCRIPTIONS: Mapping[LogKind, str] = {
     "meant_for": "{candidate} is the requested next leader",
     "as_asked": "it is now the leader, as requested",
     "store_away": "it cannot reach the DCS",
-    "store_silent": "no response from DCS server {server}",
+    "store_silent": "a request to DCS server {server} failed",
     "key_lost": "it could not renew the leader key",
     "unreached": "it could not reach {member} ({how})",
     "reached": "{member} responded to its status request",
     "starts": "its daemon started",
     "stopped_postgres": "its daemon found that PostgreSQL is not running",
-    "postgres_silent": "its daemon gets no response from PostgreSQL",
+    "postgres_silent": "its daemon could not communicate with PostgreSQL",
     "starts_primary": "its daemon holds the leader key, and starts PostgreSQL again",
     "restarts": "its daemon restarts PostgreSQL as requested",
     "postmaster": "its daemon started PostgreSQL (pid {pid})",
@@ -55,17 +55,17 @@ DESCRIPTIONS: Mapping[LogKind, str] = {
     "no_room": "there is no space left on its disk",
     "standby": "PostgreSQL is a standby",
     "promoted_by": "PostgreSQL received a promote request",
-    "last_commit": "the last commit that it received from the former leader was at {then}",
+    "last_commit": "the last commit that it replayed was at {then}",
     "timeline": "it starts timeline {timeline}",
     "recovered": "PostgreSQL has left recovery",
     "streams": "it streams on timeline {timeline}",
     "new_timeline": "it switches to timeline {timeline}",
     "fetches_history": "it learns that the leader is on timeline {timeline}",
     "stream_broke": "its stream from the leader broke",
-    "receives_no_more": "it stops receiving WAL from the former leader",
+    "receives_no_more": "it stops receiving WAL",
     "stream_ended": "the leader closed the replication stream cleanly",
     "no_primary": "its PostgreSQL cannot connect to the leader ({how})",
-    "follows_from": "it is configured to stream from another leader",
+    "follows_from": "its primary_conninfo was changed",
     "standby_gone": "a standby's connection was lost",
     "no_store_leader": "the DCS lost its own leader",
     "store_leader": "the DCS elected its own leader",
@@ -110,6 +110,41 @@ DESCRIPTIONS: Mapping[LogKind, str] = {
     "line_logged": "it logged a message that says nothing about the leader",
 }
 
+VARIANTS: Mapping[LogKind, Mapping[str, str]] = {
+    "promotes": {
+        "standby leader": "it holds the leader key and becomes the standby leader",
+        "had the session lock": "it still holds the leader key and promotes PostgreSQL",
+    },
+    "unhealthy": {
+        "not healthy enough": "it does not compete for the leader key: its daemon is busy with a start or another long task",
+    },
+    "demotes_for_lock": {
+        "failed to update": "its daemon demotes PostgreSQL because it could not renew the leader key",
+        "failing to obtain": "its daemon demotes PostgreSQL because it could not acquire the leader key",
+        "not the healthiest": "its daemon demotes PostgreSQL because it is not the healthiest member",
+    },
+    "gives_up": {
+        "not running as": "it gave up the leader key because its PostgreSQL is a standby",
+    },
+    "key_missing": {
+        "CompareFailed": "a key in the DCS did not have the value that its daemon expected",
+    },
+    "starts": {
+        "configuration items": "its daemon started, or reloaded its configuration",
+    },
+    "start_failed": {
+        "pg_rewind exit code": "pg_rewind exited with code {rewind}",
+        "Failed to rewind": "its daemon could not rewind PostgreSQL",
+        "Crash recovery": "crash recovery in single-user mode failed",
+        "failed to bootstrap from": "its daemon could not copy the data directory from another member",
+        "failed to bootstrap": "its daemon could not create the data directory",
+    },
+    "service_stopping": {"System is ": "systemd reboots or powers off its host"},
+}
+"""Descriptions for the messages that state something other than the rest of their kind,
+keyed by a part of the message. The first that matches replaces the one in `DESCRIPTIONS`.
+"""
+
 
 class _TemplateValues(dict[str, str]):
     def __missing__(self, key: str) -> str:
@@ -121,17 +156,12 @@ def describe_log_event(event: TimedLogEvent) -> str:
         return "its daemon sees that the leader key is free"
     if event.shows_other_primary:
         return f"{event.facts['member']} responded that it is still the primary"
-    if event.kind == "promotes" and "again" in event.facts:
-        return "it still holds the leader key and promotes PostgreSQL"
-    if "busy" in event.facts:
-        return "it does not compete for the leader key: its daemon is busy with a start or another long task"
-    if "standby" in event.facts:
-        return "it gave up the leader key because its PostgreSQL is a standby"
-    if "rewind" in event.facts:
-        return f"pg_rewind exited with code {event.facts['rewind']}"
-    if "cloning" in event.facts:
-        return "its daemon could not copy the data directory from another member"
-    text = DESCRIPTIONS[event.kind].format_map(_TemplateValues(event.facts))
+    variants = VARIANTS.get(event.kind, {})
+    template = next(
+        (text for part, text in variants.items() if part in event.text),
+        DESCRIPTIONS[event.kind],
+    )
+    text = template.format_map(_TemplateValues(event.facts))
     if event.is_untimed:
         text += ", at a later time that the line does not state"
     text = text.replace(" from None ", " ").replace(" to None ", " ")

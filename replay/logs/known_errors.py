@@ -36,6 +36,12 @@ REPLICATION_LOGIN = (
 
 SPECIFIC_ERRORS = (
     KnownError(
+        r"could not .*(?:shared memory|semaphores).*No space left on device",
+        ("unknown",),
+        "{member} ran out of shared memory or semaphores",
+        "enlarge /dev/shm on {member}, or raise the kernel's System V IPC limits",
+    ),
+    KnownError(
         r"(?:could not .*)?(?:No space left on device|Disk quota exceeded)",
         ("disk_full",),
         "a disk of {member} is full",

@@ -69,8 +69,8 @@ MAX_CACHED_LINES = 1000
 PREVIEW_LINES = 50
 """Number of leading lines that are searched for the year of timestamps without one."""
 
-EXCEPTION = re.compile(r"\w+(?:\.\w+)+: ")
-"""Pattern for the qualified name of an exception, with which a traceback ends."""
+EXCEPTION = re.compile(r"\w+(?:\.\w+)+: |\w+Error: ")
+"""Pattern for the name of an exception, with which a traceback ends."""
 
 MAX_TRACEBACK_LINES = 40
 
@@ -335,16 +335,13 @@ class LogFileReader:
         )
 
     def _record_leading_traceback(self, prefix: LinePrefix) -> None:
-        """Record the end of a traceback with which an excerpt begins. It belongs to the
-        same HA cycle as the daemon's next line, whose `prefix` it therefore gets.
+        """Record the exception or the tool's error with which an excerpt begins. It belongs
+        to the same HA cycle as the daemon's next line, whose `prefix` it therefore gets.
         """
         for number, line, pattern, facts in self._untimed:
             is_near = self.lines - number <= MAX_TRACEBACK_LINES
-            if (
-                is_near
-                and pattern.program == "daemon"
-                and EXCEPTION.match(line.message)
-            ):
+            is_error = pattern is NO_SPACE or EXCEPTION.match(line.message)
+            if is_near and pattern.program == "daemon" and is_error:
                 self._record(prefix, line, pattern, facts, number)
 
     def _parse_prefix(self, line: ParsedLine) -> LinePrefix | None:

@@ -2,6 +2,7 @@
 reported as having no incident.
 """
 
+import re
 from collections.abc import Iterable, Iterator
 from math import inf
 from typing import NamedTuple
@@ -33,8 +34,19 @@ class MinorRule(NamedTuple):
     headline: str = ""
     """A clause that replaces the description of the cause, or an empty string."""
 
-    def matches(self, event: TimedLogEvent) -> bool:
-        return event.kind in self.kinds and self.text in event.text
+    error: str = ""
+    """A pattern that an unrecognized error of the same member must match, such as the
+    last line of a traceback, or an empty string.
+    """
+
+    def find(self, period: list[TimedLogEvent]) -> TimedLogEvent | None:
+        """Return the first line to which the rule applies, or None."""
+        lines = [e for e in period if e.kind in self.kinds and self.text in e.text]
+        if lines and self.error:
+            errors = (e for e in period if e.kind == "error_logged")
+            members = {e.member for e in errors if re.search(self.error, e.text)}
+            lines = [e for e in lines if e.member in members]
+        return lines[0] if lines else None
 
 
 MINOR_RULES = (
@@ -59,11 +71,28 @@ MINOR_RULES = (
     MinorRule(
         ("service_killed", "service_failed"), "daemon_interrupted", ("daemon_killed",)
     ),
+    # A server that hangs still accepts connections on its socket.
     MinorRule(
-        ("query_hung",), "warning_logged", ("postgres_frozen", "backend_crashed")
+        ("query_hung", "status_failed"),
+        "warning_logged",
+        ("postgres_crashed", "postgres_killed", "postgres_stopped_by_hand"),
+        headline="probably PostgreSQL on {member} was not running",
+        error=r"^psycopg.*(?:Connection refused|No such file or directory)",
+    ),
+    *(
+        MinorRule(
+            ("query_hung",),
+            "warning_logged",
+            ("postgres_frozen", "backend_crashed"),
+            text,
+        )
+        for text in ("statement timeout", "timeout expired")
     ),
     MinorRule(
-        ("status_failed",), "warning_logged", ("postgres_frozen", "postgres_crashed")
+        ("query_hung", "status_failed"),
+        "warning_logged",
+        ("postgres_frozen", "postgres_crashed", "backend_crashed"),
+        headline="probably PostgreSQL on {member} was unresponsive or not running",
     ),
     MinorRule(
         ("asked",),
@@ -315,7 +344,7 @@ def _list_objections(period: list[TimedLogEvent], refusal: TimedLogEvent) -> str
 def _match(
     rules: Iterable[MinorRule], period: list[TimedLogEvent]
 ) -> tuple[MinorRule, TimedLogEvent] | None:
-    return next(((r, e) for r in rules for e in period if r.matches(e)), None)
+    return next(((rule, e) for rule in rules if (e := rule.find(period))), None)
 
 
 def _explain_lesser_trouble(

@@ -353,7 +353,7 @@ PATTERNS = (
     _daemon("start_error", "system ID mismatch", r"(?P<why>.*)"),
     _daemon("start_failed", "Failed to rewind from"),
     _daemon("start_failed", "pg_rewind exit code=", r"=(?P<rewind>(?!0)\S+)"),
-    _daemon("start_failed", "failed to bootstrap", r"(?P<cloning>from)|$"),
+    _daemon("start_failed", "failed to bootstrap"),
     _daemon(
         "start_failed",
         "Exception during execution of long running task ",
@@ -395,7 +395,11 @@ PATTERNS = (
     _postgres("crash_notice", "terminating connection because of crash of another"),
     _postgres("starts_over", "terminating any other active server processes"),
     _postgres("starts_over", "all server processes terminated; reinitializing"),
-    _postgres("no_room", "could not ", r"No space left on device"),
+    _postgres(
+        "no_room",
+        "could not ",
+        r"^(?!.*(?:shared memory|semaphores)).*No space left on device",
+    ),
     *(
         _postgres("start_error", prefix, rf'^(?=.*{rest})(?P<why>.*?)(?:",|$)')
         for prefix, rest in START_ERRORS.items()

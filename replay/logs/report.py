@@ -6,6 +6,7 @@ from regnal.messages.base import MemberName, Seconds
 from regnal.replay.evidence.evidence import Timestamp
 from regnal.replay.evidence.incidents import IncidentSeverity
 from regnal.replay.explain.causes import CAUSES
+from regnal.replay.explain.findings import CauseFinding
 from regnal.replay.explain.key_events import MAX_KEY_EVENTS
 from regnal.replay.explain.report import (
     Author,
@@ -131,7 +132,7 @@ def _get_remedy(incident: LogIncident) -> str:
     """Return the remedy for the first blocker, or else for the cause."""
     code, member = incident.analysis.root.code, incident.member
     blockers = incident.analysis.blockers
-    if blockers and code != "data_directory_lost":
+    if blockers and not _is_effect_of_cause(blockers[0], incident):
         code, member = blockers[0].code, blockers[0].shown_by[0].member
     remedy = PATRONI_REMEDIES.get(code, CAUSES[code].remedy)
     if code == "no_eligible_candidate":
@@ -153,6 +154,16 @@ def _get_remedy(incident: LogIncident) -> str:
     if known is not None and known.error.remedy:
         remedy, member = known.error.remedy, known.line.member
     return remedy.replace("regnalctl", "patronictl").format(member=member)
+
+
+def _is_effect_of_cause(blocker: CauseFinding, incident: LogIncident) -> bool:
+    """Return True if the blocker lasts until the root cause is corrected."""
+    code = incident.analysis.root.code
+    is_failed_start = (
+        blocker.code in ("start_failed", "start_failed_after_crash")
+        and blocker.shown_by[0].member == incident.member
+    )
+    return code == "data_directory_lost" or (code == "disk_full" and is_failed_start)
 
 
 def _list_evidence(incident: LogIncident) -> list[TimedLogEvent]:

@@ -231,7 +231,8 @@ def find_service_end(context: LogOutageContext) -> Symptom | None:
     is_timely = is_prompt or context.outage.before.is_implied
     end: Symptom = symptoms.DaemonKill(by_watchdog=event.kind == "watchdog_fired")
     if event.kind == "service_stopping":
-        end = symptoms.DaemonStop(detail="systemd stopped its service")
+        what = "its host" if event.text.startswith("System is ") else "its service"
+        end = symptoms.DaemonStop(detail=f"systemd stopped {what}")
     return replace(
         end,
         shown_by=(event,),
@@ -472,7 +473,7 @@ def find_demotion(context: LogOutageContext) -> Symptom | None:
         preceded_by="failed_renewal",
         shown_by=distinct(gone, demoted),
         missing=missing,
-        detail=f"it waited {waited:.0f} s for the DCS"
+        detail=f"it logged the demotion {waited:.0f} s after its HA cycle began"
         if waited > DETECTION_DELAY
         else "",
     )

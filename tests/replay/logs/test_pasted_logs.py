@@ -51,7 +51,7 @@ EXCERPTS = {
     "renewal fails": (
         f"0-20 {LEADS}\n30 Lock owner: ash; I am ash\n39 {LOST_KEY.format(39)}",
         "lease_not_renewed probable",
-        "waited 9 s",
+        "demotion 9 s after",
     ),
     "key vanishes": (
         f"0-20 {LEADS}\n22 demoting self because I do not have the lock and I was a leader",
