@@ -5,10 +5,14 @@ earlier, because its replication stream ends or the leader's heartbeats stop. A
 suspicion starts with the first such symptom. It ends when no symptom remains, or with
 the leader's term.
 
+A restored stream does not show that the leader has recovered, because a leader that
+loses the DCS restarts PostgreSQL as a standby. The DCS must also show that it still leads.
+
 A stream also ends when the standby itself is stopped, and a new clone may need several
 attempts to connect. Neither is a symptom of the leader.
 """
 
+from regnal.actors.shared.last_dcs_state import ACTIVE_LEADER_ROLES
 from regnal.events.cloudevents import EventDraft, Reporter
 from regnal.events.leadership import LeaderRecovered, LeaderSuspected
 from regnal.events.tracing import term_trace
@@ -18,8 +22,8 @@ from regnal.events.translator_state import (
     TranslatorState,
     configured_ttl,
 )
-from regnal.messages.base import Instant, MemberName, Message, Seconds
-from regnal.messages.cluster import ClusterView
+from regnal.messages.base import LSN, Instant, MemberName, Message, Seconds
+from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.envelope import Envelope
 from regnal.messages.operations import FollowLeader, Phase, PhaseChanged
 from regnal.messages.postgres import PostgresObserved, ReplicationEnded
@@ -72,16 +76,15 @@ def suspicion_events(
             since = now if last_beat_at is None else last_beat_at
             return _add(memory, envelope, leader, "heartbeat_timeout", since)
         case LeaderHeardAgain(leader=leader):
-            return _remove(memory, leader, _HEARTBEAT_SYMPTOMS, now)
+            return _conclude(_remove(memory, leader, _HEARTBEAT_SYMPTOMS), now)
         case PostgresObserved(status=status) if status.replication_state == "streaming":
             if memory.stream == "awaited":
                 memory = memory.model_copy(update={"stream": "established"})
             # A stream that has not ended yet says nothing about a reported exit.
-            if "replication_ended" not in _symptoms(memory):
-                return memory, []
-            return _remove(
-                memory, _upstream(memory, reporter.member), _STREAM_SYMPTOMS, now
-            )
+            if "replication_ended" in _symptoms(memory):
+                source = _upstream(memory, reporter.member)
+                memory = _remove(memory, source, _STREAM_SYMPTOMS, resumed_at=now)
+            return _conclude(memory, now)
         case PostgresObserved() if "postgres_exited" in _symptoms(memory):
             source = _upstream(memory, reporter.member)
             return _add(memory, envelope, source, "replication_ended", now)
@@ -92,25 +95,53 @@ def suspicion_events(
 def check_suspicion(
     memory: TranslatorState, view: ClusterView, now: Instant
 ) -> TranslatorState:
-    """Record whether a new snapshot shows that the leader kept running after the first
-    symptom, as it does if only this standby is disconnected.
+    """Record what a new snapshot shows of the leader after the first symptom: whether it
+    wrote to the DCS, and whether it kept running, as it does if only this standby is
+    disconnected.
     """
     term, before = memory.current_term, memory.facts.cluster
     if term is None or term.suspicion is None or before is None:
         return memory
-    leader, age = before.leader_member, now - term.suspicion.since
-    if leader is None or not leader.is_running:
-        return memory
-    published = view.member(term.leader)
-    has_written = (
-        published is not None
-        and published.is_running
-        and published.position > leader.position
+    suspicion, age = term.suspicion, now - term.suspicion.since
+    old, new = before.leader_member, view.member(term.leader)
+    # Just after a DCS outage, a change can be a request that was sent before it.
+    is_recent = memory.dcs_since is not None and now - memory.dcs_since > DCS_DELAY
+    if is_recent and _status(new) != _status(old):
+        suspicion = suspicion.model_copy(update={"has_published": True})
+    if old is not None and old.is_running:
+        has_written = (
+            new is not None and _is_leading(new) and new.position > old.position
+        )
+        has_renewed = age > configured_ttl(before.config) + DCS_DELAY
+        if has_renewed or (has_written and age > DCS_DELAY):
+            suspicion = suspicion.model_copy(update={"is_outlived": True})
+    return _with(memory, term, suspicion)
+
+
+def _status(member: MemberView | None) -> tuple[str, str, LSN] | None:
+    return None if member is None else (member.state, member.role, member.position)
+
+
+def _is_leading(member: MemberView | None) -> bool:
+    return (
+        member is not None and member.is_running and member.role in ACTIVE_LEADER_ROLES
     )
-    has_renewed = age > configured_ttl(before.config) + DCS_DELAY
-    if not has_renewed and not (has_written and age > DCS_DELAY):
-        return memory
-    return _with(memory, term, term.suspicion.model_copy(update={"is_outlived": True}))
+
+
+def _is_confirmed(memory: TranslatorState, suspicion: Suspicion, now: Instant) -> bool:
+    """Return True if the DCS shows that the leader has led after the first symptom.
+
+    The member key of a leader that lost the DCS is outdated. It therefore counts only if
+    the leader has changed it, or has renewed its lease.
+    """
+    cluster = memory.facts.cluster
+    if cluster is None or memory.dcs_since is None:
+        return False
+    watched_for = now - max(suspicion.since, memory.dcs_since)
+    has_renewed = watched_for > configured_ttl(cluster.config) + DCS_DELAY
+    return _is_leading(cluster.leader_member) and (
+        suspicion.has_published or has_renewed
+    )
 
 
 def _symptoms(memory: TranslatorState) -> tuple[str, ...]:
@@ -143,7 +174,7 @@ def _add(
     if term is None or cluster is None or term.leader != member:
         return memory, []
     known = term.suspicion
-    if known is not None:
+    if known is not None and (known.symptoms or since <= (known.resumed_at or since)):
         symptoms = tuple(dict.fromkeys((*known.symptoms, symptom)))
         return _with(memory, term, known.model_copy(update={"symptoms": symptoms})), []
     request = cluster.failover
@@ -156,7 +187,13 @@ def _add(
         if term.stopping_at is None:
             term = term.model_copy(update={"stopping_at": since})
         return _with(memory, term, None), []
-    suspicion = Suspicion(since=since, first_symptom=symptom, symptoms=(symptom,))
+    suspicion = Suspicion(
+        since=since,
+        first_symptom=symptom,
+        symptoms=(symptom,),
+        # After an unconfirmed recovery, either symptom can be the start of the outage.
+        is_outlived=known is not None,
+    )
     event = LeaderSuspected(leader=term.leader, revision=term.revision, symptom=symptom)
     draft = EventDraft(event, None, term_trace(term.revision))
     return _with(memory, term, suspicion), [draft]
@@ -166,16 +203,30 @@ def _remove(
     memory: TranslatorState,
     member: MemberName | None,
     ended: tuple[str, ...],
-    now: Instant,
-) -> tuple[TranslatorState, list[EventDraft]]:
+    resumed_at: Instant | None = None,
+) -> TranslatorState:
     """End symptoms because of contact with `member`, if that is the suspected leader."""
     term = memory.current_term
     if term is None or term.suspicion is None or term.leader != member:
+        return memory
+    known = term.suspicion
+    changes = {
+        "symptoms": tuple(one for one in known.symptoms if one not in ended),
+        "resumed_at": resumed_at or known.resumed_at,
+    }
+    return _with(memory, term, known.model_copy(update=changes))
+
+
+def _conclude(
+    memory: TranslatorState, now: Instant
+) -> tuple[TranslatorState, list[EventDraft]]:
+    """End the suspicion if the leader has recovered."""
+    term = memory.current_term
+    if term is None or term.suspicion is None or term.suspicion.symptoms:
         return memory, []
-    symptoms = tuple(one for one in term.suspicion.symptoms if one not in ended)
-    if symptoms:
-        remaining = term.suspicion.model_copy(update={"symptoms": symptoms})
-        return _with(memory, term, remaining), []
+    was_interrupted = term.suspicion.resumed_at is not None
+    if was_interrupted and not _is_confirmed(memory, term.suspicion, now):
+        return memory, []
     event = LeaderRecovered(
         leader=term.leader,
         revision=term.revision,

@@ -167,8 +167,10 @@ def _draft_events(
         case dcs_changes.MemberLeft(member=member):
             return memory, [EventDraft(MemberLeft(member=member))]
         case dcs_changes.StoreLost(error=error):
+            memory = memory.model_copy(update={"dcs_since": None})
             return memory, [EventDraft(StoreLost(error=error))]
         case dcs_changes.StoreBack(away_for=outage):
+            memory = memory.model_copy(update={"dcs_since": envelope.at})
             return memory, [EventDraft(StoreBack(away_seconds=outage))]
         case daemon.DaemonStarted(incarnation=incarnation, versions=versions):
             version = dict(versions).get("regnal", "")

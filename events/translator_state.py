@@ -54,9 +54,15 @@ class Suspicion(_StoredModel):
     """The symptoms that persist."""
 
     is_outlived: bool = False
-    """True if the leader kept running after `since`, which is therefore not the start
-    of an outage.
+    """True if `since` cannot be taken as the start of an outage: the leader kept running
+    after it, or might have stopped accepting writes before it.
     """
+
+    resumed_at: Instant | None = None
+    """Time at which an interrupted stream was restored, or None if none was."""
+
+    has_published: bool = False
+    """True if the leader has changed its member key since `since`."""
 
 
 class PendingHandover(_StoredModel):
@@ -174,6 +180,9 @@ class TranslatorState(_StoredModel):
     is_seen: bool = False
     """True if a cluster snapshot has been received since the daemon started."""
 
+    dcs_since: Instant | None = 0.0
+    """Time at which the last DCS outage ended, 0 if there was none, or None during one."""
+
     config: JsonText | None = None
     """The last reported dynamic configuration, or None if there was none."""
 
@@ -231,7 +240,7 @@ class TranslatorState(_StoredModel):
         }
         reset = {"promotion": None, "changes": (), "is_seen": False, "handover": None}
         reset |= {"hold": None}
-        return self.model_copy(update=reset | terms)
+        return self.model_copy(update={**reset, **terms, "dcs_since": 0.0})
 
     def conn_url_of(self, member: MemberName) -> str | None:
         cluster = self.facts.cluster

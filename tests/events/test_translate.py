@@ -29,6 +29,8 @@ from regnal.messages.dcs_changes import (
     LeaderElected,
     LeaderLost,
     OwnMemberChanged,
+    StoreBack,
+    StoreLost,
 )
 from regnal.messages.envelope import Envelope, HybridTime
 from regnal.messages.incidents import (
@@ -254,6 +256,16 @@ SILENT = LeaderFellSilent(leader="pg1", revision=5, last_beat_at=100.0)
 REPLACED = (*LOST[1:], opened(), *ELECTED, NOTED, PROMOTED)
 
 
+def published(**fields: object) -> ClusterObserved:
+    """Return a snapshot of pg1's term with these fields in its member key."""
+    members = (PG1.members[0].model_copy(update={"role": "primary", **fields}),)
+    members += PG1.members[1:]
+    return ClusterObserved(view=PG1.model_copy(update={"members": members}))
+
+
+LEADING, WROTE = published(), published(xlog_location=2**40)
+
+
 @pytest.mark.parametrize(
     ("message", "symptom", "outage"),
     [(STREAM_ENDED, "replication_ended", 7.0), (SILENT, "heartbeat_timeout", 9.0)],
@@ -278,7 +290,7 @@ def test_a_stop_notice_counts_only_for_the_current_sync_key(
 
 
 def test_a_suspicion_ends_with_its_last_symptom() -> None:
-    symptoms = (LED, STREAM_ENDED, SILENT, STREAMING)
+    symptoms = (LED, STREAM_ENDED, SILENT, WROTE, STREAMING)
     assert names(translate_all(*symptoms)) == ["leader.suspected"]
     events = translate_all(*symptoms, LeaderHeardAgain(leader="pg1"), *REPLACED)
     assert names(events)[:2] == ["leader.suspected", "leader.recovered"]
@@ -304,13 +316,54 @@ def test_a_reported_exit_is_over_only_with_a_new_stream() -> None:
         status=STREAMING.status.model_copy(update={"receiver": None})
     )
     for end in (STREAM_ENDED, idle):
-        assert names(translate_all(*exited, end, STREAMING))[-1] == "leader.recovered"
+        events = translate_all(*exited, end, WROTE, STREAMING)
+        assert names(events)[-1] == "leader.recovered"
+
+
+DCS_LOST, DCS_BACK = StoreLost(error="timed out"), StoreBack(away_for=20.0)
+
+
+@pytest.mark.parametrize(
+    "meanwhile",
+    [
+        [STREAMING] * 5,
+        [published(role="replica", xlog_location=2**40), STREAMING],
+        [DCS_LOST, *[STREAMING] * 15],
+        [DCS_LOST, DCS_BACK, published(state="stopping"), LEADING, STREAMING],
+    ],
+    ids=["leader cut off", "demotion published", "DCS down", "delayed requests"],
+)
+def test_a_stream_from_a_demoted_leader_is_no_recovery(
+    meanwhile: list[Message],
+) -> None:
+    events = translate_all(LEADING, STREAM_ENDED, STREAMING, *meanwhile, *REPLACED)
+    assert "leader.recovered" not in names(events)
+    assert events[-1].data["outage_seconds"] == 8.0 + len(meanwhile)
+
+
+@pytest.mark.parametrize(
+    "meanwhile", [[WROTE], [STREAMING] * 40], ids=["member key", "lease"]
+)
+def test_the_dcs_confirms_a_recovery(meanwhile: list[Message]) -> None:
+    events = translate_all(LEADING, STREAM_ENDED, STREAMING, *meanwhile, STREAMING)
+    assert names(events) == ["leader.suspected", "leader.recovered"]
+
+
+def test_a_lease_that_cannot_be_seen_confirms_nothing() -> None:
+    meanwhile = (DCS_LOST, *[STREAMING] * 40, DCS_BACK, STREAMING)
+    events = translate_all(LEADING, STREAM_ENDED, *meanwhile, *REPLACED)
+    assert "leader.recovered" not in names(events)
+    assert events[-1].data["outage_seconds"] is None
+
+
+def test_a_second_loss_of_contact_is_published_but_dates_no_outage() -> None:
+    events = translate_all(LED, STREAM_ENDED, STREAMING, STREAM_ENDED, *REPLACED)
+    assert names(events)[:2] == ["leader.suspected"] * 2
+    assert events[-1].data["outage_seconds"] is None
 
 
 def test_the_outage_is_unknown_if_the_leader_outlived_the_symptom() -> None:
-    members = tuple(m.model_copy(update={"xlog_location": 2**40}) for m in PG1.members)
-    wrote = ClusterObserved(view=PG1.model_copy(update={"members": members}))
-    for meanwhile in ([*[LED] * 4, wrote], [LED] * 40):
+    for meanwhile in ([*[LED] * 4, WROTE], [LED] * 40):
         events = translate_all(LED, STREAM_ENDED, *meanwhile, *REPLACED)
         assert events[-1].data["outage_seconds"] is None
 
