@@ -5,8 +5,8 @@ the DCS does not list a stopped member as leader, and records its final LSN in t
 key. The same state results if it withdraws a handover that the successor has not used.
 
 A standby that is behind that LSN waits up to `ttl` for the old leader to return before it
-competes for the lease. If no other member has run in the meantime, the old leader resumes
-as a primary.
+competes for the lease. A synchronous standby waits only while that leader's daemon responds.
+If no other member has run in the meantime, the old leader resumes as a primary.
 
 After a crash, the final LSN is unknown. The leader then lets the lease expire, unless early
 takeover is configured.
@@ -14,7 +14,7 @@ takeover is configured.
 
 from regnal.actors.election.lease import acquire_lease_command
 from regnal.actors.election.probe import probe_all_command
-from regnal.actors.election.race import stay_out
+from regnal.actors.election.race import REEVALUATION_INTERVAL, stay_out
 from regnal.actors.election.ranking import may_enter_election
 from regnal.actors.election.state import Election
 from regnal.actors.election.switchover import withdraw_hand_over_command
@@ -143,6 +143,10 @@ def wait_for_a_leader_that_may_return(
 
     Its host may only be rebooting. A member that has all the WAL, or that a manual
     request names, does not wait.
+
+    A synchronous standby waits only while the leader's daemon responds, as it does after a
+    failed switchover. Otherwise the leader is treated as lost: the votes of the election
+    protect every commit that waited for a standby (SYNC-20).
     """
     settings, cluster = state.settings, state.cluster
     if settings is None or cluster is None or not may_enter_election(state, now):
@@ -158,6 +162,10 @@ def wait_for_a_leader_that_may_return(
         return None
     if state.is_requested_candidate:
         return None
+    if state.is_synchronous_behind_stopped_leader:
+        if not state.peers_are_fresh(now) or not state.stopped_leader_responded:
+            return None
+        until = min(until, now + REEVALUATION_INTERVAL)
     reason = because(
         "LEADER_MAY_RETURN", leader=status.left_by, member=state.member, lag=lag
     )

@@ -174,9 +174,9 @@ def leave_a_lease_without_the_last_record(
     """Release a handed-over lease if this member did not receive all of the old
     leader's WAL.
 
-    The switchover has then failed. An election follows, which waits for the old leader
-    to return (SYNC-20). No election follows during a pause, so the lease is then released
-    only in synchronous mode, where no acknowledged commit may be lost.
+    The switchover has then failed. An election follows, which may wait for the old
+    leader to return (SYNC-20). No election follows during a pause, so the lease is then
+    released only in synchronous mode, where no acknowledged commit may be lost.
     """
     is_due = is_about_to_promote(state, now) or (
         state.is_synchronous and is_about_to_promote_in_pause(state, now)

@@ -426,19 +426,50 @@ class Election(Facts):
         """Return the time until which the members' status responses are valid.
 
         A member that reported being a primary may have stopped since the key became
-        free, so it is queried again at increasing intervals. A leader that responded as
-        a standby is also queried again, because it may have been promoted since and
+        free, so it is queried again at increasing intervals. So is a stopped leader that
+        this member waits for, whose daemon may be about to exit. A leader that responded
+        as a standby is also queried again, because it may have been promoted since and
         lost the key unknowingly.
         """
         asked_at, gone_at = self.race.peers_at, self.race.leader_gone_at
         if gone_at is not None and asked_at < gone_at and self._leader_was_a_standby:
             return gone_at
-        if gone_at is None or running_primary(self.race.peers, self.member) is None:
+        if gone_at is None or not self._awaits_the_end_of_a_leader:
             return asked_at + PROBE_VALIDITY
         if asked_at < gone_at:
             return gone_at
         validity = max(PRIMARY_PROBE_VALIDITY, asked_at - gone_at)
         return asked_at + min(validity, PROBE_VALIDITY)
+
+    @property
+    def _awaits_the_end_of_a_leader(self) -> bool:
+        """Return True if the last probe found a former leader that delays the election."""
+        if running_primary(self.race.peers, self.member) is not None:
+            return True
+        return (
+            self.is_synchronous_behind_stopped_leader and self.stopped_leader_responded
+        )
+
+    @property
+    def is_synchronous_behind_stopped_leader(self) -> bool:
+        """Return True if this member is a synchronous standby of a leader that shut down
+        cleanly, and lacks that leader's last WAL.
+        """
+        if self.cluster is None or not self.is_synchronous:
+            return False
+        sync, status = self.cluster.sync, self.cluster.status
+        if sync is None or status is None or status.left_by is None:
+            return False
+        is_listed = sync.leader == status.left_by and sync.lists(self.member)
+        return is_listed and self.position < status.optime
+
+    @property
+    def stopped_leader_responded(self) -> bool:
+        """Return True if the leader that shut down cleanly responded to the last probe."""
+        status = self.cluster.status if self.cluster else None
+        return status is not None and any(
+            peer.name == status.left_by and peer.answered for peer in self.race.peers
+        )
 
     @property
     def _leader_was_a_standby(self) -> bool:

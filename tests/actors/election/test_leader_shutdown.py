@@ -25,6 +25,7 @@ from regnal.actors.election.leader_shutdown import (
 from regnal.actors.election.leader_shutdown import (
     withdraw_the_hand_over_before_exiting as withdraw,
 )
+from regnal.actors.election.state import Election
 from regnal.messages.candidacy import CandidacyJudged
 from regnal.messages.cluster import LeaderStatus
 from regnal.messages.daemon import ShutdownCompleted
@@ -82,6 +83,18 @@ CRASHED = replace(
 RELEASE = ReleaseLeader(member="pg1", last_lsn=1100, may_return=True, deadline=NOW + 10)
 LACKING = with_cluster(RACER, status=LeaderStatus(optime=901, left_by="pg2"))
 """pg2 shut down cleanly at LSN 901 a second ago; this member has WAL up to 900."""
+
+SYNCHRONOUS = with_cluster(
+    with_settings(LACKING, synchronous_mode="on"), sync=sync("pg2", "pg1")
+)
+"""The same, but this member is the synchronous standby of pg2."""
+
+
+def probed(state: Election, *, responded: bool, at: float = NOW) -> Election:
+    """Return the state after a probe of the stopped leader pg2."""
+    peers = (PeerStatus(name="pg2", answered=responded),)
+    return replace(state, race=replace(state.race, peers=peers, peers_at=at))
+
 
 RETURNED = replace(
     with_cluster(
@@ -174,6 +187,19 @@ FIRING_CASES = {
     "P-ELEC-02: a standby that lacks WAL waits": RuleCase(
         wait, LACKING, (CandidacyJudged,)
     ),
+    "SYNC-20: a synchronous standby waits for a leader whose daemon responds": RuleCase(
+        wait, probed(SYNCHRONOUS, responded=True), (CandidacyJudged,)
+    ),
+    "SYNC-20: a standby that sync does not list waits in any case": RuleCase(
+        wait,
+        probed(with_cluster(SYNCHRONOUS, sync=sync("pg2", "pg3")), responded=False),
+        (CandidacyJudged,),
+    ),
+    "SYNC-20: so does the synchronous standby of an earlier leader": RuleCase(
+        wait,
+        probed(with_cluster(SYNCHRONOUS, sync=sync("pg3", "pg1")), responded=False),
+        (CandidacyJudged,),
+    ),
 }
 NON_FIRING_CASES = {
     "ELEC-16: the successor still has time": RuleCase(withdraw, HANDED_OVER),
@@ -210,6 +236,9 @@ NON_FIRING_CASES = {
     ),
     "a standby with all WAL does not wait": RuleCase(
         wait, with_cluster(RACER, status=LeaderStatus(optime=900, left_by="pg2"))
+    ),
+    "SYNC-20: a synchronous standby does not wait for a daemon that is gone": RuleCase(
+        wait, probed(SYNCHRONOUS, responded=False)
     ),
     "it did not end cleanly": RuleCase(
         wait, with_cluster(RACER, status=LeaderStatus(optime=901))
@@ -260,6 +289,15 @@ def test_waiting_standby_takes_over_when_lease_would_have_expired() -> None:
     assert waiting.race.may_try_at == end
     fresh = replace(waiting, race=replace(waiting.race, peers_at=end))
     assert any(isinstance(m, AcquireLeader) for m in decide(fresh, at=end).emitted)
+
+
+def test_synchronous_standby_queries_the_stopped_leader_again() -> None:
+    """SYNC-20: its daemon may have exited since it responded."""
+    gone_at = SYNCHRONOUS.race.leader_gone_at
+    assert gone_at is not None
+    step = decide(probed(SYNCHRONOUS, responded=True, at=gone_at - 0.1))
+    assert any(isinstance(one, ProbePeers) for one in step.emitted)
+    assert not any(isinstance(one, AcquireLeader) for one in step.emitted)
 
 
 @pytest.mark.parametrize(("latency", "timeout"), [(0.0, 1.0), (0.75, 3.0)])

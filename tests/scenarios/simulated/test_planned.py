@@ -213,6 +213,33 @@ def test_standby_waits_for_stopped_leader_with_unreplicated_rows(
         run_until(world, lambda: world.primaries == {standby}, 15, "the lease's time")
 
 
+@pytest.mark.extended
+@pytest.mark.parametrize("mode", ["on", "quorum"])
+def test_synchronous_standby_replaces_a_leader_whose_wal_senders_exited_first(
+    mode: str,
+) -> None:
+    """SYNC-20: all of the leader's processes receive SIGTERM, so that no standby gets the
+    shutdown checkpoint.
+    """
+    world = running(synchronous_mode=mode)
+    leader = primary_of(world)
+    world.shut_down(leader)
+    server = world.postgres[leader]
+    run_until(world, lambda: server.stopping, 5, "the shutdown")
+    for standby in others(world, leader):
+        world.postgres[standby].streaming = False
+        world.partition(leader, standby)
+    run_until(world, lambda: not server.running, 10, "the exit")
+    world.heal()
+    wait_for_another_primary(world, leader, within=5)
+    successor = primary_of(world)
+    assert "acquire_as_the_best_candidate" in rules_of(world, successor)
+    world.check_nothing_is_lost(successor)
+    world.start(leader)
+    world.run(30)
+    assert_stable(world)
+
+
 def test_a_standby_that_is_shut_down_leaves_the_lease_alone() -> None:
     """Covers requirement ELEC-16."""
     world = running()

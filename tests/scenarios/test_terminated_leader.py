@@ -1,0 +1,60 @@
+"""A leader whose WAL senders exit before its shutdown checkpoint, as at a host shutdown."""
+
+import contextlib
+
+import psutil
+import pytest
+
+from regnal.demo.cluster import Amend
+from tests.scenarios.test_takeover import (
+    let_standbys_take_over,
+    wait_until_takeover_is_possible,
+)
+from tests.servers.etcd import needs_etcd
+from tests.servers.members import (
+    ScenarioCluster,
+    journal_messages,
+    last_record,
+    postmaster_pid,
+    synchronous_standbys,
+)
+
+pytestmark = [pytest.mark.server, pytest.mark.slow, needs_etcd]
+
+
+@pytest.fixture(scope="module")
+def dcs_name() -> str:
+    return "etcd3"
+
+
+@pytest.fixture(scope="module")
+def synchronous() -> bool:
+    return True
+
+
+@pytest.fixture(scope="module")
+def modify() -> Amend:
+    return let_standbys_take_over
+
+
+def test_synchronous_standby_does_not_wait_for_a_terminated_leader(
+    cluster: ScenarioCluster,
+) -> None:
+    """SYNC-20: it is promoted while the former leader's member key still exists."""
+    leader = cluster.leader()
+    cluster.wait("two voters", lambda: len(synchronous_standbys(cluster)) == 2)
+    wait_until_takeover_is_possible(cluster, leader, 0)
+    start_records = {member.name: last_record(member) for member in cluster.members}
+    postmaster = psutil.Process(postmaster_pid(leader))
+    for process in (postmaster, *postmaster.children()):
+        with contextlib.suppress(psutil.NoSuchProcess):
+            process.terminate()
+    assert cluster.cluster.stop_daemon(leader) == 0
+
+    successor = cluster.wait_for_another_leader(leader)
+    members = cluster.cluster.get(successor, "cluster")["members"]
+    assert leader.name in [member["name"] for member in members]
+    assert journal_messages(successor, "peers_probed", start_records[successor.name])
+    cluster.cluster.start(leader)
+    cluster.wait_until_healthy()
+    assert cluster.writer.missing_rows() == []
