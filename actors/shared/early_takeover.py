@@ -11,12 +11,15 @@ from regnal.messages.reasons import because
 
 class EarlyTakeoverStatus(NamedTuple):
     after: Seconds | None
-    """Seconds without a heartbeat before a takeover, or None if the lease must expire
-    first.
+    """Seconds without a heartbeat before a takeover, or None if the lease may have to
+    expire first.
     """
 
     blocker: str = ""
-    """The reason why an early takeover is impossible, or an empty string if it is possible."""
+    """The reason why an early takeover is impossible or overdue, or an empty string."""
+
+    is_overdue: bool = False
+    """True if a takeover is due and has not happened. It may still precede lease expiry."""
 
 
 def early_takeover_status(view: ClusterView) -> EarlyTakeoverStatus:
@@ -30,7 +33,9 @@ def early_takeover_status(view: ClusterView) -> EarlyTakeoverStatus:
         for member in view.members:
             if sync.lists(member.name) and _misses_heartbeats(member, view.leader.name):
                 return EarlyTakeoverStatus(
-                    None, "the heartbeats have timed out, but no standby has taken over"
+                    None,
+                    "the heartbeats have timed out, but no standby has taken over",
+                    is_overdue=True,
                 )
         return EarlyTakeoverStatus(sync.takeover_after)
     if leader is None:

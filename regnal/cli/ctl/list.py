@@ -235,6 +235,16 @@ def _print_slots_at_risk(cluster: ClusterView) -> None:
             )
 
 
+def _takeover_time(cluster: ClusterView) -> str:
+    """Describe when the standbys would replace the leader."""
+    status = early_takeover_status(cluster)
+    if status.after:
+        return f"after the leader is unresponsive for {status.after:g} s"
+    if status.is_overdue:
+        return f"overdue, and may have to wait for the lease: {status.blocker}"
+    return f"not before the lease expires: {status.blocker}"
+
+
 def _print_footer(cluster: ClusterView, write_blocker: str | None) -> None:
     for member in cluster.members:
         problem = member_problem(cluster, member)
@@ -248,13 +258,7 @@ def _print_footer(cluster: ClusterView, write_blocker: str | None) -> None:
             "table may be out of date."
         )
     elif settings.is_early_takeover_enabled and cluster.leader is not None:
-        after, blocker = early_takeover_status(cluster)
-        when = (
-            f"after the leader is unresponsive for {after:g} s"
-            if after
-            else f"not before the lease expires: {blocker}"
-        )
-        click.echo(f" Takeover: {when}")
+        click.echo(f" Takeover: {_takeover_time(cluster)}")
     if settings.paused:
         click.echo(" Maintenance mode: on")
     planned = cluster.failover

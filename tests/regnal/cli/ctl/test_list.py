@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 
+from regnal.messages.reasons import because
 from tests.regnal.cli.ctl.runs import Ctl, dcs_with
 from tests.servers.memory_dcs import MemoryDCS
 
@@ -196,6 +197,25 @@ def test_takeover_status_is_shown_below_the_table(
     assert ctl("list").stdout == f"{before} Takeover: {expected_text}\n"
     leader = json.loads(ctl("list", "-f", "json").stdout)[0]
     assert {name: leader[name] for name in leader if "akeover" in name} == row
+
+
+def test_overdue_takeover_is_not_ruled_out(tmp_path: Path) -> None:
+    """TAKE-10: a standby that is slow to stop its WAL receiver can still take over."""
+    keys = keys_of("quorum")
+    sync = json.loads(keys["sync"])
+    standby = sync["sync_standby"].split(",")[0]
+    silent = because("LEADER_SILENT", member=standby, leader=keys["leader"])
+    for key, added in (
+        ("config", {"takeover_after": 2}),
+        ("sync", {"takeover_after": 2}),
+        (f"members/{standby}", {"hlc": "x", "trouble": str(silent)}),
+    ):
+        keys[key] = json.dumps({**json.loads(keys[key]), **added})
+
+    output = Ctl(tmp_path, MemoryDCS(keys))("list").stdout
+
+    assert " Takeover: overdue, and may have to wait for the lease: " in output
+    assert "not before" not in output
 
 
 def test_site_column_precedes_the_member_column(tmp_path: Path) -> None:
