@@ -5,7 +5,7 @@ promotion.
 from regnal.actors.election.lease import release_lease_command
 from regnal.actors.election.pause import is_about_to_promote_in_pause
 from regnal.actors.election.ranking import has_acknowledged_commits, votes_needed
-from regnal.actors.election.state import PROMOTION_RESERVE, Election
+from regnal.actors.election.state import POLL_INTERVAL, PROMOTION_RESERVE, Election
 from regnal.actors.election.substates import AwaitedRecord, RaceState
 from regnal.actors.election.switchover import clear_failover_command
 from regnal.actors.rule_list import RuleResult, known_as, logged_as
@@ -83,6 +83,31 @@ def wait_for_the_first_standbys(
     if deadline is None or now >= deadline or not is_about_to_promote(state, now):
         return None
     return RuleResult(state)
+
+
+@logged_as("waiting for PostgreSQL to respond before the promotion")
+def wait_for_postgres_before_the_claim(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Poll PostgreSQL before the claim of `sync` if the choice of first standbys timed out.
+
+    The server may hang. After the claim, the former leader could not take the lease back,
+    and no other member would be eligible (TAKE-14). A failed poll prevents the promotion.
+    """
+    timed_out_at = state.takeover.first_standbys_by
+    if timed_out_at is None or not is_about_to_promote(state, now):
+        return None
+    if state.race.claiming_sync or state.race.sync_is_claimed:
+        return None
+    assert state.settings is not None
+    if state.observed_at >= timed_out_at:
+        return None
+    if now >= timed_out_at + state.settings.retry_timeout:
+        return None
+    if state.race.poll_at is not None:
+        return RuleResult(state)
+    race = replace(state.race, poll_at=now + POLL_INTERVAL)
+    return RuleResult(replace(state, race=race), emitted=(ObservePostgres(),))
 
 
 def claim_the_sync_key(state: Election, now: Instant) -> RuleResult[Election] | None:

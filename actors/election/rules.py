@@ -230,6 +230,7 @@ PROMOTION_RULES: tuple[Rule[Election], ...] = (
     promotion.wait_for_the_last_record,
     promotion.leave_a_lease_without_the_last_record,
     promotion.wait_for_the_first_standbys,
+    promotion.wait_for_postgres_before_the_claim,
     promotion.claim_the_sync_key,
     pause.promote_the_candidate_in_pause,
     fencing.wait_for_fencing_before_the_promotion,

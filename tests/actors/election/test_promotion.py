@@ -88,6 +88,13 @@ TRANSFERRED = with_postgres(
 last WAL records.
 """
 
+NO_FIRST_STANDBYS = replace(
+    SYNC_CHOSEN,
+    observed_at=NOW - 0.5,
+    takeover=replace(SYNC_CHOSEN.takeover, first_standbys_by=NOW),
+)
+"""The choice of first standbys has timed out, and PostgreSQL was not observed meanwhile."""
+
 FAILED_PROMOTION = replace(
     CHOSEN, failed=replace(CHOSEN.failed, intent="become_primary", reason=FAILED)
 )
@@ -126,6 +133,14 @@ FIRING_CASES = {
     ),
     "invariant 4: a write from an earlier term may not be visible yet": RuleCase(
         rules.claim_the_sync_key, SYNC_SEEN, (WriteSync,)
+    ),
+    "TAKE-14: the server may hang": RuleCase(
+        rules.wait_for_postgres_before_the_claim, NO_FIRST_STANDBYS, (ObservePostgres,)
+    ),
+    "TAKE-14: the server has responded since the timeout": RuleCase(
+        rules.claim_the_sync_key,
+        replace(NO_FIRST_STANDBYS, observed_at=NOW),
+        (WriteSync,),
     ),
     "SYNC-02: and waited for": RuleCase(
         rules.claim_the_sync_key,
@@ -244,6 +259,13 @@ NON_FIRING_CASES = {
     ),
     "SYNC-02: this member owns the sync key": RuleCase(
         rules.claim_the_sync_key, SYNC_CLAIMED
+    ),
+    "TAKE-14: a takeover has claimed the key already": RuleCase(
+        rules.wait_for_postgres_before_the_claim,
+        replace(NO_FIRST_STANDBYS, race=SYNC_CLAIMED.race),
+    ),
+    "TAKE-14: PostgreSQL has not been observed for retry_timeout": RuleCase(
+        rules.wait_for_postgres_before_the_claim, NO_FIRST_STANDBYS, at=NOW + 10
     ),
     "SYNC-02: this member is not the leader": RuleCase(
         rules.claim_the_sync_key,

@@ -139,6 +139,9 @@ PRECEDENCES = (
         wait_for_the_first_standbys=(
             "No standby could replace a leader that fails right after its promotion."
         ),
+        wait_for_postgres_before_the_claim=(
+            "A member whose server hangs would make all others ineligible."
+        ),
     ),
     *before(
         (

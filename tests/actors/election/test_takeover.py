@@ -334,6 +334,7 @@ def test_first_standbys_that_come_too_late_are_not_named() -> None:
     """The synchronous standby manager has stopped waiting for those standbys by the
     time that the `sync` key is written again.
     """
-    step = decide(PREPARING, FirstStandbysChosen(first=FIRST), at=NOW + 1)
+    observed = replace(PREPARING, observed_at=NOW + 1)
+    step = decide(observed, FirstStandbysChosen(first=FIRST), at=NOW + 1)
     (claim,) = (one for one in step.emitted if isinstance(one, WriteSync))
     assert claim.first_standbys is None

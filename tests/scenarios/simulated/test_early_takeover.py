@@ -225,6 +225,28 @@ def test_switchover_is_not_reverted_because_the_dcs_is_slow(latency: float) -> N
 
 
 @pytest.mark.extended
+def test_lease_is_taken_back_from_a_successor_whose_postgres_hangs() -> None:
+    """TAKE-14: the server hangs while its daemon waits for the first standbys."""
+    world = running(**SETTINGS)
+    leader = primary_of(world)
+    first_standby, candidate = others(world, leader)
+    world.partition(candidate, first_standby)
+    clear_recorded_steps(world)
+    world.request_switchover(leader, candidate)
+    run_until(
+        world,
+        lambda: "want_fencing_before_the_promotion" in rules_of(world, candidate),
+        10,
+        "the acquisition",
+    )
+    world.run(0.3)
+    world.postgres[candidate].frozen = True
+    run_until(world, lambda: world.primaries == {leader}, 10, "the former leader")
+    assert "claim_the_sync_key" not in rules_of(world, candidate)
+    world.check_nothing_is_lost(leader)
+
+
+@pytest.mark.extended
 @pytest.mark.parametrize("end", ["leader returns", "voter returns", "lease expires"])
 def test_standby_publishes_that_it_waits_for_an_unresponsive_leader(end: str) -> None:
     world = running(**SETTINGS)
