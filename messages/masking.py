@@ -9,6 +9,7 @@ import hashlib
 import json
 import re
 from collections.abc import Callable
+from functools import lru_cache
 from typing import Any
 
 from regnal.messages.secret_patterns import (
@@ -48,6 +49,10 @@ _EXISTING_MASK = re.compile(r"'?\*\*\*(?:[0-9a-f]{8})?'?")
 """Pattern for an existing mask, which must not be masked again."""
 
 _MAXIMUM_PASSES = 8
+
+CACHED_TEXTS = 256
+LONGEST_CACHED_TEXT = 2048
+"""Limits of the cache of masked texts, which therefore holds at most about 1 MB."""
 
 Masking = Callable[[str], str]
 """A function that returns the replacement text for a secret."""
@@ -149,6 +154,8 @@ class SecretMask:
 
     def __init__(self, key: bytes) -> None:
         self._key = key
+        # Most texts recur in every snapshot of the DCS, and masking is slow.
+        self._mask_cached = lru_cache(CACHED_TEXTS)(self._mask_uncached)
 
     def may_be_needed(self, content: bytes) -> bool:
         """Return False if a quick check proves that `content` contains no secret."""
@@ -172,6 +179,11 @@ class SecretMask:
 
     def mask_text(self, text: str) -> str:
         """Return the text with its secrets masked. A JSON document remains valid JSON."""
+        if len(text) > LONGEST_CACHED_TEXT:
+            return self._mask_uncached(text)
+        return self._mask_cached(text)
+
+    def _mask_uncached(self, text: str) -> str:
         if not may_have_secret(text.encode(errors="replace")):
             return text
         if not _JSON_START.match(text):
