@@ -8,6 +8,7 @@ which always serves the upstream's own history, whichever file holds it.
 """
 
 import itertools
+import time
 from pathlib import Path
 from typing import Literal
 
@@ -41,6 +42,7 @@ cannot match over this length.
 
 BLOCK: Bytes = 1 << 12
 READ_SIZE: Bytes = 1 << 18
+ZEROS = bytes(READ_SIZE)
 MAX_SEARCH_DISTANCE: Bytes = 1 << 26
 """Maximum distance to search backward. The zero-filled remainder of a segment after a
 WAL switch is useless for comparison.
@@ -103,8 +105,8 @@ def _compare_available_wal(
         )
     try:
         try:
-            upstream_wal = fetch_wal(
-                operation, upstream, local_end.timeline, end, len(local_wal), timeout
+            upstream_wal = _fetch_counterpart(
+                operation, upstream, local_end.timeline, end, local_wal, timeout
             )
         except StatementFailed as error:
             if error.sqlstate != UNDEFINED_FILE:
@@ -112,8 +114,8 @@ def _compare_available_wal(
             # The upstream may have removed the earlier segment, so retry with only the
             # last one.
             local_wal = trim_to_last_segment(local_wal, end, segment_size(wal) or end)
-            upstream_wal = fetch_wal(
-                operation, upstream, local_end.timeline, end, len(local_wal), timeout
+            upstream_wal = _fetch_counterpart(
+                operation, upstream, local_end.timeline, end, local_wal, timeout
             )
     except SessionFailed as error:
         return _unanswered(error)
@@ -186,6 +188,36 @@ def _check_next_record(
     return comparison
 
 
+def _fetch_counterpart(
+    operation: OperationContext,
+    upstream: Upstream,
+    timeline: Timeline,
+    end: LSN,
+    local_wal: bytes,
+    timeout: Seconds,
+) -> bytes:
+    """Return the upstream's WAL at the position of `local_wal`, which ends at `end`.
+
+    The zeros after a WAL switch are not transferred, because they are no evidence and a
+    clean shutdown can leave a whole segment of them. Raises SessionFailed,
+    StatementFailed and Cancelled.
+    """
+    deadline = time.monotonic() + timeout
+    starts = range(0, len(local_wal), READ_SIZE)
+    blocks = (local_wal[start : start + READ_SIZE] for start in starts)
+    parts, position = [], end - len(local_wal)
+    for is_zero, run in itertools.groupby(blocks, key=lambda one: one == ZEROS):
+        length = sum(map(len, run))
+        position += length
+        remaining = max(0.001, deadline - time.monotonic())
+        parts.append(
+            bytes(length)
+            if is_zero
+            else fetch_wal(operation, upstream, timeline, position, length, remaining)
+        )
+    return b"".join(parts)
+
+
 def fetch_wal(
     operation: OperationContext,
     upstream: Upstream,
@@ -253,6 +285,6 @@ def read_before(wal: Path, timeline: Timeline, end: LSN) -> bytes:
         except FileNotFoundError:  # removed, or before the start of the timeline
             break
         parts.append(part)
-        found += len(part) - part.count(0)
+        found += 0 if part == ZEROS else len(part) - part.count(0)
         start = part_start
     return b"".join(reversed(parts)) if found else b""

@@ -20,6 +20,7 @@ from regnal.bridges.postgres.pgdata.restore_marker import (
     write_restore_marker,
 )
 from regnal.bridges.postgres.pgdata.wal import segment_name, segment_size
+from regnal.bridges.postgres.provision import record_comparison
 from regnal.messages.postgres import (
     CheckDivergence,
     CheckpointDone,
@@ -53,6 +54,7 @@ pytestmark = pytest.mark.server
 
 START_WITHOUT_UPSTREAM = StartPostgres(role="standby", upstream=None, timeout=60.0)
 PROMOTE = PromotePostgres(timeout=30.0)
+CURRENT_LSN = "SELECT (pg_current_wal_lsn() - '0/0')::bigint"
 CHECKPOINT = CheckpointPostgres(timeout=30.0)
 
 
@@ -193,6 +195,30 @@ def test_segment_with_the_local_end_of_wal_proves_divergence(
 
     assert checked.verdict == "diverged"
     assert "differ from the upstream's" in checked.explanation
+
+
+@pytest.mark.extended
+def test_records_before_a_wal_switch_are_compared_without_its_padding(
+    pair, monkeypatch
+):
+    primary, standby = pair
+    sql(primary.options, "CREATE TABLE t (a int)", "SELECT pg_switch_wal()")
+    sql(primary.options, "INSERT INTO t VALUES (1)", "SELECT pg_switch_wal()")
+    ((lsn,),) = sql(primary.options, "INSERT INTO t VALUES (2)", CURRENT_LSN)
+    standby.observe_until(lambda status: status.replayed_lsn >= lsn, "replayed")
+    fetch_wal, lengths = record_comparison.fetch_wal, []
+
+    def record_length(*arguments):
+        lengths.append(arguments[4])
+        return fetch_wal(*arguments)
+
+    monkeypatch.setattr(record_comparison, "fetch_wal", record_length)
+    checked = standby.do(check_command(primary), DivergenceChecked)
+
+    assert checked.verdict == "can_follow"
+    assert "are the same" in checked.explanation
+    assert len(lengths) > 1
+    assert sum(lengths) < 4 << 20
 
 
 @pytest.mark.extended
