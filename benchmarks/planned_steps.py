@@ -4,7 +4,8 @@ switchover.
     python -m benchmarks.planned_steps --etcd /usr/bin/etcd --patroni VENV --rounds 50 --rolls 10
 
 With `--rolls 0 --others 0`, only Regnal's switchovers through PgBouncer are measured.
-The cluster runs in quorum mode, as in the tutorial, unless `--synchronous-mode` is given.
+The cluster has the settings of the sample configuration, which are quorum mode with early
+takeover, unless `--synchronous-mode` is given.
 
 `regnal pooler` controls PgBouncer for both products, but Patroni's daemons do not ask
 it to pause clients. For comparison, clients also connect through HAProxy, and directly
@@ -40,6 +41,7 @@ from benchmarks.compare_patroni import (
     wait_for,
 )
 from benchmarks.pgbench import under_pgbench
+from regnal.cli.sample import RECOMMENDED_SETTINGS
 from regnal.demo.ports import free_ports
 
 CLIENTS = 4
@@ -312,10 +314,10 @@ def main() -> None:
     parser.add_argument(
         "--others", type=int, default=10, help="switchovers of each other setup"
     )
-    parser.add_argument(
-        "--synchronous-mode", choices=("quorum", "on", "off"), default="quorum"
-    )
+    parser.add_argument("--synchronous-mode", choices=("quorum", "on", "off"))
     args = parser.parse_args()
+    mode = args.synchronous_mode
+    settings = {"synchronous_mode": mode} if mode else RECOMMENDED_SETTINGS
     folders = {"regnal": Path(sys.executable).parent}
     if args.patroni and args.others:
         folders["patroni"] = args.patroni.absolute() / "bin"
@@ -325,12 +327,7 @@ def main() -> None:
             for name, folder in folders.items():
                 ctl = (str(folder / "regnalctl"),)
                 product = Product(name, (str(folder / name),), ctl)
-                members = BenchmarkCluster(
-                    product,
-                    etcd,
-                    DEFAULT_TIMINGS,
-                    synchronous_mode=args.synchronous_mode,
-                )
+                members = BenchmarkCluster(product, etcd, DEFAULT_TIMINGS, **settings)
                 try:
                     if name == "regnal":
                         measure_pgbouncer(members, etcd, args.rounds, args.rolls)
