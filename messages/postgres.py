@@ -486,9 +486,11 @@ class CheckpointPostgres(Command):
     timeout: Seconds
     standbys_first: Seconds = 0.0
     """Maximum time to wait, before the checkpoint, for commits to start waiting for
-    synchronous standbys. PostgreSQL does not activate synchronous replication during an
+    named synchronous standbys. PostgreSQL does not activate synchronous replication during an
     immediate checkpoint. 0 disables the wait.
     """
+    new_segment_first: bool = False
+    """Whether to switch to a new WAL segment before the checkpoint, if there is space."""
 
 
 class RunPrePromote(Command):

@@ -111,9 +111,9 @@ def _transfer_lease(
             ),
             facts=facts,
         )
-    # In synchronous mode, the successor's first commits may wait for this member, so
-    # its start is not delayed.
-    start_by = 0.0 if state.settings.is_synchronous else now + EXPECTED_PROMOTION_TIME
+    start_by = (
+        0.0 if _is_needed_for_commits(state, chosen) else now + EXPECTED_PROMOTION_TIME
+    )
     return RuleResult(
         replace(
             state,
@@ -136,6 +136,19 @@ def _transfer_lease(
         ),
         facts=facts,
     )
+
+
+def _is_needed_for_commits(state: Election, chosen: MemberName) -> bool:
+    """Return True if the successor's first commits may wait for this member.
+
+    That is the case unless enough other members are synchronous standbys already.
+    """
+    assert state.settings is not None
+    if not state.settings.is_synchronous:
+        return False
+    sync = state.cluster.sync if state.cluster else None
+    others = [name for name in sync.standbys if name != chosen] if sync else []
+    return len(others) < max(state.settings.synchronous_node_count, 1)
 
 
 def _unclaimed_lease(

@@ -272,6 +272,8 @@ def poll_again_while_commits_wait(manager: SyncManager, now: Instant) -> Optiona
         return None
     if not (manager.holds_commits and manager.awaits_followers):
         return None
+    if manager.setting is not None:
+        return None  # Polls would compete with that change for the session.
     timer = SetTimer(name=POLL_TIMER, at=now + BLOCKED_COMMITS_POLL_INTERVAL)
     return RuleResult(manager, emitted=(timer,))
 

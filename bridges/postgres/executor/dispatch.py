@@ -11,6 +11,7 @@ from regnal.bridges.postgres.executor.follow import follow, reload
 from regnal.bridges.postgres.pgdata import data_directory
 from regnal.bridges.postgres.pgdata.linked_directories import PG_CONTROL
 from regnal.bridges.postgres.pgdata.rewind_marker import remove_rewind_marker
+from regnal.bridges.postgres.pgdata.wal import wal_directory
 from regnal.bridges.postgres.process.output_log import OutputLog
 from regnal.bridges.postgres.process.run import run_program
 from regnal.bridges.postgres.provision.bootstrap import initialize_database
@@ -28,8 +29,12 @@ from regnal.bridges.postgres.replication.crash_recovery import (
 )
 from regnal.bridges.postgres.replication.lifecycle import restart, start, stop
 from regnal.bridges.postgres.replication.promotion import promote
-from regnal.bridges.postgres.server.checkpoint import write_checkpoint
+from regnal.bridges.postgres.server.checkpoint import (
+    switch_wal_segment,
+    write_checkpoint,
+)
 from regnal.bridges.postgres.server.operation_context import OperationContext
+from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.base import Outcome, Seconds
 from regnal.messages.postgres import (
     CheckClone,
@@ -149,11 +154,14 @@ def checkpoint(
     operation: OperationContext, command: CheckpointPostgres
 ) -> CheckpointDone:
     started_at = time.monotonic()
-    while not operation.server.commits_wait:
+    while not _has_synchronous_standbys(operation):
         if time.monotonic() - started_at >= command.standbys_first:
             break
         operation.cancel.wait(POLL_INTERVAL)
     session = operation.sessions.get_separate(operation.cancel)
+    if command.new_segment_first:
+        wal_dir = wal_directory(operation.options.data_dir)
+        switch_wal_segment(session, wal_dir, command.timeout, operation.cancel)
     started_at = time.monotonic()
     write_checkpoint(session, command.timeout, operation.cancel)
     duration = time.monotonic() - started_at
@@ -163,6 +171,16 @@ def checkpoint(
         cancel=operation.cancel,
     )
     return CheckpointDone(timeline=rows[0][0], took=duration)
+
+
+def _has_synchronous_standbys(operation: OperationContext) -> bool:
+    """Return True if commits wait for standbys, and not merely for standbys to be named.
+
+    In strict mode, the only standby may need the checkpoint for its rewind.
+    """
+    server = operation.server
+    is_named = server.intent.synchronous_standby_names != PLACEHOLDER
+    return server.commits_wait and (is_named or operation.options.is_strict)
 
 
 def remove_data_directory(

@@ -548,6 +548,18 @@ def test_a_switchover_from_request_to_hand_over() -> None:
     assert handed.lease.handed_to == "pg2"
 
 
+@pytest.mark.parametrize(
+    ("mode", "standbys", "delay"),
+    [("off", (), 1.0), ("quorum", ("pg2", "pg3"), 1.0), ("on", ("pg2",), None)],
+)
+def test_former_leader_delays_its_start_unless_commits_may_wait_for_it(
+    mode, standbys, delay
+):
+    given = with_cluster(TRANSFERRING, *REGNAL, sync=sync("pg1", *standbys))
+    result = rules.hand_the_lease_over(with_settings(given, synchronous_mode=mode), NOW)
+    assert result.state.following.start_by == (NOW + delay if delay else 0.0)
+
+
 def test_the_lease_is_renewed_until_it_is_handed_over() -> None:
     """P-ELEC-02: a stop may take long."""
     stopping = replace(

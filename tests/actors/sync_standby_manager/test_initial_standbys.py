@@ -18,6 +18,7 @@ from regnal.messages.takeover import (
     StandbysHeard,
     StopBeats,
 )
+from regnal.messages.timers import SetTimer
 from tests.actors.builders import (
     ActorHarness,
     acquired,
@@ -154,6 +155,14 @@ def test_takeover_stays_enabled_when_first_standbys_enter_key() -> None:
     (named,) = harness.receive(in_force("pg3")).of(WriteSync)
     assert (named.standbys, named.takeover_after) == (("pg3",), 3.0)
     assert named.first_standbys is None
+
+
+def test_polling_stops_while_the_first_standbys_are_being_named() -> None:
+    waiting = promoted().receive(primary(synchronous_standby_names=PLACEHOLDER))
+    assert waiting.of(SetTimer)
+    naming = waiting.receive(streams("pg3", value=PLACEHOLDER))
+    assert sets(naming) == "pg3"
+    assert not naming.of(SetTimer)
 
 
 def test_a_first_standby_that_is_ahead_cannot_confirm_commits() -> None:

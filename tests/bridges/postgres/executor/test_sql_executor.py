@@ -7,12 +7,15 @@ from pathlib import Path
 
 import pytest
 
+from regnal.bridges.postgres.executor import dispatch
 from regnal.bridges.postgres.pgdata.config_paths import main_file
 from regnal.bridges.postgres.replication.synchronous import senders_agree, standby_names
 from regnal.bridges.postgres.server import commit_waits
 from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.postgres import (
     AdvanceSlot,
+    CheckpointDone,
+    CheckpointPostgres,
     CreateSlot,
     DropSlot,
     PostgresPromoted,
@@ -404,3 +407,21 @@ def test_logical_slots_of_the_leader_are_copied(
 @pytest.mark.server
 def test_primary_rejects_slot_copies(primary: MemberHarness) -> None:
     assert primary.copy_slots(primary, "feed") == {"feed": SlotRefused}
+
+
+def test_checkpoint_after_a_promotion_waits_until_standbys_are_named(
+    primary, monkeypatch
+):
+    checkpoints = []
+    monkeypatch.setattr(dispatch, "write_checkpoint", lambda *_: checkpoints.append(1))
+    primary.wait_until(
+        lambda: primary.do(set_to(PLACEHOLDER), SynchronousStandbysSet).commits_wait
+    )
+    checkpoint = primary.send(CheckpointPostgres(timeout=30.0, standbys_first=60.0))
+    primary.do(set_to(PLACEHOLDER), SynchronousStandbysSet)
+    assert not checkpoints
+
+    primary.do(set_to("pg2"), SynchronousStandbysSet)
+
+    assert isinstance(primary.outcome_of(checkpoint), CheckpointDone)
+    assert len(checkpoints) == 1
