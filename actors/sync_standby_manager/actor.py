@@ -43,6 +43,7 @@ from regnal.messages.cluster import (
     StoreAnswered,
     StoreWentBack,
 )
+from regnal.messages.daemon import ShutdownRequested
 from regnal.messages.envelope import Envelope
 from regnal.messages.frozen import replace
 from regnal.messages.operations import PhaseChanged
@@ -141,6 +142,7 @@ SYNC_STANDBY_MANAGER = ActorDefinition(
         SynchronousStandbysRefused,
         BeatsBegun,
         StandbysHeard,
+        ShutdownRequested,
         TimerFired,
     ),
     state=SyncManager,

@@ -244,16 +244,21 @@ class SyncManager(Facts):
     former_key: SyncState | None = None
     """The last `sync` key that named another leader, or None if none was seen."""
 
+    is_shutting_down: bool = False
+    """True once the daemon has been asked to shut down."""
+
     @property
     def is_primary(self) -> bool:
         """Return True if this member holds the lease and runs a primary that accepts
         connections.
 
-        `runs` is checked because a postmaster exit is reported before the phase and
-        status reflect it (SYNC-21).
+        A postmaster exit and a shutdown of the daemon are reported before the phase and
+        status reflect them. The WAL senders may have exited by then, and their standbys
+        must stay in the `sync` key (SYNC-21).
         """
         return (
             self.has_lease
+            and not self.is_shutting_down
             and self.phase == "primary"
             and self.runs != "absent"
             and self.postgres is not None

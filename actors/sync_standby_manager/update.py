@@ -32,6 +32,7 @@ from regnal.messages.cluster import (
     StoreWentBack,
     SyncState,
 )
+from regnal.messages.daemon import ShutdownRequested
 from regnal.messages.frozen import replace
 from regnal.messages.lease import LeaderAcquired
 from regnal.messages.operations import PhaseChanged
@@ -129,6 +130,8 @@ def update(
                 or now < max(manager.look_until, manager.watch_until)
             )
             return replace(manager, look_due=name == POLL_TIMER and expected)
+        case ShutdownRequested():
+            return replace(manager, is_shutting_down=True)
         case StoreAnswered():
             return replace(manager, resting=False)
         case KeyWritten() | KeyRefused() | KeyUnconfirmed():

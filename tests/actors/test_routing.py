@@ -8,7 +8,13 @@ from regnal.messages.postgres import PostmasterExited
 
 def test_message_is_routed_to_subscribers_in_order() -> None:
     found = RoutingTable(ACTORS)[ShutdownRequested]
-    assert found == ("election", "dcs_watcher", "watchdog", "rest")
+    assert found == (
+        "election",
+        "dcs_watcher",
+        "sync_standby_manager",
+        "watchdog",
+        "rest",
+    )
 
 
 def test_fact_message_is_routed_to_all_actors_that_use_facts() -> None:

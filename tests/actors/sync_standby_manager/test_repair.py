@@ -10,6 +10,7 @@ from regnal.messages.cluster import (
     StoreWentBack,
     SyncState,
 )
+from regnal.messages.daemon import ShutdownRequested
 from regnal.messages.dcs_commands import ReadCluster, WriteSync, sync_request_id
 from regnal.messages.postgres import (
     ObservePostgres,
@@ -165,3 +166,13 @@ def test_late_outcome_of_the_claim_does_not_end_the_next_write(outcome) -> None:
     assert not harness.receive(late).of(SetSynchronousStandbys)
     own = written(8).model_copy(update={"request": sync_request_id(7)})
     assert sets(harness.receive(late, own)) == ""
+
+
+@pytest.mark.parametrize("is_shutting_down", [False, True])
+def test_standbys_stay_in_the_key_once_the_daemon_shuts_down(is_shutting_down):
+    """SYNC-21: a host's shutdown can terminate the WAL senders first."""
+    harness = leading("pg2", sync=key("pg2"), value="pg2")
+    if is_shutting_down:
+        harness = harness.receive(ShutdownRequested(signal=15))
+    harness = harness.receive(streams(value="pg2"))
+    assert writes(harness) == (None if is_shutting_down else ())
