@@ -710,8 +710,8 @@ class DivergenceChecked(Outcome):
     """
 
     is_certain: bool = False
-    """With `upstream_not_ready`: True if divergence is already certain, and only the
-    rewind has to wait for the upstream's checkpoint.
+    """With `upstream_not_ready` or `unknown`: True if divergence is already certain, and only
+    the rewind has to wait, for the upstream's checkpoint or for its WAL before the fork.
     """
 
 

@@ -96,6 +96,15 @@ def check_divergence(
         result = _verdict_from_records(
             operation, command.upstream, local_end, upstream, _time_left(deadline)
         )
+    elif result.verdict == "diverged" and result.rewind_sees_it:
+        result = _verify_fork(
+            operation,
+            command.upstream,
+            local_end,
+            upstream,
+            result,
+            _time_left(deadline),
+        )
     if result.verdict == "diverged":
         result = _add_data_loss(operation, result, _time_left(deadline))
     has_diverged = result.verdict == "diverged" or result.is_certain
@@ -277,6 +286,66 @@ def _verdict_from_records(
             )
         case "different":
             description = compared.explanation
+    return _unrewindable_result(local_end, upstream, description)
+
+
+def _verify_fork(
+    operation: OperationContext,
+    source: Upstream,
+    local_end: LocalWalEnd,
+    upstream: UpstreamHistory,
+    diverged: DivergenceChecked,
+    timeout: Seconds,
+) -> DivergenceChecked:
+    """Return `diverged` unless the WAL differs even before the fork that the history files
+    show, or the upstream did not send it.
+
+    pg_rewind trusts those files. If both servers have their own timeline with the same ID, it
+    keeps the changes before the later fork and reports success.
+    """
+    if local_end.timeline == upstream.timeline:
+        return diverged  # pg_rewind is not used
+    timeline, fork = find_recorded_fork(local_end, upstream)
+    at_fork = LocalWalEnd(local_end.system_identifier, timeline, fork)
+    compared = compare_records(operation, at_fork, source, fork, timeout)
+    description = f"{diverged.explanation}, and {compared.explanation}"
+    match compared.outcome:
+        case "same" | "gone":
+            return diverged
+        case "silent":
+            result = _build_result("unknown", local_end, upstream, description)
+            return result.model_copy(update={"is_certain": True})
+        case "different":
+            return _unrewindable_result(local_end, upstream, description)
+
+
+def find_recorded_fork(
+    local_end: LocalWalEnd, upstream: UpstreamHistory
+) -> tuple[Timeline, LSN]:
+    """Return the last timeline that both history files list with the same start, and the LSN
+    at which the first of the two servers leaves it (findCommonAncestorTimeline() in
+    pg_rewind.c).
+    """
+    local = [(line.timeline, line.lsn) for line in local_end.history]
+    remote = [(line.timeline, line.lsn) for line in upstream.lines]
+    fork = 1, 0
+    for (timeline, end), (other, other_end) in zip(
+        [*local, (local_end.timeline, local_end.lsn)],
+        [*remote, (upstream.timeline, upstream.lsn)],
+        strict=False,
+    ):
+        if timeline != other:
+            break
+        fork = timeline, min(end, other_end)
+        if end != other_end:
+            break
+    return fork
+
+
+def _unrewindable_result(
+    local_end: LocalWalEnd, upstream: UpstreamHistory, description: str
+) -> DivergenceChecked:
+    """Return the verdict for WAL that differs on a timeline with the same ID."""
     result = _diverged_result(local_end, upstream, description, is_certain=True)
     timeline_start = local_end.history[-1].lsn if local_end.history else None
     return result.model_copy(

@@ -21,6 +21,7 @@ from regnal.bridges.postgres.pgdata.restore_marker import (
 )
 from regnal.bridges.postgres.pgdata.wal import segment_name, segment_size
 from regnal.bridges.postgres.provision import record_comparison
+from regnal.bridges.postgres.server.connections import SessionFailed
 from regnal.messages.postgres import (
     CheckDivergence,
     CheckpointDone,
@@ -135,6 +136,46 @@ def test_divergence_is_found_after_the_upstream_moves_to_a_newer_timeline(
     assert (checked.local_timeline, checked.upstream_timeline) == (2, 3)
     assert checked.verdict == "diverged"
     assert not checked.rewind_sees_it
+
+
+@pytest.mark.extended
+def test_no_rewind_to_a_fork_that_follows_the_real_divergence(
+    diverged_pair: tuple[MemberHarness, MemberHarness],
+) -> None:
+    """The history files show only that timeline 3 left the other timeline 2."""
+    behind, ahead = diverged_pair
+    ahead.do(STOP_FAST, PostgresStopped)
+    behind.do(START_WITHOUT_UPSTREAM, PostgresStarted)
+    behind.do(PROMOTE, PostgresPromoted)
+    behind.do(CHECKPOINT, CheckpointDone)
+
+    checked = ahead.do(check_command(behind), DivergenceChecked)
+
+    assert (checked.local_timeline, checked.upstream_timeline) == (2, 3)
+    assert "is beyond the timeline switch" in checked.explanation
+    assert checked.verdict == "diverged"
+    assert not checked.rewind_sees_it
+
+
+@pytest.mark.extended
+def test_rewind_waits_until_the_wal_before_the_fork_was_compared(
+    pair: tuple[MemberHarness, MemberHarness], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    former, leader = pair
+    leader.do(PROMOTE, PostgresPromoted)
+    leader.do(CHECKPOINT, CheckpointDone)
+    former.do(STOP_FAST, PostgresStopped)
+
+    def fail(*_: object) -> bytes:
+        raise SessionFailed("too many WAL senders")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(record_comparison, "fetch_wal", fail)
+        unanswered = former.do(check_command(leader), DivergenceChecked)
+    checked = former.do(check_command(leader), DivergenceChecked)
+
+    assert (unanswered.verdict, unanswered.is_certain) == ("unknown", True)
+    assert (checked.verdict, checked.rewind_sees_it) == ("diverged", True)
 
 
 @pytest.mark.extended

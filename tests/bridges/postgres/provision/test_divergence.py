@@ -14,7 +14,11 @@ import pytest
 from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.options import AccountCredentials
 from regnal.bridges.postgres.pgdata.timeline_history import parse_history
-from regnal.bridges.postgres.provision.divergence import compare, format_history
+from regnal.bridges.postgres.provision.divergence import (
+    compare,
+    find_recorded_fork,
+    format_history,
+)
 from regnal.bridges.postgres.provision.local_wal_end import (
     LocalWalEnd,
     wal_end_from_control_data,
@@ -1030,3 +1034,23 @@ def test_fork_that_the_history_records_too_late_is_detected_and_not_rewound() ->
     assert not checked.rewind_sees_it
     assert compare(LocalWalEnd("7", 1, 0x3000), upstream).verdict == "can_follow"
     assert compare(LocalWalEnd("7", 2, 0x6000), upstream).rewind_sees_it
+
+
+@pytest.mark.parametrize(
+    ("history", "timeline", "fork"),
+    [
+        pytest.param("", 1, (1, 0x1000), id="the first timeline"),
+        pytest.param("1\t0/1000", 2, (2, 0x3000), id="a later timeline"),
+        pytest.param("1\t0/800", 2, (1, 0x800), id="same ID, different start"),
+        pytest.param("1\t0/1000\n2\t0/2000", 4, (2, 0x2000), id="both have left it"),
+        pytest.param("1\t0/1000", 4, (1, 0x1000), id="same start, different ID"),
+    ],
+)
+def test_recorded_fork_is_the_one_that_pg_rewind_uses(
+    history: str, timeline: int, fork: tuple[int, int]
+) -> None:
+    upstream = dataclasses.replace(
+        UPSTREAM, timeline=3, lines=parse_history("1\t0/1000\n2\t0/3000")
+    )
+    local_end = LocalWalEnd("7", timeline, 0x5000, history=parse_history(history))
+    assert find_recorded_fork(local_end, upstream) == fork
