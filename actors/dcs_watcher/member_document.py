@@ -3,8 +3,8 @@
 import json
 from typing import Any
 
+from regnal.actors.shared.conn_url import host_and_port
 from regnal.actors.shared.member_status import MemberStatus
-from regnal.actors.shared.upstreams import host_and_port
 from regnal.messages.base import JsonText
 from regnal.messages.cluster import ClusterView
 from regnal.messages.postgres import PostgresStatus

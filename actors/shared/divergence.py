@@ -1,12 +1,13 @@
 """Decide from the DCS whether a member's WAL is a prefix of the leader's history (RWD-21).
 
-Health checks, the election and the choice of a server to compare with all use `lineage_of`.
+Health checks, the election and the choice of a server to follow, clone or compare with all use
+`lineage_of`.
 Only the comparison of the servers' own history files and WAL can cause a rewind.
 """
 
 from typing import Literal
 
-from regnal.actors.shared.upstreams import host_and_port
+from regnal.actors.shared.conn_url import host_and_port
 from regnal.messages.base import LSN, Timeline
 from regnal.messages.cluster import ClusterView, HistoryLine, MemberView
 from regnal.messages.frozen import frozen
@@ -85,6 +86,19 @@ def local_lineage(
     return lineage_of(
         timeline, lsn, cluster, is_marked=is_marked, is_view_current=is_view_current
     )
+
+
+def is_usable_source(member: MemberView, cluster: ClusterView) -> bool:
+    """Return True if others may stream from `member` or clone it.
+
+    Patroni and earlier releases keep a diverged standby running if they cannot rewind it. Its
+    WAL would make the others diverge too.
+    """
+    if not member.is_running or not member.conn_url:
+        return False
+    # The timeline is that of the replayed WAL, and the received WAL can be on a later one.
+    replayed = member.replay_lsn or member.xlog_location
+    return lineage_of(member.timeline or 0, replayed, cluster).verdict != "diverged"
 
 
 def _primary(cluster: ClusterView) -> MemberView | None:

@@ -1,7 +1,7 @@
 """Choose the member to stream from or to clone from, based on a DCS snapshot."""
 
-from urllib.parse import urlsplit
-
+from regnal.actors.shared.conn_url import host_and_port
+from regnal.actors.shared.divergence import is_usable_source
 from regnal.actors.shared.slot_names import slot_name
 from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView, MemberView
@@ -41,8 +41,8 @@ def remote_upstream(settings: Settings) -> Upstream | None:
 
 
 def upstream_to_follow(cluster: ClusterView, settings: Settings) -> Upstream | None:
-    """Return the member named by the `replicatefrom` tag if it runs, else the leader
-    (REPL-10).
+    """Return the member named by the `replicatefrom` tag if it runs and has not
+    diverged, else the leader (REPL-10).
 
     Return None if there is no member to follow or this member is tagged `nostream`. The
     tag is ignored while it names a primary without the leader key, because the standby
@@ -55,7 +55,7 @@ def upstream_to_follow(cluster: ClusterView, settings: Settings) -> Upstream | N
     if tagged and tagged != settings.name:
         chosen = cluster.member(tagged)
         is_deposed = chosen and chosen.role in _WRITING_ROLES and chosen is not leader
-        if chosen and chosen.is_running and chosen.conn_url and not is_deposed:
+        if chosen and is_usable_source(chosen, cluster) and not is_deposed:
             return upstream_from(chosen, settings, chosen is leader)
     if leader is None or leader.name == settings.name or not leader.conn_url:
         return None
@@ -89,7 +89,7 @@ def configured_upstream(cluster: ClusterView, member: MemberView) -> MemberName 
 
 
 def source_to_clone(cluster: ClusterView, settings: Settings) -> Upstream | None:
-    """Return a running member tagged `clonefrom`, else the leader, else None (REPL-09).
+    """Return a usable member tagged `clonefrom`, else the leader, else None (REPL-09).
 
     A source at this member's site is preferred. Among several sources, the choice
     depends on this member's name, so that new members do not all clone from the same
@@ -99,8 +99,7 @@ def source_to_clone(cluster: ClusterView, settings: Settings) -> Upstream | None
         member
         for member in cluster.members
         if member.tags.clonefrom
-        and member.is_running
-        and member.conn_url
+        and is_usable_source(member, cluster)
         and member.name not in (settings.name, cluster.leader_name)
     ]
     leader = cluster.leader_member
@@ -116,17 +115,6 @@ def source_to_clone(cluster: ClusterView, settings: Settings) -> Upstream | None
         chosen = sources[sum(map(ord, settings.name)) % len(sources)]
         return upstream_from(chosen, settings, is_leader=False)
     return None if leader is None else upstream_from(leader, settings, is_leader=True)
-
-
-def host_and_port(url: str) -> tuple[str, str]:
-    """Return the host and port (default 5432) of a conn_url. An invalid URL is used as
-    the host.
-    """
-    try:
-        parts = urlsplit(url)
-        return parts.hostname or "", str(parts.port or 5432)
-    except ValueError:
-        return url, "5432"
 
 
 def is_copy_unfit_for_sync(

@@ -5,6 +5,7 @@ A member has a slot for each member that streams from it. With slot retention
 has a slot for every other member. Unused slots are advanced to their member's LSN.
 """
 
+from regnal.actors.shared.divergence import is_usable_source
 from regnal.actors.shared.slot_names import slot_name
 from regnal.actors.slot_manager.state import AbsentMemberSlot, DesiredSlot, SlotManager
 from regnal.messages.base import LSN, Instant, MemberName
@@ -81,7 +82,7 @@ def streams_from(
     REPL-10).
 
     `leader` is True if `upstream` is the leader. A member streams from the leader
-    unless its `replicatefrom` tag names another running member.
+    unless its `replicatefrom` tag names another running member that has not diverged.
     """
     if member.name == upstream or member.tags.nostream:
         return False
@@ -91,7 +92,7 @@ def streams_from(
     if tagged == upstream:
         return True
     other = cluster.member(tagged)
-    return leader and (other is None or not other.is_running)
+    return leader and (other is None or not is_usable_source(other, cluster))
 
 
 def permanent_slots(manager: SlotManager) -> tuple[PermanentSlot, ...]:

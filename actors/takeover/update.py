@@ -1,6 +1,7 @@
 """Update the takeover actor's state from messages. This module makes no decisions."""
 
-from regnal.actors.shared.upstreams import host_and_port, upstream_to_follow
+from regnal.actors.shared.conn_url import host_and_port
+from regnal.actors.shared.upstreams import upstream_to_follow
 from regnal.actors.takeover.state import ReplicationPromise, StreamSource, TakeoverState
 from regnal.messages.base import Message
 from regnal.messages.frozen import replace
