@@ -14,6 +14,7 @@ from typing import NamedTuple
 from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.pgdata.recovery_settings import RELOADABLE_ARCHIVE_SINCE
 from regnal.bridges.postgres.process.processes import (
+    Process,
     kill,
     server_process,
     still_exists,
@@ -55,6 +56,7 @@ from regnal.messages.postgres import (
     PostgresReloaded,
     ReloadPostgres,
     RestartPostgres,
+    Upstream,
     UpstreamFollowed,
 )
 from regnal.messages.reasons import because
@@ -111,17 +113,41 @@ def follow(operation: OperationContext, command: FollowUpstream) -> UpstreamFoll
         raise OperationError(because("POSTGRES_NOT_RUNNING"))
     session = operation.session()
     if command.upstream is not None:
+        detach = command.model_copy(update={"upstream": None})
         previous = followed_upstream(operation.server, session, operation.cancel)
+        if _receives_from_another(operation, session, previous, command.upstream):
+            # WAL that arrived after the check could put the standby ahead of the upstream.
+            _change_upstream(operation, postmaster, session, detach)
+            previous = None
         # A slow upstream must not keep the standby attached to the previous one.
         timeout = command.timeout if previous is None else HISTORY_CHECK_TIMEOUT
         try:
             check_upstream_history(operation, command.upstream, timeout)
         except HistoryNotVerified:
             if previous is not None or session.server_version < 120000:
-                detach = command.model_copy(update={"upstream": None})
                 _change_upstream(operation, postmaster, session, detach)
             raise
     return _change_upstream(operation, postmaster, session, command)
+
+
+def _receives_from_another(
+    operation: OperationContext,
+    session: PostgresSession,
+    previous: Upstream | None,
+    upstream: Upstream,
+) -> bool:
+    """Return True if the standby must leave `previous` before it is checked against `upstream`.
+
+    Older versions restart to change the upstream, and are checked again while stopped. The
+    members of a standby cluster confirm no commits.
+    """
+    return (
+        previous is not None
+        and (previous.host, previous.port) != (upstream.host, upstream.port)
+        and session.server_version >= RELOADABLE_CONNINFO_SINCE
+        and operation.options.remote is None
+        and _query_receiver(operation, session).pid is not None
+    )
 
 
 def _change_upstream(
@@ -173,12 +199,19 @@ def _terminate_outdated_receiver(
         or _query_receiver(operation, session).upstream == before.upstream
     ):
         return
+    if not _wait_for_exit(operation, receiver):
+        kill(receiver, signal.SIGTERM)
+        _wait_for_exit(operation, receiver)
+
+
+def _wait_for_exit(operation: OperationContext, receiver: Process) -> bool:
+    """Return True if the WAL receiver exits within `RECEIVER_GRACE`."""
     until = time.monotonic() + RECEIVER_GRACE
     while still_exists(receiver):
         if time.monotonic() >= until:
-            kill(receiver, signal.SIGTERM)
-            return
+            return False
         operation.cancel.wait(RECEIVER_POLL_INTERVAL)
+    return True
 
 
 def _is_blocked_by_archive(

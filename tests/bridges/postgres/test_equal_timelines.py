@@ -346,7 +346,7 @@ def test_standby_follows_only_the_primary_that_shares_its_history(
         sql(first.options, "INSERT INTO t VALUES (1)", "SELECT pg_switch_wal()")
     assert (first.observe().write_lsn or 0) > (last.observe().replayed_lsn or 0)
     assert last.do(follow, OperationFailed).reason.code == "DIVERGED"
-    assert is_streaming(last.observe())
+    assert last.observe().primary_conninfo_host is None
 
 
 @pytest.mark.extended

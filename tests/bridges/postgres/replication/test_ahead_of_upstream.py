@@ -5,11 +5,14 @@ import dataclasses
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from regnal.actors.sync_standby_manager.selection import is_on_current_timeline
+from regnal.bridges.postgres.executor import follow as follow_module
 from regnal.bridges.postgres.pgdata.conninfo import replication_parameters
+from regnal.bridges.postgres.provision.divergence import check_upstream_history
 from regnal.bridges.postgres.server.connections import (
     SessionFailed,
     connect,
@@ -105,6 +108,32 @@ def test_a_standby_that_is_ahead_does_not_connect(
     checked = third.do(check, DivergenceChecked)
     assert checked.verdict == "diverged" or checked.is_certain
     assert third.observe().has_diverged
+
+
+@pytest.mark.extended
+def test_a_standby_receives_nothing_between_its_check_and_the_change_of_upstream(
+    trio: tuple[MemberHarness, MemberHarness, MemberHarness],
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """The old primary still runs, and commits just after the standby has passed the check."""
+    primary, successor, third = trio
+    if third.observe().server_version < follow_module.RELOADABLE_CONNINFO_SINCE:
+        pytest.skip("the standby is restarted, and checked again while it is stopped")
+    successor.do(PROMOTE, PostgresPromoted)
+    receivers = []
+
+    def check_then_commit(*arguments: Any) -> None:
+        check_upstream_history(*arguments)
+        receivers.extend(sql(third.options, "SELECT pid FROM pg_stat_wal_receiver"))
+        sql(primary.options, "INSERT INTO t VALUES ('old timeline')")
+
+    monkeypatch.setattr(follow_module, "check_upstream_history", check_then_commit)
+    third.do(follow(successor), UpstreamFollowed)
+
+    assert receivers == []
+    sql(successor.options, "INSERT INTO t VALUES ('new timeline')")
+    replay_all(third, successor)
+    assert sql(third.options, "SELECT origin FROM t") == [("new timeline",)]
 
 
 @contextlib.contextmanager
