@@ -126,13 +126,12 @@ def check_upstream_history(
     upstream: Upstream,
     timeout: Seconds = HISTORY_CHECK_TIMEOUT,
 ) -> None:
-    """Raise OperationError unless the running standby may connect to the upstream.
+    """Raise HistoryNotVerified unless the running standby may connect to the upstream.
 
-    If timelines with the same ID differ, the reason is DIVERGED, because the upstream's
-    WAL would overwrite the local WAL. If the local WAL extends beyond the upstream's
-    history, or that could not be checked, the error is HistoryNotVerified, because the
-    upstream would take the standby's position as a confirmation of its own commits.
-    Also raises Cancelled.
+    If timelines with the same ID differ, the upstream's WAL would overwrite the local WAL.
+    If the local WAL extends beyond the upstream's history, the upstream would take the
+    standby's position as a confirmation of its own commits. Only `check_divergence`, which
+    follows such an error, concludes that the data has diverged. Also raises Cancelled.
     """
     # The members of a standby cluster confirm no commits, and their remote may be behind.
     is_standby_cluster = operation.options.remote is not None
@@ -213,29 +212,29 @@ def _check_same_records(
     history: UpstreamHistory,
     deadline: float,
 ) -> None:
-    """Raise OperationError if the upstream has different records on a timeline with the
+    """Raise HistoryNotVerified if the upstream has different records on a timeline with the
     same ID, or did not send them.
     """
-    fork_lsn = find_earlier_fork(local_end, history)
-    if fork_lsn is None:
-        shared = shared_end(local_end.timeline, history)
-        if shared is None:
-            return
-        # Replayed records are complete and a primary has its entire timeline, so being
-        # ahead of it proves divergence.
-        is_beyond = (
-            local_end.timeline == history.timeline and local_end.complete_until > shared
-        )
-        if not (is_beyond and history.in_recovery is False):
-            compared = compare_records(
-                operation, local_end, upstream, shared, _time_left(deadline)
-            )
-            if compared.outcome == "silent" and operation.options.remote is None:
-                raise HistoryNotVerified(upstream, compared.explanation)
-            if compared.outcome != "different":
-                return
-        fork_lsn = local_end.history[-1].lsn if local_end.history else 0
-    raise OperationError(because("DIVERGED", timeline=local_end.timeline, lsn=fork_lsn))
+    if find_earlier_fork(local_end, history) is not None:
+        raise HistoryNotVerified(upstream, compare(local_end, history).explanation)
+    shared = shared_end(local_end.timeline, history)
+    if shared is None:
+        return
+    # Replayed records are complete and a primary has its entire timeline, so being ahead of
+    # it proves divergence.
+    is_beyond_primary = (
+        local_end.timeline == history.timeline
+        and local_end.complete_until > shared
+        and history.in_recovery is False
+    )
+    if is_beyond_primary:
+        raise HistoryNotVerified(upstream, compare(local_end, history).explanation)
+    compared = compare_records(
+        operation, local_end, upstream, shared, _time_left(deadline)
+    )
+    is_unanswered = compared.outcome == "silent" and operation.options.remote is None
+    if is_unanswered or compared.outcome == "different":
+        raise HistoryNotVerified(upstream, compared.explanation)
 
 
 def _verdict_from_records(

@@ -325,7 +325,7 @@ def test_standby_follows_only_the_primary_that_shares_its_history(
     """This includes cascading standbys.
 
     A running standby does not switch to the other primary, whose WAL would overwrite
-    its own records.
+    its own records. The error is the one after which the supervisor compares the histories.
     """
     first, second = diverged_pair
     middle = new_member.copy(second, "pg4")
@@ -341,12 +341,13 @@ def test_standby_follows_only_the_primary_that_shares_its_history(
         StartPostgres(role="primary", upstream=None, timeout=60.0), PostgresStarted
     )
     follow = FollowUpstream(upstream=upstream_of(first), timeout=30.0)
-    assert last.do(follow, OperationFailed).reason.code == "DIVERGED"
+    assert last.do(follow, OperationFailed).reason.code == "HISTORY_NOT_VERIFIED"
     for _ in range(6):
         sql(first.options, "INSERT INTO t VALUES (1)", "SELECT pg_switch_wal()")
     assert (first.observe().write_lsn or 0) > (last.observe().replayed_lsn or 0)
-    assert last.do(follow, OperationFailed).reason.code == "DIVERGED"
+    assert last.do(follow, OperationFailed).reason.code == "HISTORY_NOT_VERIFIED"
     assert last.observe().primary_conninfo_host is None
+    assert last.do(check_command(first), DivergenceChecked).verdict == "diverged"
 
 
 @pytest.mark.extended
