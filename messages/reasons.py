@@ -346,7 +346,7 @@ SENTENCES = {
     ),
     "DIVERGED_WITH_ROWS": (
         "timeline {timeline} diverged from the leader's history at {lsn}, and no rewind "
-        "is possible; only this member has {rows} after that point: save the data "
+        "is possible; the leader lacks {rows} after that point: save the data "
         "that you need, then reinitialize it"
     ),
     "NO_ROOM": "the disk of {directory} has {free} MB free, but {needed} MB are needed",

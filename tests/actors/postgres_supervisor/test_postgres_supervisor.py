@@ -889,9 +889,9 @@ def test_rewind_failure_message_includes_remedy() -> None:
     ("commits", "words"),
     [
         (0, "no rewind is possible; reinitialize this member"),
-        (1, "only this member has 1 commit after that point: save the data"),
-        (3, "only this member has 3 commits after that point: save the data"),
-        (None, "only this member has any transactions committed after that point"),
+        (1, "the leader lacks 1 commit after that point: save the data"),
+        (3, "the leader lacks 3 commits after that point: save the data"),
+        (None, "the leader lacks any transactions committed after that point"),
     ],
 )
 def test_divergence_message_warns_about_unreplicated_commits(
