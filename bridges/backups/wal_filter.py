@@ -2,7 +2,8 @@
 
 A CREATE TABLESPACE record contains an absolute path. Replaying it links pg_tblspc to that
 directory, which the live cluster may be using. This program empties the path, so PostgreSQL
-creates the tablespace in place, inside pg_tblspc. The archive is never modified.
+creates the tablespace in place, inside pg_tblspc. The archive is never modified. The original
+records are saved, and are put back before the cluster archives or streams these segments.
 
 If a segment of the followed timeline is unavailable, PostgreSQL reads the parent timeline's
 segment instead, even past the fork. This program therefore withholds the WAL after a fork.
@@ -21,6 +22,11 @@ from pathlib import Path
 
 COMMAND_FILE = "restore_command"
 """File in the server's directory that contains the backup tool's own restore_command."""
+
+ORIGINAL_SUFFIX = ".original"
+"""Suffix of a file in the server's directory that has an original record, followed by the edited
+one. The name begins with that of the segment, without the timeline.
+"""
 
 ABORT_RECOVERY = 200
 """Exit status that makes PostgreSQL abort recovery. PostgreSQL interprets a status up
@@ -53,14 +59,55 @@ class UnsafeWal(Exception):
     """The segment cannot be made safe to replay."""
 
 
-def relocate_tablespaces(segment: Path) -> None:
-    """Empty the path in each CREATE TABLESPACE record. Raises UnsafeWal and OSError."""
+def relocate_tablespaces(segment: Path, folder: Path) -> None:
+    """Empty the path in each CREATE TABLESPACE record, and save the original records in
+    `folder`. Raises UnsafeWal and OSError.
+    """
     content = segment.read_bytes()
-    if not content[: LONG_HEADER.size].strip(b"\0"):
-        return  # Preallocated and never written.
+    if _is_unwritten(content):
+        return
     records = without_page_headers(content)
     *_, address, continued, _, _, _ = LONG_HEADER.unpack_from(content)
-    edited = _without_paths(records, address, len(content), continued)
+    position = f"{address >> 32:08X}{(address & 0xFFFFFFFF) // len(content):08X}"
+    edits = _without_paths(records, address, len(content), continued)
+    for original, edited in edits.items():
+        name = f"{position}-{_checksum(original):08X}{ORIGINAL_SUFFIX}"
+        _replace(folder / name, original + edited)
+    _substitute(segment, content, records, edits)
+
+
+def revert_relocations(wal: Path, folder: Path) -> None:
+    """Put the records that were saved in `folder` back into the segments in `wal`. The server
+    must not replay them again. Raises UnsafeWal and OSError.
+
+    A promotion copies the last segment to the new timeline, so all timelines are searched.
+    """
+    for file in folder.glob(f"*{ORIGINAL_SUFFIX}"):
+        both = file.read_bytes()
+        original, edited = both[: len(both) // 2], both[len(both) // 2 :]
+        position = file.name.partition("-")[0]
+        for suffix in ("", ".partial"):
+            for segment in wal.glob(f"{'?' * 8}{position}{suffix}"):
+                content = segment.read_bytes()
+                if not _is_unwritten(content):
+                    records = without_page_headers(content)
+                    _substitute(segment, content, records, {edited: original})
+
+
+def _is_unwritten(content: bytes) -> bool:
+    """Return True if the segment was preallocated and never written."""
+    return not content[: LONG_HEADER.size].strip(b"\0")
+
+
+def _substitute(
+    segment: Path, content: bytes, records: bytes, edits: dict[bytes, bytes]
+) -> None:
+    """Replace records with others of the same length. A record identifies its position,
+    because it contains the LSN of the previous one.
+    """
+    edited = records
+    for before, after in edits.items():
+        edited = edited.replace(before, after)
     if edited == records:
         return
     result, position = bytearray(content), 0
@@ -99,14 +146,24 @@ def _fork_of(folder: Path, timeline: int) -> int | None:
     return None
 
 
-def _replace(segment: Path, content: bytes) -> None:
-    """Replace the file instead of writing to it: it may be a link into the archive."""
-    temporary, owner = segment.with_name("relocating.tmp"), segment.parent.stat()
+def _replace(file: Path, content: bytes) -> None:
+    """Durably replace the file instead of writing to it: it may be a link into the archive."""
+    temporary, owner = file.with_name("relocating.tmp"), file.parent.stat()
     temporary.write_bytes(content)
     temporary.chmod(0o600)
     if os.geteuid() == 0:
         os.chown(temporary, owner.st_uid, owner.st_gid)
-    temporary.replace(segment)
+    _sync(temporary)
+    temporary.replace(file)
+    _sync(file.parent)
+
+
+def _sync(path: Path) -> None:
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        os.fsync(descriptor)
+    finally:
+        os.close(descriptor)
 
 
 def without_page_headers(content: bytes) -> bytes:
@@ -130,9 +187,9 @@ def _page_bodies(content: bytes) -> list[slice]:
 
 def _without_paths(
     records: bytes, address: int, size: int, continued: int
-) -> bytearray:
-    """Empty the tablespace paths in a segment's records, which are given without page
-    headers.
+) -> dict[bytes, bytes]:
+    """Map each CREATE TABLESPACE record to a copy with an empty path. `records` is a segment
+    without its page headers.
 
     Records are found by their shape and confirmed by their checksum. Unlike following
     the chain of records, this cannot lose its place after a record that was never
@@ -142,7 +199,7 @@ def _without_paths(
     boundary_error = UnsafeWal(
         "a CREATE TABLESPACE record crosses the segment boundary"
     )
-    edited = bytearray(records)
+    edits = {}
     for match in TABLESPACE_MANAGER.finditer(records):
         start = match.start() - MANAGER_OFFSET
         if start % ALIGNMENT or records[match.start() - 1] & 0xF0:
@@ -164,12 +221,12 @@ def _without_paths(
             continue
         create = CREATE_BODY.fullmatch(records, body, end)
         if create is not None:
-            edited[create.start(1) : create.end(1)] = bytes(len(create[1]))
-            checksum = _checksum(bytes(edited[start:end]))
-            struct.pack_into("=I", edited, start + CRC_OFFSET, checksum)
+            edited = bytearray(records[start : create.start(1)].ljust(length, b"\0"))
+            struct.pack_into("=I", edited, CRC_OFFSET, _checksum(bytes(edited)))
+            edits[records[start:end]] = bytes(edited)
         elif records[end - 1] or b"/" in records[body + 6 : end]:
             raise UnsafeWal("a CREATE TABLESPACE record has an unknown format")
-    return edited
+    return edits
 
 
 def _checksum(record: bytes) -> int:
@@ -207,7 +264,7 @@ def fetch(folder: Path, name: str, destination: str, restart_point: str) -> int:
             return 1
         if _is_truncated(fetched):
             return 0  # PostgreSQL rejects it by its size. A standby then tries again.
-        relocate_tablespaces(fetched)
+        relocate_tablespaces(fetched, folder)
         fork = _fork_of(folder, int(name[:8], 16))
         if fork is not None and not _truncate_at(fetched, fork):
             fetched.unlink()

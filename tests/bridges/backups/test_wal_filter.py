@@ -43,6 +43,25 @@ def test_path_is_emptied_across_pages(tmp_path: Path, offset: int) -> None:
     assert (tmp_path / "fetched").read_bytes() == expected
 
 
+@pytest.mark.parametrize("offset", [0, FIRST_BODY - 32])
+def test_edits_are_reverted_on_every_timeline(tmp_path: Path, offset: int) -> None:
+    """A promotion copies the edited segment, and the cluster archives that copy."""
+    records = bytes(offset) + create_record(LIVE)
+    assert fetch(tmp_path, segment(records)) == 0
+    wal, position = tmp_path / "pg_wal", f"{ADDRESS // SIZE:016X}"
+    wal.mkdir()
+    edited = wal_filter.without_page_headers((tmp_path / "fetched").read_bytes())
+    tails = {f"00000001{position}.partial": b"", f"00000002{position}": b"checkpoint"}
+    for name, tail in tails.items():
+        (wal / name).write_bytes(segment(edited[: len(records)] + tail))
+    (wal / f"00000003{position}").write_bytes(bytes(SIZE))
+
+    for _ in range(2):
+        wal_filter.revert_relocations(wal, tmp_path)
+        for name, tail in tails.items():
+            assert (wal / name).read_bytes() == segment(records + tail)
+
+
 @pytest.mark.parametrize("cut", range(8, 56, 8))
 def test_record_across_segments_aborts_recovery(tmp_path: Path, cut: int) -> None:
     """One of the two segments is refused, so PostgreSQL never has the whole record."""

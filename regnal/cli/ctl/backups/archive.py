@@ -57,12 +57,25 @@ class WalArchive:
         for file in sorted(wal_directory(self._data).iterdir()):
             if SEGMENT.fullmatch(file.name) and (names is None or file.name in names):
                 try:
-                    wal_filter.relocate_tablespaces(file)
+                    wal_filter.relocate_tablespaces(file, self._folder)
                 except wal_filter.UnsafeWal as error:
                     raise click.ClickException(
                         f"Refusing to replay {file}: {error}. Restore from a backup taken "
                         "after this segment, or on a host without live data"
                     ) from error
+
+    def unfilter_local_wal(self) -> None:
+        """Revert the edits in pg_wal, once recovery has ended and the server is stopped.
+
+        A standby that replayed an edited record would create the tablespace inside its data
+        directory, and would then refuse to restart.
+        """
+        try:
+            wal_filter.revert_relocations(wal_directory(self._data), self._folder)
+        except wal_filter.UnsafeWal as error:
+            raise click.ClickException(
+                f"Could not revert the edits of the WAL in {self._data}: {error}"
+            ) from error
 
     def complete_lineage(self, lineage: Lineage) -> Lineage:
         """Return the lineage with its switch points, from the archive if necessary."""

@@ -369,6 +369,7 @@ class RestoredServer:
         """
         self._recovery.stop()
         self._volumes.reject_misplaced_files()
+        self._instance.archive.unfilter_local_wal()
         if is_same_system(self._old, self.data) and not self.data.is_symlink():
             hand_over_unarchived_wal(self._old, self.data)
         if not self.data.is_symlink():  # Kept data have this member's own files.
