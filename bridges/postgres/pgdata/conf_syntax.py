@@ -62,6 +62,16 @@ def parse_assignments(text: str) -> dict[str, str]:
     return found
 
 
+def included_directories(text: str) -> list[str]:
+    """Return the arguments of the `include_dir` directives."""
+    matches = (_ASSIGNMENT.match(line) for line in _NO_COMMENT.findall(text))
+    return [
+        _unquote(match["value"])
+        for match in matches
+        if match is not None and match["name"].lower() == "include_dir"
+    ]
+
+
 def without_assignments(text: str, names: Container[str]) -> str:
     """Return the text without the lines that set any of the lowercase `names`."""
     kept = []

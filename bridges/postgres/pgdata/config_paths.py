@@ -3,6 +3,7 @@ directory.
 """
 
 import logging
+import os
 import re
 import stat
 from pathlib import Path
@@ -11,6 +12,7 @@ from regnal.bridges.host.files import is_regular_file, path_exists
 from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.atomic_write import OWNER_ONLY, replace_file
+from regnal.bridges.postgres.pgdata.conf_syntax import included_directories
 from regnal.messages.reasons import because
 
 logger = logging.getLogger("regnal.bridges.postgres.disk.config_paths")
@@ -82,11 +84,32 @@ def restore_missing_files(options: PostgresOptions) -> None:
             # pg_hba.conf can hold LDAP and RADIUS secrets. Other users' tools, such as
             # pg_lsclusters, read the main file.
             source = found if path.name == "pg_hba.conf" else None
-            replace_file(path, read_file(found) or "", file_mode(options, path, source))
+            text = read_file(found) or ""
+            if path in (main_file(options), base_file(options)):
+                _create_included_directories(path, text)
+            replace_file(path, text, file_mode(options, path, source))
             logger.info("Restored %s from %s.", path, found)
     ident = options.config_dir / "pg_ident.conf"
     if not path_exists(ident):  # otherwise every reload logs an error
         replace_file(ident, "", file_mode(options, ident))
+
+
+def _create_included_directories(file: Path, text: str) -> None:
+    """Create the missing subdirectories that `text` includes, such as Debian's conf.d.
+
+    They are not backed up with the file, and PostgreSQL does not start without them. A
+    directory elsewhere is not created, because its volume may not be mounted yet.
+    """
+    for name in included_directories(text):
+        directory = file.parent / name
+        if directory.parent == file.parent and not os.path.lexists(directory):
+            directory.mkdir()
+            logger.warning(
+                "Created the empty directory %s, which %s includes. Its files are not backed "
+                "up with the data directory; add them if it had any.",
+                directory,
+                file.name,
+            )
 
 
 def _umask() -> int:

@@ -239,6 +239,27 @@ def test_clone_restores_missing_configuration_files_from_backups(
     assert (fresh.config_dir / "pg_ident.conf").read_text() == ""
 
 
+def test_restored_file_gets_the_subdirectories_that_it_includes(
+    options: PostgresOptions, tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    """On a new host, PostgreSQL would not start without Debian's conf.d."""
+    fresh = dataclasses.replace(options, config_dir=tmp_path / "etc")
+    fresh.config_dir.mkdir()
+    (options.data_dir / "postgresql.base.conf.backup").write_text(
+        "include_dir = 'conf.d'  # Debian\n"
+        "#include_dir = 'unused.d'\n"
+        f"include_dir '{tmp_path}/volume'\n"
+    )
+
+    restore_missing_files(fresh)
+
+    assert [one.name for one in fresh.config_dir.iterdir() if one.is_dir()] == [
+        "conf.d"
+    ]
+    assert not (tmp_path / "volume").exists()
+    assert f"Created the empty directory {fresh.config_dir}/conf.d" in caplog.text
+
+
 def test_base_file_of_another_member_cannot_redirect_the_data_directory(
     options: PostgresOptions, tmp_path: Path
 ) -> None:
