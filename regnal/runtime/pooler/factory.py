@@ -87,7 +87,7 @@ def _console_dsn(section: Mapping[str, Any]) -> str:
     except psycopg2.Error:
         # libpq's message quotes the text, which can contain the password.
         reason = "it is not a valid connection string"
-        remedy = "write it as `host=/run/postgresql port=6432 dbname=pgbouncer`"
+        remedy = "write it as `host=/run/postgresql port=6432 user=pgbouncer dbname=pgbouncer`"
         raise ConfigurationError(
             ConfigurationProblem("pooler.console", reason, remedy)
         ) from None
