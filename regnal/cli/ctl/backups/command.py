@@ -57,9 +57,7 @@ def backup_command(
     if not verify:
         reject_unused("`backup` without --verify", {"--backup": choice.label})
     local = LocalMember(session, cluster_name, choice)
-    backups = local.tool.backups()
-    for warning in local.tool.warnings():
-        click.echo(f"WARNING: {warning}")
+    backups = local.backups
     own = [one for one in backups if one.is_of(local.system_identifier)]
     coverage = assess_coverage(local, own) if own else Coverage({}, ())
     notes = {

@@ -139,6 +139,16 @@ class LocalMember:
             ArchiveAccess(self._choice.repository, includes_partial=not self._has_data),
         )
 
+    @cached_property
+    def backups(self) -> tuple[Backup, ...]:
+        """Return the backups, and warn of each repository whose backups and WAL are missing
+        because it cannot be read. Raises BackupToolFailed.
+        """
+        found = self.tool.backups()
+        for warning in self.tool.warnings():
+            click.echo(f"WARNING: {warning}")
+        return found
+
     @contextmanager
     def lock(self, folder: Path) -> Iterator[None]:
         """Keep other restores out of `folder`. Raises click.ClickException.
@@ -256,7 +266,7 @@ class LocalMember:
         Raises click.ClickException and BackupToolFailed.
         """
         label, timeline = self._choice.label, self._choice.timeline
-        backups = candidate_backups(self.tool.backups(), label, self.system_identifier)
+        backups = candidate_backups(self.backups, label, self.system_identifier)
         is_foreign = bool(backups) and not backups[-1].is_of(self.system_identifier)
         record = None if is_foreign or timeline is not None else self.restore_record
         past = abandoned_timeline(find_discarding_restore(target, record))

@@ -43,7 +43,8 @@ def test_backup_and_repository_can_be_chosen(tmp_path: Path) -> None:
         assert ctl("restore", "--remove", str(side)).exit_code == 0
 
         file.write_text(file.read_text().replace("=right", "=wrong"))
-        assert "WARNING: pgBackRest could not decrypt repo2" in ctl("backup").output
+        for command in (["backup"], [*plan, "--dry-run"], [*plan, "--backup", newer]):
+            assert "WARNING: pgBackRest could not decrypt repo2" in ctl(*command).output
         assert (
             "Error: pgBackRest could not decrypt" in ctl("backup", "--repo", "2").output
         )
