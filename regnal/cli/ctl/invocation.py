@@ -2,11 +2,13 @@
 invocation loads it.
 """
 
+import shlex
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
 
 import click
+from click.core import ParameterSource
 
 DEFAULT_CONFIG_FILE = Path(click.get_app_dir("patroni")) / "patronictl.yaml"
 
@@ -34,6 +36,23 @@ def is_patronictl() -> bool:
     """Return True if the program was called as `patronictl`."""
     context = click.get_current_context(silent=True)
     return context is not None and context.find_root().info_name == "patronictl"
+
+
+def suggested_command(*arguments: str) -> str:
+    """Return a regnalctl command for the user to run next, quoted for a shell.
+
+    It repeats the global options of the running command. Without them, it could act on another
+    cluster.
+    """
+    words = ["regnalctl"]
+    if (context := click.get_current_context(silent=True)) is not None:
+        root = context.find_root()
+        for option in root.command.params:
+            name = option.name or ""
+            if root.get_parameter_source(name) is ParameterSource.COMMANDLINE:
+                value = root.params[name]
+                words += [option.opts[0], *([] if value is True else [str(value)])]
+    return shlex.join([*words, *arguments])
 
 
 def print_hint(text: str) -> None:

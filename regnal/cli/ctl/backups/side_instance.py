@@ -62,6 +62,7 @@ from regnal.cli.ctl.backups.side_configuration import (
 )
 from regnal.cli.ctl.backups.space_watch import stopping_tool_if_full
 from regnal.cli.ctl.backups.workspace import make_directory, workspace_owner
+from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.restore.recovery_path import (
     RecoveryRoute,
     UnsuitableBackup,
@@ -470,7 +471,7 @@ class SideInstance:
 
     @property
     def remove_command(self) -> str:
-        return shlex.join(["regnalctl", "restore", "--remove", str(self.folder)])
+        return suggested_command("restore", "--remove", str(self.folder))
 
     def login_options(self, user: str) -> str:
         """Return the options for psql, quoted for a shell."""

@@ -17,6 +17,7 @@ from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.pgdata.linked_directories import read_system_identifier
 from regnal.bridges.postgres.pgdata.restore_marker import write_restore_marker
 from regnal.cli.ctl.exclusion import reject_during_roll
+from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.restore.directories import external_locations, rename_blocker
 from regnal.cli.ctl.restore.host import RestoreHost, format_start_time
 from regnal.cli.ctl.restore.pending import PendingRestore, write_pending
@@ -122,8 +123,8 @@ def _reject_used_timeline(
     if highest > above:
         raise click.ClickException(
             f"The cluster has begun timeline {highest} since these data were restored, so they "
-            "cannot be accepted. Discard them with `regnalctl restore --undo`, and restore again "
-            "on the leader's host"
+            f"cannot be accepted. Discard them with `{suggested_command('restore', '--undo')}`, "
+            "and restore again on the leader's host"
         )
 
 
@@ -178,8 +179,8 @@ def check_archive(host: RestoreHost, above: Timeline) -> Timeline | None:
     if is_used:
         raise click.ClickException(
             f"Another server has archived timeline {timeline} since these data were restored, so "
-            "they cannot be accepted. Discard them with `regnalctl restore --undo`, and restore "
-            "again"
+            "they cannot be accepted. Discard them with "
+            f"`{suggested_command('restore', '--undo')}`, and restore again"
         )
     if is_used is None or archive.has_timeline(timeline + 1, command) is not False:
         return None
@@ -228,7 +229,8 @@ def _install(
         for other in leaders - {host.member}:
             raise click.ClickException(
                 f"{other} became the leader while the cluster was stopping, and has the newest "
-                "data. Run `regnalctl restore --undo`, and restore again on the leader's host"
+                f"data. Run `{suggested_command('restore', '--undo')}`, and restore again on the "
+                "leader's host"
             )
         if record.step == "looking":
             _reject_used_timeline(host, host.cluster.read(), record.above)

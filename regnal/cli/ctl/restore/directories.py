@@ -29,6 +29,7 @@ from regnal.bridges.postgres.pgdata.volumes import entries, mount_points
 from regnal.bridges.postgres.pgdata.wal import wal_directory
 from regnal.bridges.postgres.process.pid_file import find_postmaster
 from regnal.cli.ctl.backups.workspace import make_directory, workspace_owner
+from regnal.cli.ctl.invocation import suggested_command
 from regnal.messages.frozen import frozen
 
 OLDEST_VERSION = 12
@@ -122,7 +123,7 @@ class RestoreDirectories:
         ):
             raise click.ClickException(
                 f"The restored data are missing from {self.restored}. Nothing was accepted. "
-                "Restore again with --to, or run `regnalctl restore --undo`"
+                f"Restore again with --to, or run `{suggested_command('restore', '--undo')}`"
             )
 
     def require_old_data(self) -> None:
@@ -131,7 +132,8 @@ class RestoreDirectories:
         if path_exists(self.restored) and (is_emptied or not path_exists(self.data)):
             raise click.ClickException(
                 f"The old data are in neither {self.data} nor {self.kept}, so {self.restored} "
-                "is not deleted. Put the old data back, or run `regnalctl restore --accept`"
+                "is not deleted. Put the old data back, or run "
+                f"`{suggested_command('restore', '--accept')}`"
             )
 
     @property

@@ -30,8 +30,9 @@ from regnal.bridges.postgres.pgdata.volumes import entries, is_writable, mount_p
 from regnal.bridges.postgres.pgdata.wal import wal_directory
 from regnal.cli.ctl.backups.coverage import route_wal
 from regnal.cli.ctl.backups.workspace import make_directory
+from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.restore.acceptance import request_leadership
-from regnal.cli.ctl.restore.failures import UNDO, current_command, explaining_failure
+from regnal.cli.ctl.restore.failures import current_command, explaining_failure
 from regnal.cli.ctl.restore.host import NAME_TIMESTAMP_FORMAT, RestoreHost
 from regnal.cli.ctl.restore.recovery_path import RecoveryRoute, try_backups
 from regnal.cli.ctl.restore.server import OTHER_TARGET
@@ -416,5 +417,5 @@ def _describe_state(host: RestoreHost) -> list[str]:
         "The cluster is not restored yet, and its daemons wait. The backups are unchanged.",
         *([f"Log of the restored server: {log}"] if path_exists(log) else []),
         f"To resume: {current_command()}",
-        f"To cancel: {UNDO}",
+        f"To cancel: {suggested_command('restore', '--undo')}",
     ]

@@ -1,6 +1,5 @@
 """Complete every failure of a restore with the cluster's state, the log and the way on."""
 
-import shlex
 import signal
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -11,11 +10,11 @@ import psycopg2
 from regnal.bridges.backups.interface import BackupToolFailed
 from regnal.bridges.host.files import path_exists
 from regnal.cli.ctl.backups.side_instance import MARKER_FILE, SideInstance
+from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.restore.host import RestoreHost
 from regnal.cli.ctl.restore.state import read_record
 
 FAILURES = (click.ClickException, BackupToolFailed, OSError, psycopg2.Error)
-UNDO = "regnalctl restore --undo"
 
 
 @contextmanager
@@ -62,19 +61,24 @@ def cluster_restore_state(host: RestoreHost) -> list[str]:
             state = (
                 "The cluster is stopped, and the swap has begun. The old data are kept."
             )
-        undo = f"To cancel, and restart the cluster with its data: {UNDO}"
+        undo = f"To cancel, and restart the cluster with its data: {suggested_command('restore', '--undo')}"
         return [state, *logs, daemon, *resume, undo]
     leader = f"{view.leader_name} is the leader" if view.leader else "it has no leader"
     if host.pending is not None:
         state = f"The cluster was not stopped or changed, and {leader}."
-        return [state, *logs, *resume, f"To cancel: {UNDO}"]
+        return [
+            state,
+            *logs,
+            *resume,
+            f"To cancel: {suggested_command('restore', '--undo')}",
+        ]
     if given.get("accept"):
         state = f"The cluster has the accepted data, and {leader}."
         return [
             state,
             daemon,
             *resume,
-            f"To return to the data that they replaced: {UNDO}",
+            f"To return to the data that they replaced: {suggested_command('restore', '--undo')}",
         ]
     state = (
         f"No restore is in progress. The cluster's data are unchanged, and {leader}."
@@ -95,7 +99,7 @@ def side_restore_state(instance: SideInstance) -> list[str]:
 def current_command() -> str:
     """Return the running command with the arguments that were given, quoted for a shell."""
     context = click.get_current_context()
-    words = ["regnalctl", "restore"]
+    words = ["restore"]
     for parameter in context.command.params:
         value = context.params.get(parameter.name or "")
         for one in value if isinstance(value, tuple) else (value,):
@@ -105,7 +109,7 @@ def current_command() -> str:
                 words.append(parameter.opts[0])
             if one is not True:
                 words.append(str(one))
-    return shlex.join(words)
+    return suggested_command(*words)
 
 
 def _log_lines(instance: SideInstance) -> list[str]:

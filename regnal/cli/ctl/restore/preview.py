@@ -6,6 +6,7 @@ import click
 
 from regnal.cli.ctl.backups.coverage import route_wal
 from regnal.cli.ctl.backups.live_files import ASSUMED_SIZE
+from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.restore.directories import external_locations
 from regnal.cli.ctl.restore.host import RestoreHost
 from regnal.cli.ctl.restore.recovery_path import RecoveryRoute
@@ -73,7 +74,7 @@ def print_inspection_help(host: RestoreHost, last: str, *, is_stopped: bool) -> 
     The text avoids "restored" and "previous", whose meanings are exchanged when `--undo`
     reverts an accepted restore.
     """
-    server = host.server
+    server, restore = host.server, suggested_command("restore")
     if is_stopped:
         state = "The cluster stays stopped until you run one of these commands on this host:"
     elif server.follows_cluster:
@@ -89,9 +90,9 @@ def print_inspection_help(host: RestoreHost, last: str, *, is_stopped: bool) -> 
         f"\nInspect the read-only server, as the owner of that directory:\n"
         f"  psql {server.login_options(host.local.superuser)} DATABASE\n"
         f"{state}\n"
-        "  regnalctl restore --accept       replace the cluster's data with these\n"
-        "  regnalctl restore --to MOMENT    try another recovery target\n"
-        "  regnalctl restore --undo         cancel, and keep the cluster's present data"
+        f"  {restore} --accept       replace the cluster's data with these\n"
+        f"  {restore} --to MOMENT    try another recovery target\n"
+        f"  {restore} --undo         cancel, and keep the cluster's present data"
     )
     for oid in server.unplaced_tablespaces:
         click.echo(

@@ -10,6 +10,7 @@ import click
 
 from regnal.bridges.dcs.interface import DCSUnavailable
 from regnal.cli.ctl.exclusion import reject_during_restore
+from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.poolers import (
     HoldMode,
     HoldRefused,
@@ -457,7 +458,7 @@ class RollExecution:
     def _stop(self, reason: str) -> NoReturn:
         raise click.ClickException(
             f"Stopped: {reason}. No further member is touched. Rerun the command to resume, or "
-            "cancel with `regnalctl roll --abandon`"
+            f"cancel with `{suggested_command('roll', '--abandon')}`"
         )
 
 

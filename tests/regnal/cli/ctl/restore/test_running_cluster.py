@@ -10,6 +10,7 @@ import click
 import pytest
 import yaml
 
+from regnal.bridges.backups.wal_filter import without_page_headers
 from regnal.bridges.postgres.pgdata.timeline_history import history_name
 from regnal.cli.ctl.invocation import Invocation
 from regnal.cli.ctl.restore.acceptance import check_archive
@@ -60,6 +61,7 @@ def test_data_are_not_accepted_after_the_cluster_has_begun_a_timeline(
     archived.sql("UPDATE kept SET one = one + 1")
     result = ctl("restore", "--to", target, "--force")
     assert "The cluster is running" in result.output, result.output
+    assert f"regnalctl --config-file {ctl.file} restore --accept" in result.output
     restored = query_value(archived.folder / "data.restored", "SELECT one FROM kept")
     assert restored == archived.sql("SELECT one - 1 FROM kept")
     assert ctl("restore", "--accept", "--dry-run").exit_code == 0
@@ -159,14 +161,35 @@ def test_restored_data_get_the_present_configuration(
 
 
 @pytest.mark.extended
+def test_accepted_wal_has_the_original_create_tablespace_record(tmp_path: Path) -> None:
+    """A standby would otherwise create the tablespace inside its data directory."""
+    with archived_by("commands") as archived:
+        ctl, location = ctl_for(archived, tmp_path), archived.folder / "late"
+        with as_postgres():
+            location.mkdir()
+        archived.sql(f"CREATE TABLESPACE late LOCATION '{location}'")
+        target = str(archived.sql("SELECT clock_timestamp()"))
+        archived.sql("UPDATE kept SET one = one + 1")
+        result = ctl("restore", "--to", target, "--force")
+        assert result.exit_code == 0, result.output
+        invocation = Invocation(str(ctl.file), None, False)
+        server = RestoreHost(CtlSession(invocation, lambda _: ctl.store), None).server
+
+        server.prepare_for_swap()
+
+        first = min((server.data / "pg_wal").glob("00000002" + "?" * 16))
+        assert bytes(location) in without_page_headers(first.read_bytes())
+
+
+@pytest.mark.extended
 def test_failure_names_the_state_the_log_and_the_next_commands(ctl: Ctl) -> None:
     result = ctl("restore", "--to", "name:no such", "--force")
     assert result.exit_code == 1
     for text in (
         "The cluster was not stopped or changed, and n1 is the leader",
         "data.restored/log",
-        "To resume: regnalctl restore --to 'name:no such' --force",
-        "To cancel: regnalctl restore --undo",
+        f"To resume: regnalctl --config-file {ctl.file} restore --to 'name:no such' --force",
+        f"To cancel: regnalctl --config-file {ctl.file} restore --undo",
     ):
         assert text in result.output
     assert "not restored yet" in ctl("restore", "--accept").output

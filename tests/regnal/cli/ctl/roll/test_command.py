@@ -116,10 +116,11 @@ def test_interrupted_roll_says_what_is_done_and_how_to_continue(
         return 0
 
     monkeypatch.setattr(RollTask, "run_on", run_on)
-    result = Ctl(tmp_path, dcs)("roll", "--force", "--", "true")
+    ctl = Ctl(tmp_path, dcs)
+    result = ctl("roll", "--force", "--", "true")
     assert result.exit_code == 1
     assert "Stopped: interrupted (done: n2)" in result.output
-    assert "regnalctl roll --abandon" in result.output
+    assert f"regnalctl --config-file {ctl.file} roll --abandon" in result.output
     assert recorded(dcs) is not None
 
 
