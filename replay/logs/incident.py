@@ -92,11 +92,16 @@ def summarize(incident: LogIncident) -> str:
     else:
         rest = [blocker.headline for blocker in analysis.blockers]
         rest += _describe_outcome(incident, outage)
-        is_urgent = outage.after is None and analysis.cause is not analysis.root
+        is_leaderless = outage.after is None and (
+            outage.leaderless is not None or is_former_still_primary(incident)
+        )
+        is_urgent = is_leaderless and analysis.cause is not analysis.root
         if is_urgent and (
             analysis.root.certainty != "shown" or analysis.root.code == "unknown"
         ):
             state = "the cluster has no primary"
+            if _may_run_without_key(incident, outage):
+                state = "the cluster has no leader"
             if is_former_still_primary(incident):
                 state = f"the leader key is free, but {outage.former} still reports that it is the primary"
             if analysis.cause.code == "bootstrap":
@@ -112,6 +117,20 @@ def is_former_still_primary(incident: LogIncident) -> bool:
         incident.until - MAX_CYCLE_GAP, incident.until
     )
     return any(event.shows_other_primary for event in recent)
+
+
+def _may_run_without_key(incident: LogIncident, outage: LogOutage) -> bool:
+    """Return True if only the free leader key indicates that writes stopped.
+
+    PostgreSQL remains a primary if its daemon is killed, or is stopped during a pause.
+    """
+    is_end_shown = outage.start.accuracy in ("measured", "at_least") or (
+        outage.before.has_own_log and outage.before.end != "open"
+    )
+    return not is_end_shown and any(
+        one.code in ("no_eligible_candidate", "paused")
+        for one in incident.analysis.blockers
+    )
 
 
 def _describe_minor_outcome(incident: LogIncident) -> str:
@@ -182,6 +201,8 @@ def _describe_outcome(incident: LogIncident, outage: LogOutage) -> Iterator[str]
             text += ", not counting the promotion"
         if after is None:
             text += f", from {format_clock(duration.since)}, and still were at {format_clock(duration.since + duration.seconds)}"
+        if duration.certainty == "at_least" and _may_run_without_key(incident, outage):
+            text += f", unless {outage.former} kept running as a primary without the leader key"
         yield text
     elif outage.start.accuracy in ("measured", "at_most"):
         verb, at = "may have stopped as early as", outage.since

@@ -231,10 +231,10 @@ def _classify_outage(
     """
     if outage.after is not None:
         return "leader_changed" if outage.has_leader_changed else "primary_interrupted"
+    if not outage.before.is_role_known and outage.leaderless is None:
+        return "server_interrupted"
     if outage.duration is not None or analysis.blockers:
         return "leaderless"
-    if not outage.before.is_role_known:
-        return "server_interrupted"
     standby = log_timeline.last(outage.since, inf, *STANDBY_KINDS, member=outage.former)
     return "leaderless" if standby is None else "primary_became_standby"
 

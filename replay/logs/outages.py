@@ -309,6 +309,8 @@ def _build_outage(
     events: Sequence[TimedLogEvent],
     signs: Sequence[TimedLogEvent],
 ) -> LogOutage:
+    if after is not None and _has_silence_before_promotion(before, events):
+        after = replace(after, is_start_exact=False)
     until = max((event.until for event in events), default=before.until)
     until = max(until, before.until) if after is None else after.since
     nearby = log_timeline.within(
@@ -327,6 +329,21 @@ def _build_outage(
     if periods and after is not None and after.has_own_log and after.is_start_exact:
         periods.append((until, until))
     return LogOutage(before, after, start, until, _find_last_period(periods))
+
+
+def _has_silence_before_promotion(
+    before: LogWriteInterval, events: Sequence[TimedLogEvent]
+) -> bool:
+    """Return True if the logs are silent for so long before a promotion that another
+    member may have led in the meantime.
+    """
+    last, is_silent = before.until, False
+    for event in events:
+        is_silent |= event.timestamp - last > LONGEST_TTL
+        if is_silent and event.kind == "promotes":
+            return True
+        last = max(last, event.until)
+    return False
 
 
 def _find_last_period(

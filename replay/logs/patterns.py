@@ -51,7 +51,13 @@ _KILLED = (
     r"^(?P<process>[\w \"]+) \(PID (?P<pid>\d+)\) "
     r"(?P<how>was terminated by signal \d+|exited with exit code (?![01]\b)\d+)"
 )
-_SERVICE = r"(?i)patroni|orchestrate a high|high.availability (?:postgres|manager)"
+_NO_COMPANION = (
+    r"(?i)^(?!.*(?:exporter|metrics|monitor|backup|callback|(?<![a-z])vip(?![a-z])"
+    r"|virtual ip|haproxy|pgbouncer|for patroni))"
+)
+"""Excludes the units that are named after Patroni because they run beside it."""
+
+_SERVICE = r"patroni|orchestrate a high|high.availability (?:postgres|manager)"
 _UNIT_PREFIXES = ("patroni", "percona-patroni")
 _OOM_VICTIM = r"process (?P<pid>\d+) \((?P<process>postgres|postmaster|patroni)\)"
 _DCS_REPLY = r"(?:.*?(?P<how>Connection refused|certificate))?"
@@ -462,10 +468,10 @@ PATTERNS = (
     _dcs("store_slow", "sync duration of ", r"(?P<disk>sync)"),
     _dcs("store_slow", "apply request took too long"),
     # systemd and the kernel.
-    _system("service_stopping", "Stopping ", _SERVICE),
+    _system("service_stopping", "Stopping ", rf"{_NO_COMPANION}.*(?:{_SERVICE})"),
     _system("service_stopping", "System is ", r"rebooting|powering down"),
     *(
-        _system(kind, unit, rest)
+        _system(kind, unit, rf"{_NO_COMPANION}.*{rest}")
         for unit in _UNIT_PREFIXES
         for kind, rest in _UNIT_RESULTS.items()
     ),

@@ -236,7 +236,7 @@ class _IntervalTracker:
         match event.kind:
             case "stop_asked":
                 return "stopped"
-            case "service_stopping" if self._ahead(at, "stop_asked"):
+            case "service_stopping" if self._ahead(at, "stop_asked", "exits_paused"):
                 return None
             case "service_stopping":
                 return "silent" if event.is_untimed else "stopped"

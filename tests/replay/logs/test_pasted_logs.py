@@ -121,7 +121,7 @@ EXCERPTS = {
         0.1-61 My wal position exceeds maximum replication lag
         0.2-61 following a different leader because i am not the healthiest node""",
         "no_eligible_candidate unknown",
-        "The cluster has no primary: fir does not compete for the leader key: it lags",
+        "The cluster has no leader: fir does not compete for the leader key: it lags",
     ),
     "promotion hangs": (
         f"0-20 {FOLLOWS}\n30 {PROMOTES}\n31-331 updated leader lock during promote",

@@ -1,0 +1,72 @@
+"""A report states an outage only as far as the lines show one."""
+
+from pathlib import Path
+
+import pytest
+
+from tests.replay.logs.pasted import FOLLOWS, LEADS, OFFLINE, PROMOTES, log, reports
+
+SYSTEMD = "2025-03-04T10:00:15+0000 ash systemd[1]:"
+
+
+def test_daemon_restart_during_a_pause_is_no_outage(tmp_path: Path) -> None:
+    script = f"""
+        0-10 PAUSE: {LEADS}
+        {SYSTEMD} Stopping Runners to orchestrate a high-availability PostgreSQL...
+        15.2 Leader key is not deleted and Postgresql is not stopped due paused state
+        130 Lock owner: None; I am ash
+        130.1 PAUSE: acquired session lock as a leader
+        140 PAUSE: {LEADS}
+    """
+    found = reports(tmp_path, ash=log(script))
+    assert found
+    assert all(one.weight != "outage" and one.outage is None for one in found)
+
+
+@pytest.mark.parametrize(
+    "message",
+    [
+        "Stopping Patroni Exporter...",
+        "Stopping vip-manager.service - Manages Virtual IP for Patroni...",
+        "patroni-exporter.service: Main process exited, code=killed, status=9/KILL",
+    ],
+)
+def test_unit_that_is_named_after_patroni_is_not_the_daemon(
+    message: str, tmp_path: Path
+) -> None:
+    script = f"0-10 {LEADS}\n{SYSTEMD} {message}\n20-30 {LEADS}"
+    assert reports(tmp_path, ash=log(script)) == []
+
+
+def test_failed_start_of_a_server_with_unknown_role_is_no_leaderless_cluster(
+    tmp_path: Path,
+) -> None:
+    script = """
+        1 PANIC:  could not write to file "pg_wal/xlogtemp.77": No space left on device
+        2 LOG:  startup process (PID 77) was terminated by signal 6: Aborted
+        3 LOG:  aborting startup due to startup process failure
+    """
+    (report,) = reports(tmp_path, fir=log(script))
+    assert report.kind == "server_interrupted"
+    assert "no primary" not in report.verdict.sentence
+
+
+def test_silence_before_a_promotion_makes_the_duration_a_bound(tmp_path: Path) -> None:
+    script = f"0-10 {LEADS}\n20 {OFFLINE}\n...\n550 {PROMOTES}\n560 {LEADS}"
+    (report,) = reports(tmp_path, ash=log(script))
+    assert report.outage is not None
+    assert report.outage.certainty == "at_most"
+
+
+@pytest.mark.parametrize("is_demoted", [False, True])
+def test_free_key_does_not_show_that_the_primary_has_stopped(
+    is_demoted: bool, tmp_path: Path
+) -> None:
+    refusal = "following a different leader because I am not allowed to promote"
+    (report,) = reports(
+        tmp_path,
+        ash=log(f"0-10 {LEADS}\n" + (f"20 {OFFLINE}" if is_demoted else "")),
+        fir=log(f"0-30 {FOLLOWS}\n40-90 {refusal}"),
+    )
+    assert ("unless ash kept running" in report.verdict.sentence) is not is_demoted
+    assert ("has no leader" in report.verdict.sentence) is not is_demoted
