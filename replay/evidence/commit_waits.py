@@ -74,7 +74,7 @@ def _build_minor_incident(
     leader, names, duration = wait.leader, format_names(wait.standbys), ended - started
     if wait.is_for_named_standbys:
         text = (
-            f"commits on {leader} waited up to {duration:.1f} s for {names}, which did "
+            f"commits on {leader} waited about {duration:.1f} s for {names}, which did "
             "not confirm WAL"
         )
     else:

@@ -96,7 +96,7 @@ def advise_shorter_lease(inputs: AdviceInput) -> Iterator[Advice]:
             ),
         )
         return
-    if inputs.context.is_observed:
+    if inputs.context.is_led_by_patroni:
         return  # Patroni has no fencing.lease
     shortest = _compute_shortest_lease(inputs.settings)
     if shortest is not None and lease - shortest >= MIN_GAIN:

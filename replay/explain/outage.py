@@ -177,7 +177,8 @@ def _may_have_stopped_before_streams(context: OutageContext) -> bool:
 
     Streams last until the end of a shutdown, but writes stop at its start. That is
     possible if the leader's daemon outlived PostgreSQL and gave up the key, or if the
-    standbys could not see it announce a shutdown.
+    standbys could not see it announce a shutdown. A standby notices a DCS outage only
+    when a request times out, which can be after its stream has ended.
     """
     until, term = context.writes_ended, context.outage.term
     if (
@@ -187,10 +188,11 @@ def _may_have_stopped_before_streams(context: OutageContext) -> bool:
         and estimate_last_alive(context.evidence, term) is None
     ):
         return True
+    noticed_by = min(until + DEFAULT_TTL, context.end)
     return any(
         any(
             context.evidence.overlapping(
-                member, "store", "unreachable", until - DEFAULT_TTL, until
+                member, "store", "unreachable", until - DEFAULT_TTL, noticed_by
             )
         )
         for member in context.others

@@ -62,6 +62,16 @@ class OutageContext:
         return history is not None and history.is_observed
 
     @property
+    def is_led_by_patroni(self) -> bool:
+        """True if an observer wrote the former leader's journal or, if that is missing,
+        all the others.
+        """
+        histories = self.evidence.histories
+        if self.member in histories:
+            return self.is_observed
+        return all(one.is_observed for one in histories.values())
+
+    @property
     def writes_ended(self) -> Timestamp:
         return self.outage.before.until
 

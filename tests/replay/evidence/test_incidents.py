@@ -134,7 +134,7 @@ def test_commits_blocked_by_an_unresponsive_standby_name_that_standby() -> None:
     scenario.waits_for("pg1", "pg3", at=61.5)
     assert summarize(scenario) == [("commits_waited", "degraded", "pg1")]
     text = only_incident(scenario).minor_incidents[0].text
-    assert text.startswith("commits on pg1 waited up to 9.5 s for pg2")
+    assert text.startswith("commits on pg1 waited about 9.5 s for pg2")
 
 
 def test_blocked_commits_are_reported_separately_from_a_later_leader_loss() -> None:

@@ -136,6 +136,17 @@ def test_one_observer_on_a_standby_recognizes_a_dcs_outage(standby: str) -> None
     assert (verdict.root, verdict.certainty) == ("dcs_down", "probable")
 
 
+def test_dcs_outage_that_a_standby_notices_late_gives_a_lower_bound() -> None:
+    """A client could not write for 20.34 s. The standby's stream ended a second later."""
+    assert "for at least 19.20 s" in explained("standby/dcs_frozen", "-i", "1")
+
+
+def test_observer_on_a_standby_advises_no_option_of_regnal() -> None:
+    output = explained("standby/dcs_frozen", "-i", "2")
+    assert "host_lost" in output
+    assert "fencing.lease" not in output
+
+
 def test_observer_does_not_promise_to_measure_the_loss_later() -> None:
     output = explained("switchover", "-i", "reign-10")
     assert "until the former leader is back" not in output
