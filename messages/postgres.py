@@ -489,8 +489,6 @@ class CheckpointPostgres(Command):
     named synchronous standbys. PostgreSQL does not activate synchronous replication during an
     immediate checkpoint. 0 disables the wait.
     """
-    new_segment_first: bool = False
-    """Whether to switch to a new WAL segment before the checkpoint, if there is space."""
 
 
 class RunPrePromote(Command):

@@ -157,16 +157,7 @@ def stop_immediately(supervisor: Supervisor) -> Command:
 
 
 def checkpoint(supervisor: Supervisor) -> Command:
-    """Return the checkpoint that precedes a clean stop of the primary.
-
-    A standby requests the current WAL segment from its start when it changes to the
-    successor, and again after the promotion. Synchronous commits wait for that, so the
-    segment should be nearly empty.
-    """
-    settings = _settings(supervisor)
-    return CheckpointPostgres(
-        timeout=settings.pg_ctl_timeout, new_segment_first=settings.is_synchronous
-    )
+    return CheckpointPostgres(timeout=_settings(supervisor).pg_ctl_timeout)
 
 
 def run_hook(supervisor: Supervisor) -> Command:

@@ -11,7 +11,6 @@ from regnal.bridges.postgres.executor.follow import follow, reload
 from regnal.bridges.postgres.pgdata import data_directory
 from regnal.bridges.postgres.pgdata.linked_directories import PG_CONTROL
 from regnal.bridges.postgres.pgdata.rewind_marker import remove_rewind_marker
-from regnal.bridges.postgres.pgdata.wal import wal_directory
 from regnal.bridges.postgres.process.output_log import OutputLog
 from regnal.bridges.postgres.process.run import run_program
 from regnal.bridges.postgres.provision.bootstrap import initialize_database
@@ -29,10 +28,7 @@ from regnal.bridges.postgres.replication.crash_recovery import (
 )
 from regnal.bridges.postgres.replication.lifecycle import restart, start, stop
 from regnal.bridges.postgres.replication.promotion import promote
-from regnal.bridges.postgres.server.checkpoint import (
-    switch_wal_segment,
-    write_checkpoint,
-)
+from regnal.bridges.postgres.server.checkpoint import write_checkpoint
 from regnal.bridges.postgres.server.operation_context import OperationContext
 from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.base import Outcome, Seconds
@@ -159,9 +155,6 @@ def checkpoint(
             break
         operation.cancel.wait(POLL_INTERVAL)
     session = operation.sessions.get_separate(operation.cancel)
-    if command.new_segment_first:
-        wal_dir = wal_directory(operation.options.data_dir)
-        switch_wal_segment(session, wal_dir, command.timeout, operation.cancel)
     started_at = time.monotonic()
     write_checkpoint(session, command.timeout, operation.cancel)
     duration = time.monotonic() - started_at

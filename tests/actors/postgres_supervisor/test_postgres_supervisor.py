@@ -686,13 +686,6 @@ def test_a_graceful_stop_is_cut_short_only_where_nothing_can_be_lost(
     )
 
 
-@pytest.mark.parametrize(("mode", "switches"), [("off", False), ("quorum", True)])
-def test_switchover_starts_a_new_wal_segment_in_synchronous_mode(mode, switches):
-    server = machine(PRIMARY, synchronous_mode=mode)
-    server.receive(SWITCH_OVER)
-    assert only_command(server).new_segment_first is switches
-
-
 def test_stepping_down_kills_before_the_lease_can_end() -> None:
     """Covers requirement ELEC-02, invariant 1."""
     server = machine(PRIMARY, lease_margin=5)

@@ -16,7 +16,7 @@ import pytest
 from regnal.bridges.postgres.options import RoleSettings
 from regnal.bridges.postgres.pgdata.wal import segment_name
 from regnal.bridges.postgres.process.pid_file import read_pid_file
-from regnal.bridges.postgres.server import checkpoint, start_progress
+from regnal.bridges.postgres.server import start_progress
 from regnal.bridges.postgres.server.postmaster import find_orphans
 from regnal.messages.availability import StartDelayed
 from regnal.messages.postgres import (
@@ -376,20 +376,6 @@ def test_a_promoted_standby_accepts_writes_on_a_new_timeline(
     sql(standby.options, "CREATE TABLE t ()")
     done = standby.do(CheckpointPostgres(timeout=30.0), CheckpointDone)
     assert done.timeline == 2
-
-
-@pytest.mark.parametrize("has_space", [True, False])
-def test_checkpoint_starts_a_new_segment_only_if_there_is_space(
-    primary, monkeypatch, has_space
-):
-    if not has_space:
-        monkeypatch.setattr(checkpoint, "SPARE_SEGMENTS", 2**50)
-    current = "SELECT pg_walfile_name(pg_current_wal_lsn())"
-    before = sql(primary.options, "CREATE TABLE t ()", current)
-
-    primary.do(CheckpointPostgres(timeout=30.0, new_segment_first=True), CheckpointDone)
-
-    assert (sql(primary.options, current) != before) == has_space
 
 
 @pytest.mark.extended
