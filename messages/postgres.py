@@ -237,6 +237,11 @@ class PostgresStatus(Value):
     checked.
     """
 
+    lacks_promotion_space: bool = False
+    """True if this standby's WAL volume is known to have no space for the segment that a
+    promotion creates.
+    """
+
     @property
     def is_accepting(self) -> bool:
         return self.process == "accepting"

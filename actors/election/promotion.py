@@ -2,6 +2,8 @@
 promotion.
 """
 
+from collections.abc import Mapping
+
 from regnal.actors.election.lease import release_lease_command
 from regnal.actors.election.pause import is_about_to_promote_in_pause
 from regnal.actors.election.ranking import has_acknowledged_commits, votes_needed
@@ -9,6 +11,7 @@ from regnal.actors.election.state import POLL_INTERVAL, PROMOTION_RESERVE, Elect
 from regnal.actors.election.substates import AwaitedRecord, RaceState
 from regnal.actors.election.switchover import clear_failover_command
 from regnal.actors.rule_list import RuleResult, known_as, logged_as
+from regnal.actors.step import Fact
 from regnal.messages.base import Instant
 from regnal.messages.candidacy import CandidacyJudged
 from regnal.messages.dcs_commands import WriteSync
@@ -231,6 +234,27 @@ def leave_a_lease_without_the_last_record(
     )
 
 
+@logged_as("removed leader lock because the WAL volume has no space for a promotion")
+def leave_a_lease_without_space_for_the_promotion(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """In synchronous mode, release the lease if the promotion would fail for lack of space.
+
+    After the claim of `sync`, no other member could be elected until space was freed. The
+    candidate of a manual failover tries regardless.
+    """
+    if not state.is_synchronous or not is_about_to_promote(state, now):
+        return None
+    assert state.postgres is not None
+    if not state.postgres.lacks_promotion_space or state.is_forced_candidate:
+        return None
+    if state.race.claiming_sync or state.race.sync_is_claimed:
+        return None
+    if state.lease.asking:
+        return RuleResult(state)
+    return _give_up_the_promotion(state, now, {"full_disk": state.postgres.full_disk})
+
+
 def _was_handed_over(state: Election) -> bool:
     """Return True if a cleanly stopped leader chose this member, without an election.
 
@@ -309,11 +333,7 @@ def take_a_promotion_for_done(
 def release_after_a_failed_promotion(
     state: Election, now: Instant
 ) -> RuleResult[Election] | None:
-    """Release the lease after a failed promotion (CB-08, ELEC-14).
-
-    This member then backs off so that another can become the leader. A request that
-    names it as the candidate is cleared, because it would keep the other members out.
-    """
+    """Release the lease after a failed promotion (CB-08, ELEC-14)."""
     if (
         not state.has_lease
         or state.failed.intent != "become_primary"
@@ -322,15 +342,25 @@ def release_after_a_failed_promotion(
         return None
     if state.settings is None or state.phase == "primary":
         return None
+    failed = replace(state.failed, intent=None, retry_at=now + state.settings.loop_wait)
+    facts = {"reason": state.failed.reason}
+    return _give_up_the_promotion(replace(state, failed=failed), now, facts)
+
+
+def _give_up_the_promotion(
+    state: Election, now: Instant, facts: Mapping[str, Fact]
+) -> RuleResult[Election]:
+    """Release the lease, and back off so that another member can become the leader.
+
+    A request that names this member as the candidate is cleared, because it would keep the
+    other members out.
+    """
     request = state.cluster.failover if state.cluster else None
     names_this_member = request is not None and request.candidate == state.member
     return RuleResult(
         replace(
             state,
             lease=replace(state.lease, asking="release"),
-            failed=replace(
-                state.failed, intent=None, retry_at=now + state.settings.loop_wait
-            ),
             race=yield_leadership(state, now),
             requests=replace(
                 state.requests,
@@ -342,10 +372,7 @@ def release_after_a_failed_promotion(
             CandidacyJudged(reason=YIELDED_REASON),
             release_lease_command(state, now),
         ),
-        facts={
-            "reason": state.failed.reason,
-            "request": request if names_this_member else None,
-        },
+        facts={**facts, "request": request if names_this_member else None},
     )
 
 

@@ -229,6 +229,7 @@ PROMOTION_RULES: tuple[Rule[Election], ...] = (
     detachment.release_the_lease_if_the_voters_do_not_detach,
     promotion.wait_for_the_last_record,
     promotion.leave_a_lease_without_the_last_record,
+    promotion.leave_a_lease_without_space_for_the_promotion,
     promotion.wait_for_the_first_standbys,
     promotion.wait_for_postgres_before_the_claim,
     promotion.claim_the_sync_key,

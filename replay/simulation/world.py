@@ -514,7 +514,10 @@ class SimulatedCluster:
         return self.postgres[name].own_rows
 
     def status_of(self, name: MemberName) -> PostgresStatus:
-        return self.postgres[name].status(self.all_servers)
+        status = self.postgres[name].status(self.all_servers)
+        if self.hosts[name].disk_is_full and status.in_recovery:
+            return status.model_copy(update={"lacks_promotion_space": True})
+        return status
 
     def observe(self, name: MemberName, cause: Envelope[Any] | None = None) -> None:
         """Poll the member's PostgreSQL and deliver the status to its daemon."""

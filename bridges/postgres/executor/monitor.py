@@ -30,6 +30,7 @@ from regnal.bridges.postgres.pgdata.controlled_parameters import (
 from regnal.bridges.postgres.pgdata.divergence_marker import read_divergence_marker
 from regnal.bridges.postgres.pgdata.rewind_marker import has_rewind_marker
 from regnal.bridges.postgres.pgdata.timeline_history import read_history
+from regnal.bridges.postgres.pgdata.wal import lacks_space_for_segment, wal_directory
 from regnal.bridges.postgres.pgdata.wal_end_scanner import WalEndScanner
 from regnal.bridges.postgres.process.pid_file import read_pid_file
 from regnal.bridges.postgres.replication.standby_timeline import StandbyTimeline
@@ -338,6 +339,8 @@ class Monitor:
             changes["unarchived"] = file or ""
         if status.in_recovery:
             changes["has_diverged"] = self._has_diverged()
+            wal = wal_directory(self._server.options.data_dir)
+            changes["lacks_promotion_space"] = lacks_space_for_segment(wal)
             changes["timeline"] = self._state.timeline.resolve(result)
             changes |= self._wal_scanner.standby_fields(
                 status, self._last, is_fully_replayed=result.has_replayed_all

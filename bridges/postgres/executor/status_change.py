@@ -35,4 +35,5 @@ def _condition(status: PostgresStatus) -> tuple[object, ...]:
         status.pending_restart,
         status.end_is_unknown,
         status.full_disk,
+        status.lacks_promotion_space,
     )

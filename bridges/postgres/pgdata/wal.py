@@ -4,11 +4,13 @@ The layout of page and record headers has not changed since PostgreSQL 9.3. See 
 Internals" in the manual, and access/xlog_internal.h.
 """
 
+import contextlib
 import itertools
 import re
 import struct
 from pathlib import Path
 
+from regnal.bridges.host.disks import measure_free_space
 from regnal.messages.base import LSN, Bytes, Timeline
 from regnal.messages.frozen import frozen
 
@@ -62,6 +64,21 @@ def segment_size(wal: Path) -> Bytes | None:
             except FileNotFoundError:  # a running server has just removed it
                 continue
     return None
+
+
+def lacks_space_for_segment(wal: Path) -> bool:
+    """Return True if the directory's file system is known to have no space for another
+    segment.
+
+    A promotion copies the current segment to a new file, so recycled segments do not help
+    (XLogFileCopy() in xlog.c).
+    """
+    for disk in measure_free_space([wal]):
+        # Some network file systems report no figures.
+        if disk.size > 0 and disk.free < MAX_SEGMENT_SIZE:
+            with contextlib.suppress(OSError):
+                return disk.free < (segment_size(wal) or 0)
+    return False
 
 
 def segments_by_timeline(wal: Path) -> dict[Timeline, list[Path]]:

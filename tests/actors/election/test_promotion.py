@@ -56,6 +56,8 @@ SYNC_CHOSEN = with_cluster(
     with_settings(CHOSEN, synchronous_mode="on"), sync=sync("pg2", "pg1", "pg3")
 )
 
+WITHOUT_SPACE = with_postgres(SYNC_CHOSEN, lacks_promotion_space=True)
+
 SYNC_SEEN = with_cluster(SYNC_CHOSEN, sync=sync("pg1"))
 """The last view shows this member as the leader in the sync key."""
 
@@ -213,6 +215,11 @@ FIRING_CASES = {
         with_request(TRANSFERRED, leader="pg2", candidate="pg1"),
         (WriteFailover, ReleaseLeader),
     ),
+    "the WAL volume has no space for the promotion": RuleCase(
+        rules.leave_a_lease_without_space_for_the_promotion,
+        with_request(WITHOUT_SPACE, leader="pg2", candidate="pg1"),
+        (WriteFailover, CandidacyJudged, ReleaseLeader),
+    ),
     "SYNC-20: a manual failover accepts missing WAL": RuleCase(
         rules.promote_with_the_lease,
         with_request(TRANSFERRED, candidate="pg1"),
@@ -288,6 +295,13 @@ NON_FIRING_CASES = {
     ),
     "ELEC-27: nothing of it came for too long": RuleCase(
         rules.wait_for_the_last_record, STUCK
+    ),
+    "a manual failover is attempted without space": RuleCase(
+        rules.leave_a_lease_without_space_for_the_promotion,
+        with_request(WITHOUT_SPACE, candidate="pg1"),
+    ),
+    "there is space for the promotion": RuleCase(
+        rules.leave_a_lease_without_space_for_the_promotion, SYNC_CHOSEN
     ),
     "SYNC-20: all WAL has been received": RuleCase(
         rules.leave_a_lease_without_the_last_record,

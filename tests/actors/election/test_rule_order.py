@@ -157,6 +157,12 @@ PRECEDENCES = (
         ),
     ),
     *before(
+        ("claim_the_sync_key",),
+        leave_a_lease_without_space_for_the_promotion=(
+            "A member that cannot be promoted would make all others ineligible."
+        ),
+    ),
+    *before(
         ("leave_a_lease_without_the_last_record",),
         wait_for_the_last_record=(
             "A switchover would fail whenever the last WAL was still in flight."

@@ -215,6 +215,19 @@ def test_a_switchover_loses_nothing(mode: str) -> None:
     assert standbys_of(world)
 
 
+@pytest.mark.extended_cases
+@MODES
+def test_switchover_to_a_member_with_a_full_disk_leaves_a_primary(mode: str) -> None:
+    world = synchronous(mode)
+    old, candidate = primary_of(world), standbys_of(world)[0]
+    world.hosts[candidate].disk_is_full = True
+    world.request_switchover(old, candidate)
+    world.run(15)
+    assert primary_of(world) != candidate
+    assert world.postgres[primary_of(world)].accepts_writes
+    world.check_nothing_is_lost(primary_of(world))
+
+
 def test_a_switchover_in_a_pause_does_not_promote_a_candidate_that_is_behind() -> None:
     faults = (
         "40 pause 30",
