@@ -16,6 +16,7 @@ from regnal.messages.base import Instant
 from regnal.messages.candidacy import CandidacyJudged
 from regnal.messages.dcs_commands import WriteSync
 from regnal.messages.frozen import replace
+from regnal.messages.lease import ReleaseLeader
 from regnal.messages.operations import BecomePrimary
 from regnal.messages.postgres import ObservePostgres
 from regnal.messages.reasons import because
@@ -252,7 +253,8 @@ def leave_a_lease_without_space_for_the_promotion(
         return None
     if state.lease.asking:
         return RuleResult(state)
-    return _give_up_the_promotion(state, now, {"full_disk": state.postgres.full_disk})
+    facts = {"full_disk": state.postgres.full_disk}
+    return release_and_yield(state, now, release_lease_command(state, now), facts)
 
 
 def _was_handed_over(state: Election) -> bool:
@@ -343,12 +345,12 @@ def release_after_a_failed_promotion(
     if state.settings is None or state.phase == "primary":
         return None
     failed = replace(state.failed, intent=None, retry_at=now + state.settings.loop_wait)
-    facts = {"reason": state.failed.reason}
-    return _give_up_the_promotion(replace(state, failed=failed), now, facts)
+    release, facts = release_lease_command(state, now), {"reason": state.failed.reason}
+    return release_and_yield(replace(state, failed=failed), now, release, facts)
 
 
-def _give_up_the_promotion(
-    state: Election, now: Instant, facts: Mapping[str, Fact]
+def release_and_yield(
+    state: Election, now: Instant, release: ReleaseLeader, facts: Mapping[str, Fact]
 ) -> RuleResult[Election]:
     """Release the lease, and back off so that another member can become the leader.
 
@@ -370,7 +372,7 @@ def _give_up_the_promotion(
         emitted=(
             *((clear_failover_command(state, now),) if names_this_member else ()),
             CandidacyJudged(reason=YIELDED_REASON),
-            release_lease_command(state, now),
+            release,
         ),
         facts={**facts, "request": request if names_this_member else None},
     )

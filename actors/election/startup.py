@@ -4,13 +4,12 @@ standby.
 
 from regnal.actors.election.lease import drop_expired_lease
 from regnal.actors.election.pause import has_stopped_for_switchover
-from regnal.actors.election.promotion import YIELDED_REASON, yield_leadership
+from regnal.actors.election.promotion import release_and_yield
 from regnal.actors.election.replica import desired_upstream, leader_timeline
 from regnal.actors.election.state import Election
 from regnal.actors.election.takeover import standbys_may_take_over
 from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.messages.base import Instant, RequestId, Seconds
-from regnal.messages.candidacy import CandidacyJudged
 from regnal.messages.frozen import replace
 from regnal.messages.lease import ReleaseLeader
 from regnal.messages.operations import DemotePostgres, FollowLeader, StartAsPrimary
@@ -161,23 +160,14 @@ def release_the_lease_of_a_dead_primary(
         return None
     if state.lease.handed_to is not None:
         return None
-    return RuleResult(
-        replace(
-            state,
-            lease=replace(state.lease, asking="release"),
-            failed=replace(state.failed, intent=None),
-            race=yield_leadership(state, now),
-        ),
-        emitted=(
-            CandidacyJudged(reason=YIELDED_REASON),
-            ReleaseLeader(
-                member=state.member,
-                last_lsn=state.last_lsn,
-                deadline=now + state.settings.retry_timeout,
-            ),
-        ),
-        facts={"reason": state.failed.reason, "last_lsn": state.last_lsn},
+    release = ReleaseLeader(
+        member=state.member,
+        last_lsn=state.last_lsn,
+        deadline=now + state.settings.retry_timeout,
     )
+    facts = {"reason": state.failed.reason, "last_lsn": state.last_lsn}
+    failed = replace(state.failed, intent=None)
+    return release_and_yield(replace(state, failed=failed), now, release, facts)
 
 
 @logged_as("waiting for another member to become the leader before starting postgres")

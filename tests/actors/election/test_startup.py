@@ -14,6 +14,7 @@ from regnal.actors.election.state import Election
 from regnal.actors.election.substates import PendingRestart, SwitchoverState
 from regnal.messages.candidacy import CandidacyJudged
 from regnal.messages.cluster import ClusterObserved, StoreAnswered
+from regnal.messages.dcs_commands import WriteFailover
 from regnal.messages.lease import LeaderReleased, LeaseUnconfirmed, ReleaseLeader
 from regnal.messages.operations import (
     DemotePostgres,
@@ -190,6 +191,11 @@ FIRING_CASES = {
         rules.release_the_lease_of_a_dead_primary,
         with_settings(CRASHED, primary_start_timeout=0),
         (CandidacyJudged, ReleaseLeader),
+    ),
+    "ELEC-14: a request that names this member would keep the others out": RuleCase(
+        rules.release_the_lease_of_a_dead_primary,
+        with_cluster(DEAD, failover=request(leader="pg2", candidate="pg1")),
+        (WriteFailover, CandidacyJudged, ReleaseLeader),
     ),
     "ELEC-12: a request waits": RuleCase(
         rules.release_the_lease_of_a_dead_primary,
