@@ -304,6 +304,11 @@ class LeaderStatus(Value):
     cleanly (Regnal extension).
     """
 
+    switch_lsn: LSN | None = None
+    """Start of the WAL switch that directly precedes that leader's shutdown checkpoint, if
+    any (Regnal extension). No changes follow it, so the lag is measured from it.
+    """
+
 
 class HistoryLine(Value):
     """One change of timeline, as kept in the `history` key."""

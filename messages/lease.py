@@ -57,6 +57,9 @@ class ReleaseLeader(Command):
     all its WAL. This is also written to the `status` key.
     """
 
+    switch_lsn: LSN | None = None
+    """The value for `LeaderStatus.switch_lsn`."""
+
     deadline: Instant
 
 
@@ -73,6 +76,9 @@ class HandOverLeader(Command):
     """LSN of the leader's shutdown checkpoint, which the member `to` must have
     received.
     """
+
+    switch_lsn: LSN | None = None
+    """The value for `LeaderStatus.switch_lsn`."""
 
     ttl: Seconds
     deadline: Instant

@@ -104,6 +104,11 @@ class ControlData(Value):
     is the end of the WAL, so a standby that has reached it has all the data.
     """
 
+    switch_lsn: LSN | None = None
+    """Start of the WAL switch that directly precedes the last checkpoint, or None if there
+    is none or it is unknown. A server that archives writes one at its shutdown.
+    """
+
     @property
     def was_shut_down_cleanly(self) -> bool:
         return self.state in ("shut down", "shut down in recovery")

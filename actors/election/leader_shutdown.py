@@ -99,6 +99,7 @@ def let_the_lease_go_at_the_end(
                 member=state.member,
                 last_lsn=None if was_standby else last_lsn,
                 may_return=may_return,
+                switch_lsn=state.shutdown_switch_lsn if may_return else None,
                 deadline=now + state.settings.retry_timeout,
             ),
         ),

@@ -88,6 +88,9 @@ class Election(Facts):
     shutdown_lsn: int | None = None
     """End LSN of the shutdown checkpoint, set once pg_control shows a clean shutdown."""
 
+    shutdown_switch_lsn: int | None = None
+    """The WAL switch that directly precedes that checkpoint. Valid only with `shutdown_lsn`."""
+
     busy: str | None = None
     """Message kind of the intent that the supervisor is executing, or None if it is
     idle.

@@ -130,6 +130,7 @@ def _transfer_lease(
                 member=state.member,
                 to=chosen,
                 last_lsn=last_lsn,
+                switch_lsn=state.shutdown_switch_lsn,
                 ttl=state.settings.ttl,
                 deadline=deadline,
             ),

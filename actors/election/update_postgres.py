@@ -155,7 +155,9 @@ def update_from_postgres(
             # stopped at the start of the record, only this member would have it and
             # would diverge.
             end = control.checkpoint_end_lsn or control.checkpoint_lsn
-            return replace(state, shutdown_lsn=end)
+            return replace(
+                state, shutdown_lsn=end, shutdown_switch_lsn=control.switch_lsn
+            )
         case DatabaseInitialised(system_identifier=identifier):
             return replace(
                 state,

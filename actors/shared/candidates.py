@@ -397,7 +397,8 @@ def _verdict(
             timeline=peer.timeline,
             wanted=required_timeline,
         )
-    lag = (cluster.status.optime if cluster.status else 0) - peer.position
+    status = cluster.status
+    lag = ((status.switch_lsn or status.optime) if status else 0) - peer.position
     if lag > settings.maximum_lag_on_failover and not is_forced:
         return because(
             "CANDIDATE_LAG",

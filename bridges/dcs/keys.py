@@ -189,6 +189,8 @@ def status_document(status: LeaderStatus) -> JsonText:
         fields["retain_slots"] = list(status.retain_slots)
     if status.left_by is not None:
         fields["left_by"] = status.left_by
+    if status.switch_lsn is not None:
+        fields["padding"] = [status.switch_lsn, status.optime]
     return compact_json(fields)
 
 
@@ -328,7 +330,18 @@ def _parse_status(key: StoredKey | None) -> LeaderStatus | None:
         if isinstance(retained, list)
         else (),
         left_by=as_text(value.get("left_by")),
+        switch_lsn=_parse_padding(value.get("padding"), value.get("optime")),
     )
+
+
+def _parse_padding(padding: Any, optime: Any) -> int | None:
+    """Return the start of the range if it ends at `optime`. On Kubernetes, a later leader that
+    does not know the field leaves its annotation in place.
+    """
+    match padding:
+        case [start, end] if end == optime:
+            return as_unsigned(start)
+    return None
 
 
 def _parse_slots(slots: dict[str, Any]) -> tuple[SlotPosition, ...]:

@@ -66,11 +66,17 @@ def perform_lease_command(
                 return _lease_outcome(command, result, ttl, clock)
             case ReleaseLeader(member=member, last_lsn=lsn, deadline=deadline):
                 left_by = member if command.may_return else None
-                status = None if lsn is None else status_at(lsn, last_status, left_by)
+                status = (
+                    None
+                    if lsn is None
+                    else status_at(lsn, last_status, left_by, command.switch_lsn)
+                )
                 dcs.release_leader(member, status, deadline)
                 return LeaderReleased(member=member)
             case HandOverLeader(member=member, to=to, ttl=ttl, deadline=deadline):
-                status = status_at(command.last_lsn, last_status, left_by=member)
+                status = status_at(
+                    command.last_lsn, last_status, member, command.switch_lsn
+                )
                 result = dcs.hand_over_leader(member, to, status, ttl, deadline)
                 if result.granted:
                     return LeaderHandedOver(to=to)
@@ -105,13 +111,18 @@ def action_of(command: LeaseCommand) -> LeaseAction:
 
 
 def status_at(
-    lsn: LSN, last_status: LeaderStatus | None, left_by: MemberName | None = None
+    lsn: LSN,
+    last_status: LeaderStatus | None,
+    left_by: MemberName | None = None,
+    switch_lsn: LSN | None = None,
 ) -> LeaderStatus:
     """Return the last known value of the `status` key with a new LSN. `left_by` names
     the leader if it shut down cleanly at that LSN.
     """
     last_status = last_status or LeaderStatus(optime=0)
-    return last_status.model_copy(update={"optime": lsn, "left_by": left_by})
+    return last_status.model_copy(
+        update={"optime": lsn, "left_by": left_by, "switch_lsn": switch_lsn}
+    )
 
 
 def _lease_outcome(

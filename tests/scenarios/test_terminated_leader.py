@@ -5,7 +5,8 @@ import contextlib
 import psutil
 import pytest
 
-from regnal.demo.cluster import Amend
+from regnal.configuration.tree import Document
+from regnal.demo.cluster import Amend, DemoMember
 from tests.scenarios.test_takeover import (
     let_standbys_take_over,
     wait_until_takeover_is_possible,
@@ -32,9 +33,16 @@ def synchronous() -> bool:
     return True
 
 
+def archive_and_take_over(member: DemoMember, document: Document) -> None:
+    """A server that archives ends with a WAL switch, which is larger than the lag limit."""
+    let_standbys_take_over(member, document)
+    parameters = document["postgresql"].setdefault("parameters", {})
+    parameters |= {"archive_mode": "on", "archive_command": "true"}
+
+
 @pytest.fixture(scope="module")
 def modify() -> Amend:
-    return let_standbys_take_over
+    return archive_and_take_over
 
 
 def test_synchronous_standby_does_not_wait_for_a_terminated_leader(

@@ -141,7 +141,7 @@ def status_annotations(document: JsonText) -> Annotations:
     parsed = parse_object(document)
     return {
         name: _text(parsed[name]) if name in parsed else None
-        for name in (*STATUS_FIELDS, "left_by")
+        for name in (*STATUS_FIELDS, "left_by", "padding")
     }
 
 
@@ -224,7 +224,7 @@ def address_of(pod: Mapping[str, Any], ip: str | None) -> Mapping[str, Any]:
 
 def _status_document(annotations: Mapping[str, str]) -> JsonText:
     fields: dict[str, Any] = {"optime": parse(annotations["optime"])}
-    for name in ("slots", "retain_slots"):
+    for name in ("slots", "retain_slots", "padding"):
         if name in annotations:
             fields[name] = parse(annotations[name])
     if "left_by" in annotations:

@@ -11,6 +11,7 @@ from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.wal import (
     parse_lsn,
+    read_preceding_switch,
     read_record_length,
     record_end,
     wal_directory,
@@ -163,6 +164,7 @@ def parse_control_data(fields: Fields, data_dir: Path) -> ControlData | None:
                 fields.get("Min recovery ending loc's timeline", "0")
             ),
             checkpoint_end_lsn=_checkpoint_end(fields, timeline, checkpoint, data_dir),
+            switch_lsn=_preceding_switch(fields, timeline, checkpoint, data_dir),
         )
     except (KeyError, ValueError) as error:
         logger.warning(
@@ -186,4 +188,15 @@ def _checkpoint_end(
         return 0
     return record_end(
         checkpoint, length, block_size=block_size, segment_size=segment_size
+    )
+
+
+def _preceding_switch(
+    fields: Fields, timeline: int, checkpoint: LSN, data_dir: Path
+) -> LSN | None:
+    segment_size = int(fields.get("Bytes per WAL segment", "0"))
+    if segment_size not in SEGMENT_SIZES:
+        return None
+    return read_preceding_switch(
+        wal_directory(data_dir), timeline, checkpoint, segment_size
     )

@@ -22,6 +22,9 @@ ALIGNMENT = 8
 RECORD_HEADER = 24
 RECORD_LIMIT = 1 << 30
 
+PREVIOUS_RECORD = struct.Struct("=8xQ")
+"""The field xl_prev of a record header (access/xlogrecord.h)."""
+
 FIRST_PAGE = struct.Struct("=HHIQI4xQII")
 """XLogLongPageHeaderData (access/xlog_internal.h): magic number, flags, timeline, page
 address, remaining record length, system identifier, segment size and page size.
@@ -131,6 +134,26 @@ def read_record_length(
         return None
     (length,) = struct.unpack("=I", head)
     return length if RECORD_HEADER <= length <= RECORD_LIMIT else None
+
+
+def read_preceding_switch(
+    directory: Path, timeline: Timeline, start: LSN, segment_size: Bytes
+) -> LSN | None:
+    """Return the start of the record before the one at `start`, if the latter is the first
+    in its segment, as it is after a WAL switch. Otherwise, or if the file cannot be read,
+    return None.
+    """
+    if start % segment_size != LONG_PAGE_HEADER:
+        return None
+    try:
+        with (directory / segment_name(timeline, start, segment_size)).open(
+            "rb"
+        ) as file:
+            file.seek(LONG_PAGE_HEADER)
+            (previous,) = PREVIOUS_RECORD.unpack(file.read(PREVIOUS_RECORD.size))
+    except (OSError, struct.error):
+        return None
+    return int(previous) if 0 < start - previous <= segment_size else None
 
 
 @frozen

@@ -31,7 +31,7 @@ def forecast(
 ) -> FailoverForecast:
     peers = (peer("pg1", role="primary"), *standbys)
     members = [member(one.name, site=(sites or {}).get(one.name)) for one in peers]
-    cluster = view(*members, status=LeaderStatus(optime=LSN), **(keys or {}))
+    cluster = view(*members, **({"status": LeaderStatus(optime=LSN)} | (keys or {})))
     return forecast_failover(cluster, settings(**options), peers, holds or {})
 
 
@@ -60,6 +60,12 @@ def test_no_member_takes_over_if_all_are_ineligible() -> None:
     assert (found.successor, found.blocker) == (None, "no_candidate")
     codes = [one.verdict.code for one in found.candidates]
     assert codes == ["CANDIDATE_LAG", "CANDIDATE_NOFAILOVER"]
+
+
+def test_the_padding_before_a_shutdown_checkpoint_is_not_lag() -> None:
+    status = LeaderStatus(optime=LSN + 2**24, left_by="pg1", switch_lsn=LSN)
+    found = forecast(peer("pg2", 20), peer("pg3", 2 * 1024**2), keys={"status": status})
+    assert [one.verdict.code for one in found.candidates] == ["BEST", "CANDIDATE_LAG"]
 
 
 def test_a_pause_prevents_the_failover() -> None:

@@ -361,8 +361,10 @@ def test_documents_are_written_in_the_format_of_patroni() -> None:
         keys.status_document(status)
         == '{"optime":83886408,"slots":{"cdc":83880000},"retain_slots":["n1"]}'
     )
-    released = status.model_copy(update={"left_by": "n1"})
+    released = status.model_copy(update={"left_by": "n1", "switch_lsn": 70000000})
     assert view_of(status=keys.status_document(released)).status == released
+    outdated = view_of(status='{"optime":9,"padding":[1,5]}').status
+    assert outdated == LeaderStatus(optime=9)
     lines = view_of(history=HISTORY).history
     assert lines is not None
     assert keys.history_document(lines) == HISTORY

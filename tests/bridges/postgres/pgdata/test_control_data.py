@@ -93,3 +93,4 @@ def test_the_end_of_the_last_checkpoint_is_found_in_the_wal(
     assert control is not None
     assert control.checkpoint_end_lsn > control.checkpoint_lsn
     assert control.checkpoint_end_lsn % 8 == 0
+    assert control.switch_lsn is None, "the server does not archive"
