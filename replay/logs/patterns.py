@@ -51,14 +51,21 @@ _KILLED = (
     r"^(?P<process>[\w \"]+) \(PID (?P<pid>\d+)\) "
     r"(?P<how>was terminated by signal \d+|exited with exit code (?![01]\b)\d+)"
 )
-_NO_COMPANION = (
-    r"(?i)^(?!.*(?:exporter|metrics|monitor|backup|callback|(?<![a-z])vip(?![a-z])"
-    r"|virtual ip|haproxy|pgbouncer|for patroni))"
-)
-"""Excludes the units that are named after Patroni because they run beside it."""
-
-_SERVICE = r"patroni|orchestrate a high|high.availability (?:postgres|manager)"
 _UNIT_PREFIXES = ("patroni", "percona-patroni")
+_UNIT = rf"(?:{'|'.join(_UNIT_PREFIXES)})(?:[-_]?[\d.]+)?(?:@\S+)?\.service\b"
+"""The name of Patroni's own unit. Other units, such as an exporter, are named after it."""
+
+_DESCRIPTION_WORD = (
+    r"patroni|postgres(?:ql)?|high(?:ly)?|availab(?:ility|le)|ha|automatic|failover"
+    r"|cluster|database|server|node|service|daemon|manager|runners|orchestrate"
+    r"|instance \S+|to|a|with|\d+"
+)
+_DESCRIPTION = (
+    r"(?i:(?=.*(?:patroni|postgres.*high|high.*postgres))"
+    rf"(?>(?:{_DESCRIPTION_WORD})(?:\W+|$))++$)"
+)
+"""A unit description that names Patroni or its purpose, and nothing else."""
+
 _OOM_VICTIM = r"process (?P<pid>\d+) \((?P<process>postgres|postmaster|patroni)\)"
 _DCS_REPLY = r"(?:.*?(?P<how>Connection refused|certificate))?"
 _DCS_TROUBLE = (
@@ -468,10 +475,15 @@ PATTERNS = (
     _dcs("store_slow", "sync duration of ", r"(?P<disk>sync)"),
     _dcs("store_slow", "apply request took too long"),
     # systemd and the kernel.
-    _system("service_stopping", "Stopping ", rf"{_NO_COMPANION}.*(?:{_SERVICE})"),
+    _system("service_stopping", "Stopping ", rf"^Stopping {_UNIT}"),
+    _system(
+        "service_stopping",
+        "Stopping ",
+        rf"^Stopping (?:\S+\.service - )?{_DESCRIPTION}",
+    ),
     _system("service_stopping", "System is ", r"rebooting|powering down"),
     *(
-        _system(kind, unit, rf"{_NO_COMPANION}.*{rest}")
+        _system(kind, unit, rf"^{_UNIT}.*{rest}")
         for unit in _UNIT_PREFIXES
         for kind, rest in _UNIT_RESULTS.items()
     ),

@@ -29,6 +29,11 @@ def test_daemon_restart_during_a_pause_is_no_outage(tmp_path: Path) -> None:
         "Stopping Patroni Exporter...",
         "Stopping vip-manager.service - Manages Virtual IP for Patroni...",
         "patroni-exporter.service: Main process exited, code=killed, status=9/KILL",
+        "Stopping Patroni log shipper...",
+        "Stopping patroni-etcd.service - etcd (Patroni DCS)...",
+        "Stopping Pacemaker High Availability Cluster Manager...",
+        "patroni-logship.service: Main process exited, code=killed, status=9/KILL",
+        "patroni-raft.service: Main process exited, code=dumped, status=6/ABRT",
     ],
 )
 def test_unit_that_is_named_after_patroni_is_not_the_daemon(
@@ -36,6 +41,30 @@ def test_unit_that_is_named_after_patroni_is_not_the_daemon(
 ) -> None:
     script = f"0-10 {LEADS}\n{SYSTEMD} {message}\n20-30 {LEADS}"
     assert reports(tmp_path, ash=log(script)) == []
+
+
+@pytest.mark.parametrize(
+    "message",
+    [
+        "Stopping Patroni (PostgreSQL HA)...",
+        "Stopping Patroni instance 15-main...",
+        "Stopping PostgreSQL high-availability manager...",
+        "Stopping patroni.service - Orders database...",
+        "Stopping db.service - Runners to orchestrate a high-availability PostgreSQL...",
+        "patroni@15-backup.service: Main process exited, code=killed, status=9/KILL",
+        "percona-patroni.service: Main process exited, code=killed, status=9/KILL",
+    ],
+)
+def test_own_unit_is_recognized_by_name_or_description(
+    message: str, tmp_path: Path
+) -> None:
+    (report,) = reports(
+        tmp_path,
+        ash=log(f"0-10 {LEADS}\n{SYSTEMD} {message}"),
+        fir=log(f"0-10 {FOLLOWS}\n40 {PROMOTES}"),
+    )
+    assert report.verdict.cause in ("leader_shut_down", "daemon_killed")
+    assert report.verdict.certainty == "shown"
 
 
 def test_failed_start_of_a_server_with_unknown_role_is_no_leaderless_cluster(
