@@ -58,6 +58,14 @@ def describe_duration(outage: Outage) -> str:
     return f"writes were unavailable for {qualifier}{length}"
 
 
+def describe_caveats(outage: Outage, former: MemberName) -> str:
+    """Return the clauses that must follow the outage's duration wherever it is stated."""
+    text = ", not counting the promotion" if outage.excludes_promotion else ""
+    if outage.is_unconfirmed:
+        text += f", unless {former} kept running as a primary without the leader key"
+    return text
+
+
 def join_clauses(clauses: Iterable[str], *members: MemberName) -> str:
     """Return a sentence, which is capitalized unless it begins with a member's name."""
     text = "; ".join(clauses)

@@ -124,6 +124,14 @@ class Outage(ReportPart):
     polling shows both.
     """
 
+    excludes_promotion: bool = False
+    """True if the period ends where the promotion began, so that writes resumed later."""
+
+    is_unconfirmed: bool = False
+    """True if only a free leader key indicates the outage. The former primary may have
+    kept accepting writes without the key.
+    """
+
     @property
     def accuracy(self) -> OutageAccuracy:
         is_rounded = self.is_approximate and self.certainty == "measured"

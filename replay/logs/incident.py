@@ -10,6 +10,7 @@ from regnal.replay.evidence.wall_clock import format_clock
 from regnal.replay.explain.causes import REQUESTED_CAUSES
 from regnal.replay.explain.clauses import (
     describe_cause,
+    describe_caveats,
     describe_duration,
     describe_successor,
     join_clauses,
@@ -197,13 +198,9 @@ def _describe_outcome(incident: LogIncident, outage: LogOutage) -> Iterator[str]
         )
     elif duration is not None:
         text = describe_duration(duration)
-        if outage.excludes_promotion:
-            text += ", not counting the promotion"
         if after is None:
             text += f", from {format_clock(duration.since)}, and still were at {format_clock(duration.since + duration.seconds)}"
-        if duration.certainty == "at_least" and _may_run_without_key(incident, outage):
-            text += f", unless {outage.former} kept running as a primary without the leader key"
-        yield text
+        yield text + describe_caveats(duration, outage.former)
     elif outage.start.accuracy in ("measured", "at_most"):
         verb, at = "may have stopped as early as", outage.since
         if outage.start.accuracy == "measured":
@@ -241,4 +238,7 @@ def measure_log_outage(incident: LogIncident) -> Outage | None:
             for at in (duration.since, duration.until)
             for event in incident.log_timeline.between(at, at)
         ),
+        excludes_promotion=outage.excludes_promotion,
+        is_unconfirmed=duration.accuracy == "at_least"
+        and _may_run_without_key(incident, outage),
     )

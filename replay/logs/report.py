@@ -97,7 +97,8 @@ PATRONI_REMEDIES = {
     "daemon_stalled": "check the CPU load, swapping and disk latency of {member} at that "
     "time, and whether its machine was paused; a larger ttl tolerates longer stalls",
     "no_eligible_candidate": "start the former leader if its data is intact. Otherwise "
-    "promote a replica with `patronictl failover`, which loses the transactions that it lacks",
+    "make sure that its PostgreSQL is stopped, and promote a replica with `patronictl "
+    "failover`, which loses the transactions that it lacks",
     "promotion_goes_on": "check the PostgreSQL log and the startup process of {member}: it "
     "is replaying WAL, or waiting for restore_command or its disk",
     "bootstrap": "check the output of the bootstrap and the PostgreSQL log of {member}; a "

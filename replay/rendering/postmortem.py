@@ -7,6 +7,7 @@ placeholders for information that the journals cannot provide.
 from collections.abc import Iterator, Sequence
 
 from regnal.replay.evidence.wall_clock import format_clock
+from regnal.replay.explain.clauses import QUALIFIERS, describe_caveats
 from regnal.replay.explain.report import Advice, Outage, Phase, Story
 from regnal.replay.rendering.outline import (
     PROBABLE,
@@ -22,8 +23,6 @@ from regnal.replay.rendering.outline import (
 
 FULL_SECTIONS = ("chain", "view", "episodes", "troubles")
 """Sections of the full report that `--full` appends."""
-
-QUALIFIERS = {"measured": "", "at_most": "at most ", "at_least": "at least "}
 
 
 def build_postmortem(report: Story, *, is_full: bool) -> Outline:
@@ -64,7 +63,7 @@ def _build_sections(report: Story, *, is_full: bool) -> Iterator[ReportSection]:
 def _impact_rows(report: Story) -> Iterator[Sequence[str]]:
     verdict = report.verdict
     if report.outage is not None:
-        yield ["Writes unavailable for", _format_outage(report.outage)]
+        yield ["Writes unavailable for", _format_outage(report, report.outage)]
     if report.loss is not None:
         yield ["Data", report.loss.sentence]
     yield ["Cause", format_cause(verdict)]
@@ -82,13 +81,14 @@ def _impact_rows(report: Story) -> Iterator[Sequence[str]]:
         yield ["Not ruled out", ", ".join(verdict.alternatives)]
 
 
-def _format_outage(outage: Outage) -> str:
-    until = "the end of the journals"
+def _format_outage(report: Story, outage: Outage) -> str:
+    until = f"the end of the {report.source}"
     if outage.until is not None:
-        until = format_clock(outage.until)
+        until = f"{format_clock(outage.until)} UTC"
+    about = "about " if outage.is_approximate else ""
     return (
-        f"{QUALIFIERS[outage.certainty]}{outage.seconds:.1f} s, from "
-        f"{format_clock(outage.since)} to {until} UTC"
+        f"{QUALIFIERS[outage.certainty]}{about}{outage.seconds:.1f} s, from "
+        f"{format_clock(outage.since)} to {until}{describe_caveats(outage, report.former)}"
     )
 
 

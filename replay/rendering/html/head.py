@@ -3,6 +3,7 @@
 from collections.abc import Iterable
 
 from regnal.replay.explain.causes import CAUSES
+from regnal.replay.explain.clauses import describe_caveats
 from regnal.replay.explain.data_loss import format_size
 from regnal.replay.explain.report import Author, Loss, Outage, Phase, Story
 from regnal.replay.rendering.html.markup import Content, Markup, join, tag
@@ -92,7 +93,7 @@ def _render_code(cause: str) -> Markup:
 
 def _render_figures(report: Story) -> Iterable[Markup]:
     if report.outage is not None:
-        yield _render_outage(report.outage)
+        yield _render_outage(report, report.outage)
     elif report.source == "logs":
         yield _render_figure(
             "no writes for", "unknown", "the logs do not show it", is_text=True
@@ -130,17 +131,26 @@ def _render_figure(
     )
 
 
-def _render_outage(outage: Outage) -> Markup:
+def _render_outage(report: Story, outage: Outage) -> Markup:
     end: Content = (
-        "the end of the journals" if outage.until is None else render_time(outage.until)
+        f"the end of the {report.source}"
+        if outage.until is None
+        else render_time(outage.until)
     )
     certainty = CERTAINTIES[outage.certainty]
     if outage.until is None:
         certainty = CERTAINTIES["at_least"]
+    if outage.is_approximate:
+        certainty += "about"
     return _render_figure(
         f"no writes for {certainty}".rstrip(),
         _with_units(format_duration(outage.seconds)),
-        (render_time(outage.since), " to ", end),
+        (
+            render_time(outage.since),
+            " to ",
+            end,
+            describe_caveats(outage, report.former),
+        ),
     )
 
 

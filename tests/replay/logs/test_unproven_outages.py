@@ -4,6 +4,8 @@ from pathlib import Path
 
 import pytest
 
+from regnal.replay.rendering.html.page import render_html
+from regnal.replay.rendering.markdown import render_markdown
 from tests.replay.logs.pasted import FOLLOWS, LEADS, OFFLINE, PROMOTES, log, reports
 
 SYSTEMD = "2025-03-04T10:00:15+0000 ash systemd[1]:"
@@ -99,3 +101,31 @@ def test_free_key_does_not_show_that_the_primary_has_stopped(
     )
     assert ("unless ash kept running" in report.verdict.sentence) is not is_demoted
     assert ("has no leader" in report.verdict.sentence) is not is_demoted
+    assert report.outage is not None
+    assert report.outage.is_unconfirmed is not is_demoted
+    assert "PostgreSQL is stopped" in report.verdict.remedy
+
+
+@pytest.mark.parametrize(
+    ("stop", "successor", "caveat"),
+    [
+        (
+            "",
+            "40-90 following a different leader because I am not allowed to promote",
+            "unless ash kept running",
+        ),
+        (f"20 {OFFLINE}", f"40 {PROMOTES}", "not counting the promotion"),
+    ],
+)
+def test_figures_repeat_the_reservations_of_the_verdict(
+    stop: str, successor: str, caveat: str, tmp_path: Path
+) -> None:
+    (report,) = reports(
+        tmp_path,
+        ash=log(f"0-10 {LEADS}\n{stop}"),
+        fir=log(f"0-30 {FOLLOWS}\n{successor}"),
+    )
+    row = render_markdown(report).partition("| Writes unavailable for")[2]
+    assert caveat in row.partition("\n")[0]
+    figures = render_html(report).partition('class="figures"')[2]
+    assert caveat in figures.partition("</dl>")[0]
