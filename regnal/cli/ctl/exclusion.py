@@ -8,6 +8,7 @@ operators start at the same time, only one write succeeds, and the other sees it
 import click
 
 from regnal.actors.shared.pitr import parse_restore
+from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.settings import dynamic_configuration
 from regnal.messages.cluster import ClusterView
 
@@ -21,7 +22,8 @@ def reject_during_roll(view: ClusterView) -> None:
         raise click.ClickException(
             f"A roll is in progress (`{roll.get('action')}`, started by {roll.get('by')} at "
             f"{roll.get('began')}), and it could restart a host during the restore. Let it "
-            "finish, or cancel it with `regnalctl roll --abandon`, then rerun this command"
+            f"finish, or cancel it with `{suggested_command('roll', '--abandon')}`, then rerun "
+            "this command"
         )
 
 
@@ -31,6 +33,6 @@ def reject_during_restore(view: ClusterView) -> None:
     if restore is not None and not restore.is_accepted:
         raise click.ClickException(
             f"A restore is in progress on {restore.host or 'an unknown member'}. Finish it "
-            "with `regnalctl restore --accept`, or cancel it with `regnalctl restore --undo`, "
-            "then rerun this command"
+            f"with `{suggested_command('restore', '--accept')}`, or cancel it with "
+            f"`{suggested_command('restore', '--undo')}`, then rerun this command"
         )

@@ -12,6 +12,7 @@ from regnal.cli.ctl.backups.local_member import LocalMember
 from regnal.cli.ctl.backups.owner import report_tool_errors, verification_directory
 from regnal.cli.ctl.backups.reading import read_every_row
 from regnal.cli.ctl.backups.verification_lock import reserve_for_verification
+from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.member_selection import cluster_argument
 from regnal.cli.ctl.modes import reject_unused
 from regnal.cli.ctl.session import CtlSession, pass_session
@@ -75,7 +76,7 @@ def backup_command(
         raise click.ClickException(
             f"There is no backup of this cluster's database system ({local.system_identifier}). "
             "Take one. To replace the cluster's data with those of the other system instead, run "
-            f"`regnalctl restore --latest --backup {backups[-1].label}`"
+            f"`{suggested_command('restore', '--latest', '--backup', backups[-1].label)}`"
         )
     if verify:
         _verify(local, choice.label)

@@ -63,9 +63,10 @@ def test_roll_does_not_start_during_a_restore(
     dcs = dcs_with_concurrent_writer(
         {"restore": asdict(STARTED)}, monkeypatch, racing=racing
     )
-    result = Ctl(tmp_path, dcs)("roll", "--force", "--", "touch", f"{tmp_path}/ran")
+    ctl = Ctl(tmp_path, dcs)
+    result = ctl("roll", "--force", "--", "touch", f"{tmp_path}/ran")
     assert result.exit_code == 1
-    assert "restore --undo" in result.output
+    assert f"regnalctl --config-file {ctl.file} restore --undo" in result.output
     assert not (tmp_path / "ran").exists()
     assert "roll" not in json.loads(dcs.value("config") or "")
 
