@@ -47,6 +47,11 @@ class Backup:
     last_segment: str | None = None
     """Name of the WAL segment in which the backup ends, or None if it is unknown."""
 
+    @property
+    def timeline(self) -> Timeline | None:
+        """The timeline on which the backup ends, or None if it is unknown."""
+        return int(self.last_segment[:8], 16) if self.last_segment else None
+
     def is_of(self, system_identifier: str | None) -> bool:
         """Return False if the backup is known to be of another database system."""
         if None in (system_identifier, self.system_identifier):

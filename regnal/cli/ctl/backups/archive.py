@@ -15,6 +15,7 @@ from regnal.bridges.backups.lineage import (
     Lineage,
     Switches,
     history_text,
+    local_switches,
     switches_of,
 )
 from regnal.bridges.backups.pgbackrest import join_for_postgres
@@ -77,17 +78,25 @@ class WalArchive:
                 f"Could not revert the edits of the WAL in {self._data}: {error}"
             ) from error
 
-    def complete_lineage(self, lineage: Lineage) -> Lineage:
-        """Return the lineage with its switch points, from the archive if necessary."""
+    def complete_lineage(self, lineage: Lineage, since: Timeline) -> Lineage:
+        """Return the lineage with its switch points, from the archive if necessary. `since`
+        is the backup's timeline.
+
+        The archive has no history file for a timeline that began before archiving was enabled.
+        A recovery that stays on the backup's timeline does not need its ancestors.
+        """
         if lineage.switches is not None:
             return lineage
-        text = "" if lineage.timeline == 1 else self._fetch_history(lineage.timeline)
-        if text is None:
-            raise click.ClickException(
-                f"Could not read the history of timeline {lineage.timeline} from the cluster "
-                "or from the archive. Check the archive, or choose another --timeline"
-            )
-        return replace(lineage, switches=switches_of(parse_history(text)))
+        timeline = lineage.timeline
+        text = "" if timeline == 1 else self._fetch_history(timeline)
+        if text is not None:
+            return replace(lineage, switches=switches_of(parse_history(text)))
+        if timeline == since and self.has_timeline(timeline, self._command) is False:
+            return replace(lineage, switches=local_switches(self._data, timeline) or ())
+        raise click.ClickException(
+            f"Could not read the history of timeline {timeline} from the cluster "
+            "or from the archive. Check the archive, or choose another --timeline"
+        )
 
     def follow_history(
         self, timeline: Timeline, switches: Switches, since: Timeline
@@ -105,7 +114,7 @@ class WalArchive:
                     "another server has archived WAL under the same number. Remove that "
                     "server's files from the archive, or choose an earlier --timeline"
                 )
-        if switches:
+        if timeline > 1:  # PostgreSQL requires the file, even if it is empty.
             self._write(self._folder / history_name(timeline), history_text(switches))
 
     def reserve_timelines(self, after: Timeline, known: Timeline) -> None:
@@ -136,12 +145,15 @@ class WalArchive:
             return None
         return None if is_fetch_error(command, status) else text is not None
 
+    @property
+    def _command(self) -> str:
+        return (self._folder / wal_filter.COMMAND_FILE).read_text()
+
     def _fetch_history(self, timeline: Timeline) -> str | None:
         """Return the archived history file, or None if the archive does not deliver it."""
         name = history_name(timeline)
-        command = (self._folder / wal_filter.COMMAND_FILE).read_text()
         try:
-            return self._fetch(command, name, FETCH_TIMEOUT)[1]
+            return self._fetch(self._command, name, FETCH_TIMEOUT)[1]
         except subprocess.TimeoutExpired as error:
             raise click.ClickException(
                 f"restore_command did not return {name} within {FETCH_TIMEOUT:.0f} s. "

@@ -294,7 +294,12 @@ class LocalMember:
             # Without the history, a backup from outside it is noticed only after fetching it.
             lineage = with_archived_history(lineage, self.tool, backups[-1])
             # Custom commands cannot list the archive, so they may have missed the file.
-            if lineage.switches is None and not isinstance(self.tool, CustomTool):
+            # Barman does not list that of its oldest backup's timeline.
+            if (
+                lineage.switches is None
+                and not isinstance(self.tool, CustomTool)
+                and timeline not in (one.timeline for one in backups)
+            ):
                 raise click.ClickException(
                     f"Neither the cluster nor the archive has a timeline {timeline}. Choose "
                     "another --timeline; `regnalctl history` lists the earlier ones"

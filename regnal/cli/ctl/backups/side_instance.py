@@ -291,7 +291,8 @@ class SideInstance:
         backup_timeline, archive = positions[0].timeline, self.archive
         archive.set_fetch_command(tool.restore_command(self.data))
         lineage = archive.complete_lineage(
-            route.lineage or Lineage(route.timeline or backup_timeline, None, "")
+            route.lineage or Lineage(route.timeline or backup_timeline, None, ""),
+            since=backup_timeline,
         )
         reject_unsuitable_backup(positions, fields, lineage, target)
         archive.follow_history(

@@ -21,6 +21,7 @@ from tests.bridges.postgres.servers import BIN_DIR, SUPERUSER
 from tests.regnal.cli.ctl.backups.archives import (
     ArchivedServer,
     archived_by,
+    back_up_with_barman,
     query_value,
 )
 from tests.regnal.cli.ctl.backups.side_instances import back_up_again, create_tablespace
@@ -170,6 +171,44 @@ def test_tablespaces_need_a_location_before_the_backup_is_fetched(
         assert result.exit_code == 0, result.output
         links = {one.name: one.readlink() for one in (data / "pg_tblspc").iterdir()}
         assert links == {oids["stays"]: Path(f"{data}-stays")}
+
+
+def begin_second_timeline(server: ArchivedServer) -> None:
+    with as_postgres():
+        (server.folder / "data" / "standby.signal").touch()
+        server.control("restart", "-l", f"{server.folder}/log")
+        server.control("promote")
+    server.archive_all()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("options", [(), ("--timeline", "2")])
+def test_recovery_needs_no_history_from_before_archiving_was_enabled(
+    tmp_path: Path, options: tuple[str, ...]
+) -> None:
+    with archived_by("pgbackrest") as server:
+        begin_second_timeline(server)
+        (history,) = (server.folder / "repo/archive").rglob("00000002.history")
+        history.unlink()
+        back_up_again(server, "pgbackrest")
+        data = server.folder / "new"
+        ctl = replacement_of(server, tmp_path, data)
+        result = ctl("restore", "--latest", "--force", *options)
+        assert result.exit_code == 0, result.output
+        assert (data / "pg_wal/00000003.history").read_text().startswith("2\t")
+
+
+@pytest.mark.slow
+def test_timeline_of_barmans_oldest_backup_can_be_chosen(tmp_path: Path) -> None:
+    with archived_by("barman") as server:
+        (first,) = (server.folder / "barman/main/base").iterdir()
+        begin_second_timeline(server)
+        back_up_with_barman(server)
+        config = f"{server.folder}/barman.conf"
+        server.run("barman", "--config", config, "delete", "main", first.name)
+        ctl = replacement_of(server, tmp_path, server.folder / "new")
+        result = ctl("restore", "--latest", "--dry-run", "--timeline", "2")
+        assert result.exit_code == 0, result.output
 
 
 @needs_hosts
