@@ -44,9 +44,14 @@ def dcs_name() -> str:
 
 @pytest.fixture(scope="module")
 def dcs(
-    dcs_name: str, backup_tool: str, tmp_path_factory: pytest.TempPathFactory
+    dcs_name: str,
+    backup_tool: str,
+    synchronous: bool,
+    tmp_path_factory: pytest.TempPathFactory,
 ) -> Iterator[DCSControl]:
-    """A DCS for each backup tool, whose cluster could not bootstrap with another one's keys."""
+    """A DCS. It depends on all cluster parameters, because a cluster cannot bootstrap with
+    another one's keys.
+    """
     with DCS_BACKENDS[dcs_name](tmp_path_factory.mktemp(dcs_name)) as switch:
         yield switch
 

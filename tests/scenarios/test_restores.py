@@ -105,6 +105,7 @@ def test_undone_restore_changes_nothing(cluster: ScenarioCluster) -> None:
     assert preserved_directories(leader) == before
 
 
+@pytest.mark.timeout(900)  # It runs five restores and a backup.
 @pytest.mark.usefixtures("backed_up")
 def test_accepted_restore_can_be_undone(
     cluster: ScenarioCluster, archived: Archive
