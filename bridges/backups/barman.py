@@ -6,6 +6,7 @@ import shlex
 from collections.abc import Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -161,7 +162,9 @@ class Barman:
         found = [
             _parse_backup(one, catalog.get(one["backup_id"], {})) for one in complete
         ]
-        return tuple(sorted(found, key=lambda one: one.ended))
+        with ThreadPoolExecutor(MAX_CONCURRENT_COMMANDS) as pool:
+            located = pool.map(self._with_segments, found)
+        return tuple(sorted(located, key=lambda one: one.ended))
 
     def warnings(self) -> tuple[str, ...]:
         return ()
@@ -185,9 +188,7 @@ class Barman:
 
     @parsing_output_of("Barman")
     def wal_since(self, backup: Backup) -> tuple[str, ...]:
-        first = backup.first_segment or str(
-            self._show_backup(backup)["base_backup_information"]["begin_wal"]
-        )
+        first = backup.first_segment or ""
         return sort_segments(
             name for name in self._list_archived(SEGMENT) if name[8:] >= first[8:]
         )
@@ -240,6 +241,15 @@ class Barman:
     def restore_command(self, data: Path) -> str:
         options = ("--partial",) if self._includes_partial else ()
         return self._repository.restore_command(data, *options)
+
+    def _with_segments(self, backup: Backup) -> Backup:
+        """Add the WAL range of a backup that the catalog omits because it is waiting for WAL."""
+        if backup.first_segment is not None:
+            return backup
+        base = self._show_backup(backup)["base_backup_information"]
+        return replace(
+            backup, first_segment=base["begin_wal"], last_segment=base["end_wal"]
+        )
 
     def _tablespace_options(self, backup: Backup, folder: Path | None) -> list[str]:
         if folder is None:

@@ -33,6 +33,9 @@ CHECK_INTERVAL: Seconds = 3600
 RECHECK_INTERVAL: Seconds = 120
 """Check interval while there is a problem, so that a fix becomes visible soon."""
 
+WAL_ARRIVAL_TIME: Seconds = 600.0
+"""How long after a backup its own WAL may be missing. Barman lists new WAL once a minute."""
+
 COMMAND_TIMEOUT: Seconds = 300
 """Timeout for a backup tool command. It is long because a remote repository can be
 slow.
@@ -136,12 +139,14 @@ class BackupsBridge:
             return BackupsObserved(error=masked_text(self._last_error).splitlines()[0])
         self._last_error = None
         newest = backups[-1].ended
-        gap = None
+        age, gap = (datetime.now(UTC) - newest).total_seconds(), None
         if wal is not None:
             gap = gap_after(backups[-1], segments_along(wal, lineage, size), size)
+        if gap is not None and gap.is_within(backups[-1]) and age < WAL_ARRIVAL_TIME:
+            gap = None
         return BackupsObserved(
             newest=newest.astimezone(UTC).isoformat(),
-            age=(datetime.now(UTC) - newest).total_seconds(),
+            age=age,
             lacks_wal_after=gap.before if gap else None,
         )
 

@@ -17,6 +17,11 @@ class WalGap(NamedTuple):
 
     after: str
 
+    def is_within(self, backup: Backup) -> bool:
+        """Return True if the gap prevents recovery from reaching the end of the backup."""
+        last = backup.last_segment
+        return last is not None and (self.before[8:] < last[8:] or self.after == last)
+
 
 def sort_segments(names: Iterable[str]) -> tuple[str, ...]:
     """Sort segment names by WAL position, and then by timeline."""

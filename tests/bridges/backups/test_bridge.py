@@ -1,11 +1,13 @@
 """Tests for the hourly backup check, with a shell command as the tool (BACK-05)."""
 
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 import pytest
 
 from regnal.bridges.backups.bridge import BackupsBridge, MonitoredBackups
-from regnal.bridges.backups.custom import CustomRepository
+from regnal.bridges.backups.custom import CustomRepository, CustomTool
+from regnal.bridges.backups.interface import Backup
 from regnal.messages.backups import BackupsNotWatched, BackupsObserved
 from regnal.messages.base import Message
 from tests.waiting import wait_for
@@ -50,6 +52,24 @@ def test_tool_result_is_reported(
     assert observed.newest == newest
     assert (error or "") in (observed.error or "")
     assert (observed.error is None) is (error is None)
+
+
+@pytest.mark.parametrize(("minutes", "is_reported"), [(1, False), (60, True)])
+def test_own_wal_of_the_newest_backup_is_given_time_to_arrive(
+    monkeypatch: pytest.MonkeyPatch, minutes: int, is_reported: bool
+) -> None:
+    segment = "000000010000000000000002"
+    ended = datetime.now(UTC) - timedelta(minutes=minutes)
+    backup = Backup("x", "full", ended, 0, first_segment=segment, last_segment=segment)
+    monkeypatch.setattr(CustomTool, "backups", lambda _: (backup,))
+    monkeypatch.setattr(CustomTool, "wal_since", lambda *_: ())
+    emitter = RecordingEmitter()
+    bridge = BackupsBridge(watch_settings(":"), emitter, first_check_delay=0)
+    bridge.start()
+    observed = emitter.next()
+    bridge.stop()
+    assert isinstance(observed, BackupsObserved)
+    assert (observed.lacks_wal_after == segment) == is_reported
 
 
 def test_stop_does_not_wait_for_a_hung_tool(tmp_path: Path) -> None:

@@ -165,6 +165,9 @@ def barman_with(catalog: Mapping[str, Any] | None, **config: Any) -> BackupTool:
     def run(argv: Sequence[str], *, show_output: bool = False) -> str:
         if "sync-info" in argv:
             return json.dumps({"backups": backups, "config": config})
+        if "show-backup" in argv:
+            segments = {"begin_wal": "0" * 23 + "1", "end_wal": "0" * 23 + "2"}
+            return json.dumps({"main": {"base_backup_information": segments}})
         return json.dumps({"main": [listed]})
 
     return BARMAN.tool(run, "")

@@ -8,7 +8,6 @@ import click
 from regnal.bridges.backups.interface import Backup
 from regnal.bridges.backups.lineage import Lineage
 from regnal.bridges.backups.wal_gaps import (
-    WalGap,
     gap_after,
     infer_segment_size,
     segment_start,
@@ -42,6 +41,9 @@ class RouteWal(NamedTuple):
     or 0 if none is known.
     """
 
+    lacks_own_wal: bool = False
+    """True if WAL that was written during the backup is missing."""
+
 
 def route_wal(local: LocalMember, route: RecoveryRoute) -> RouteWal:
     """Assess the archived and the local WAL of a restore. Raises BackupToolFailed."""
@@ -69,6 +71,7 @@ def route_wal(local: LocalMember, route: RecoveryRoute) -> RouteWal:
             f"WAL IS MISSING between {gap.before} and {gap.after}: nothing later can be "
             "restored from this backup",
             end,
+            gap.is_within(backup),
         )
     return RouteWal(f"all {len(names)} WAL files since then are available", end)
 
@@ -121,7 +124,7 @@ def describe_coverage(
         summary = (f"There is no WAL of timeline {lineage.timeline} in the archive",)
         return Coverage({}, summary if backups else (), is_empty=True)
     gaps = {one: gap for one in backups if (gap := gap_after(one, segments, size))}
-    unusable = [one for one, gap in gaps.items() if _is_within(gap, one)]
+    unusable = [one for one, gap in gaps.items() if gap.is_within(one)]
     notes = {
         one: "its own WAL is not in the archive"
         if one in unusable
@@ -143,9 +146,3 @@ def describe_coverage(
         else "No backup can be recovered up to the end of the archive. Make a new backup"
     )
     return Coverage(notes, tuple(lines), is_empty=len(unusable) == len(backups))
-
-
-def _is_within(gap: WalGap, backup: Backup) -> bool:
-    """Return True if the gap prevents recovery from reaching the end of the backup."""
-    last = backup.last_segment
-    return last is not None and (gap.before[8:] < last[8:] or gap.after == last)

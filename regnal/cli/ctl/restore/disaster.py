@@ -34,7 +34,7 @@ from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.restore.acceptance import request_leadership
 from regnal.cli.ctl.restore.failures import current_command, explaining_failure
 from regnal.cli.ctl.restore.host import NAME_TIMESTAMP_FORMAT, RestoreHost
-from regnal.cli.ctl.restore.recovery_path import RecoveryRoute, try_backups
+from regnal.cli.ctl.restore.recovery_path import RecoveryRoute, older_route, try_backups
 from regnal.cli.ctl.restore.server import OTHER_TARGET
 from regnal.cli.ctl.restore.state import RestoreRecord, read_record, write_record
 from regnal.cli.ctl.restore.survivors import find_survivor
@@ -115,7 +115,7 @@ def recover_from_disaster(
         if record is None or not is_swapping:
             wal = _check_directories(host)
             host.server.check_location(host.local.tool)
-            route = host.local.choose_route(target)
+            route = _with_own_wal(host, host.local.choose_route(target))
             archived = host.local.tool.wal_since(route.backup)
             _print_plan(host, view, route, description, wal=wal)
             backed_up = host.local.tool.tablespaces(route.backup)
@@ -146,6 +146,19 @@ def recover_from_disaster(
             return
         _install(host, record)
     _await_leader(host)
+
+
+def _with_own_wal(host: RestoreHost, route: RecoveryRoute) -> RecoveryRoute:
+    """Return the route from the newest backup whose own WAL is in the archive, or `route` if
+    there is none. Barman keeps taking backups while archiving is broken.
+    """
+    found: RecoveryRoute | None = route
+    while found is not None and route_wal(host.local, found).lacks_own_wal:
+        click.echo(
+            f"WARNING: the WAL of the backup {found.backup.label} is not in the archive"
+        )
+        found = older_route(host.local.tool, found)
+    return found or route
 
 
 def _check_possible(host: RestoreHost, view: ClusterView) -> None:

@@ -83,7 +83,7 @@ def try_backups(
             attempt(route)
         except UnsuitableBackup as error:
             problem = f"The backup {route.backup.label} cannot be used: {error}"
-            older = _newest_in_lineage(tool, route.older, route.timeline, route.lineage)
+            older = older_route(tool, route)
             if older is None:
                 raise click.ClickException(
                     f"{problem}. There is no older backup, so the recovery target ({description}) "
@@ -93,6 +93,11 @@ def try_backups(
             route = older
         else:
             return
+
+
+def older_route(tool: BackupTool, route: RecoveryRoute) -> RecoveryRoute | None:
+    """Return the route from the next older backup, or None if there is none."""
+    return _newest_in_lineage(tool, route.older, route.timeline, route.lineage)
 
 
 def _newest_in_lineage(

@@ -195,7 +195,7 @@ def test_recovery_needs_no_history_from_before_archiving_was_enabled(
         ctl = replacement_of(server, tmp_path, data)
         result = ctl("restore", "--latest", "--force", *options)
         assert result.exit_code == 0, result.output
-        assert (data / "pg_wal/00000003.history").read_text().startswith("2\t")
+        assert (data / "pg_wal/00000003.history").read_text().split()[0] == "2"
 
 
 @pytest.mark.slow
@@ -209,6 +209,27 @@ def test_timeline_of_barmans_oldest_backup_can_be_chosen(tmp_path: Path) -> None
         ctl = replacement_of(server, tmp_path, server.folder / "new")
         result = ctl("restore", "--latest", "--dry-run", "--timeline", "2")
         assert result.exit_code == 0, result.output
+
+
+@pytest.mark.slow
+def test_backup_whose_wal_never_arrived_is_skipped(tmp_path: Path) -> None:
+    with archived_by("barman") as server:
+        options = (
+            f"-p {server.port} -c unix_socket_directories={server.folder} "
+            "-c archive_mode=on -c archive_command=true"
+        )
+        with as_postgres():
+            server.control("restart", "-l", f"{server.folder}/log", "-o", options)
+        config = f"{server.folder}/barman.conf"
+        server.run("barman", "--config", config, "backup", "main")
+        ctl = replacement_of(server, tmp_path, server.folder / "new")
+        complete, waiting = sorted((server.folder / "barman/main/base").iterdir())
+
+        plan = ctl("restore", "--latest", "--dry-run", "--backup", waiting.name).output
+        assert "WAL IS MISSING" in plan
+        assert "its own WAL is not in the archive" in ctl("backup").output
+        plan = ctl("restore", "--latest", "--dry-run").output
+        assert f"from the backup {complete.name}" in plan
 
 
 @needs_hosts
