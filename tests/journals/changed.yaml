@@ -619,3 +619,11 @@
       842: complete_the_shutdown
     0.1.0-fencing/pg2:
       619: complete_the_shutdown
+
+- why: >-
+    A member that releases the lease because its PostgreSQL does not start also clears a request
+    that names it as the candidate, and records that request among the facts.
+  actor: election
+  records:
+    38cfe64/disk_full_data/0002:
+      611: release_the_lease_of_a_dead_primary
