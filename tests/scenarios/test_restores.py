@@ -124,7 +124,8 @@ def test_accepted_restore_can_be_undone(
     assert "Canceled the restore" in run_restore(leader, "--undo")
     cluster.wait_until_healthy()
     if cluster.leader() is not leader:
-        cluster.ctl("switchover", SCOPE, "--candidate", leader.name, "--force")
+        # A switchover would be rejected if the other standby is the synchronous one.
+        cluster.ctl("failover", SCOPE, "--candidate", leader.name, "--force")
         cluster.wait_until_healthy()
     output = run_restore(leader, "--undo", "--force")
     assert query_restored(leader, "SELECT to_regclass('precious')") is None
