@@ -10,7 +10,9 @@ from regnal.messages.postgres import (
     BackendCrashSurvived,
     PostgresObserved,
     PostgresPromoted,
+    PostgresStarted,
     PostgresStatus,
+    PostgresStopped,
     ReplicationEnded,
     RestartPostgres,
     StopPostgres,
@@ -47,13 +49,18 @@ class ServerTracker:
         or None if it has not.
         """
 
+        self._stopped_pid: int | None = None
+        """PID of the postmaster that the daemon has stopped, until it starts another."""
+
     def process(self, entry: ScannedRecord, when: BootTime, facts: Facts) -> None:
         history, number = self.history, entry.number
         match entry.message:
-            case PostgresObserved(status=status) if _is_from_old_postmaster(
-                status, facts
-            ):
-                pass  # stale: polled before the exit was reported
+            case PostgresStopped():
+                self._stopped_pid = facts.postmaster.pid
+            case PostgresStarted():
+                self._stopped_pid = None
+            case PostgresObserved(status=status) if self._is_stale(status, facts):
+                pass
             case PostgresObserved() as observed:
                 self._process_status(
                     observed.status,
@@ -94,6 +101,12 @@ class ServerTracker:
         if server_role(status) == state.get("runs") == state.get("phase"):
             self._accepting_pid = status.postmaster_pid
             self._process_status(status, when, entry.number)
+
+    def _is_stale(self, status: PostgresStatus, facts: Facts) -> bool:
+        """Return True if the poll began before its postmaster's stop or exit was reported."""
+        pid, known = status.postmaster_pid, facts.postmaster
+        has_exited = pid == known.former and pid != known.pid
+        return pid is not None and (has_exited or pid == self._stopped_pid)
 
     def _process_status(
         self, status: PostgresStatus, when: BootTime, number: int
@@ -218,11 +231,6 @@ def _record_position(
         positions[-1] = WalSample(when, lsn)
     else:
         positions.append(WalSample(when, lsn))
-
-
-def _is_from_old_postmaster(status: PostgresStatus, facts: Facts) -> bool:
-    pid, known = status.postmaster_pid, facts.postmaster
-    return pid is not None and pid == known.former and pid != known.pid
 
 
 def _classify_status(status: PostgresStatus) -> str:

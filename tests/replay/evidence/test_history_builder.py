@@ -7,11 +7,16 @@ import pytest
 from regnal.journal.reader import JournalRecord
 from regnal.messages.base import Message
 from regnal.messages.lease import LeaseUnconfirmed, RenewLeader
-from regnal.messages.postgres import BackendCrashSurvived, PostmasterExited
+from regnal.messages.postgres import (
+    BackendCrashSurvived,
+    PostgresStopped,
+    PostmasterExited,
+)
 from regnal.replay.evidence.history_builder import HistoryBuilder
 from regnal.replay.evidence.record_scan import ScannedRecord
 from regnal.replay.evidence.sanitize import sanitize_message
 from tests.actors.builders import cluster_observed, phase, primary, renewed
+from tests.actors.operator_model import control
 
 
 class TrackedJournal:
@@ -84,6 +89,16 @@ def test_late_observation_of_an_exited_postmaster_is_ignored() -> None:
     journal.append(5.0, primary(postmaster_pid=100))
     journal.append(50.0, exited(100))
     journal.append(50.002, primary(postmaster_pid=100, process="unresponsive"))
+    assert journal.postgres == [(5.0, "primary"), (50.0, "absent")]
+
+
+def test_late_observation_of_a_stopped_postmaster_is_ignored():
+    """The stop can be reported before the exit."""
+    journal = TrackedJournal()
+    journal.append(5.0, primary(postmaster_pid=100))
+    journal.append(50.0, PostgresStopped(control=control("shut down")))
+    journal.append(50.0, phase("stopped", "stopping"))
+    journal.append(50.1, primary(postmaster_pid=100, process="unresponsive"))
     assert journal.postgres == [(5.0, "primary"), (50.0, "absent")]
 
 
