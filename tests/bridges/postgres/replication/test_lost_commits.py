@@ -19,6 +19,7 @@ from regnal.bridges.postgres.replication.lost_commits import (
     parse_wal_end,
     reports_no_valid_record,
 )
+from regnal.bridges.postgres.server import health_probe
 from regnal.messages.base import format_lsn
 from regnal.messages.postgres import (
     CheckDivergence,
@@ -43,6 +44,12 @@ from tests.bridges.postgres.recorder import (
 from tests.bridges.postgres.servers import sql
 
 DATA = Path(__file__).parents[3] / "data" / "postgres"
+
+
+@pytest.fixture(autouse=True)
+def without_probe_commits(monkeypatch):
+    """The health probe commits when it sees a wait for WAL, which would change the counts."""
+    monkeypatch.setattr(health_probe, "PROBE_COMMIT", "SELECT")
 
 
 @pytest.mark.parametrize("version", ["15", "16", "17", "18"])
