@@ -26,7 +26,7 @@ PG_TESTS ?= tests/bridges/postgres $(addprefix tests/scenarios/test_,failover.py
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help deb packages venv check docs lint format test test-extended test-unit test-heavy test-servers test-pg-versions test-slow test-fuzz test-faults test-release compare check-model coverage servers conformance lists demo bench clean
+.PHONY: help deb packages venv check docs lint format test test-extended test-unit test-heavy test-servers test-pg-versions test-slow test-fuzz test-faults test-release compare check-model coverage servers conformance lists demo bench bench-dcs clean
 
 help:  ## show this list
 	@sed -n 's/^\([a-z-]*\):.*## /  make \1	/p' $(MAKEFILE_LIST) | expand -t 26
@@ -124,7 +124,10 @@ deb:  ## build a package of HEAD for this system in dist/
 packages:  ## build packages for Debian 12 and 13, Ubuntu 24.04 and Red Hat, and a single file, in dist/
 	@tools/build-packages dist debian12 debian13 ubuntu24.04 rpm file
 
-bench: servers  ## measure outage durations and request counts for each DCS
+bench: servers  ## compare outages and idle cost with the last release and Patroni (about 10 minutes)
+	$(BIN)/python -m benchmarks.compare_patroni --patroni $(VENV)-peer --etcd $$(command -v etcd) $(ARGS)
+
+bench-dcs: servers  ## measure outage durations and request counts for each DCS
 	$(BIN)/python -m benchmarks.compare_dcs $(ARGS)
 
 clean:  ## remove build output, caches and .venv

@@ -25,7 +25,7 @@ from typing import Any
 import psutil
 import urllib3
 
-from benchmarks.compare_patroni import (
+from benchmarks.cluster import (
     DEFAULT_TIMINGS,
     HTTP,
     BenchmarkCluster,

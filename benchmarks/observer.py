@@ -21,7 +21,7 @@ from pathlib import Path
 
 import psutil
 
-from benchmarks.compare_patroni import (
+from benchmarks.cluster import (
     DEFAULT_TIMINGS,
     USER,
     BenchmarkCluster,
@@ -91,9 +91,7 @@ def main() -> None:
         pids = {**cleanup.enter_context(run_observers(members)), "Patroni": daemons}
         time.sleep(SETTLE_SECONDS)
         report_usage("idle", pids, args.seconds)
-        writer = members.writer()
-        writer.start()
-        cleanup.callback(writer.stop)
+        cleanup.enter_context(members.writing())
         report_usage("writes", pids, args.seconds)
 
 

@@ -32,7 +32,7 @@ from typing import Any
 import psycopg2
 import yaml
 
-from benchmarks.compare_patroni import (
+from benchmarks.cluster import (
     DEFAULT_TIMINGS,
     USER,
     BenchmarkCluster,
