@@ -122,6 +122,11 @@ class MemberView(Value):
     extension).
     """
 
+    no_failover: str | None = None
+    """On a standby, the reason why its fencing or the incident policy forbids it to replace
+    a lost leader. None if neither does (Regnal extension).
+    """
+
     last_words: JsonText | None = None
     """The code and parameters of the reason why this primary is stepping down or has
     exited. None if neither is the case (Regnal extension).

@@ -74,6 +74,8 @@ def build_member_content(own: MemberStatus) -> dict[str, Any]:
         content["trouble"] = own.trouble
     if own.takeover_blocker is not None:
         content["no_takeover"] = own.takeover_blocker
+    if own.failover_blocker is not None:
+        content["no_failover"] = str(own.failover_blocker)
     if own.last_words is not None:
         values = {one.name: one.value for one in own.last_words.parameters}
         content["last_words"] = {"code": own.last_words.code, **values}

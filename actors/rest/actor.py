@@ -84,7 +84,6 @@ from regnal.messages.cluster import (
 from regnal.messages.envelope import Envelope
 from regnal.messages.fencing import (
     DisableWatchdog,
-    FencingJudged,
     WatchdogActivated,
     WatchdogFailed,
 )
@@ -349,7 +348,6 @@ REST = ActorDefinition(
                 LeaseUnconfirmed,
                 FailsafeAnswered,
                 PeersProbed,
-                FencingJudged,
                 WatchdogActivated,
                 WatchdogFailed,
                 DisableWatchdog,

@@ -30,8 +30,11 @@ def early_takeover_status(view: ClusterView) -> EarlyTakeoverStatus:
     if view.leader is None:
         return EarlyTakeoverStatus(None, "the cluster has no leader")
     if sync is not None and sync.leader == view.leader.name:
-        for member in view.members:
-            if sync.lists(member.name) and _misses_heartbeats(member, view.leader.name):
+        standbys = [member for member in view.members if sync.lists(member.name)]
+        if blocker := _why_none_may_lead(standbys):
+            return EarlyTakeoverStatus(None, blocker)
+        for member in standbys:
+            if _misses_heartbeats(member, view.leader.name):
                 return EarlyTakeoverStatus(
                     None,
                     "the heartbeats have timed out, but no standby has taken over",
@@ -54,6 +57,17 @@ def early_takeover_status(view: ClusterView) -> EarlyTakeoverStatus:
         leader.no_takeover
         or "the leader has not confirmed yet that its standbys are ready",
     )
+
+
+def _why_none_may_lead(standbys: list[MemberView]) -> str | None:
+    """Return the reasons if every standby that its tags allow to lead reports that it may
+    not, or else None.
+    """
+    allowed = [member for member in standbys if member.tags.may_lead]
+    if not allowed or not all(member.no_failover for member in allowed):
+        return None
+    reasons = "; ".join(f"{member.name}: {member.no_failover}" for member in allowed)
+    return f"no synchronous standby may become the leader ({reasons})"
 
 
 def _misses_heartbeats(member: MemberView, leader: MemberName) -> bool:

@@ -24,8 +24,14 @@ from regnal.messages.backups import BackupsNotWatched, BackupsObserved
 from regnal.messages.base import Bytes, JsonText, Message, Timeline
 from regnal.messages.candidacy import CandidacyJudged
 from regnal.messages.daemon import ShutdownRequested
+from regnal.messages.fencing import FencingJudged
 from regnal.messages.frozen import frozen, replace
-from regnal.messages.incidents import LeadershipAllowed, LeadershipBarred
+from regnal.messages.incidents import (
+    FailoverHeld,
+    FailoverReleased,
+    LeadershipAllowed,
+    LeadershipBarred,
+)
 from regnal.messages.operations import (
     DemotePostgres,
     IntentDelayed,
@@ -80,6 +86,9 @@ MEMBER_STATUS_MESSAGES: tuple[type[Message], ...] = (
     ScheduledRestartChanged,
     LeadershipBarred,
     LeadershipAllowed,
+    FailoverHeld,
+    FailoverReleased,
+    FencingJudged,
     ShutdownRequested,
     CandidacyJudged,
     LogicalSlotsJudged,
@@ -147,6 +156,12 @@ class MemberStatus(Facts):
     scheduled_restart: JsonText | None = None
     barred: bool = False
     """True if the incident policy makes this member ineligible for promotion."""
+
+    hold: Reason | None = None
+    """The reason why automatic failover to this member is suspended, or None if it is not."""
+
+    fencing_failure: Reason | None = None
+    """The reason why a primary could not be fenced here, or None if no problem is known."""
 
     failure: Reason | None = None
     """The reason why the last PostgreSQL operation failed, or None if none failed since the last
@@ -340,6 +355,18 @@ class MemberStatus(Facts):
         return str(self.lease_decides)
 
     @property
+    def failover_blocker(self) -> Reason | None:
+        """Return what, apart from its tags, forbids this standby to replace a lost leader.
+
+        Return None if nothing does, or if the member is not a standby.
+        """
+        if self.server != "standby":
+            return None
+        if self.barred:
+            return because("CANDIDATE_BARRED", member=self.member)
+        return self.fencing_failure or self.hold
+
+    @property
     def _full_disk(self) -> str | None:
         return self.postgres.full_disk if self.postgres is not None else None
 
@@ -524,6 +551,13 @@ def update(before: Facts, own: M, message: Message) -> M:
             return replace(own, barred=True)
         case LeadershipAllowed():
             return replace(own, barred=False)
+        case FailoverHeld(incident=incident, leader=leader):
+            hold = because("FAILOVER_HELD", incident=incident)
+            return replace(own, hold=None if leader == own.member else hold)
+        case FailoverReleased():
+            return replace(own, hold=None)
+        case FencingJudged(reason=reason):
+            return replace(own, fencing_failure=reason)
         case _:
             return _update_from_postgres(own, message)
 

@@ -55,6 +55,7 @@ def parse_member(name: MemberName, text: str) -> MemberView:
         trouble=as_text(data.get("trouble")),
         slots_at_risk=_slots_at_risk(data.get("slots_at_risk")),
         no_takeover=as_text(data.get("no_takeover")),
+        no_failover=as_text(data.get("no_failover")),
         last_words=object_to_json(data.get("last_words")),
         synchronous_standby_names=as_text(data.get("synchronous_standby_names")),
         journal_head=as_text(data.get("journal_head")),

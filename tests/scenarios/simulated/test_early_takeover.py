@@ -4,8 +4,12 @@ from typing import Any
 
 import pytest
 
-from regnal.actors.shared.early_takeover import early_takeover_status
+from regnal.actors.shared.early_takeover import (
+    EarlyTakeoverStatus,
+    early_takeover_status,
+)
 from regnal.messages.cluster import ClusterView
+from regnal.messages.fencing import GuardFailed
 from regnal.messages.settings import PROTOCOL
 from regnal.replay.simulation.faults import parse_fault, sort_faults
 from regnal.replay.simulation.network import DCS_ENDPOINT
@@ -278,3 +282,39 @@ def test_standby_publishes_that_it_waits_for_an_unresponsive_leader(end: str) ->
     else:
         world.start(voter)
     run_until(world, lambda: not problem(), 10, "the withdrawal of the reason")
+
+
+def reported_takeover(world: SimulatedCluster) -> EarlyTakeoverStatus:
+    daemon = world.members[primary_of(world)].daemon
+    assert daemon is not None
+    return early_takeover_status(daemon.member.states["election"].cluster)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(("unfenced", "after"), [(1, 2.0), (2, None)])
+def test_takeover_is_reported_only_if_a_standby_can_be_fenced(
+    unfenced: int, after: float | None
+) -> None:
+    world = running(**SETTINGS)
+    run_until(world, lambda: permits_takeover(world), 30, "permission to take over")
+    for name in others(world, primary_of(world))[:unfenced]:
+        member = world.members[name]
+        assert member.daemon is not None
+        member.emit(member.daemon, "guard", GuardFailed(error="no memory"), None)
+    world.run(1)
+    status = reported_takeover(world)
+    assert status.after == after
+    assert ("the guard failed: no memory" in status.blocker) == (after is None)
+
+
+@pytest.mark.extended
+def test_takeover_is_not_reported_while_the_policy_suspends_failovers() -> None:
+    world = running(min_time_between_failovers=120, primary_start_timeout=0, **SETTINGS)
+    run_until(world, lambda: permits_takeover(world), 30, "permission to take over")
+    old = primary_of(world)
+    world.kill_postgres(old)
+    wait_for_another_primary(world, old, within=10)
+    world.run(40)
+    assert permits_takeover(world)
+    assert "automatic failover is suspended" in reported_takeover(world).blocker
+    run_until(world, lambda: reported_takeover(world).after == 2.0, 120, "the release")
