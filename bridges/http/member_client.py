@@ -96,7 +96,8 @@ class MemberClient:
                 return await self._call(method, url, body, stamp)
         except TimeoutError as error:
             raise MemberRequestFailed(f"no response within {timeout:.1f} s") from error
-        except (OSError, ssl.SSLError, ValueError, EOFError) as error:
+        # RuntimeError means that no thread could be started.
+        except (OSError, ssl.SSLError, ValueError, EOFError, RuntimeError) as error:
             raise MemberRequestFailed(str(error) or type(error).__name__) from error
         except httptools.HttpParserError as error:
             raise MemberRequestFailed(f"not HTTP: {error}") from error

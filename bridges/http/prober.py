@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import Callable
 from typing import TypeAlias
 
-from regnal.bridges.http.loops import LoopThread
+from regnal.bridges.http.loops import LoopThread, start_resolver_threads
 from regnal.bridges.http.member_client import (
     MemberClient,
     MemberRequestFailed,
@@ -59,6 +59,7 @@ class Prober:
 
     def start(self) -> None:
         self._thread.start()
+        self._thread.submit(start_resolver_threads())
 
     def stop(self) -> None:
         self._thread.stop()
@@ -105,9 +106,17 @@ class Prober:
             return await self._probe_daemon(target, timeout)
         status, takes_writes = await asyncio.gather(
             self._probe_daemon(target, timeout),
-            asyncio.to_thread(self._check_postgres, target.conn_url, timeout),
+            self._probe_postgres(target.conn_url, timeout),
         )
         return status.model_copy(update={"takes_writes": takes_writes})
+
+    async def _probe_postgres(self, conn_url: str, timeout: Seconds) -> bool | None:
+        try:
+            return await asyncio.to_thread(self._check_postgres, conn_url, timeout)
+        except (
+            RuntimeError
+        ):  # No thread could be started, but the election needs a result.
+            return None
 
     async def _probe_daemon(self, target: ProbeTarget, timeout: Seconds) -> PeerStatus:
         try:

@@ -13,6 +13,7 @@ import threading
 import time
 from typing import NamedTuple
 
+from regnal.bridges.threads import try_start_thread
 from regnal.messages.base import Seconds
 
 REFRESH_AFTER: Seconds = 30.0
@@ -72,13 +73,10 @@ class HostResolver:
 
     def _ensure_thread(self) -> None:
         """Start the resolver thread on first use. It is not needed if only IP addresses
-        are configured.
+        are configured. If it cannot be started, the next use tries again.
         """
         if self._thread is None:
-            self._thread = threading.Thread(
-                target=self._resolve_pending, name="dcs-names", daemon=True
-            )
-            self._thread.start()
+            self._thread = try_start_thread("dcs-names", self._resolve_pending)
 
     def _resolve_pending(self) -> None:
         while True:

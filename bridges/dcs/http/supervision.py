@@ -14,6 +14,8 @@ The request is abandoned in two cases:
 A DCS that is merely slow meets neither condition, and its request keeps its full
 timeout. The request itself is never sent to two servers at once. An abandoned request
 may still be applied, exactly like one that has timed out.
+
+If no thread can be started, the request is sent without supervision.
 """
 
 import math
@@ -22,6 +24,7 @@ import time
 from collections.abc import Callable, Sequence
 from typing import Generic, NamedTuple, TypeVar
 
+from regnal.bridges.threads import try_start_thread
 from regnal.messages.base import Seconds
 
 PROBE_AFTER: Seconds = 0.15
@@ -90,7 +93,8 @@ class SupervisedRequest(Generic[A]):
         Probing starts after `late_after`, so that a slow DCS gets no additional load.
         """
         deadline = time.monotonic() + timeout
-        _start_thread("dcs-request", lambda: self._send(attempt, timeout))
+        if not try_start_thread("dcs-request", lambda: self._send(attempt, timeout)):
+            return attempt(self._server, timeout)
         with self._changed:
             try:
                 if not self._changed.wait_for(
@@ -110,8 +114,11 @@ class SupervisedRequest(Generic[A]):
     def _supervise(self, deadline: float) -> None:
         """Probe all servers, and wait until the request ends. Raises RequestAbandoned."""
         started_at = time.monotonic()
-        for server in self._servers:
-            self._start_probe(server, started_at, deadline)
+        if not all(
+            self._start_probe(one, started_at, deadline) for one in self._servers
+        ):
+            # A server that is not probed must not be mistaken for one that does not answer.
+            self._changed.wait_for(self._has_ended)
         while not self._has_ended():
             is_new_term = 0 < self._term < self._probe.term()
             if self._server in self._probe_times and not is_new_term:
@@ -138,7 +145,9 @@ class SupervisedRequest(Generic[A]):
         with self._changed:
             self._changed.notify_all()
 
-    def _start_probe(self, server: str, started_at: float, deadline: float) -> None:
+    def _start_probe(self, server: str, started_at: float, deadline: float) -> bool:
+        """Probe a server in a new thread. Return False if none could be started."""
+
         def probe_until_success() -> None:
             while (remaining := deadline - time.monotonic()) > 0:
                 has_succeeded = self._probe.send(server, remaining)
@@ -150,8 +159,4 @@ class SupervisedRequest(Generic[A]):
                     if self._changed.wait_for(lambda: self._is_over, PROBE_RETRY_DELAY):
                         return
 
-        _start_thread("dcs-probe", probe_until_success)
-
-
-def _start_thread(name: str, target: Callable[[], None]) -> None:
-    threading.Thread(target=target, name=name, daemon=True).start()
+        return try_start_thread("dcs-probe", probe_until_success) is not None

@@ -33,6 +33,7 @@ from regnal.bridges.dcs.raft.voters import (
     voter_transaction,
 )
 from regnal.bridges.interface import Clock
+from regnal.bridges.threads import try_start_thread
 from regnal.messages.base import Instant, Seconds
 
 logger = logging.getLogger("regnal.bridges.dcs.raft.admission")
@@ -146,10 +147,7 @@ class Membership:
                 for address in absent:
                     send_utility_message(address, message, self._settings.password)
 
-            self._notifier = threading.Thread(
-                target=notify, name="raft-call", daemon=True
-            )
-            self._notifier.start()
+            self._notifier = try_start_thread("raft-call", notify)
 
     def _adopt_voter_list(self, applied: VoterList | None, raft: SyncObj) -> None:
         """Adopt and persist the applied voter list, or raise DiskFailed.

@@ -6,6 +6,8 @@ would block every thread of the daemon. The addresses are therefore passed in
 file use it.
 """
 
+import contextlib
+import ipaddress
 import socket
 import threading
 import time
@@ -17,6 +19,7 @@ from regnal.bridges.postgres.pgdata.connection_string import (
     is_socket_directory,
     split_hosts,
 )
+from regnal.bridges.threads import try_start_thread
 from regnal.messages.base import Seconds
 
 CACHED_LOOKUP_TIMEOUT: Seconds = 1.0
@@ -35,9 +38,8 @@ class _Lookup:
         self.addresses: tuple[str, ...] = ()
         self.problem: OSError | None = None
         self.is_done = threading.Event()
-        threading.Thread(target=self._run, name="postgres-name", daemon=True).start()
 
-    def _run(self) -> None:
+    def run(self) -> None:
         try:
             found = socket.getaddrinfo(self.host, None, type=socket.SOCK_STREAM)
             self.addresses = tuple(dict.fromkeys(str(each[4][0]) for each in found))
@@ -97,14 +99,23 @@ def _resolve_servers(
 
 
 def _resolve(host: str, deadline: float) -> tuple[str, ...]:
-    """Resolve a host name, and use the cached addresses if DNS does not respond. Raises
-    OSError.
+    """Resolve a host name, and use the cached addresses if DNS does not respond or no thread
+    can be started. Raises OSError.
     """
+    with contextlib.suppress(ValueError):
+        ipaddress.ip_address(host)
+        return (host,)
     with _lock:
-        lookup = _pending.get(host)
+        lookup, cached = _pending.get(host), _cache.get(host)
         if lookup is None or lookup.is_done.is_set():
-            lookup = _pending[host] = _Lookup(host)
-        cached = _cache.get(host)
+            lookup = _Lookup(host)
+            if not try_start_thread("postgres-name", lookup.run):
+                if cached is None:
+                    raise OSError(
+                        f"{host}: could not start a thread for the DNS lookup"
+                    )
+                return cached
+            _pending[host] = lookup
     remaining = max(0.0, deadline - time.monotonic())
     if not lookup.is_done.wait(
         remaining if cached is None else min(remaining, CACHED_LOOKUP_TIMEOUT)

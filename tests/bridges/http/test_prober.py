@@ -5,6 +5,8 @@ import json
 import queue
 import socket
 import ssl
+import subprocess
+import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -43,6 +45,7 @@ from tests.bridges.http.api_harness import (
 from tests.bridges.http.certificates import create_ca
 from tests.bridges.http.test_tls import certificate
 from tests.servers.ports import free_port
+from tests.thread_limit import limit_threads
 from tests.waiting import TIMEOUT, assert_not_blocked
 
 DOCUMENT = json.dumps(
@@ -174,6 +177,42 @@ def test_postgres_is_probed_along_with_its_daemon() -> None:
         (False, None),
     ]
     assert queries.count(("postgres://writes", 2)) == 2
+
+
+def test_probe_has_a_result_if_no_thread_can_be_started(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    target = ProbeTarget(
+        name="pg2", api_url="http://127.0.0.1:1/patroni", conn_url="postgres://pg2"
+    )
+    with serving(ask_postgres=lambda *_: True) as api, monkeypatch.context() as patch:
+        limit_threads(patch, 0)
+        (peer,) = run_probe(api, ProbePeers(targets=(target,), timeout=2)).peers
+    assert (peer.answered, peer.takes_writes) == (False, None)
+
+
+COUNT_THREADS_OF_A_LOOKUP = """
+import os
+from tests.bridges.http.test_prober import probe, serving
+
+with serving() as api:
+    probe(api, "http://127.0.0.1:1/patroni")
+    before = set(os.listdir("/proc/self/task"))
+    probe(api, "http://localhost:1/patroni")
+    print(len(set(os.listdir("/proc/self/task")) - before))
+"""
+
+
+@pytest.mark.extended
+def test_first_name_lookup_starts_no_thread() -> None:
+    """libuv's threads exist once per process, so the test needs a new one."""
+    output = subprocess.check_output(
+        [sys.executable, "-c", COUNT_THREADS_OF_A_LOOKUP],
+        cwd=Path(__file__).parents[3],
+        text=True,
+        timeout=TIMEOUT,
+    )
+    assert output.strip() == "0"
 
 
 # Parsing of status documents.

@@ -11,6 +11,7 @@ from regnal.bridges.dcs.http.supervision import (
     ServerProbe,
     SupervisedRequest,
 )
+from tests.thread_limit import limit_threads
 from tests.waiting import FOREVER, TIMEOUT
 
 SERVERS = ("used", "second", "third")
@@ -75,3 +76,11 @@ def test_error_of_the_request_reaches_the_caller() -> None:
     request: SupervisedRequest[bool] = SupervisedRequest("used", SERVERS, probe)
     with pytest.raises(ServerFailed, match="refused"):
         request.run(fail, FOREVER, 0.0)
+
+
+@pytest.mark.parametrize("threads", [0, 1, 2])
+def test_request_succeeds_if_too_few_threads_can_be_started(
+    threads: int, released: threading.Event, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    limit_threads(monkeypatch, threads, on_refusal=released.set)
+    assert run(ServerProbe(lambda server, _: False, lambda: 2), released)

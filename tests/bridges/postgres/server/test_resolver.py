@@ -8,6 +8,7 @@ import pytest
 
 from regnal.bridges.postgres.server.connections import SessionFailed, connect
 from regnal.bridges.postgres.server.resolver import with_addresses
+from tests.thread_limit import limit_threads
 from tests.waiting import FOREVER, assert_not_blocked
 
 SHORT_TIMEOUT = 0.2
@@ -98,3 +99,15 @@ def test_hung_dns_server_does_not_block_connections(
     finally:
         released.set()
     assert resolved["hostaddr"] == "127.0.0.1"
+
+
+def test_known_addresses_are_used_if_no_thread_can_be_started(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    fake_dns(monkeypatch, {"known.limit": ["10.0.0.1"], "new.limit": ["10.0.0.2"]})
+    with_addresses({"host": "known.limit"}, 5)
+    limit_threads(monkeypatch, 0)
+    resolved = with_addresses({"host": "known.limit,new.limit,10.0.0.3"}, 5)
+    assert resolved["hostaddr"] == "10.0.0.1,10.0.0.3"
+    with pytest.raises(OSError, match="could not start a thread"):
+        with_addresses({"host": "new.limit"}, 5)
