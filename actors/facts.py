@@ -38,6 +38,7 @@ from regnal.messages.postgres import (
     PostmasterExited,
 )
 from regnal.messages.settings import ConfigurationApplied, Settings
+from regnal.messages.upgrade import UpgradeInstalled
 
 S = TypeVar("S")
 
@@ -122,6 +123,7 @@ FACT_MESSAGES: tuple[type[Message], ...] = (
     PostgresStarted,
     PostgresPromoted,
     PostmasterExited,
+    UpgradeInstalled,
     PhaseChanged,
     WatchdogActivated,
     WatchdogFailed,
@@ -229,6 +231,18 @@ def as_promoted(status: PostgresStatus, promoted: PostgresPromoted) -> PostgresS
     )
 
 
+def as_upgraded(installed: UpgradeInstalled) -> PostgresStatus:
+    """Return the status of just upgraded data, for use until the next observation."""
+    return PostgresStatus(
+        process="absent",
+        data_directory="valid",
+        system_identifier=installed.control.system_identifier,
+        timeline=installed.control.timeline,
+        control=installed.control,
+        end_is_unknown=True,
+    )
+
+
 @cache
 def _shared_fact_getter(
     state_class: type,
@@ -272,6 +286,8 @@ def _update_postgres(facts: Facts, message: Message) -> Facts:
             )
         case PostmasterExited():
             return replace(updated, runs="absent")
+        case UpgradeInstalled():
+            return replace(updated, postgres=as_upgraded(message))
         case PostgresPromoted() if facts.postgres is not None:
             # The standbys' earlier positions do not apply to the new timeline.
             without_senders = facts.postgres.model_copy(update={"senders": ()})

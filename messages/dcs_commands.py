@@ -52,11 +52,12 @@ class TakeInitialize(Command):
 
 class ConfirmInitialize(Command):
     """Write the new cluster's system identifier to the empty `initialize` key that this
-    member created.
+    member created, or to a key with the value `replacing`.
     """
 
     kind: Literal["confirm_initialize"] = "confirm_initialize"
     system_identifier: str
+    replacing: str = ""
     deadline: Instant
 
 

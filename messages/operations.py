@@ -8,7 +8,15 @@ PostgreSQL operations.
 from collections.abc import Iterable
 from typing import ClassVar, Literal
 
-from regnal.messages.base import Decision, Instant, LogLine, RequestId, Seconds
+from regnal.messages.base import (
+    LSN,
+    Decision,
+    Instant,
+    LogLine,
+    RequestId,
+    Seconds,
+    Timeline,
+)
 from regnal.messages.postgres import ControlData, Upstream
 from regnal.messages.reasons import Reason
 
@@ -30,6 +38,7 @@ Phase = Literal[
     "removing",
     "cloning",
     "bootstrapping",
+    "upgrading",
 ]
 """A state of the supervisor's state machine. `absent` means that there is no usable
 data directory. The stable states are `absent`, `stopped`, `primary` and `standby`; in
@@ -131,12 +140,14 @@ class StartAsPrimary(Decision):
 
 
 class StopForShutdown(Decision):
-    """Stop PostgreSQL because the daemon is exiting or the whole cluster is being
-    restored.
+    """Stop PostgreSQL because the daemon is exiting, or the whole cluster is being
+    restored or upgraded.
     """
 
     kind: Literal["stop_for_shutdown"] = "stop_for_shutdown"
     reason: Reason
+    replay_until: LSN | None = None
+    """See `StopPostgres`."""
 
 
 class RestartInPlace(Decision):
@@ -163,6 +174,32 @@ class ReinitializeMember(Decision):
     reason: Reason
 
 
+class UpgradePrimary(Decision):
+    """Stop the primary, and create data of a new major version beside the old data."""
+
+    kind: Literal["upgrade_primary"] = "upgrade_primary"
+    report_template: ClassVar[str] = "decided to upgrade to PostgreSQL {new_version}"
+    new_version: int
+    above: Timeline
+    """The upgraded data must begin on a higher timeline than this one."""
+
+    expected: Seconds
+    """The time that pg_upgrade took in the rehearsal."""
+
+    reason: Reason
+
+
+class UpgradeMember(Decision):
+    """Replace the stopped server's data with those of a committed upgrade. See
+    `InstallUpgrade`.
+    """
+
+    kind: Literal["upgrade_member"] = "upgrade_member"
+    system_identifier: str
+    source: Upstream | None
+    reason: Reason
+
+
 Intent = (
     BecomePrimary
     | FollowLeader
@@ -173,6 +210,8 @@ Intent = (
     | StopForShutdown
     | RestartInPlace
     | ReinitializeMember
+    | UpgradePrimary
+    | UpgradeMember
 )
 
 

@@ -445,6 +445,14 @@ class StopPostgres(Command):
     it only after its next start as primary.
     """
 
+    replay_until: LSN | None = None
+    """The LSN that a standby replays before it stops, provided that it has received that WAL
+    and its replay advances. If None, it stops at once.
+    """
+
+    hold_for: Seconds = 0.0
+    """Minimum time for which the poolers keep their clients paused if no primary returns."""
+
 
 class RestartPostgres(Command):
     """Perform a fast shutdown and start the server again in the same role."""

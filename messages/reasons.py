@@ -380,6 +380,30 @@ SENTENCES = {
         "its data predates the restore of the cluster on {host}, and there is no leader "
         "to follow; start a member that has the restored data"
     ),
+    "UPGRADE": "the cluster is being upgraded to PostgreSQL {version}",
+    "UPGRADE_HELD_BACK": (
+        "it is held back on PostgreSQL {version} until `regnalctl upgrade --finish` or "
+        "`--undo`"
+    ),
+    "UPGRADE_OBSOLETE_DATA": (
+        "its data are for PostgreSQL {local}, and are replaced once a primary of "
+        "PostgreSQL {version} runs"
+    ),
+    "UPGRADE_UNDO": (
+        "the upgrade is being undone, and {held} becomes the leader once all other "
+        "servers have stopped"
+    ),
+    "UPGRADE_ABANDONED": "the upgrade was abandoned",
+    "UPGRADE_NOT_RUNNING": (
+        "{member} was no longer a running leader of an unpaused cluster, or its daemon "
+        "was restarted"
+    ),
+    "UPGRADE_INTERRUPTED": (
+        "the leader lost its lease, its daemon was stopped, or the cluster was paused"
+    ),
+    "UPGRADE_STEP_FAILED": "{step} failed: {error}",
+    "UPGRADE_NEEDS_CLONE": "its data cannot be upgraded in place, because {why}",
+    "SLOW_UPGRADE": "the data are being upgraded to a new major version",
     "STANDBY_CLUSTER": "this is a standby cluster, which accepts no writes",
     "STANDBY_OR_PRIMARY": (
         "bootstrap.dcs defines a standby_cluster, but the data directory is not from a "

@@ -142,6 +142,8 @@ from regnal.messages.operations import (
     RestartInPlace,
     StartAsPrimary,
     StopForShutdown,
+    UpgradeMember,
+    UpgradePrimary,
 )
 from regnal.messages.poolers import PoolersHeld
 from regnal.messages.postgres import (
@@ -274,6 +276,17 @@ from regnal.messages.timers import (
     CancelTimer,
     SetTimer,
     TimerFired,
+)
+from regnal.messages.upgrade import (
+    DiscardUpgradeBundle,
+    InstallUpgrade,
+    PrepareUpgrade,
+    RunUpgradeTask,
+    StageUpgrade,
+    UpgradeInstalled,
+    UpgradePrepared,
+    UpgradeStaged,
+    UpgradeTaskEnded,
 )
 
 _MESSAGE_CLASSES: tuple[type[Message], ...] = (
@@ -512,6 +525,18 @@ _MESSAGE_CLASSES: tuple[type[Message], ...] = (
     DaemonsAsked,
     ServerStopping,
     StoreDelayed,
+    # messages/upgrade.py, and its intents
+    UpgradePrimary,
+    UpgradeMember,
+    DiscardUpgradeBundle,
+    InstallUpgrade,
+    PrepareUpgrade,
+    RunUpgradeTask,
+    StageUpgrade,
+    UpgradeInstalled,
+    UpgradePrepared,
+    UpgradeStaged,
+    UpgradeTaskEnded,
 )
 
 MESSAGE_TYPES: Mapping[str, type[Message]] = {

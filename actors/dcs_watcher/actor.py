@@ -9,7 +9,7 @@ for an unchanged value, the bridge only refreshes the session. The key is writte
 once when anything other than an LSN changes or a new journal head is reported.
 """
 
-from regnal.actors.dcs_watcher.history_lines import merge_history
+from regnal.actors.dcs_watcher.history_lines import History, merge_history
 from regnal.actors.dcs_watcher.rules import KEY_MAINTENANCE_RULES, REPORTING_RULES
 from regnal.actors.dcs_watcher.state import HEARTBEAT, TOUCH_AFTER, DcsWatcher
 from regnal.actors.rule_list import all_that_apply
@@ -17,7 +17,7 @@ from regnal.actors.shared import member_status
 from regnal.actors.shared.member_status import MEMBER_STATUS_MESSAGES
 from regnal.actors.shared.wall_time import format_hlc, format_iso_time
 from regnal.actors.step import ActorDefinition, Step
-from regnal.messages.base import Instant, MemberName, Message
+from regnal.messages.base import Instant, MemberName, Message, Timeline
 from regnal.messages.cluster import (
     ClusterObserved,
     ClusterView,
@@ -36,6 +36,7 @@ from regnal.messages.postgres import PostgresObserved, PostgresPromoted
 from regnal.messages.probes import FailsafeAnswered
 from regnal.messages.settings import ConfigurationApplied
 from regnal.messages.timers import TimerFired
+from regnal.messages.upgrade import UpgradeInstalled
 
 RULES = (*REPORTING_RULES, *KEY_MAINTENANCE_RULES)
 
@@ -85,16 +86,11 @@ def update(
                 updated, touch_due=_is_member_write_due(watcher, envelope.at)
             )
         case PostgresPromoted(timeline=timeline, history=lines):
-            merged = merge_history(
-                lines,
-                watcher.history,
-                timeline=timeline,
-                leader=watcher.member,
-                at=format_iso_time(envelope.wall_us),
+            return _with_new_timeline(updated, timeline, lines, envelope.wall_us)
+        case UpgradeInstalled(control=control, history=lines) if watcher.has_lease:
+            return _with_new_timeline(
+                updated, control.timeline, lines, envelope.wall_us
             )
-            # A new history is written at once, even if the key was just written.
-            resting = tuple(key for key in watcher.resting if key != "history")
-            return replace(updated, history=merged, history_due=True, resting=resting)
         case KeyWritten(key=key):
             return _apply_write_result(updated, key, written=True)
         case KeyRefused(key=key) | KeyUnconfirmed(key=key):
@@ -111,6 +107,21 @@ def update(
             return replace(updated, ended=True)
         case _:
             return updated
+
+
+def _with_new_timeline(
+    watcher: DcsWatcher, timeline: Timeline, lines: History, wall_us: int
+) -> DcsWatcher:
+    merged = merge_history(
+        lines,
+        watcher.history,
+        timeline=timeline,
+        leader=watcher.member,
+        at=format_iso_time(wall_us),
+    )
+    # A new history is written at once, even if the key was just written.
+    resting = tuple(key for key in watcher.resting if key != "history")
+    return replace(watcher, history=merged, history_due=True, resting=resting)
 
 
 def _lacks_config(watcher: DcsWatcher) -> bool:

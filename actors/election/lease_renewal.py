@@ -193,6 +193,7 @@ def next_wakeup_time(state: Election, now: Instant) -> Instant | None:
     instants: list[Instant | None] = [
         state.race.may_try_at,
         state.failed.retry_at,
+        state.upgrade.retry_at,
         state.race.stand_back_until,
         state.race.poll_at,
         state.race.detach_by,

@@ -8,6 +8,7 @@ from regnal.actors.election.ranking import has_acknowledged_commits
 from regnal.actors.election.state import Election
 from regnal.actors.rule_list import RuleResult, known_as, logged_as
 from regnal.actors.shared.candidates import running_primary
+from regnal.actors.shared.upgrade import applies_to
 from regnal.messages.base import Instant
 from regnal.messages.frozen import replace
 from regnal.messages.operations import BecomePrimary
@@ -227,10 +228,16 @@ def has_stopped_for_switchover(state: Election) -> bool:
 
 def has_foreign_data(state: Election) -> bool:
     """Return True if the data directory's system identifier differs from that in the
-    DCS.
+    DCS, and no upgrade explains that.
     """
     cluster, postgres = state.cluster, state.postgres
     if cluster is None or postgres is None or not cluster.initialize:
         return False
-    local = postgres.system_identifier or ""
+    local, record = postgres.system_identifier or "", state.upgrade.record
+    if (
+        record
+        and applies_to(record, cluster)
+        and local in (record.old_system, record.new_system)
+    ):
+        return False
     return len(local) >= 10 and local.isdigit() and local != cluster.initialize

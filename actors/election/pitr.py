@@ -32,7 +32,7 @@ def stop_for_a_restore(state: Election, now: Instant) -> RuleResult[Election] | 
         return None
     assert state.restore is not None
     reason = because("RESTORE", host=state.restore.host)
-    if _has_postmaster(state):
+    if has_postmaster(state):
         if state.leader not in (None, state.member):
             return None
         return RuleResult(
@@ -103,7 +103,7 @@ def mismatch_from_restore(state: Election) -> Reason | None:
     identifier differs from the cluster's.
     """
     postgres, cluster = state.postgres, state.cluster
-    if postgres is None or cluster is None or state.paused or _has_postmaster(state):
+    if postgres is None or cluster is None or state.paused or has_postmaster(state):
         return None
     return explain_system_mismatch(
         state.restore, postgres.system_identifier, cluster.initialize
@@ -117,7 +117,7 @@ def _is_restore_in_progress(state: Election) -> bool:
     return not (state.paused or state.shutdown.asked)
 
 
-def _has_postmaster(state: Election) -> bool:
+def has_postmaster(state: Election) -> bool:
     """Return True unless the supervisor's phase or the last observation shows no
     postmaster.
     """
@@ -131,7 +131,7 @@ def _has_old_data_and_no_leader(state: Election, restored: Timeline) -> bool:
     leader.
     """
     postgres = state.postgres
-    if postgres is None or state.leader is not None or _has_postmaster(state):
+    if postgres is None or state.leader is not None or has_postmaster(state):
         return False
     if postgres.end_is_unknown or not postgres.timeline:
         return False

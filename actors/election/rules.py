@@ -70,11 +70,14 @@ from regnal.actors.election import (
     switchover,
     sync_standby_stop,
     takeover,
+    upgrade,
+    upgrade_record,
     wait_for_candidates,
 )
 from regnal.actors.election.lease_renewal import run_periodic_tasks
 from regnal.actors.election.state import Election
 from regnal.actors.election.update import update
+from regnal.actors.election.update_upgrade import update_upgrade
 from regnal.actors.rule_list import (
     Rule,
     first_that_applies,
@@ -157,6 +160,7 @@ from regnal.messages.takeover import (
     TakeoverDue,
 )
 from regnal.messages.timers import TimerFired
+from regnal.messages.upgrade import UpgradeStaged, UpgradeTaskEnded
 
 STEP_DOWN_RULES: tuple[Rule[Election], ...] = (
     lease.step_down_when_the_lease_is_refused,
@@ -211,6 +215,31 @@ OWNERSHIP_RULES: tuple[Rule[Election], ...] = (
 
 These rules also enforce the crash-loop limit, a point-in-time recovery and the change
 to a standby cluster, before any later rule can promote or start PostgreSQL.
+"""
+
+UPGRADE_RULES: tuple[Rule[Election], ...] = (
+    upgrade_record.commit_the_upgrade,
+    upgrade_record.abandon_the_upgrade,
+    upgrade.begin_the_upgrade,
+    upgrade.interrupt_an_abandoned_upgrade,
+    upgrade.wait_for_the_outcome_of_the_upgrade,
+    upgrade.stop_a_server_with_obsolete_data,
+    upgrade.install_the_upgraded_data,
+    upgrade.release_the_lease_with_obsolete_data,
+    upgrade.clone_over_obsolete_data,
+    upgrade.keep_obsolete_data_stopped,
+    upgrade.wait_for_the_new_version_to_stop,
+    upgrade_record.request_the_lease_for_the_undo,
+    upgrade_record.repair_the_upgrade_record,
+    upgrade_record.change_the_system_identifier,
+    upgrade_record.commit_the_undo,
+    upgrade_record.record_the_result_of_an_upgrade_task,
+    upgrade_record.run_the_next_upgrade_task,
+    upgrade_record.discard_the_upgrade_bundle,
+)
+"""Perform or undo a major version upgrade.
+
+These rules precede all that promote or start PostgreSQL, so only one version can accept writes.
 """
 
 PAUSE_RULES: tuple[Rule[Election], ...] = (
@@ -344,6 +373,7 @@ RULES: tuple[Rule[Election], ...] = (
     *STEP_DOWN_RULES,
     *SHUTDOWN_AND_HANDOVER_RULES,
     *OWNERSHIP_RULES,
+    *UPGRADE_RULES,
     *PAUSE_RULES,
     *PROMOTION_RULES,
     *INTERRUPTION_RULES,
@@ -371,6 +401,8 @@ IDLE = names_of(
     pause.keep_hands_off_in_pause,
     pitr.leave_the_data_to_a_restore,
     pitr.wait_after_a_restore_of_another_system,
+    upgrade.keep_obsolete_data_stopped,
+    upgrade.wait_for_the_new_version_to_stop,
 )
 """Names of the rules that decide that no action is needed."""
 
@@ -388,6 +420,7 @@ UNEVENTFUL = ROUTINE | {
         switchover.wait_until_a_candidate_streams,
         leader_shutdown.wait_for_the_successor_before_exiting,
         startup.wait_for_the_promotion_of_the_successor,
+        upgrade.wait_for_the_outcome_of_the_upgrade,
     ),
 }
 """Names of the rules that only idle or wait. Incident reports omit them."""
@@ -399,6 +432,7 @@ def handle(
     """Update the state, fire the first rule that applies, then run the periodic tasks."""
     now = envelope.at
     updated = _expire_lease_request(update(before, current, envelope), now)
+    updated = update_upgrade(before, updated, envelope.message)
     updated = replica.without_stale_reinitialize(updated, now)
     if updated.requests.schedule_at is not None and now >= updated.requests.schedule_at:
         updated = replace(
@@ -555,6 +589,8 @@ ELECTION = ActorDefinition(
         ServiceObserved,
         ServerKilled,
         LoginChecked,
+        UpgradeStaged,
+        UpgradeTaskEnded,
         TimerFired,
     ),
     state=Election,

@@ -17,6 +17,7 @@ from regnal.actors.election.substates import (
     ShutdownState,
     SyncStandbyStop,
     TakeoverStatus,
+    UpgradeState,
 )
 from regnal.actors.facts import Facts
 from regnal.actors.shared.candidates import running_primary
@@ -24,11 +25,13 @@ from regnal.actors.shared.last_dcs_state import DCSMemory
 from regnal.actors.shared.lease_margins import step_down_margin
 from regnal.actors.shared.pitr import Restore, parse_restore
 from regnal.actors.shared.standby_clusters import defines_standby_cluster
+from regnal.actors.shared.upgrade import explain_obsolete_data
 from regnal.messages.base import Instant, MemberName
 from regnal.messages.cluster import ClusterView, MemberView, Revision
 from regnal.messages.frozen import frozen
 from regnal.messages.operations import Phase
 from regnal.messages.postgres import ControlData
+from regnal.messages.reasons import Reason
 
 PROMOTION_RESERVE = 2.0
 """Seconds of lease, beyond the safety margin, that must remain for a promotion to
@@ -131,6 +134,7 @@ class Election(Facts):
     service: Responsiveness = field(default_factory=Responsiveness)
     following: ReplicationState = field(default_factory=ReplicationState)
     policy: PolicyRestrictions = field(default_factory=PolicyRestrictions)
+    upgrade: UpgradeState = field(default_factory=UpgradeState)
     failed: LastFailure = field(default_factory=LastFailure)
 
     @property
@@ -206,6 +210,16 @@ class Election(Facts):
             return parse_restore(stored)
         effective = parse_restore(self.reading.dynamic)
         return effective if effective is not None and effective.is_accepted else None
+
+    @property
+    def obsolete_data(self) -> Reason | None:
+        """Return the reason if an upgrade or its undo has made the local data obsolete."""
+        record = self.upgrade.record
+        if record is None or self.cluster is None or self.postgres is None:
+            return None
+        return explain_obsolete_data(
+            record, self.cluster, self.member, self.postgres.system_identifier
+        )
 
     @property
     def leader_phase(self) -> Phase:

@@ -15,6 +15,7 @@ from regnal.messages.base import (
     MemberName,
     RequestId,
     Seconds,
+    WallTime,
 )
 from regnal.messages.cluster import FirstStandbys, Revision
 from regnal.messages.frozen import frozen, replace
@@ -24,6 +25,12 @@ from regnal.messages.postgres import Upstream, WalSender
 from regnal.messages.probes import PeerStatus
 from regnal.messages.reasons import Reason
 from regnal.messages.takeover import TakeoverDue
+from regnal.messages.upgrade import (
+    UpgradeRecord,
+    UpgradeStaged,
+    UpgradeTask,
+    UpgradeTaskResult,
+)
 
 
 @frozen
@@ -503,6 +510,31 @@ class PolicyRestrictions:
 
     crashed_at: Instant | None = None
     """Time of a crash that the incidents actor has yet to count, or None."""
+
+
+@frozen
+class UpgradeState:
+    """The cluster's latest major version upgrade, and this member's part in it."""
+
+    record: UpgradeRecord | None = None
+    """The record in the DCS, or a later one that the DCS has lost."""
+
+    attempt: WallTime | None = None
+    """The `began` of the upgrade for which this daemon has started pg_upgrade, or None."""
+
+    staged: UpgradeStaged | None = None
+    """The result of pg_upgrade, for as long as the old data remain untouched."""
+
+    needs_clone: bool = False
+    """True if the obsolete data cannot be upgraded in place."""
+
+    running_task: UpgradeTask | None = None
+    result: UpgradeTaskResult | None = None
+    """The result of a task that the record does not contain yet."""
+
+    is_bundle_discarded: bool = False
+    retry_at: Instant = 0.0
+    """Time until which no further DCS write is sent, unless a snapshot shows a change."""
 
 
 @frozen

@@ -48,6 +48,8 @@ from regnal.messages.operations import (
     RestartInPlace,
     StartAsPrimary,
     StopForShutdown,
+    UpgradeMember,
+    UpgradePrimary,
 )
 from regnal.messages.postgres import (
     CheckpointDone,
@@ -73,6 +75,7 @@ from regnal.messages.postgres import (
 from regnal.messages.reasons import because
 from regnal.messages.settings import ConfigurationApplied
 from regnal.messages.timers import SetTimer, TimerFired
+from regnal.messages.upgrade import UpgradeInstalled, UpgradePrepared, UpgradeStaged
 
 RETRY_TIMER = "supervisor:retry"
 
@@ -91,6 +94,8 @@ INTENTS = (
     StopForShutdown,
     RestartInPlace,
     ReinitializeMember,
+    UpgradePrimary,
+    UpgradeMember,
 )
 
 COMMANDS_BY_RESULT: dict[type[Message], tuple[str, ...]] = {
@@ -107,6 +112,9 @@ COMMANDS_BY_RESULT: dict[type[Message], tuple[str, ...]] = {
     PostgresCloned: ("clone_postgres",),
     CloneChecked: ("check_clone",),
     DataDirectoryRemoved: ("remove_data_directory",),
+    UpgradePrepared: ("prepare_upgrade",),
+    UpgradeStaged: ("stage_upgrade",),
+    UpgradeInstalled: ("install_upgrade",),
 }
 """For each result message, the kinds of the commands that can produce it."""
 

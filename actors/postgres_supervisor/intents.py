@@ -19,6 +19,8 @@ from regnal.messages.operations import (
     RestartInPlace,
     StartAsPrimary,
     StopForShutdown,
+    UpgradeMember,
+    UpgradePrimary,
 )
 from regnal.messages.postgres import CancelOperation, ObservePostgres
 from regnal.messages.reasons import because
@@ -38,7 +40,7 @@ def priority(intent: Intent) -> int:
             return 6
         case StopForShutdown():
             return 5
-        case BootstrapCluster() | BecomePrimary():
+        case BootstrapCluster() | BecomePrimary() | UpgradePrimary() | UpgradeMember():
             return 3
         case ReinitializeMember(force=force):
             return 3 if force else 2

@@ -320,6 +320,10 @@ def is_checking_clone(supervisor: Supervisor) -> bool:
     return supervisor.outstanding == "check_clone"
 
 
+def is_preparing_upgrade(supervisor: Supervisor) -> bool:
+    return supervisor.outstanding == "prepare_upgrade"
+
+
 def rebuilds_vanished_data(supervisor: Supervisor) -> bool:
     """Return True if the rebuild began because the data directory had vanished. It must
     not replace data that has reappeared since."""

@@ -19,7 +19,7 @@ from regnal.actors.postgres_supervisor.state import (
     upstream_of,
 )
 from regnal.actors.shared.lease_margins import step_down_margin
-from regnal.messages.base import Command, Instant, Message
+from regnal.messages.base import Command, Instant, Message, Seconds
 from regnal.messages.frozen import frozen
 from regnal.messages.operations import (
     BecomePrimary,
@@ -32,6 +32,8 @@ from regnal.messages.operations import (
     RestartInPlace,
     StartAsPrimary,
     StopForShutdown,
+    UpgradeMember,
+    UpgradePrimary,
 )
 from regnal.messages.postgres import (
     CheckClone,
@@ -65,6 +67,14 @@ from regnal.messages.postgres import (
 )
 from regnal.messages.reasons import Reason, because
 from regnal.messages.settings import Settings
+from regnal.messages.upgrade import (
+    InstallUpgrade,
+    PrepareUpgrade,
+    StageUpgrade,
+    UpgradeInstalled,
+    UpgradePrepared,
+    UpgradeStaged,
+)
 
 Condition = Callable[[Supervisor], bool]
 CommandBuilder = Callable[[Supervisor], Command]
@@ -133,7 +143,7 @@ def start_detached(supervisor: Supervisor) -> Command:
 
 
 def stop_fast(supervisor: Supervisor) -> Command:
-    settings = _settings(supervisor)
+    settings, intent = _settings(supervisor), supervisor.intent
     limited = settings.is_synchronous and settings.primary_stop_timeout > 0
     return StopPostgres(
         mode="fast",
@@ -141,6 +151,12 @@ def stop_fast(supervisor: Supervisor) -> Command:
         timeout=settings.pg_ctl_timeout,
         kill_after=settings.primary_stop_timeout if limited else None,
         archive_the_end=settings.is_standby_cluster and supervisor.role == "primary",
+        replay_until=intent.replay_until
+        if isinstance(intent, StopForShutdown)
+        else None,
+        hold_for=_upgrade_timeout(intent)
+        if isinstance(intent, UpgradePrimary)
+        else 0.0,
     )
 
 
@@ -271,6 +287,33 @@ def restart(supervisor: Supervisor) -> Command:
     )
 
 
+def prepare_upgrade(supervisor: Supervisor) -> Command:
+    intent = supervisor.intent
+    assert isinstance(intent, UpgradePrimary)
+    return PrepareUpgrade(new_version=intent.new_version, above=intent.above)
+
+
+def stage_upgrade(supervisor: Supervisor) -> Command:
+    intent = supervisor.intent
+    assert isinstance(intent, UpgradePrimary)
+    return StageUpgrade(
+        new_version=intent.new_version, timeout=_upgrade_timeout(intent)
+    )
+
+
+def _upgrade_timeout(intent: UpgradePrimary) -> Seconds:
+    """Return the time after which pg_upgrade is considered hung."""
+    return 300.0 + 10 * intent.expected
+
+
+def install_upgrade(supervisor: Supervisor) -> Command:
+    intent = supervisor.intent
+    assert isinstance(intent, UpgradeMember)
+    return InstallUpgrade(
+        system_identifier=intent.system_identifier, source=intent.source
+    )
+
+
 _RUNNING: tuple[Phase, ...] = ("primary", "standby")
 
 TRANSITIONS: tuple[Transition, ...] = (
@@ -374,6 +417,24 @@ TRANSITIONS: tuple[Transition, ...] = (
     Transition(("checkpointing",), OperationFailed, "stopping", emit=stop_fast),
     Transition(("stopping",), PostgresStopped, "stopped"),
     Transition(("stopping",), OperationFailed, "stopping", emit=stop_immediately),
+    # Major version upgrade. The primary keeps running while the new cluster is created.
+    Transition(("primary",), UpgradePrimary, "primary", emit=prepare_upgrade),
+    Transition(("primary",), UpgradePrepared, "checkpointing", emit=checkpoint),
+    Transition(
+        ("primary",),
+        OperationFailed,
+        "primary",
+        when=when.is_preparing_upgrade,
+        failed=True,
+    ),
+    Transition(
+        ("stopped",), UpgradePrimary, "stopped", when=when.has_failed, failed=True
+    ),
+    Transition(("stopped",), UpgradePrimary, "upgrading", emit=stage_upgrade),
+    Transition(("stopped",), UpgradeMember, "upgrading", emit=install_upgrade),
+    Transition(("upgrading",), UpgradeStaged, "stopped", done=True),
+    Transition(("upgrading",), UpgradeInstalled, "stopped", done=True),
+    Transition(("upgrading",), OperationFailed, "stopped", failed=True),
     # Restart in place.
     Transition(_RUNNING, RestartInPlace, "restarting", emit=restart),
     Transition(("stopped",), RestartInPlace, "stopped", failed=True),

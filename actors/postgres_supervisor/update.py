@@ -30,6 +30,7 @@ from regnal.messages.postgres import (
     UpstreamFollowed,
 )
 from regnal.messages.reasons import Reason, because
+from regnal.messages.upgrade import UpgradeInstalled
 
 FAILED_STATES = {
     "initialise_database": "initdb failed",
@@ -119,6 +120,8 @@ def update(before: Supervisor, supervisor: Supervisor, message: Message) -> Supe
                 role="standby",
                 failure=None,
             )
+        case UpgradeInstalled(control=control):
+            return replace(supervisor, control=control, data="valid")
         case CloneChecked(keeps_data=keeps_data):
             return replace(supervisor, clone_checked=True, clone_keeps_data=keeps_data)
         case DataDirectoryRemoved():

@@ -19,6 +19,7 @@ from regnal.actors.rest.state import ConfigWrite, RestState
 from regnal.actors.rest.status import parse_object
 from regnal.actors.rule_list import RuleResult
 from regnal.actors.shared.pitr import keep_restore_record
+from regnal.actors.shared.upgrade import keep_upgrade_record
 from regnal.messages.base import Instant, Message, Seconds
 from regnal.messages.cluster import KeyRefused, KeyUnconfirmed, KeyWritten, Revision
 from regnal.messages.dcs_commands import ReadCluster, WriteConfig
@@ -129,7 +130,8 @@ def replace_the_configuration(
     """
     config = rest.cluster.config if rest.cluster is not None else None
     given = json.loads(request_message.document)
-    desired = keep_restore_record(parse_object(config or "{}"), given)
+    stored = parse_object(config or "{}")
+    desired = keep_upgrade_record(stored, keep_restore_record(stored, given))
     if config is not None and _canonical_json(parse_object(config)) == _canonical_json(
         desired
     ):

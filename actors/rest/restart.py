@@ -60,6 +60,7 @@ ACTIONS = {
     "cloning": "creating replica",
     "bootstrapping": "bootstrap",
     "starting": "start",
+    "upgrading": "upgrade",
 }
 """The name of the operation in progress, by supervisor phase."""
 

@@ -6,10 +6,11 @@ docs/contracts.md, section 1.
 
 from typing import Literal, TypeVar
 
-from regnal.actors.facts import Facts, as_promoted
+from regnal.actors.facts import Facts, as_promoted, as_upgraded
 from regnal.actors.shared.lease import LEASE_OWNERSHIP_MESSAGES
 from regnal.actors.shared.pitr import explain_system_mismatch, parse_restore
 from regnal.actors.shared.slot_names import slot_name
+from regnal.actors.shared.upgrade import explain_obsolete_data, parse_upgrade
 from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.availability import (
     HANG_DESCRIPTIONS,
@@ -60,12 +61,14 @@ from regnal.messages.requests import ScheduledRestartChanged
 from regnal.messages.settings import ConfigurationApplied
 from regnal.messages.slots import LogicalSlotsJudged, SlotReadiness
 from regnal.messages.takeover import TakeoversJudged
+from regnal.messages.upgrade import UpgradeInstalled
 
 MEMBER_STATUS_MESSAGES: tuple[type[Message], ...] = (
     ConfigurationApplied,
     PostgresObserved,
     PostmasterExited,
     PostgresCloned,
+    UpgradeInstalled,
     PostgresStarted,
     PostgresPromoted,
     CheckpointDone,
@@ -109,6 +112,7 @@ SERVICE_CRITICAL_INTENTS = (
     "reinitialize_member",
     "start_as_primary",
     "restart_in_place",
+    "upgrade_member",
 )
 """Kinds of the intents whose failure leaves the member out of service."""
 
@@ -253,6 +257,8 @@ class MemberStatus(Facts):
             return str(login_failure)
         if (mismatch := self._restore_mismatch) is not None:
             return str(mismatch)
+        if (obsolete := self._obsolete_data) is not None:
+            return str(obsolete)
         # A command in a stable phase, such as a checkpoint, delays nothing.
         if self.slow_operation is not None and self.phase not in _STABLE:
             return str(self.delay or self.slow_operation)
@@ -293,6 +299,21 @@ class MemberStatus(Facts):
             self.postgres.system_identifier,
             self.cluster.initialize,
         )
+
+    @property
+    def _obsolete_data(self) -> Reason | None:
+        """Return why the stopped server's data must not run, or why replacing them failed."""
+        if self.cluster is None or self.postgres is None or self.phase != "stopped":
+            return None
+        reason = explain_obsolete_data(
+            parse_upgrade(self.cluster.config),
+            self.cluster,
+            self.member,
+            self.postgres.system_identifier,
+        )
+        if reason is None or reason.code == "UPGRADE_HELD_BACK":
+            return reason
+        return self.failure or reason
 
     @property
     def _missing_slot(self) -> Reason | None:
@@ -591,6 +612,8 @@ def _update_from_postgres(own: M, message: Message) -> M:
         case PostgresCloned():
             # The clone has a primary's pg_control but will start as a standby.
             return replace(own, server="standby", demoting=False)
+        case UpgradeInstalled():
+            return replace(own, postgres=as_upgraded(message))
         case SynchronousStandbysSet(value=value):
             changed = _status_with(own, synchronous_standby_names=value)
             return replace(own, postgres=changed, refused_names=None)

@@ -7,6 +7,7 @@ has a slot for every other member. Unused slots are advanced to their member's L
 
 from regnal.actors.shared.divergence import is_usable_source
 from regnal.actors.shared.slot_names import slot_name
+from regnal.actors.shared.upgrade import is_held_back
 from regnal.actors.slot_manager.state import AbsentMemberSlot, DesiredSlot, SlotManager
 from regnal.messages.base import LSN, Instant, MemberName
 from regnal.messages.cluster import ClusterView, MemberView
@@ -177,6 +178,8 @@ def _desired_member_slots(manager: SlotManager) -> list[DesiredSlot]:
     for member in manager.cluster.members:
         if member.name == manager.member or member.tags.nostream:
             continue
+        if is_held_back(manager.cluster, member.name):
+            continue  # its slot would retain all WAL until the upgrade is finished
         name = slot_name(member.name)
         if streams_from(member, manager.member, manager.cluster, manager.is_leader):
             desired_slots.append(DesiredSlot(name=name))

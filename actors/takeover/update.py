@@ -109,6 +109,7 @@ DATA_REPLACING_PHASES: tuple[Phase, ...] = (
     "cloning",
     "rewinding",
     "bootstrapping",
+    "upgrading",
 )
 
 

@@ -22,6 +22,7 @@ from regnal.bridges.backups.interface import (
 )
 from regnal.bridges.backups.pgbackrest import join_for_postgres
 from regnal.bridges.backups.wal_gaps import sort_segments
+from regnal.bridges.postgres.options import AfterUpgrade
 from regnal.bridges.postgres.pgdata.wal import SEGMENT, parse_lsn
 from regnal.messages.base import Bytes, Timeline
 from regnal.messages.frozen import frozen
@@ -84,6 +85,12 @@ class BarmanRepository:
             "command": shlex.join(self.recover_command("latest", data, return_host)),
             "no_params": True,
         }
+
+    def after_upgrade(self, data: Path) -> AfterUpgrade:
+        return AfterUpgrade(
+            advice="Barman rejects a changed system identifier; move the server's directory "
+            "aside on the Barman host, and run `barman receive-wal --reset` if it streams WAL"
+        )
 
     def tool(
         self, run: ToolRunner, return_host: str, access: ArchiveAccess = FULL_ACCESS

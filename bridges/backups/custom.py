@@ -16,6 +16,7 @@ from regnal.bridges.backups.interface import (
     BackupToolFailed,
     ToolRunner,
 )
+from regnal.bridges.postgres.options import AfterUpgrade
 from regnal.bridges.postgres.pgdata.timeline_history import history_name
 from regnal.bridges.postgres.process.placeholders import PLACEHOLDER, expand
 from regnal.messages.base import Timeline
@@ -56,6 +57,9 @@ class CustomRepository:
         """Return None, because the `restore` command needs a backup name that the
         administrator chooses.
         """
+
+    def after_upgrade(self, data: Path) -> AfterUpgrade:
+        return AfterUpgrade()
 
     def tool(
         self, run: ToolRunner, return_host: str, access: ArchiveAccess = FULL_ACCESS

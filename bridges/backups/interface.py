@@ -12,6 +12,7 @@ from datetime import datetime
 from pathlib import Path
 from typing import Protocol
 
+from regnal.bridges.postgres.options import AfterUpgrade
 from regnal.messages.base import LSN, Bytes, Seconds, Timeline
 from regnal.messages.frozen import frozen
 
@@ -117,6 +118,10 @@ class BackupRepository(Protocol):
         """Return a method section for `postgresql.create_replica_methods`, or None if
         the tool has none.
         """
+        ...
+
+    def after_upgrade(self, data: Path) -> AfterUpgrade:
+        """Return the steps that follow a major version upgrade of the data in `data`."""
         ...
 
     def tool(

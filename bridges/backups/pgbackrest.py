@@ -20,6 +20,7 @@ from regnal.bridges.backups.interface import (
     parsing_output_of,
 )
 from regnal.bridges.backups.wal_gaps import sort_segments
+from regnal.bridges.postgres.options import AfterUpgrade
 from regnal.bridges.postgres.pgdata.wal import parse_lsn
 from regnal.messages.base import Timeline
 from regnal.messages.frozen import frozen
@@ -95,6 +96,12 @@ class PgBackRestRepository:
         ]
         command = shlex.join(_with_all_databases([*argv, "restore"]))
         return {"command": command, "keep_data": True, "no_params": True}
+
+    def after_upgrade(self, data: Path) -> AfterUpgrade:
+        argv = (*self.argv, ON_THIS_HOST, f"--pg1-path={data}")
+        return AfterUpgrade(
+            archive=(*argv, "stanza-upgrade"), backup=(*argv, "--type=full", "backup")
+        )
 
     def tool(
         self, run: ToolRunner, return_host: str, access: ArchiveAccess = FULL_ACCESS

@@ -110,7 +110,7 @@ def _write(dcs: DCS, command: WriteCommand, view: ClusterView | None) -> KeyResu
         case TakeInitialize(system_identifier=value):
             return dcs.take_initialize(value, deadline)
         case ConfirmInitialize(system_identifier=value):
-            return dcs.confirm_initialize(value, deadline)
+            return dcs.confirm_initialize(value, deadline, command.replacing)
         case CancelInitialize():
             return dcs.cancel_initialize(deadline)
         case WriteConfig(document=document, if_revision=revision):

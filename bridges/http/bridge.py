@@ -21,9 +21,10 @@ from regnal.bridges.http.router import (
     WriteUntil,
 )
 from regnal.bridges.http.server import HttpServer, MessageSender
+from regnal.bridges.http.upgrade_endpoint import UpgradeEndpoint
 from regnal.bridges.interface import Clock, Emitter, HybridClock
 from regnal.bridges.metric import Measurement
-from regnal.messages.base import Command, MemberName, Message
+from regnal.messages.base import Command, MemberName, Message, Seconds
 from regnal.messages.envelope import Envelope, PartName
 from regnal.messages.poolers import PoolerConfirmation
 from regnal.messages.probes import AskFailsafe, ProbePeers
@@ -58,6 +59,7 @@ class HttpBridge:
         config_warnings: ConfigWarnings = lambda current, submitted, is_patch: (),
         write_until: WriteUntil = lambda: math.inf,
         console: ConsoleSource | None = None,
+        upgrade: UpgradeEndpoint | None = None,
     ) -> None:
         """Create the bridge. Raise UnusableOptions if the options are invalid.
 
@@ -89,6 +91,7 @@ class HttpBridge:
             config_warnings=config_warnings,
             write_until=write_until,
             console=console,
+            upgrade=upgrade,
         )
         self._server = HttpServer(self._service, options)
         self._prober = Prober(client, emitter, clock, hybrid_clock, check_postgres)
@@ -130,11 +133,13 @@ class HttpBridge:
         if step is None:
             self._service.copy_progress.observe(envelope)
 
-    def hold_clients(self, wait: Wait) -> tuple[PoolerConfirmation, ...]:
+    def hold_clients(
+        self, wait: Wait, hold_for: Seconds = 0.0
+    ) -> tuple[PoolerConfirmation, ...]:
         """Make the connection poolers pause their clients (see `PoolerEndpoint.hold`).
         Do not call this from the server thread.
         """
-        return self._poolers.hold(wait)
+        return self._poolers.hold(wait, hold_for)
 
     def start(self) -> None:
         """Start serving. Raise UnusableOptions, with a message for the administrator,

@@ -344,6 +344,15 @@ ENDPOINTS: Mapping[tuple[str, str], Endpoint] = {
         {200: _json("DrainProgress", "The progress of each pooler.")},
         body="DrainRequest",
     ),
+    ("POST", "upgrade"): Endpoint(
+        "Check a major version upgrade, changing nothing; sent by `regnalctl upgrade`",
+        {
+            200: _json("UpgradeCheck", "The result of the check."),
+            409: "Another check is in progress.",
+            503: "The cluster has no leader.",
+        },
+        body="UpgradeRequest",
+    ),
     ("POST", "sigterm"): Endpoint(
         "Do nothing, as Patroni does on Linux", {202: "The request was accepted."}
     ),

@@ -82,6 +82,7 @@ class _Pooler:
 @dataclass(slots=True)
 class _HoldCommand:
     number: str
+    hold_for: Seconds
     is_open: bool = True
     """True while the poolers' confirmations are still being collected."""
 
@@ -143,11 +144,12 @@ class PoolerEndpoint:
             drained = self._drained()
         return _json({**instruction, "drain": drained} if drained else instruction)
 
-    def hold(self, wait: Wait) -> tuple[PoolerConfirmation, ...]:
+    def hold(self, wait: Wait, hold_for: Seconds) -> tuple[PoolerConfirmation, ...]:
         """Tell all poolers to pause their clients, and return when they confirm or the
         time is up.
 
-        If `wait` raises an exception, release the clients and propagate it.
+        They stay paused for at least `hold_for` if no primary returns. If `wait` raises
+        an exception, release the clients and propagate it.
         """
         with self._lock:
             self._remove_expired()
@@ -155,7 +157,7 @@ class PoolerEndpoint:
             if not present:
                 return ()
             self._command = command = _HoldCommand(
-                f"{self._member}/{next(self._numbers)}"
+                f"{self._member}/{next(self._numbers)}", hold_for
             )
             for key in present:
                 self._send(self._poolers[key], _hold_instruction(command))
@@ -294,7 +296,8 @@ class PoolerEndpoint:
 
 
 def _hold_instruction(command: _HoldCommand) -> Document:
-    return {"hold": command.number, "within": HOLD_TIMEOUT}
+    longer = {"hold_for": command.hold_for} if command.hold_for else {}
+    return {"hold": command.number, "within": HOLD_TIMEOUT, **longer}
 
 
 def _resolve(pending_poll: asyncio.Future[Document], instruction: Document) -> None:

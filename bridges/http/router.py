@@ -57,6 +57,7 @@ from regnal.bridges.http.responses import (
     status_line,
     text,
 )
+from regnal.bridges.http.upgrade_endpoint import UpgradeEndpoint
 from regnal.bridges.interface import Clock, HybridClock
 from regnal.bridges.metric import Measurement
 from regnal.messages.base import (
@@ -153,7 +154,9 @@ class RestRouter:
         config_warnings: ConfigWarnings = lambda current, submitted, is_patch: (),
         write_until: WriteUntil = lambda: math.inf,
         console: ConsoleSource | None = None,
+        upgrade: UpgradeEndpoint | None = None,
     ) -> None:
+        self._upgrade = upgrade
         self._console = console
         self._name = name
         self._write_until = write_until
@@ -322,6 +325,9 @@ class RestRouter:
             return self._authorized(request, self._handle_pooler_poll(request))
         if name == "drain":
             return self._authorized(request, self._handle_drain(request))
+        if name == "upgrade":
+            request.ends_with_client = True
+            return self._authorized(request, self._check_upgrade(request))
         route = post_handlers.route_of(request)
         assert route is not None, "every unsafe endpoint has a handler"
         return self._authorized(request, self._handle_unsafe(request, route))
@@ -419,6 +425,14 @@ class RestRouter:
     async def _handle_drain(self, request: HttpRequest) -> AnyResponse:
         try:
             return self._poolers.drain(parse_object(request.body))
+        except InvalidBody as error:
+            return text(400, f"Bad request: {error}")
+
+    async def _check_upgrade(self, request: HttpRequest) -> AnyResponse:
+        if self._upgrade is None:
+            return text(503, "Upgrades are not available on this member")
+        try:
+            return await self._upgrade.respond(parse_object(request.body))
         except InvalidBody as error:
             return text(400, f"Bad request: {error}")
 

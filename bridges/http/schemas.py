@@ -310,7 +310,19 @@ _RESPONSES: Mapping[str, Schema] = {
         oldest_recent_transaction=typed("number", "An age in seconds."),
     ),
     "PoolerCommand": _object(
-        "", hold=STRING, within=typed("number"), release=STRING, drain=_STRINGS
+        "",
+        hold=STRING,
+        within=typed("number"),
+        release=STRING,
+        drain=_STRINGS,
+        hold_for=typed("number"),
+    ),
+    "UpgradeCheck": _object(
+        "version problems notes seconds",
+        version=typed("integer|null", "The major version that the member runs."),
+        problems=_STRINGS,
+        notes=_STRINGS,
+        seconds=typed("number|null", "The duration of pg_upgrade in the rehearsal."),
     ),
     "DrainProgress": _object(
         "poolers",
@@ -393,6 +405,10 @@ _REQUESTS: Mapping[str, Schema] = {
         sessions=_mapping(STRING, "The clients, by backend PID."),
         drained=_STRINGS,
         readers=_STRINGS,
+    ),
+    "UpgradeRequest": _object(
+        "version",
+        version=typed("integer", "The new major version.", minimum=10, maximum=99),
     ),
     "DrainRequest": _object(
         "member ttl",

@@ -54,6 +54,20 @@ class RoleSettings:
 
 
 @frozen
+class AfterUpgrade:
+    """What the backup tool needs after a major version upgrade or its undo."""
+
+    archive: tuple[str, ...] = ()
+    """The command that prepares the archive for the new database system, if there is one."""
+
+    backup: tuple[str, ...] = ()
+    """The command that takes a full backup, if this host can do that."""
+
+    advice: str = "the system identifier has changed; check that the WAL archive accepts the new files"
+    """What the administrator must do if there is no `archive` command."""
+
+
+@frozen
 class PostgresOptions:
     name: str
     scope: str
@@ -149,6 +163,16 @@ class PostgresOptions:
     `messages.availability.probe_interval_factor`).
     """
 
+    cluster_version: int | None = None
+    """The major version according to the record of the last upgrade, or None if there is no
+    record. It selects the programs while there is no data directory.
+    """
+
+    pinned_version: int | None = None
+    """The major version whose programs to use, or None for that of the data."""
+
+    after_upgrade: AfterUpgrade = field(default_factory=AfterUpgrade)
+
     @property
     def restore_command(self) -> str:
         """Return the standby's `restore_command`, or "" if none is configured. The
@@ -179,4 +203,5 @@ class PostgresOptions:
             is_strict=False,
             rewind_options=None,
             pace=1.0,
+            cluster_version=None,
         )

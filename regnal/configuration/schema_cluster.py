@@ -416,5 +416,15 @@ CLUSTER: dict[str, Node] = {
             ),
         )
     ),
+    "upgrade": Section(
+        others=Option(
+            Anything(),
+            description=(
+                "The progress of `regnalctl upgrade`. The command and the leader write "
+                "this section themselves."
+            ),
+            risk="Changing it can make members replace their data.",
+        )
+    ),
     "postgresql": DYNAMIC_POSTGRESQL,
 }

@@ -36,6 +36,7 @@ from regnal.bridges.heartbeat.keyring import Keyring
 from regnal.bridges.http.bridge import HttpBridge
 from regnal.bridges.http.options import RestOptions
 from regnal.bridges.http.prober import is_alive
+from regnal.bridges.http.upgrade_endpoint import UpgradeEndpoint
 from regnal.bridges.interface import Bridge
 from regnal.bridges.metric import Measurement
 from regnal.bridges.postgres.executor.bridge import PostgresBridge
@@ -387,6 +388,11 @@ class Daemon:
             more_metrics=self._measure_publishers if self._publishing else None,
             check_postgres=self._postgres.accepts_writes,
             query_transactions=self._postgres.transaction_ages,
+            upgrade=UpgradeEndpoint(
+                self._settings.name,
+                self._postgres.check_upgrade,
+                lambda: self._bus.facts.cluster,
+            ),
             validate_config=dynamic_configuration_error,
             config_warnings=dynamic_configuration_warnings,
             write_until=self._guard.write_until,

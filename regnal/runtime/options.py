@@ -10,7 +10,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
+from regnal.actors.shared.upgrade import upgrade_in
 from regnal.bridges.backups.bridge import MonitoredBackups
+from regnal.bridges.backups.detect import detect_repository
 from regnal.bridges.http.options import (
     BasicCredentials,
     ClientOptions,
@@ -19,6 +21,7 @@ from regnal.bridges.http.options import (
 )
 from regnal.bridges.postgres.options import (
     AccountCredentials,
+    AfterUpgrade,
     PostgresOptions,
     RemoteSource,
     RoleSettings,
@@ -129,6 +132,10 @@ def postgres_options(
     accounts = postgresql["authentication"]
     has_wildcard = any(host in ("", "*") for host in hosts)
     is_synchronous = document["synchronous_mode"] != "off"
+    upgrade = upgrade_in(document)
+    backups = configured_backup_location(document) or detect_repository(
+        str(postgresql.get("parameters", {}).get("archive_command") or "")
+    )
     return PostgresOptions(
         name=document["name"],
         scope=document["scope"],
@@ -181,6 +188,8 @@ def postgres_options(
         },
         fallback_parameters=default_archive_parameters(document),
         pace=probe_interval_factor(document["frozen_after"]),
+        cluster_version=upgrade.version if upgrade else None,
+        after_upgrade=backups.after_upgrade(data_dir) if backups else AfterUpgrade(),
     )
 
 

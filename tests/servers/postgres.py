@@ -3,6 +3,7 @@
 import functools
 import os
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -38,3 +39,18 @@ HAS_EVERY_PROGRAM = (postgres_programs() / "pg_rewind").exists()
 needs_every_program = pytest.mark.skipif(
     not HAS_EVERY_PROGRAM, reason="pg_rewind, pg_waldump and others are not there"
 )
+
+
+def installed_version(version: int) -> Path | None:
+    """Return the programs of a major version, from a package or `tools/setup-test-servers`."""
+    roots = (DEBIAN_POSTGRES_ROOT, Path(f"{sys.prefix}-postgresql"))
+    directories = (root / str(version) / "bin" for root in roots)
+    return next((one for one in directories if (one / "pg_upgrade").exists()), None)
+
+
+def needs_versions(*versions: int) -> pytest.MarkDecorator:
+    missing = " ".join(str(one) for one in versions if installed_version(one) is None)
+    return pytest.mark.skipif(
+        bool(missing),
+        reason=f"run POSTGRES_VERSIONS='{missing}' tools/setup-test-servers",
+    )

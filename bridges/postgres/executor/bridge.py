@@ -5,10 +5,12 @@ operation executor runs long operations such as start and promote, the SQL execu
 short SQL commands, and the callback threads run scripts.
 """
 
+import threading
 from collections.abc import Callable
 from typing import cast, get_args
 
 from regnal.bridges.interface import Clock, Emitter
+from regnal.bridges.postgres.errors import Cancelled
 from regnal.bridges.postgres.executor.monitor import Monitor
 from regnal.bridges.postgres.executor.operation_executor import (
     OperationEnvelope,
@@ -19,6 +21,7 @@ from regnal.bridges.postgres.executor.sql_executor import SqlCommand, SqlExecuto
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.clone_mark import clean_up_interrupted_clone
 from regnal.bridges.postgres.pgdata.rewind_marker import recover_from_interruption
+from regnal.bridges.postgres.process.run import CancelToken
 from regnal.bridges.postgres.replication.cache_warmup import CacheWarmup
 from regnal.bridges.postgres.replication.remote_connections import accepts_writes
 from regnal.bridges.postgres.replication.upstream_login_check import UpstreamLoginCheck
@@ -29,6 +32,9 @@ from regnal.bridges.postgres.server.login_check import LoginCheck
 from regnal.bridges.postgres.server.postmaster import PostmasterHandle
 from regnal.bridges.postgres.server.shared_state import HoldClients, LocalServer
 from regnal.bridges.postgres.server.transactions import transaction_ages
+from regnal.bridges.postgres.upgrade.checks import check_member
+from regnal.bridges.postgres.upgrade.swap import recover_from_interrupted_upgrade
+from regnal.bridges.postgres.upgrade.tasks import UpgradeTasks
 from regnal.messages.base import Command, Seconds
 from regnal.messages.callbacks import RunCallback
 from regnal.messages.envelope import Envelope, PartName
@@ -39,8 +45,16 @@ from regnal.messages.postgres import (
     OperatorCommand,
 )
 from regnal.messages.takeover import PromiseFound
+from regnal.messages.upgrade import (
+    DiscardUpgradeBundle,
+    RunUpgradeTask,
+    UpgradeCheck,
+    UpgradeCommand,
+)
 
-OPERATION_COMMANDS: tuple[type[Command], ...] = get_args(OperatorCommand)
+OPERATION_COMMANDS: tuple[type[Command], ...] = get_args(
+    OperatorCommand | UpgradeCommand
+)
 SQL_COMMANDS: tuple[type[Command], ...] = get_args(SqlCommand)
 
 
@@ -64,6 +78,7 @@ class PostgresBridge:
         )
         self._sql_executor = SqlExecutor(self._server, emitter)
         self._callbacks = CallbackRunner(self._server, emitter)
+        self._upgrade_tasks = UpgradeTasks(self._server, emitter)
         self._service = HangDetector(self._server, emitter)
         self._login_check = LoginCheck(self._server, emitter)
         self._cache_warmup = CacheWarmup(self._server)
@@ -83,6 +98,8 @@ class PostgresBridge:
             *OPERATION_COMMANDS,
             *SQL_COMMANDS,
             CopyLogicalSlots,
+            RunUpgradeTask,
+            DiscardUpgradeBundle,
         )
 
     def on_login_rejected(self, callback: Callable[[], None]) -> None:
@@ -108,6 +125,7 @@ class PostgresBridge:
                     leader=promise.leader, revision=promise.revision, lsn=promise.lsn
                 )
             )
+        recover_from_interrupted_upgrade(self._server.options.data_dir)
         clean_up_interrupted_clone(self._server.options)
         recover_from_interruption(self._server.options)
         self._watcher.start()
@@ -130,6 +148,8 @@ class PostgresBridge:
                 self._operation_executor.cancel(reason)
             case RunCallback():
                 self._callbacks.submit(cast(Envelope[RunCallback], envelope))
+            case RunUpgradeTask() | DiscardUpgradeBundle():
+                self._upgrade_tasks.submit(envelope)
             case message if isinstance(message, SQL_COMMANDS):
                 self._sql_executor.submit(cast(Envelope[SqlCommand], envelope))
             case _:
@@ -147,6 +167,24 @@ class PostgresBridge:
         """
         return transaction_ages(self._server)
 
+    def check_upgrade(
+        self, version: int, leader_url: str | None, cancelled: threading.Event
+    ) -> UpgradeCheck | None:
+        """Check an upgrade to `version` (see `check_member`), and return None if `cancelled`
+        is set first. This blocks, and any thread may call it.
+        """
+        with CancelToken() as cancel:
+
+            def forward() -> None:
+                cancelled.wait()
+                cancel.cancel("the client has disconnected")
+
+            threading.Thread(target=forward, name="upgrade-check", daemon=True).start()
+            try:
+                return check_member(self._server, version, leader_url, cancel)
+            except Cancelled:
+                return None
+
     def reconfigure(self, options: PostgresOptions) -> None:
         """Use new options from the next operation on. Files are written only by
         ReloadPostgres and by commands that start the server.
@@ -155,6 +193,7 @@ class PostgresBridge:
 
     def stop(self) -> None:
         """Stop the threads. PostgreSQL keeps running."""
+        self._upgrade_tasks.stop()
         self._service.stop()
         self._login_check.stop()
         self._cache_warmup.stop()

@@ -30,6 +30,8 @@ from regnal.bridges.postgres.replication.lifecycle import restart, start, stop
 from regnal.bridges.postgres.replication.promotion import promote
 from regnal.bridges.postgres.server.checkpoint import write_checkpoint
 from regnal.bridges.postgres.server.operation_context import OperationContext
+from regnal.bridges.postgres.upgrade import primary
+from regnal.bridges.postgres.upgrade.install import install
 from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.base import Outcome, Seconds
 from regnal.messages.postgres import (
@@ -55,13 +57,21 @@ from regnal.messages.postgres import (
     StopPostgres,
 )
 from regnal.messages.reasons import because
+from regnal.messages.upgrade import (
+    InstallUpgrade,
+    PrepareUpgrade,
+    StageUpgrade,
+    UpgradeCommand,
+)
 
 POLL_INTERVAL: Seconds = 0.05
 
 logger = logging.getLogger("regnal.bridges.postgres.orders.operations")
 
 
-def perform(command: OperatorCommand, operation: OperationContext) -> Outcome:
+def perform(
+    command: OperatorCommand | UpgradeCommand, operation: OperationContext
+) -> Outcome:
     """Execute a command and return its outcome. Raises OperationError, Cancelled,
     SessionFailed and StatementFailed.
     """
@@ -106,6 +116,12 @@ def perform(command: OperatorCommand, operation: OperationContext) -> Outcome:
             return clone(operation, command)
         case RemoveDataDirectory():
             return remove_data_directory(operation, command)
+        case PrepareUpgrade():
+            return primary.prepare(operation, command)
+        case StageUpgrade():
+            return primary.stage(operation, command)
+        case InstallUpgrade():
+            return install(operation, command)
         case _:
             assert_never(command)
 

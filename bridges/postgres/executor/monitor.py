@@ -400,6 +400,20 @@ class Monitor:
         return next((usage.path for usage in usages if usage.is_full), None)
 
     def _status_without_postmaster(self) -> PostgresStatus:
+        if not self._server.is_being_upgraded:
+            status = self._status_on_disk()
+            if not self._server.is_being_upgraded:
+                return status
+        if self._last.process == "absent":
+            return self._last
+        return PostgresStatus(
+            process="absent",
+            data_directory="valid",
+            system_identifier=self._last.system_identifier,
+            end_is_unknown=True,
+        )
+
+    def _status_on_disk(self) -> PostgresStatus:
         options = self._server.options
         state = data_directory.examine(options)
         if state == "invalid" and self._server.was_data_removed:

@@ -43,18 +43,20 @@ from regnal.messages.postgres import (
     StartPostgres,
 )
 from regnal.messages.reasons import Reason, because
+from regnal.messages.upgrade import UpgradeCommand
 
 MAX_OUTPUT_LENGTH = 4096
 """Number of trailing characters of a program's output that a failure message includes."""
 
 logger = logging.getLogger("regnal.bridges.postgres.orders.operator")
 
-OperationEnvelope = Envelope[OperatorCommand | CopyLogicalSlots]
+OperationCommand = OperatorCommand | UpgradeCommand | CopyLogicalSlots
+OperationEnvelope = Envelope[OperationCommand]
 
 
 @frozen
 class RunningCommand:
-    command: OperatorCommand | CopyLogicalSlots
+    command: OperationCommand
     started_at: float
     """The value of `time.monotonic()` when the execution began."""
 
@@ -190,7 +192,7 @@ class OperationExecutor:
 
     def _follow_up(
         self,
-        command: OperatorCommand | CopyLogicalSlots,
+        command: OperationCommand,
         outcomes: tuple[Outcome, ...],
     ) -> None:
         """Do the follow-up work that must not delay the outcome."""
@@ -230,7 +232,7 @@ def _discard(message: Message) -> None:
 
 
 def _execute(
-    command: OperatorCommand | CopyLogicalSlots, operation: OperationContext
+    command: OperationCommand, operation: OperationContext
 ) -> tuple[Outcome, ...]:
     """Execute a command and return its outcome, or one outcome per slot for a slot
     copy.
@@ -254,7 +256,7 @@ def _execute(
 
 
 def _failure(
-    command: OperatorCommand | CopyLogicalSlots, reason: Reason, output: str = ""
+    command: OperationCommand, reason: Reason, output: str = ""
 ) -> tuple[Outcome, ...]:
     if isinstance(command, CopyLogicalSlots):
         return copy_failures(command.names, str(reason), cost_a_restart=True)

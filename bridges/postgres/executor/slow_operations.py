@@ -22,6 +22,7 @@ from regnal.messages.postgres import (
     StopPostgres,
 )
 from regnal.messages.reasons import Reason, because
+from regnal.messages.upgrade import InstallUpgrade, StageUpgrade
 
 TICK: Seconds = 2.0
 REPORT_AFTER: Seconds = 5.0
@@ -35,6 +36,8 @@ _REASON_CODES: Mapping[type[Command], str] = {
     RestartPostgres: "SLOW_RESTART",
     RecoverCrashed: "SLOW_CRASH_RECOVERY",
     RewindPostgres: "SLOW_REWIND",
+    StageUpgrade: "SLOW_UPGRADE",
+    InstallUpgrade: "SLOW_UPGRADE",
 }
 
 logger = logging.getLogger(__name__)

@@ -111,7 +111,7 @@ def unstage(data_dir: Path) -> None:
                     path.name
                 ):
                     delete(path)
-            _move_out_of_staging(location / STAGING, location)
+            move_entries(location / STAGING, location)
             replace_link(link, location)
     if wal_directory(staged).is_symlink() and path_exists(wal_directory(data_dir)):
         # Both lead to the same directory, unless pg_wal was an empty placeholder.
@@ -121,7 +121,7 @@ def unstage(data_dir: Path) -> None:
             wal_directory(data_dir).rmdir()
     for link in user_links(data_dir):
         delete(staged / link.name)  # pg_rewind has copied the source's version
-    _move_out_of_staging(staged, data_dir)
+    move_entries(staged, data_dir)
 
 
 def move_and_link(directory: Path, location: Path) -> None:
@@ -130,7 +130,7 @@ def move_and_link(directory: Path, location: Path) -> None:
     Raises OSError.
     """
     location.mkdir(mode=0o700, parents=True, exist_ok=True)
-    _move_out_of_staging(directory, location)
+    move_entries(directory, location)
     replace_link(directory, location)
 
 
@@ -158,7 +158,7 @@ def _move_into_staging(directory: Path, paths: Iterable[Path]) -> None:
     sync_directory(directory)
 
 
-def _move_out_of_staging(staged: Path, directory: Path) -> None:
+def move_entries(staged: Path, directory: Path) -> None:
     """Move the staged entries into place. `global` moves last, so that an incomplete
     directory has no pg_control.
     """
@@ -169,7 +169,7 @@ def _move_out_of_staging(staged: Path, directory: Path) -> None:
         if path.name in VOLUME_ENTRIES:
             delete(path)  # just copied from the source by the program
         elif is_real_directory(path) and is_directory(target):
-            _move_out_of_staging(path, target)
+            move_entries(path, target)
         else:
             if path.name == "global":
                 sync_directory(directory)
@@ -187,7 +187,7 @@ def _move(path: Path, target: Path) -> None:
             raise
         if is_real_directory(path):
             target.mkdir(mode=path.stat().st_mode & 0o777)
-            _move_out_of_staging(path, target)
+            move_entries(path, target)
             return
         shutil.copy(path, target)
         with target.open("rb") as file:

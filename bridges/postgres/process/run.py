@@ -26,6 +26,7 @@ from regnal.bridges.postgres.errors import (
     ProgramTimeout,
 )
 from regnal.bridges.postgres.options import PostgresOptions
+from regnal.bridges.postgres.process.versions import bin_dir_of
 from regnal.messages.base import Seconds
 from regnal.messages.frozen import frozen
 
@@ -197,10 +198,10 @@ def spawn(
 
 def find_binary(options: PostgresOptions, name: str) -> Path:
     """Return the path of the PostgreSQL program `name`. Raises MissingBinary."""
-    actual = options.bin_names.get(name, name)
-    found = shutil.which(actual, path=str(options.bin_dir) if options.bin_dir else None)
+    actual, directory = options.bin_names.get(name, name), bin_dir_of(options)
+    found = shutil.which(actual, path=directory)
     if found is None:
-        raise MissingBinary(actual, str(options.bin_dir or "PATH"))
+        raise MissingBinary(actual, str(directory or "PATH"))
     return Path(found)
 
 

@@ -20,6 +20,7 @@ from regnal.bridges.postgres.process.run import (
     clean_environment,
     find_binary,
 )
+from regnal.bridges.postgres.process.versions import for_version
 from regnal.bridges.postgres.provision.destinations import (
     read_destinations,
     tablespace_locations,
@@ -253,10 +254,11 @@ def _check_identity(
     source: Upstream,
     session: PostgresSession,
 ) -> None:
-    source_version, local_version = (
-        session.server_version,
-        binary_version(operation.options),
-    )
+    options = operation.options
+    if options.cluster_version == session.server_version // 10000:
+        # The local data may predate an upgrade. The clone uses the programs of the cluster.
+        options = for_version(options, session.server_version // 10000)
+    source_version, local_version = session.server_version, binary_version(options)
     if major_of(source_version) != major_of(local_version):
         raise OperationError(
             because(

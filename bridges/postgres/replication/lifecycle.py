@@ -12,12 +12,14 @@ from regnal.bridges.postgres.pgdata.control_data import (
     is_shut_down,
     read_control_data,
 )
+from regnal.bridges.postgres.pgdata.data_directory import reporting_errors
 from regnal.bridges.postgres.pgdata.missing_tablespaces import (
     reject_missing_tablespaces,
 )
 from regnal.bridges.postgres.pgdata.recovery_settings import RELOADABLE_ARCHIVE_SINCE
 from regnal.bridges.postgres.pgdata.restore_marker import consume_restore_marker
 from regnal.bridges.postgres.pgdata.rewind_marker import reject_interrupted_rewind
+from regnal.bridges.postgres.pgdata.wal import parse_lsn
 from regnal.bridges.postgres.process.output_log import OutputLog
 from regnal.bridges.postgres.process.run import run_program
 from regnal.bridges.postgres.provision.archive_comparison import compare_with_archive
@@ -63,7 +65,8 @@ from regnal.bridges.postgres.server.restore_command_watch import (
 )
 from regnal.bridges.postgres.server.shared_state import Role
 from regnal.bridges.postgres.server.start_progress import StartProgress
-from regnal.messages.base import Seconds, Timeline
+from regnal.bridges.postgres.upgrade.workspace import Workspace, discard_staged
+from regnal.messages.base import LSN, Seconds, Timeline
 from regnal.messages.poolers import PoolersHeld
 from regnal.messages.postgres import (
     ControlData,
@@ -80,6 +83,9 @@ from regnal.messages.reasons import because
 logger = logging.getLogger("regnal.bridges.postgres.standby.lifecycle")
 
 LOG_DELAY: Seconds = 0.05
+
+REPLAY_STALL_TIMEOUT: Seconds = 35.0
+"""Longer than the default `max_standby_streaming_delay`, for which a query can block replay."""
 
 IMMEDIATE_STOP = StopPostgres(
     mode="immediate", checkpoint_first=False, timeout=30.0, kill_after=5.0
@@ -136,17 +142,19 @@ def stop(operation: OperationContext, command: StopPostgres) -> PostgresStopped:
     """Stop the server. Raises OperationError on a timeout, in which case PostgreSQL is
     still stopping.
     """
-    deadline = time.monotonic() + command.timeout
     postmaster = operation.server.postmaster()
     if postmaster is None:
         return _finish_stop(operation, None)
+    if command.replay_until is not None:
+        _wait_for_replay(operation, command.replay_until)
+    deadline = time.monotonic() + command.timeout
     is_orderly = command.mode != "immediate"
     if command.checkpoint_first and is_orderly:
         _checkpoint(operation, command.timeout)
     operation.sessions.release()
     if is_orderly:
         _run_before_stop(operation, command.timeout)
-        _hold_clients(operation)
+        _hold_clients(operation, command.hold_for)
     clients = ReplicationClients(operation.options)
     if command.mode == "fast":
         clients = find_replication_clients(operation.server, operation.cancel)
@@ -213,6 +221,8 @@ def _wait_for_start(
 
 def _launch(operation: OperationContext, command: StartPostgres) -> PostmasterHandle:
     server = operation.server
+    with reporting_errors(operation.options.data_dir):
+        discard_staged(Workspace(operation.options.data_dir))
     reject_interrupted_rewind(operation.options)
     reject_partial_clone(operation.options)
     reject_missing_tablespaces(operation.options, as_primary=command.role == "primary")
@@ -321,6 +331,27 @@ def _actual_role(operation: OperationContext, requested: Role) -> Role:
     return "standby" if rows[0][0] else "primary"
 
 
+def _wait_for_replay(operation: OperationContext, lsn: LSN) -> None:
+    """Wait until the standby has replayed `lsn`, or its replay has stopped advancing."""
+    replayed, deadline = -1, 0.0
+    try:
+        while replayed < lsn:
+            ((text,),) = operation.sessions.get(operation.cancel).query(
+                "SELECT pg_last_wal_replay_lsn()::text",
+                timeout=5.0,
+                cancel=operation.cancel,
+            )
+            position = parse_lsn(text or "0/0")
+            if position > replayed:
+                replayed, deadline = position, time.monotonic() + REPLAY_STALL_TIMEOUT
+            elif time.monotonic() > deadline:
+                return
+            else:
+                operation.cancel.wait(LOG_DELAY)
+    except (SessionFailed, StatementFailed) as error:
+        logger.info("Could not wait for WAL replay before the stop: %s.", error)
+
+
 def _checkpoint(operation: OperationContext, timeout: Seconds) -> None:
     """Run a checkpoint to shorten the shutdown. A failure is harmless, because the
     shutdown writes everything anyway.
@@ -351,12 +382,12 @@ def _run_before_stop(operation: OperationContext, timeout: Seconds) -> None:
         logger.warning("before_stop failed: %s.", error)
 
 
-def _hold_clients(operation: OperationContext) -> None:
+def _hold_clients(operation: OperationContext, hold_for: Seconds) -> None:
     """Ask the poolers to pause their clients, so that these see no error. A pooler that
     cannot do so does not block the stop.
     """
     started_at = time.monotonic()
-    held = operation.server.hold_clients(operation.cancel.wait)
+    held = operation.server.hold_clients(operation.cancel.wait, hold_for)
     if held:
         duration = round(time.monotonic() - started_at, 3)
         operation.emit(PoolersHeld(poolers=held, took=duration))

@@ -7,8 +7,8 @@ finds, starts or stops a postmaster records that here.
 import dataclasses
 import threading
 import time
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from types import MappingProxyType
 from typing import Literal, TypeAlias
 
@@ -37,10 +37,11 @@ from regnal.messages.postgres import Upstream
 Role = Literal["primary", "standby"]
 
 HoldClients: TypeAlias = Callable[
-    [Callable[[Seconds], object]], tuple[PoolerConfirmation, ...]
+    [Callable[[Seconds], object], Seconds], tuple[PoolerConfirmation, ...]
 ]
-"""A function that asks the connection poolers to pause their clients. Its argument
-waits for a given time, and raises an exception if the stop is canceled.
+"""A function that asks the connection poolers to pause their clients. Its first
+argument waits for a given time, and raises an exception if the stop is canceled. The second is
+`StopPostgres.hold_for`.
 """
 
 APPLICATION_NAME = "Patroni"
@@ -158,6 +159,11 @@ class LocalServer:
         must not be relied on.
         """
 
+        self.is_being_upgraded = False
+        """True while pg_upgrade runs or the data are swapped. The data directory is then in
+        flux, and a server in it is pg_upgrade's, which must not be adopted.
+        """
+
         self.shared_session = SharedSession(self._connect_shared, self.postmaster)
         self._launch_arguments: tuple[str, ...] = ()
         self._hba_repair = HbaRepair()
@@ -174,7 +180,7 @@ class LocalServer:
         that passwords have changed. It must not block.
         """
 
-        self.hold_clients: HoldClients = lambda wait: ()
+        self.hold_clients: HoldClients = lambda wait, hold_for: ()
         """Callback that asks the connection poolers to pause the clients of a primary
         that is about to stop.
         """
@@ -234,8 +240,17 @@ class LocalServer:
             known = self._postmaster
             if known is not None and known.is_running:
                 return known
-            found = adopt(self.options.data_dir)
+            found = None if self.is_being_upgraded else adopt(self.options.data_dir)
             return None if found is None else self._register(found)
+
+    @contextmanager
+    def upgrading(self) -> Iterator[None]:
+        """Set `is_being_upgraded` while the block runs."""
+        self.is_being_upgraded = True
+        try:
+            yield
+        finally:
+            self.is_being_upgraded = False
 
     def launch(self, arguments: tuple[str, ...]) -> PostmasterHandle:
         """Start a postmaster. Raises OperationError.

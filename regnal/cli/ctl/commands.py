@@ -93,6 +93,11 @@ COMMANDS = {
         "ui",
         "Serve a web console for all clusters in the DCS namespace",
     ),
+    "upgrade": _command(
+        "ctl.upgrade.command",
+        "upgrade",
+        "Upgrade the cluster to a new major version of PostgreSQL",
+    ),
     "version": _command(
         "ctl.version", "version", "Output version of this command or a running cluster"
     ),

@@ -7,6 +7,7 @@ import json
 import click
 
 from regnal.actors.shared.pitr import keep_restore_record
+from regnal.actors.shared.upgrade import keep_upgrade_record
 from regnal.cli.ctl.completion import complete_options, complete_parameters
 from regnal.cli.ctl.config_edit import (
     apply_patch,
@@ -106,6 +107,7 @@ def edit_config_command(
     after = before
     if replace_file is not None:
         after = keep_restore_record(before, without_nulls(read_document(replace_file)))
+        after = keep_upgrade_record(before, after)
     if apply_file is not None:
         after = apply_patch(after, read_document(apply_file))
     if settings or parameters:

@@ -1,6 +1,6 @@
-"""Mutual exclusion between `roll` and `restore`.
+"""Mutual exclusion between `roll`, `restore` and `upgrade`.
 
-Both keep their record in the `config` key, which is written by compare-and-swap. Each passes
+All keep their record in the `config` key, which is written by compare-and-swap. Each passes
 its check to `update_config_entry`, which applies it to the revision that the write replaces. If two
 operators start at the same time, only one write succeeds, and the other sees its record.
 """
@@ -8,6 +8,7 @@ operators start at the same time, only one write succeeds, and the other sees it
 import click
 
 from regnal.actors.shared.pitr import parse_restore
+from regnal.actors.shared.upgrade import parse_upgrade
 from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.settings import dynamic_configuration
 from regnal.messages.cluster import ClusterView
@@ -15,19 +16,19 @@ from regnal.messages.cluster import ClusterView
 ROLL_KEY = "roll"
 
 
-def reject_during_roll(view: ClusterView) -> None:
+def _reject_during_roll(view: ClusterView) -> None:
     """Raise click.ClickException if the DCS has the record of an unfinished roll."""
     roll = (dynamic_configuration(view) or {}).get(ROLL_KEY)
     if isinstance(roll, dict):
         raise click.ClickException(
             f"A roll is in progress (`{roll.get('action')}`, started by {roll.get('by')} at "
-            f"{roll.get('began')}), and it could restart a host during the restore. Let it "
+            f"{roll.get('began')}), and it could restart a host at any time. Let it "
             f"finish, or cancel it with `{suggested_command('roll', '--abandon')}`, then rerun "
             "this command"
         )
 
 
-def reject_during_restore(view: ClusterView) -> None:
+def _reject_during_restore(view: ClusterView) -> None:
     """Raise click.ClickException if a restore is neither accepted nor undone."""
     restore = parse_restore(view.config)
     if restore is not None and not restore.is_accepted:
@@ -36,3 +37,30 @@ def reject_during_restore(view: ClusterView) -> None:
             f"with `{suggested_command('restore', '--accept')}`, or cancel it with "
             f"`{suggested_command('restore', '--undo')}`, then rerun this command"
         )
+
+
+def _reject_during_upgrade(view: ClusterView) -> None:
+    """Raise click.ClickException if an upgrade is neither finished nor undone."""
+    upgrade = parse_upgrade(view.config)
+    if upgrade is not None and upgrade.is_active:
+        raise click.ClickException(
+            f"The upgrade to PostgreSQL {upgrade.new_version} is not finished. Run "
+            f"`{suggested_command('upgrade', '--finish')}` or "
+            f"`{suggested_command('upgrade', '--undo')}`, then rerun this command"
+        )
+
+
+def check_roll_may_run(view: ClusterView) -> None:
+    _reject_during_restore(view)
+    _reject_during_upgrade(view)
+
+
+def check_restore_may_run(view: ClusterView) -> None:
+    _reject_during_roll(view)
+    _reject_during_upgrade(view)
+
+
+def check_upgrade_may_run(view: ClusterView) -> None:
+    _reject_during_upgrade(view)
+    _reject_during_roll(view)
+    _reject_during_restore(view)

@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 import click
 
 from regnal.actors.shared.early_takeover import early_takeover_status
+from regnal.actors.shared.upgrade import describe_upgrade
 from regnal.cli.ctl.member_rows import (
     AGE_COLUMN,
     CLUSTER_COLUMN,
@@ -259,6 +260,8 @@ def _print_footer(cluster: ClusterView, write_blocker: str | None) -> None:
         )
     elif settings.is_early_takeover_enabled and cluster.leader is not None:
         click.echo(f" Takeover: {_takeover_time(cluster)}")
+    if (upgrade := describe_upgrade(cluster)) is not None:
+        click.echo(f" Upgrade: {upgrade}")
     if settings.paused:
         click.echo(" Maintenance mode: on")
     planned = cluster.failover

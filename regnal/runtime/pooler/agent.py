@@ -225,11 +225,15 @@ class PoolerAgent:
         )
 
     async def _pause_clients(
-        self, primary: MemberAddress, timeout: Seconds
+        self, primary: MemberAddress, timeout: Seconds, limit: Seconds
     ) -> list[str] | None:
         """Return the clients that could not be paused, or None if pausing failed."""
         remaining = await asyncio.to_thread(
-            self._pgbouncer.pause, self._databases_on(primary), primary.server, timeout
+            self._pgbouncer.pause,
+            self._databases_on(primary),
+            primary.server,
+            timeout,
+            limit,
         )
         return None if remaining is None else describe_sessions(remaining)
 
@@ -245,7 +249,7 @@ class PoolerAgent:
         deadline = time.monotonic() + self._resume_after
         self._may_pause = False
         self._pause = ClientPause("", deadline, old_primary.name, had_no_primary=True)
-        if await self._pause_clients(old_primary, 0.0) is None:
+        if await self._pause_clients(old_primary, 0.0, self._resume_after) is None:
             self._pause = None
         else:
             logger.info("Paused clients: %s is down.", old_primary.name)
@@ -336,7 +340,8 @@ class PoolerAgent:
     async def _execute(self, leader: MemberAddress, command: Mapping[str, Any]) -> None:
         self._set_drained(frozenset(command.get("drain", ())))
         if "hold" in command:
-            await self._hold(leader, command["hold"], float(command["within"]))
+            limit = max(self._resume_after, float(command.get("hold_for", 0)))
+            await self._hold(leader, command["hold"], float(command["within"]), limit)
         elif (
             self._pause is not None and command.get("release") == self._pause.command_id
         ):
@@ -345,13 +350,12 @@ class PoolerAgent:
                 await asyncio.sleep(RETRY_DELAY)
 
     async def _hold(
-        self, leader: MemberAddress, command_id: str, timeout: Seconds
+        self, leader: MemberAddress, command_id: str, timeout: Seconds, limit: Seconds
     ) -> None:
         if command_id == self._failed_command:
             await asyncio.sleep(RETRY_DELAY)  # Release 38cfe64 repeats the command.
-        deadline = time.monotonic() + self._resume_after
-        self._pause = ClientPause(command_id, deadline, leader.name)
-        blocking = await self._pause_clients(leader, timeout)
+        self._pause = ClientPause(command_id, time.monotonic() + limit, leader.name)
+        blocking = await self._pause_clients(leader, timeout, limit)
         if blocking is None:
             self._pause, self._failed_command = None, command_id
             return

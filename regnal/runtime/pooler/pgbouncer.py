@@ -158,10 +158,16 @@ class PgBouncerController:
                 self._restore_login_retry()
 
     def pause(
-        self, databases: tuple[str, ...], server: ServerAddress, timeout: Seconds
+        self,
+        databases: tuple[str, ...],
+        server: ServerAddress,
+        timeout: Seconds,
+        limit: Seconds = 0.0,
     ) -> tuple[PooledSession, ...] | None:
         """Pause the clients of the databases, and return those that still use `server`
         after `timeout` seconds. Return None if pausing failed.
+
+        `limit` extends the time after which the clients are resumed if this agent dies.
         """
         with self._lock:
             deadline = time.monotonic() + timeout
@@ -169,7 +175,9 @@ class PgBouncerController:
             try:
                 # First inform the helper process that resumes the clients if this agent
                 # dies.
-                self._keeper.schedule(self._options.resume_after, self._paused)
+                self._keeper.schedule(
+                    max(self._options.resume_after, limit), self._paused
+                )
                 self._pause_marker.write_text(json.dumps(self._paused))
                 if timeout:
                     self._wait_for_logins()

@@ -35,6 +35,7 @@ from regnal.bridges.postgres.pgdata.control_data import parse_control_data
 from regnal.bridges.postgres.pgdata.timeline_history import history_name, parse_history
 from regnal.bridges.postgres.pgdata.wal import parse_lsn
 from regnal.bridges.postgres.process.placeholders import expand
+from regnal.bridges.postgres.process.versions import data_version, versioned_bin_dir
 from regnal.bridges.postgres.provision.destinations import configured_wal_location
 from regnal.cli.ctl.backups.archived_timelines import (
     lineage_from_archive,
@@ -431,7 +432,10 @@ class LocalMember:
         if `pg_ctl` is not found.
         """
         found = self._postgresql.get("bin_dir")
-        pg_ctl = shutil.which("pg_ctl", path=found or None)
+        directory = versioned_bin_dir(
+            Path(found) if found else None, data_version(self.data)
+        )
+        pg_ctl = shutil.which("pg_ctl", path=directory)
         if pg_ctl is None:
             raise click.ClickException(
                 "pg_ctl is not found: set postgresql.bin_dir in the configuration"

@@ -16,7 +16,7 @@ from regnal.bridges.dcs.interface import FailoverDraft
 from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.pgdata.linked_directories import read_system_identifier
 from regnal.bridges.postgres.pgdata.restore_marker import write_restore_marker
-from regnal.cli.ctl.exclusion import reject_during_roll
+from regnal.cli.ctl.exclusion import check_restore_may_run
 from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.restore.directories import external_locations, rename_blocker
 from regnal.cli.ctl.restore.host import RestoreHost, format_start_time
@@ -104,7 +104,7 @@ def _reject_other_host(
 def _check_pending(
     host: RestoreHost, view: ClusterView, pending: PendingRestore
 ) -> None:
-    reject_during_roll(view)
+    check_restore_may_run(view)
     is_fetched = host.server.fetched_target == pending.to
     _require_recovered(pending.to, is_fetched and pending.reached is not None)
     _reject_used_timeline(host, view, pending.above)

@@ -12,7 +12,7 @@ import click
 
 from regnal.actors.shared.pitr import ACCEPTED, RESTORE_KEY
 from regnal.cli.ctl.config_keys import update_config_entry
-from regnal.cli.ctl.exclusion import reject_during_roll
+from regnal.cli.ctl.exclusion import check_restore_may_run
 from regnal.cli.ctl.session import ClusterHandle
 from regnal.cli.ctl.settings import dynamic_configuration
 from regnal.messages.base import MemberName, Timeline
@@ -112,7 +112,7 @@ def write_record(
     # A restore that is already in progress can always be finished or undone.
     starts = _is_in_progress(record) and not _is_in_progress(before)
     update_config_entry(
-        cluster, RESTORE_KEY, change, reject_during_roll if starts else None
+        cluster, RESTORE_KEY, change, check_restore_may_run if starts else None
     )
 
 

@@ -37,7 +37,7 @@ from regnal.bridges.host.files import path_exists
 from regnal.cli.ctl.backups.choice import NO_CHOICE, BackupChoice
 from regnal.cli.ctl.backups.coverage import route_wal
 from regnal.cli.ctl.backups.live_files import ASSUMED_SIZE
-from regnal.cli.ctl.exclusion import reject_during_roll
+from regnal.cli.ctl.exclusion import check_restore_may_run
 from regnal.cli.ctl.restore.acceptance import accept_restore
 from regnal.cli.ctl.restore.directories import rename_blocker
 from regnal.cli.ctl.restore.failures import cluster_restore_state, explaining_failure
@@ -226,7 +226,7 @@ class RestoreWorkflow:
             )
             is_swapping = self._host.directories(record).has_begun
         else:
-            reject_during_roll(view)
+            check_restore_may_run(view)
             is_swapping = False
         blocker = restore_blocker(view, self._host.member)
         if blocker is None and path_exists(self._local.data) and not is_swapping:
@@ -346,7 +346,7 @@ class RestoreWorkflow:
         )
 
     def _check_revertible(self, view: ClusterView, record: RestoreRecord) -> None:
-        reject_during_roll(view)
+        check_restore_may_run(view)
         member, kept = self._host.member, self._host.kept(record)
         blocker = restore_blocker(view, member) or rename_blocker(self._local.data)
         if record.host != member:

@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 import click
 
 from regnal.cli.ctl.completion import completer
-from regnal.cli.ctl.exclusion import reject_during_restore
+from regnal.cli.ctl.exclusion import check_roll_may_run
 from regnal.cli.ctl.incident_lists import gather_incidents
 from regnal.cli.ctl.list import print_members
 from regnal.cli.ctl.member_selection import force_option
@@ -150,7 +150,7 @@ def roll_command(
         raise click.ClickException(
             f"There is no cluster {cluster.scope!r} in the DCS. The actions are restart and reload"
         )
-    reject_during_restore(view)
+    check_roll_may_run(view)
     print_members(cluster.scope, view)
     found = read_roll(view)
     if found is None:

@@ -9,7 +9,7 @@ from typing import NamedTuple, NoReturn
 import click
 
 from regnal.bridges.dcs.interface import DCSUnavailable
-from regnal.cli.ctl.exclusion import reject_during_restore
+from regnal.cli.ctl.exclusion import check_roll_may_run
 from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.poolers import (
     HoldMode,
@@ -406,7 +406,7 @@ class RollExecution:
                 raise
             raise NotHealthy(error.message) from error
         check_unchanged(read_roll(view), self._stored)
-        reject_during_restore(view)
+        check_roll_may_run(view)
         self._roll = self._roll.with_members_of(view)
         reason = self.blocker(view)
         if reason is not None:

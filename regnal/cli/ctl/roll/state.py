@@ -15,7 +15,7 @@ import click
 import psutil
 
 from regnal.cli.ctl.config_keys import update_config_entry
-from regnal.cli.ctl.exclusion import ROLL_KEY, reject_during_restore
+from regnal.cli.ctl.exclusion import ROLL_KEY, check_roll_may_run
 from regnal.cli.ctl.session import ClusterHandle
 from regnal.cli.ctl.settings import dynamic_configuration
 from regnal.messages.base import MemberName
@@ -141,7 +141,7 @@ def replace_roll(
 
     advances = roll is not None and roll.runner is not None
     update_config_entry(
-        cluster, ROLL_KEY, change, reject_during_restore if advances else None
+        cluster, ROLL_KEY, change, check_roll_may_run if advances else None
     )
 
 

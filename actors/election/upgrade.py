@@ -1,0 +1,272 @@
+"""Rules that stop and replace PostgreSQL's data during a major version upgrade.
+
+The old version is authoritative until the leader commits the upgrade in the DCS
+(`upgrade_record.py`). From then on, old data are obsolete: they never run again, unless the
+upgrade is undone, which makes the new data obsolete instead.
+"""
+
+from regnal.actors.election.lease import release_lease_command
+from regnal.actors.election.pitr import STOPPING_INTENTS, has_postmaster
+from regnal.actors.election.replica import desired_upstream, reinitialize_this_member
+from regnal.actors.election.state import Election
+from regnal.actors.election.substates import UpgradeState
+from regnal.actors.rule_list import RuleResult, logged_as
+from regnal.actors.shared.upstreams import source_to_clone, upstream_from
+from regnal.messages.base import Instant
+from regnal.messages.frozen import replace
+from regnal.messages.operations import (
+    ReinitializeMember,
+    StopForShutdown,
+    UpgradeMember,
+    UpgradePrimary,
+)
+from regnal.messages.postgres import Upstream
+from regnal.messages.reasons import because
+
+UPGRADE_INTENTS = ("upgrade_primary", "upgrade_member")
+
+
+def may_begin_upgrade(state: Election, now: Instant) -> bool:
+    """Return True if a requested upgrade names this member, which is a healthy leader."""
+    record, postgres = state.upgrade.record, state.postgres
+    if record is None or record.step != "switching" or record.leader != state.member:
+        return False
+    if state.upgrade.attempt == record.began or state.paused or state.shutdown.asked:
+        return False
+    if state.phase != "primary" or not state.lease_is_safe(now):
+        return False
+    if state.requests.switchover is not None or state.stepping_down:
+        return False
+    return postgres is not None and postgres.system_identifier == record.old_system
+
+
+@logged_as("upgrading postgres to a new major version")
+def begin_the_upgrade(state: Election, now: Instant) -> RuleResult[Election] | None:
+    """Stop the primary and run pg_upgrade on request, keeping the lease (UPG-01)."""
+    record = state.upgrade.record
+    if record is None or state.busy is not None or not may_begin_upgrade(state, now):
+        return None
+    return RuleResult(
+        replace(
+            state,
+            busy="upgrade_primary",
+            upgrade=UpgradeState(record=record, attempt=record.began),
+        ),
+        emitted=(
+            UpgradePrimary(
+                new_version=record.new_version,
+                above=record.timeline,
+                expected=record.expected,
+                reason=because("UPGRADE", version=record.new_version),
+            ),
+        ),
+        facts={"by": record.by, "held": record.held},
+    )
+
+
+def interrupt_an_abandoned_upgrade(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Interrupt pg_upgrade if the upgrade can no longer be committed (UPG-03)."""
+    record = state.upgrade.record
+    if state.busy != "upgrade_primary" or state.phase != "upgrading":
+        return None
+    if record and (record.step, record.began) == ("switching", state.upgrade.attempt):
+        return None
+    return RuleResult(
+        replace(state, busy="stop_for_shutdown"),
+        emitted=(StopForShutdown(reason=because("UPGRADE_ABANDONED")),),
+    )
+
+
+@logged_as("waiting for the upgrade to be committed or abandoned")
+def wait_for_the_outcome_of_the_upgrade(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Neither start nor promote PostgreSQL while an upgrade could still be committed.
+
+    A start would change the files that the upgraded data share with the old data. Commits
+    after a promotion would be missing from the upgraded data (UPG-02).
+    """
+    record = state.upgrade.record
+    if state.busy in UPGRADE_INTENTS:
+        return RuleResult(state)
+    if record is None or record.step != "switching":
+        return None
+    is_involved = state.has_lease or record.leader == state.member
+    return RuleResult(state) if is_involved else None
+
+
+@logged_as("stopping postgres because {reason}")
+def stop_a_server_with_obsolete_data(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Stop PostgreSQL if an upgrade or its undo has made its data obsolete (UPG-04).
+
+    For an undo the leader stops first, so that it can resume without losing commits if the
+    undo is canceled.
+    """
+    reason, record = state.obsolete_data, state.upgrade.record
+    if reason is None or record is None or state.paused:
+        return None
+    if state.busy is None and not has_postmaster(state):
+        return None
+    if state.busy in (*STOPPING_INTENTS, "reinitialize_member"):
+        return None
+    if record.step == "undoing" and state.leader not in (
+        None,
+        state.member,
+        record.held,
+    ):
+        return None
+    is_linked = record.step == "upgraded" and record.held != state.member
+    return RuleResult(
+        replace(state, busy="stop_for_shutdown"),
+        emitted=(
+            StopForShutdown(
+                reason=reason, replay_until=record.end_lsn if is_linked else None
+            ),
+        ),
+        facts={"reason": reason, "phase": state.phase},
+    )
+
+
+@logged_as("installing the upgraded data")
+def install_the_upgraded_data(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Replace obsolete data with the result of pg_upgrade, without copying tables.
+
+    The member that ran pg_upgrade has that result. A standby fetches the new catalogs from
+    the leader (UPG-05).
+    """
+    record = state.upgrade.record
+    if record is None or record.step != "upgraded" or not _may_replace(state, now):
+        return None
+    source = None if record.leader == state.member else _running_leader(state)
+    if state.upgrade.needs_clone or (source is None and record.leader != state.member):
+        return None
+    assert record.new_system is not None
+    return RuleResult(
+        replace(state, busy="upgrade_member"),
+        emitted=(
+            UpgradeMember(
+                system_identifier=record.new_system,
+                source=source,
+                reason=because("UPGRADE", version=record.new_version),
+            ),
+        ),
+        facts={"source": source},
+    )
+
+
+def release_the_lease_with_obsolete_data(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Release the lease of a stopped server whose data are obsolete (UPG-04)."""
+    if state.obsolete_data is None or has_postmaster(state) or state.busy is not None:
+        return None
+    if not state.has_lease or state.lease.asking:
+        return None
+    return RuleResult(
+        replace(state, lease=replace(state.lease, asking="release")),
+        emitted=(release_lease_command(state, now),),
+        facts={"reason": state.obsolete_data},
+    )
+
+
+@logged_as("cloning this member again because {reason}")
+def clone_over_obsolete_data(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Clone this member if its data are obsolete and cannot be upgraded in place.
+
+    The data are deleted only once the cluster has a running primary, and the clone check has
+    shown that its system identifier is the right one (UPG-06).
+    """
+    reason, cluster, settings = state.obsolete_data, state.cluster, state.settings
+    if reason is None or cluster is None or settings is None:
+        return None
+    if not _may_replace(state, now) or _running_leader(state) is None:
+        return None
+    source = source_to_clone(cluster, settings)
+    if source is None:
+        return None
+    upstream = desired_upstream(state) or source
+    return RuleResult(
+        replace(
+            state,
+            busy="reinitialize_member",
+            following=replace(state.following, upstream=upstream),
+        ),
+        emitted=(
+            ReinitializeMember(
+                source=source,
+                upstream=upstream,
+                force=False,
+                request=None,
+                reason=reason,
+            ),
+        ),
+        facts={"reason": reason, "source": source},
+    )
+
+
+@logged_as("not starting postgres because {reason}")
+def keep_obsolete_data_stopped(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Keep a member with obsolete data from being started, promoted or rewound (UPG-04)."""
+    reason = state.obsolete_data
+    if reason is None:
+        return None
+    if _running_leader(state) and reinitialize_this_member(state, now) is not None:
+        return None
+    return RuleResult(state, facts={"reason": reason})
+
+
+@logged_as("not starting postgres because {reason}")
+def wait_for_the_new_version_to_stop(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """During an undo, start only the member that was held back, after all others stopped.
+
+    It would otherwise follow a server of the new version, and count as diverged (UPG-07).
+    """
+    record, cluster = state.upgrade.record, state.cluster
+    if record is None or record.step != "undoing" or cluster is None:
+        return None
+    others = [one for one in cluster.members if one.name != state.member]
+    is_alone = state.leader in (None, state.member) and not any(
+        one.is_running for one in others
+    )
+    if record.held == state.member and (is_alone or has_postmaster(state)):
+        return None
+    return RuleResult(
+        state, facts={"reason": because("UPGRADE_UNDO", held=record.held)}
+    )
+
+
+def _may_replace(state: Election, now: Instant) -> bool:
+    """Return True if the data are obsolete and not held back, and PostgreSQL is stopped."""
+    reason = state.obsolete_data
+    if reason is None or reason.code == "UPGRADE_HELD_BACK" or state.paused:
+        return False
+    if state.phase != "stopped" or state.busy is not None or state.shutdown.asked:
+        return False
+    return now >= state.failed.retry_at
+
+
+def _running_leader(state: Election) -> Upstream | None:
+    """Return the leader if it is another member that runs a primary with the current data."""
+    record, cluster = state.upgrade.record, state.cluster
+    if record is None or cluster is None or state.settings is None:
+        return None
+    if record.step == "undoing" or cluster.initialize != record.system:
+        return None
+    leader = cluster.leader_member
+    if leader is None or leader.name == state.member:
+        return None
+    if leader.role != "primary" or not leader.is_running:
+        return None
+    return upstream_from(leader, state.settings, is_leader=True)

@@ -1,0 +1,238 @@
+"""Rules that record the progress of a major version upgrade in the DCS.
+
+Each write of the record is a compare-and-swap on the `config` key. Of a commit and an
+abandonment that race, only one therefore succeeds, however long either is delayed. A rule acts
+on a change only after a snapshot shows it.
+"""
+
+import json
+
+from regnal.actors.election.state import Election
+from regnal.actors.election.upgrade import may_begin_upgrade
+from regnal.actors.rule_list import RuleResult, logged_as
+from regnal.actors.shared.upgrade import (
+    UPGRADE_KEY,
+    applies_to,
+    parse_upgrade,
+    serialize_upgrade,
+)
+from regnal.messages.base import Instant, Message, Seconds
+from regnal.messages.dcs_commands import ConfirmInitialize, WriteConfig, WriteFailover
+from regnal.messages.frozen import replace
+from regnal.messages.reasons import Reason, because
+from regnal.messages.upgrade import DiscardUpgradeBundle, RunUpgradeTask, UpgradeRecord
+
+WRITE_RETRY_DELAY: Seconds = 1.0
+"""Time after which a write is repeated if no snapshot shows its effect."""
+
+
+@logged_as("committing the upgrade")
+def commit_the_upgrade(state: Election, now: Instant) -> RuleResult[Election] | None:
+    """Make the upgraded data authoritative, once pg_upgrade has succeeded (UPG-02)."""
+    record, staged = state.upgrade.record, state.upgrade.staged
+    if record is None or staged is None or not _may_commit(state, record, now):
+        return None
+    committed = record.changed(
+        step="upgraded",
+        new_system=staged.system_identifier,
+        timeline=staged.timeline,
+        end_lsn=staged.end_lsn,
+        stopped_at=staged.stopped_at,
+    )
+    return _write_record(state, committed, now)
+
+
+@logged_as("abandoning the upgrade because {reason}")
+def abandon_the_upgrade(state: Election, now: Instant) -> RuleResult[Election] | None:
+    """Return to the old version if the upgrade has failed or another member has the lease
+    (UPG-03).
+    """
+    record = state.upgrade.record
+    if record is None or record.step != "switching":
+        return None
+    reason = _reason_to_abandon(state, record, now)
+    if reason is None:
+        return None
+    written = _write_record(
+        state, record.changed(step="failed", error=str(reason)), now
+    )
+    return written and replace(written, facts={"reason": reason})
+
+
+def _reason_to_abandon(
+    state: Election, record: UpgradeRecord, now: Instant
+) -> Reason | None:
+    if record.leader != state.member:
+        reason = because("LEADER_CHANGED", leader=state.member)
+        return reason if state.has_lease else None
+    if state.busy == "upgrade_primary" or _may_commit(state, record, now):
+        return None
+    if may_begin_upgrade(state, now):
+        return None
+    if state.upgrade.attempt != record.began:
+        return because("UPGRADE_NOT_RUNNING", member=state.member)
+    has_failed = state.failed.intent == "upgrade_primary"
+    return (has_failed and state.failed.reason) or because("UPGRADE_INTERRUPTED")
+
+
+def _may_commit(state: Election, record: UpgradeRecord, now: Instant) -> bool:
+    upgrade = state.upgrade
+    if upgrade.staged is None or (record.step, record.began) != (
+        "switching",
+        upgrade.attempt,
+    ):
+        return False
+    if state.lease.handed_to is not None or state.shutdown.asked or state.paused:
+        return False
+    return state.phase == "stopped" and state.lease_is_safe(now)
+
+
+def repair_the_upgrade_record(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Write the record of an unfinished upgrade again if the DCS has lost it (UPG-08)."""
+    record = _record_of_leader(state)
+    if record is None or not record.is_active or state.cluster is None:
+        return None
+    if parse_upgrade(state.cluster.config) == record:
+        return None
+    return _write_record(state, record, now)
+
+
+@logged_as("changing the system identifier of the cluster")
+def change_the_system_identifier(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Write the `initialize` key before the data of the other version accept writes.
+
+    Members that do not know the upgrade record then refuse to start obsolete data.
+    """
+    record, cluster = _record_of_leader(state), state.cluster
+    if record is None or cluster is None or state.settings is None:
+        return None
+    if cluster.initialize is None or cluster.initialize == record.system:
+        return None
+    command = ConfirmInitialize(
+        system_identifier=record.system or "",
+        replacing=cluster.initialize,
+        deadline=now + state.settings.retry_timeout,
+    )
+    return _write(state, command, now) or RuleResult(state)
+
+
+def request_the_lease_for_the_undo(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Request a manual failover to the member that was held back.
+
+    It lacks the commits of the new version, so it cannot win an ordinary election (UPG-07).
+    """
+    record = state.upgrade.record
+    if record is None or record.step != "undoing" or record.held != state.member:
+        return None
+    if (
+        state.leader is not None
+        or state.phase != "standby"
+        or state.is_forced_candidate
+    ):
+        return None
+    assert state.settings is not None
+    command = WriteFailover(
+        leader=None,
+        candidate=state.member,
+        scheduled_at=None,
+        if_revision=None,
+        deadline=now + state.settings.retry_timeout,
+    )
+    return _write(state, command, now)
+
+
+@logged_as("committing the undo of the upgrade")
+def commit_the_undo(state: Election, now: Instant) -> RuleResult[Election] | None:
+    """Make the old data authoritative again before they are promoted (UPG-07)."""
+    record = _record_of_leader(state)
+    if record is None or record.step != "undoing":
+        return None
+    undone = record.changed(step="undone", results=())
+    return _write_record(state, undone, now) or RuleResult(state)
+
+
+def run_the_next_upgrade_task(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Run the tasks that follow an upgrade on the primary, one at a time (UPG-09)."""
+    record, upgrade = _record_of_leader(state), state.upgrade
+    if record is None or not record.pending_tasks or state.phase != "primary":
+        return None
+    if upgrade.running_task is not None or upgrade.result is not None:
+        return None
+    task = record.pending_tasks[0]
+    return RuleResult(
+        replace(state, upgrade=replace(upgrade, running_task=task)),
+        emitted=(RunUpgradeTask(task=task),),
+    )
+
+
+def record_the_result_of_an_upgrade_task(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Add the result of a task to the record, where `regnalctl upgrade` reads it."""
+    record, result = _record_of_leader(state), state.upgrade.result
+    if record is None or result is None:
+        return None
+    return _write_record(state, record.changed(results=(*record.results, result)), now)
+
+
+def discard_the_upgrade_bundle(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Delete the catalogs that were kept for the standbys, once the upgrade has finished."""
+    record = state.upgrade.record
+    if record is None or record.step != "finished" or record.leader != state.member:
+        return None
+    if state.upgrade.is_bundle_discarded:
+        return None
+    return RuleResult(
+        replace(state, upgrade=replace(state.upgrade, is_bundle_discarded=True)),
+        emitted=(DiscardUpgradeBundle(),),
+    )
+
+
+def _record_of_leader(state: Election) -> UpgradeRecord | None:
+    """Return the record of a committed upgrade if this member leads with its data."""
+    record, cluster, postgres = state.upgrade.record, state.cluster, state.postgres
+    if record is None or cluster is None or postgres is None or not state.has_lease:
+        return None
+    is_current = postgres.system_identifier == record.system
+    return record if is_current and applies_to(record, cluster) else None
+
+
+def _write_record(
+    state: Election, record: UpgradeRecord, now: Instant
+) -> RuleResult[Election] | None:
+    cluster, settings = state.cluster, state.settings
+    if cluster is None or cluster.config is None or settings is None:
+        return None
+    try:
+        document = {
+            **json.loads(cluster.config),
+            UPGRADE_KEY: serialize_upgrade(record),
+        }
+    except (ValueError, TypeError, RecursionError):
+        return None
+    command = WriteConfig(
+        document=json.dumps(document, separators=(",", ":")),
+        if_revision=cluster.config_revision,
+        deadline=now + settings.retry_timeout,
+    )
+    return _write(state, command, now)
+
+
+def _write(
+    state: Election, command: Message, now: Instant
+) -> RuleResult[Election] | None:
+    """Emit a DCS write, unless an earlier one may still take effect."""
+    if now < state.upgrade.retry_at:
+        return None
+    upgrade = replace(state.upgrade, retry_at=now + WRITE_RETRY_DELAY)
+    return RuleResult(replace(state, upgrade=upgrade), emitted=(command,))

@@ -1,0 +1,110 @@
+"""Read and write the record of a major version upgrade in the dynamic configuration."""
+
+import json
+from collections.abc import Mapping
+from functools import lru_cache
+from typing import Any
+
+from pydantic import ValidationError
+
+from regnal.messages.base import JsonText, MemberName
+from regnal.messages.cluster import ClusterView
+from regnal.messages.reasons import Reason, because
+from regnal.messages.upgrade import UpgradeRecord
+
+UPGRADE_KEY = "upgrade"
+
+
+@lru_cache(maxsize=4)
+def parse_upgrade(config: JsonText | None) -> UpgradeRecord | None:
+    """Return the upgrade recorded in the dynamic configuration, or None if there is none."""
+    try:
+        document = json.loads(config or "{}")
+    except (ValueError, RecursionError):
+        return None
+    return upgrade_in(document) if isinstance(document, dict) else None
+
+
+def upgrade_in(document: Mapping[str, Any]) -> UpgradeRecord | None:
+    """Return the valid record in a parsed configuration, or None if there is none."""
+    if not document.get(UPGRADE_KEY):
+        return None
+    try:
+        return UpgradeRecord.model_validate_json(json.dumps(document[UPGRADE_KEY]))
+    except (ValidationError, TypeError):
+        return None
+
+
+def serialize_upgrade(record: UpgradeRecord) -> dict[str, Any]:
+    return record.model_dump(mode="json", exclude_defaults=True)
+
+
+def keep_upgrade_record(
+    current: Mapping[str, Any], replacement: Mapping[str, Any]
+) -> dict[str, Any]:
+    """Return `replacement` with the current upgrade record. A configuration that was saved
+    earlier must not change which data may accept writes.
+    """
+    kept = {key: value for key, value in replacement.items() if key != UPGRADE_KEY}
+    if UPGRADE_KEY in current:
+        kept[UPGRADE_KEY] = current[UPGRADE_KEY]
+    return kept
+
+
+def applies_to(record: UpgradeRecord, cluster: ClusterView) -> bool:
+    """Return True if a committed upgrade decides which data belong to the cluster.
+
+    The `initialize` key changes after the commit, so either value is accepted until the
+    upgrade has ended. Any other value comes from a later restore or a manual upgrade.
+    """
+    if record.new_system is None:
+        return False
+    if record.is_active:
+        return cluster.initialize in (None, record.old_system, record.new_system)
+    return cluster.initialize == record.system
+
+
+def is_held_back(cluster: ClusterView, member: MemberName) -> bool:
+    record = parse_upgrade(cluster.config)
+    return record is not None and record.step == "upgraded" and record.held == member
+
+
+def explain_obsolete_data(
+    record: UpgradeRecord | None,
+    cluster: ClusterView,
+    member: MemberName,
+    system_identifier: str | None,
+) -> Reason | None:
+    """Return the reason if an upgrade or its undo has made the data with this system
+    identifier obsolete, and None otherwise.
+    """
+    if record is None or not applies_to(record, cluster):
+        return None
+    if system_identifier != record.obsolete_system:
+        return None
+    if record.step == "upgraded" and record.held == member:
+        return because("UPGRADE_HELD_BACK", version=record.old_version)
+    local = record.old_version if record.uses_new_version else record.new_version
+    return because("UPGRADE_OBSOLETE_DATA", local=local, version=record.version)
+
+
+def describe_upgrade(cluster: ClusterView) -> str | None:
+    """Return the progress of an upgrade that has not ended, or None if there is none."""
+    record = parse_upgrade(cluster.config)
+    if record is None:
+        return None
+    versions = f"PostgreSQL {record.old_version} to {record.new_version}"
+    if record.step == "switching":
+        return f"{versions}, being performed by {record.leader}"
+    if not applies_to(record, cluster):
+        return None
+    if record.step == "undoing":
+        return f"{versions}, being undone on {record.held}"
+    state = "undone" if record.step == "undone" else "committed"
+    if record.pending_tasks:
+        return (
+            f"{versions}, {state}; remaining tasks: {', '.join(record.pending_tasks)}"
+        )
+    if record.is_active:
+        return f"{versions}, {state}; run `regnalctl upgrade --finish` to end it"
+    return None

@@ -1,0 +1,1 @@
+"""Upgrade the local data directory to a new major version of PostgreSQL."""

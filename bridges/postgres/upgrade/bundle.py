@@ -1,0 +1,220 @@
+"""The bundle, from which a standby builds upgraded data without copying any table.
+
+`pg_upgrade --link` writes new catalogs, and links the old files of tables and indexes under new
+names. The bundle has the new files and the list of links. A standby that stopped at the same
+checkpoint has the same tables, and repeats the links with its own files.
+
+The bundle contains password hashes, so it is read over SQL with the rewind account.
+"""
+
+import os
+import re
+import zlib
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import BinaryIO
+
+from regnal.bridges.host.files import path_exists
+from regnal.bridges.postgres.errors import OperationError
+from regnal.bridges.postgres.pgdata.volumes import entries
+from regnal.bridges.postgres.pgdata.wal import SEGMENT, wal_directory
+from regnal.bridges.postgres.process.versions import data_version
+from regnal.bridges.postgres.upgrade.swap import cluster_entries_of
+from regnal.bridges.postgres.upgrade.workspace import Workspace
+from regnal.messages.base import LSN, Bytes, Timeline, Value
+from regnal.messages.postgres import ControlData
+from regnal.messages.reasons import because
+
+MANIFEST = "manifest.json"
+CONTENT = "content"
+CHUNK_SIZE: Bytes = 4 << 20
+
+RELATION_FILE = re.compile(r"(\d+)((?:_fsm|_vm)?(?:\.\d+)?)")
+"""A file of a relation: its number, then the fork and the segment."""
+
+
+class Manifest(Value):
+    """The description of a bundle. All paths are relative to the data directory."""
+
+    old_system: str
+    old_timeline: Timeline
+    old_checkpoint: LSN
+    new_system: str
+    first_segment: str
+    """The WAL segment from which a standby streams."""
+
+    tablespaces: tuple[tuple[str, str], ...]
+    """The new and the old OID of each tablespace."""
+
+    directories: tuple[str, ...]
+    files: tuple[tuple[str, Bytes, Bytes], ...]
+    """The path, the stored length and the size of each file in `content`, in order. The rest
+    of the file is zeros.
+    """
+
+    links: tuple[tuple[str, str], ...]
+    """The new and the old path of the first file of each linked relation."""
+
+    checksum: int
+
+
+def write_bundle(workspace: Workspace, control: ControlData, new_system: str) -> None:
+    """Save the staged data as a bundle, before their first start. `control` describes the old
+    primary after its shutdown. Raises OSError.
+    """
+    data_dir, new = workspace.data_dir, workspace.new
+    old_files = {
+        (status.st_dev, status.st_ino): str(path.relative_to(data_dir))
+        for path in _walk(data_dir, ("base", "global", "pg_tblspc"))
+        if (status := path.stat()).st_nlink > 1 and RELATION_FILE.fullmatch(path.name)
+    }
+    directories, files, links, checksum = [], [], [], 0
+    names = [path.name for path in (*cluster_entries_of(new), wal_directory(new))]
+    workspace.create(workspace.bundle)
+    with (workspace.bundle / CONTENT).open("wb") as content:
+        for path in _walk(new, tuple(names)):
+            name, status = str(path.relative_to(new)), path.stat()
+            old = old_files.get((status.st_dev, status.st_ino))
+            if name.startswith("pg_replslot/"):
+                continue  # a standby must not have the primary's slots
+            if path.is_dir():
+                directories.append(name)
+            elif old is None:
+                stored, checksum = _append(content, path, checksum)
+                files.append((name, stored, status.st_size))
+            elif path.name.isdigit():
+                links.append((name, old))
+    old_oids = {link.resolve(): link.name for link in entries(data_dir / "pg_tblspc")}
+    segments = [one.name for one in entries(wal_directory(new))]
+    manifest = Manifest(
+        old_system=control.system_identifier,
+        old_timeline=control.timeline,
+        old_checkpoint=control.checkpoint_lsn,
+        new_system=new_system,
+        first_segment=min(filter(SEGMENT.fullmatch, segments)),
+        tablespaces=tuple(
+            (link.name, old_oids[link.resolve()]) for link in entries(new / "pg_tblspc")
+        ),
+        directories=tuple(directories),
+        files=tuple(files),
+        links=tuple(links),
+        checksum=checksum,
+    )
+    (workspace.bundle / MANIFEST).write_text(manifest.model_dump_json())
+
+
+def build_from_bundle(
+    workspace: Workspace,
+    manifest: Manifest,
+    version: int,
+    read: Callable[[Bytes, Bytes], bytes],
+) -> None:
+    """Create the staged data of a standby. `read` returns a part of the bundle's content,
+    given its offset and length. Raises OperationError and OSError, and what `read` raises.
+    """
+    data_dir, new = workspace.data_dir, workspace.new
+    mode = data_dir.stat().st_mode & 0o750
+    (new / "pg_tblspc").mkdir(mode=mode, parents=True)
+    # The version comes first, because `discard_staged` needs it to clean the tablespaces.
+    (new / "PG_VERSION").write_text(f"{version}\n")
+    content = _Content(read)
+    for new_oid, old_oid in manifest.tablespaces:
+        link = _inside(data_dir, f"pg_tblspc/{old_oid}")
+        _inside(new, f"pg_tblspc/{new_oid}").symlink_to(link.resolve())
+    for name in manifest.directories:
+        _inside(new, name).mkdir(mode=mode, exist_ok=True)
+    for name, stored, size in manifest.files:
+        with _inside(new, name).open("wb") as file:
+            os.fchmod(file.fileno(), mode & 0o640)
+            content.copy_to(file, stored)
+            file.truncate(size)
+    if content.checksum != manifest.checksum:
+        raise needs_clone("the leader's copy of the new catalogs is damaged")
+    _link_relations(workspace, manifest)
+
+
+def needs_clone(why: str) -> OperationError:
+    return OperationError(because("UPGRADE_NEEDS_CLONE", why=why))
+
+
+def _link_relations(workspace: Workspace, manifest: Manifest) -> None:
+    """Link every fork and segment that the standby has. They can differ from the primary's,
+    whose file extensions and free space maps are not WAL-logged.
+    """
+    suffixes: dict[Path, list[str]] = {}
+    relations = [
+        (_inside(workspace.new, new), _inside(workspace.data_dir, old))
+        for new, old in manifest.links
+    ]
+    for directory in {old.parent for _, old in relations}:
+        for path in entries(directory):
+            if match := RELATION_FILE.fullmatch(path.name):
+                suffixes.setdefault(directory / match[1], []).append(match[2])
+    for new, old in relations:
+        if path_exists(old.with_name(f"{old.name}_init")):
+            continue  # a standby has no rows of unlogged tables
+        if "" not in suffixes.get(old, ()):
+            raise needs_clone(f"{old} is missing")
+        for suffix in suffixes[old]:
+            target = new.with_name(new.name + suffix)
+            target.unlink(missing_ok=True)
+            target.hardlink_to(old.with_name(old.name + suffix))
+
+
+class _Content:
+    """A sequential reader of the bundle's content."""
+
+    def __init__(self, read: Callable[[Bytes, Bytes], bytes]) -> None:
+        self._read = read
+        self._offset = 0
+        self._buffer = memoryview(b"")
+        self.checksum = 0
+
+    def copy_to(self, file: BinaryIO, length: Bytes) -> None:
+        while length:
+            if not self._buffer:
+                self._buffer = memoryview(self._read(self._offset, CHUNK_SIZE))
+                if not self._buffer:
+                    raise needs_clone(
+                        "the leader's copy of the new catalogs is incomplete"
+                    )
+                self._offset += len(self._buffer)
+                self.checksum = zlib.crc32(self._buffer, self.checksum)
+            part, self._buffer = self._buffer[:length], self._buffer[length:]
+            length -= file.write(part)
+
+
+def _append(content: BinaryIO, path: Path, checksum: int) -> tuple[Bytes, int]:
+    """Append a file to the content, and return its stored length and the new checksum. The
+    unused part of a WAL segment is omitted.
+    """
+    stored, zeros = 0, bytes(1 << 16)
+    is_wal = bool(SEGMENT.fullmatch(path.name))
+    with path.open("rb") as file:
+        while chunk := file.read(len(zeros) if is_wal else CHUNK_SIZE):
+            if is_wal and chunk == zeros:
+                break  # every used WAL page has a header
+            stored += content.write(chunk)
+            checksum = zlib.crc32(chunk, checksum)
+    return stored, checksum
+
+
+def _walk(data_dir: Path, names: tuple[str, ...]) -> Iterator[Path]:
+    """Yield the named entries and everything below them, parents first. In a tablespace, only
+    the directory of this cluster's version is entered.
+    """
+    pending = [data_dir / name for name in names]
+    version = data_version(data_dir)
+    while pending:
+        path = pending.pop()
+        yield path
+        if path == data_dir / "pg_tblspc":
+            pending += path.glob(f"*/PG_{version}_*")
+        elif path.is_dir():
+            pending += path.iterdir()
+
+
+def _inside(directory: Path, name: str) -> Path:
+    if Path(name).is_absolute() or ".." in Path(name).parts:
+        raise needs_clone(f"the leader's list of files has the invalid path {name}")
+    return directory / name

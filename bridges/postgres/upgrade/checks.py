@@ -1,0 +1,269 @@
+"""Check that this member can be upgraded, without changing its server or its data."""
+
+import contextlib
+import os
+from collections.abc import Iterator
+from pathlib import Path
+
+from regnal.bridges.host.disks import measure_free_space
+from regnal.bridges.postgres.errors import OperationError
+from regnal.bridges.postgres.guc.server_check import find_rejected_values
+from regnal.bridges.postgres.options import PostgresOptions
+from regnal.bridges.postgres.pgdata.binary_version import binary_version
+from regnal.bridges.postgres.pgdata.config_paths import base_file, main_file
+from regnal.bridges.postgres.pgdata.parameters import NOT_SETTABLE, exclude_names
+from regnal.bridges.postgres.pgdata.volumes import entries, mount_points
+from regnal.bridges.postgres.pgdata.wal import wal_directory
+from regnal.bridges.postgres.process.run import CancelToken
+from regnal.bridges.postgres.process.versions import bin_dir_candidates, for_version
+from regnal.bridges.postgres.replication.remote_connections import (
+    connect_for_queries,
+    upstream_from_url,
+)
+from regnal.bridges.postgres.server.archiving import find_overdue_wal_file
+from regnal.bridges.postgres.server.connections import SessionFailed, StatementFailed
+from regnal.bridges.postgres.server.recovery_files import AUTO_CONF
+from regnal.bridges.postgres.server.shared_state import LocalServer
+from regnal.bridges.postgres.upgrade.install import read_remote_file
+from regnal.bridges.postgres.upgrade.programs import Programs
+from regnal.bridges.postgres.upgrade.rehearsal import find_missing_software, rehearse
+from regnal.bridges.postgres.upgrade.source import (
+    LocalQueries,
+    SourceCluster,
+    read_source,
+)
+from regnal.bridges.postgres.upgrade.swap import cluster_entries_of
+from regnal.bridges.postgres.upgrade.workspace import (
+    Workspace,
+    stop_programs,
+    tablespace_directories,
+)
+from regnal.messages.base import Bytes
+from regnal.messages.masking import masked_text
+from regnal.messages.upgrade import UpgradeCheck
+
+OLDEST_TARGET = 13
+SLOTS_SURVIVE_SINCE = 17
+
+CATALOG_COPIES = 5
+"""The rehearsal holds a dump and two clusters, and pg_upgrade makes another dump."""
+
+SPARE_SEGMENTS = 32
+"""Space for the private servers' WAL and their empty catalogs, in WAL segments."""
+
+
+def check_member(
+    server: LocalServer, version: int, leader_url: str | None, cancel: CancelToken
+) -> UpgradeCheck:
+    """Check the upgrade to `version`. `leader_url` is None on the leader, which also
+    rehearses it. Raises Cancelled.
+    """
+    options, queries = server.options, LocalQueries(server, cancel)
+    workspace = Workspace(options.data_dir)
+    problems: list[str] = []
+    notes: list[str] = []
+    source, seconds = None, None
+    try:
+        source = read_source(queries)
+        problems += _check_programs(options, source, version)
+        if not problems:
+            problems += _check_layout(options, version)
+            problems += _check_space(options, queries, source)
+            _check_parameters(options, queries, version, problems, notes)
+            if leader_url is None:
+                _check_primary(options, queries, source, problems, notes)
+            else:
+                notes += _check_file_access(options, leader_url, cancel)
+        if not problems:
+            programs = Programs(options, workspace.check, cancel)
+            with _temporary_workspace(workspace):
+                problems += find_missing_software(programs, queries, source, version)
+                if not problems and leader_url is None:
+                    seconds, errors = rehearse(programs, source, version)
+                    notes += (
+                        f"the rehearsal lacked an object: {e}" for e in errors[:5]
+                    )
+    except (OperationError, SessionFailed, StatementFailed, OSError) as error:
+        problems.append(str(error))
+    return UpgradeCheck(
+        version=source.version if source else None,
+        problems=tuple(map(masked_text, problems)),
+        notes=tuple(map(masked_text, notes)),
+        seconds=seconds,
+    )
+
+
+@contextlib.contextmanager
+def _temporary_workspace(workspace: Workspace) -> Iterator[None]:
+    workspace.create(workspace.check)
+    try:
+        yield
+    finally:
+        stop_programs(workspace.check, entries(workspace.check))
+        workspace.remove(workspace.check)
+
+
+def _check_programs(
+    options: PostgresOptions, source: SourceCluster, version: int
+) -> Iterator[str]:
+    if version <= source.version:
+        yield f"it runs PostgreSQL {source.version}; give a higher version"
+    elif version < OLDEST_TARGET:
+        yield f"the new version must be {OLDEST_TARGET} or later"
+    elif binary_version(for_version(options, version)) // 10000 != version:
+        candidates = bin_dir_candidates(options.bin_dir, version)
+        if candidates:
+            yield f"PostgreSQL {version} is not installed in {candidates[0]}; install it"
+        else:
+            yield (
+                f"PostgreSQL {version} cannot be found, because postgresql.bin_dir has no "
+                f"version number; set it to a directory or link such as "
+                f"/opt/postgresql/{source.version}/bin, provide /opt/postgresql/{version}/bin, "
+                "and reload"
+            )
+
+
+def _check_layout(options: PostgresOptions, version: int) -> Iterator[str]:
+    """Yield what would prevent the renames and hard links."""
+    data_dir, mounted = options.data_dir, mount_points()
+    for path in cluster_entries_of(data_dir):
+        if path.is_symlink() or path.resolve() in mounted:
+            yield f"{path} is a link or a mount point; move it into the data directory"
+    locations = [data_dir]
+    for link in entries(data_dir / "pg_tblspc"):
+        if link.is_symlink():
+            locations.append(link.resolve())
+        else:
+            yield f"{link} is an in-place tablespace, which is not supported"
+    for directory in tablespace_directories(data_dir, version):
+        yield f"{directory} exists; delete it if no other cluster uses it"
+    for location in locations:
+        file, link = (location / f"pgsql_tmp.link{number}" for number in (1, 2))
+        try:
+            file.touch()
+            link.unlink(missing_ok=True)
+            os.link(file, link)
+            link.unlink()
+        except OSError as error:
+            yield f"hard links cannot be created in {location}: {error.strerror}"
+        with contextlib.suppress(OSError):
+            file.unlink()
+
+
+def _check_space(
+    options: PostgresOptions, queries: LocalQueries, source: SourceCluster
+) -> Iterator[str]:
+    catalogs = sum(
+        queries.values(
+            "SELECT sum(pg_total_relation_size(oid))::bigint FROM pg_class"
+            " WHERE relnamespace = 'pg_catalog'::regnamespace AND relkind = 'r'"
+            " AND relname <> 'pg_largeobject'",
+            database=database,
+        )[0]
+        for database in queries.databases()
+    )
+    needs: tuple[tuple[Path, Bytes], ...] = (
+        (
+            options.data_dir,
+            CATALOG_COPIES * catalogs + SPARE_SEGMENTS * source.segment_size,
+        ),
+        (wal_directory(options.data_dir), 4 * source.segment_size),
+    )
+    for directory, needed in needs:
+        for disk in measure_free_space([directory]):
+            if disk.free < needed:
+                yield (
+                    f"{directory} has {disk.free >> 20} MB free, and the upgrade needs "
+                    f"{needed >> 20} MB"
+                )
+
+
+def _check_parameters(
+    options: PostgresOptions,
+    queries: LocalQueries,
+    version: int,
+    problems: list[str],
+    notes: list[str],
+) -> None:
+    """Report the settings that the new version rejects. The daemon omits or comments out
+    those in its own files.
+    """
+    rows = queries.rows(
+        "SELECT lower(name), setting, sourcefile FROM pg_file_settings"
+        " WHERE name IS NOT NULL ORDER BY seqno"
+    )
+    values = exclude_names({name: value for name, value, _ in rows}, NOT_SETTABLE)
+    rejected = find_rejected_values(for_version(options, version), values)
+    managed = (main_file(options), base_file(options), options.data_dir / AUTO_CONF)
+    for name, file in dict.fromkeys((name, Path(file)) for name, _, file in rows):
+        if name not in rejected:
+            continue
+        text = f"PostgreSQL {version} rejects {name} in {file} ({rejected[name]})"
+        if file.resolve() in map(Path.resolve, managed):
+            notes.append(f"{text}, so that setting will be dropped")
+        else:
+            problems.append(f"{text}; remove that line")
+
+
+def _check_primary(
+    options: PostgresOptions,
+    queries: LocalQueries,
+    source: SourceCluster,
+    problems: list[str],
+    notes: list[str],
+) -> None:
+    """Report the state that a copy of the schema does not have."""
+    for name in queries.values("SELECT gid FROM pg_prepared_xacts LIMIT 5"):
+        problems.append(
+            f"the transaction {name} is prepared; commit it or roll it back"
+        )
+    for name in queries.values(
+        "SELECT datname FROM pg_database WHERE datname <> 'template0'"
+        " AND (NOT datallowconn OR datconnlimit = -2)"
+    ):
+        problems.append(
+            f"the database {name} rejects connections; allow them or drop it"
+        )
+    (is_archiving,) = queries.values("SELECT current_setting('archive_mode') <> 'off'")
+    if is_archiving and (file := find_overdue_wal_file(options)):
+        problems.append(f"{file} is not archived yet, and the old WAL would be deleted")
+    for name, is_active in queries.rows(
+        "SELECT slot_name, active FROM pg_replication_slots"
+        " WHERE slot_type = 'logical' AND NOT temporary ORDER BY 1"
+    ):
+        if source.version < SLOTS_SURVIVE_SINCE:
+            notes.append(
+                f"the logical slot {name} will be lost; its consumer misses the changes "
+                "that it has not read, and must be resynchronized"
+            )
+        elif not is_active:
+            problems.append(
+                f"the logical slot {name} has no consumer, and pg_upgrade requires that it "
+                "has read all WAL; start its consumer or drop it"
+            )
+    for name in queries.values("SELECT subname FROM pg_subscription ORDER BY 1"):
+        if source.version < SLOTS_SURVIVE_SINCE:
+            notes.append(
+                f"the subscription {name} will be disabled and lose its position; stop the "
+                "writes on its publisher first, then enable and refresh it afterward"
+            )
+    if queries.values("SELECT 1 FROM pg_largeobject_metadata LIMIT 1"):
+        notes.append(
+            "large objects lengthen the pause, and are not part of the rehearsal"
+        )
+
+
+def _check_file_access(
+    options: PostgresOptions, leader_url: str, cancel: CancelToken
+) -> Iterator[str]:
+    """Yield a note if this standby could not fetch the new catalogs from the leader."""
+    try:
+        leader = upstream_from_url(leader_url)
+        session = connect_for_queries(options, leader, {}, cancel=cancel)
+        with contextlib.closing(session):
+            read_remote_file(session, cancel, "PG_VERSION", 0, 1)
+    except (SessionFailed, StatementFailed) as error:
+        yield (
+            "it will be cloned, because its rewind account cannot read files on the "
+            f"leader: {error}"
+        )

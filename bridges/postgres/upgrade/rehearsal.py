@@ -1,0 +1,146 @@
+"""Try the new version on this host, with private servers in the workspace."""
+
+import contextlib
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from regnal.bridges.postgres.pgdata.conninfo import local_dsn
+from regnal.bridges.postgres.process.run import CancelToken
+from regnal.bridges.postgres.server.connections import (
+    PostgresSession,
+    StatementFailed,
+    connect,
+)
+from regnal.bridges.postgres.server.shared_state import APPLICATION_NAME
+from regnal.bridges.postgres.upgrade.pg_upgrade import create_cluster, run_pg_upgrade
+from regnal.bridges.postgres.upgrade.programs import PORT, Programs, error_lines
+from regnal.bridges.postgres.upgrade.source import (
+    QUERY_TIMEOUT,
+    LocalQueries,
+    SourceCluster,
+)
+from regnal.messages.base import Seconds
+
+SCHEMA_TIMEOUT: Seconds = 3600.0
+"""Timeout for each step whose duration depends on the size of the schema."""
+
+LIBRARY_SETTINGS = (
+    "archive_library",
+    "local_preload_libraries",
+    "session_preload_libraries",
+)
+
+
+def find_missing_software(
+    programs: Programs, queries: LocalQueries, source: SourceCluster, version: int
+) -> Iterator[str]:
+    """Yield the extensions and libraries in use that the new version lacks.
+
+    Raises OperationError if it does not start with the preloaded libraries and the
+    authentication files, and OSError, SessionFailed, StatementFailed and Cancelled.
+    """
+    extensions, libraries = _software_in_use(queries)
+    data_dir = programs.directory / "trial"
+    create_cluster(programs, source, version, data_dir)
+    rows = queries.rows(
+        "SELECT name, setting FROM pg_settings WHERE name IN ('hba_file', 'ident_file')"
+    )
+    files = {row[0]: row[1] for row in rows}
+    with programs.server(version, data_dir, files):
+        pass
+    with (
+        programs.server(version, data_dir) as sockets,
+        _private_session(sockets, source.owner, programs.cancel) as session,
+    ):
+        rows = session.query(
+            "SELECT name FROM pg_available_extensions", timeout=QUERY_TIMEOUT
+        )
+        for name in sorted(extensions - {row[0] for row in rows}):
+            yield f"the extension {name} is not installed for PostgreSQL {version}"
+        for name in sorted(libraries):
+            try:
+                session.query("LOAD %s", [name], timeout=QUERY_TIMEOUT)
+            except StatementFailed as error:
+                yield f"PostgreSQL {version} cannot load the library {name}: {error}"
+
+
+def rehearse(
+    programs: Programs, source: SourceCluster, version: int
+) -> tuple[Seconds, list[str]]:
+    """Run pg_upgrade on a copy of the schema. Return its duration, and the errors that
+    occurred in making the copy. Raises OperationError, OSError and Cancelled.
+    """
+    options, directory = programs.options, programs.directory
+    old, new, dump = directory / "old", directory / "new", directory / "schema.sql"
+    password = options.superuser.password
+    programs.check(
+        source.version,
+        "pg_dumpall",
+        "--schema-only",
+        "--no-tablespaces",
+        "--no-subscriptions",
+        "--no-role-passwords",
+        "--lock-wait-timeout=30s",
+        f"--dbname={local_dsn(options, libpq_version=source.version * 10000)}",
+        f"--database={options.database}",
+        f"--file={dump}",
+        timeout=SCHEMA_TIMEOUT,
+        env={"PGPASSWORD": password} if password else None,
+    )
+    create_cluster(programs, source, source.version, old)
+    with programs.server(source.version, old) as sockets:
+        restored = programs.run(
+            source.version,
+            "psql",
+            "--no-psqlrc",
+            "--quiet",
+            f"--host={sockets}",
+            f"--port={PORT}",
+            f"--username={source.owner}",
+            "--dbname=postgres",
+            f"--file={dump}",
+            timeout=SCHEMA_TIMEOUT,
+        )
+    errors = [
+        one for one in error_lines(restored.stderr) if "already exists" not in one
+    ]
+    create_cluster(programs, source, version, new)
+    started_at = time.monotonic()
+    run_pg_upgrade(
+        programs, source.owner, (source.version, old), (version, new), SCHEMA_TIMEOUT
+    )
+    return time.monotonic() - started_at, errors
+
+
+def _software_in_use(queries: LocalQueries) -> tuple[set[str], set[str]]:
+    """Return the names of the extensions and of the libraries that any database uses."""
+    extensions: set[str] = set()
+    libraries: set[str] = set()
+    for database in queries.databases():
+        for kind, name in queries.rows(
+            "SELECT 'extension', extname::text FROM pg_extension UNION"
+            " SELECT 'library', probin FROM pg_proc WHERE probin <> '' AND oid >= 16384",
+            database=database,
+        ):
+            (extensions if kind == "extension" else libraries).add(name)
+    for (setting,) in queries.rows(
+        "SELECT setting FROM pg_settings WHERE name = ANY(%s)", [list(LIBRARY_SETTINGS)]
+    ):
+        libraries.update(filter(None, (one.strip(' "') for one in setting.split(","))))
+    return extensions, libraries
+
+
+def _private_session(
+    sockets: Path, user: str, cancel: CancelToken
+) -> contextlib.closing[PostgresSession]:
+    parameters = {
+        "host": str(sockets),
+        "hostaddr": "",
+        "port": PORT,
+        "user": user,
+        "dbname": "postgres",
+    }
+    return contextlib.closing(
+        connect(parameters, application_name=APPLICATION_NAME, cancel=cancel)
+    )

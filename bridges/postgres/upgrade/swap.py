@@ -1,0 +1,129 @@
+"""Replace the old data with the upgraded data, inside the data directory.
+
+Only PostgreSQL's own entries move. The directory itself, the configuration files, logs,
+certificates and the `pg_wal` link or mount point stay in place. Marker files make the swap
+resumable after a crash at any point.
+"""
+
+import logging
+import threading
+from pathlib import Path
+
+from regnal.bridges.host.files import path_exists
+from regnal.bridges.postgres.pgdata.atomic_write import (
+    OWNER_ONLY,
+    remove_file,
+    replace_file,
+    sync_directory,
+)
+from regnal.bridges.postgres.pgdata.linked_directories import WAL_ENTRY
+from regnal.bridges.postgres.pgdata.staging import CLUSTER_ENTRY, move_entries
+from regnal.bridges.postgres.pgdata.volumes import entries
+from regnal.bridges.postgres.pgdata.wal import wal_directory
+from regnal.bridges.postgres.upgrade.workspace import (
+    Workspace,
+    delete_replaced,
+    discard_staged,
+    stop_programs,
+)
+from regnal.messages.base import Seconds
+
+MOVING_OUT = "moving-out"
+MOVING_IN = "moving-in"
+"""Marker files for the two halves of the swap."""
+
+OBSOLETE_FILES = ("postmaster.opts", "postmaster.pid", "backup_label.old")
+
+DELETE_DELAY: Seconds = 5.0
+"""Delay before the replaced data are deleted. Clients are waiting for the start meanwhile."""
+
+logger = logging.getLogger(__name__)
+
+
+def cluster_entries_of(data_dir: Path) -> list[Path]:
+    """Return PostgreSQL's own entries of a data directory, except for `pg_wal`."""
+    return [
+        path
+        for path in entries(data_dir)
+        if CLUSTER_ENTRY.fullmatch(path.name) and path != wal_directory(data_dir)
+    ]
+
+
+def install_staged(workspace: Workspace) -> None:
+    """Put the complete upgraded data in place. The caller has made sure that the upgrade is
+    committed and that no server runs. Raises OSError.
+    """
+    delete_replaced(workspace)
+    replace_file(workspace.stage / MOVING_OUT, "", OWNER_ONLY)
+    _continue_swap(workspace)
+    _delete_replaced_later(workspace)
+
+
+def recover_from_interrupted_upgrade(data_dir: Path) -> None:
+    """At daemon start, finish an interrupted swap and stop the programs of an upgrade.
+
+    Complete upgraded data are kept, because the upgrade may have been committed.
+    """
+    workspace = Workspace(data_dir)
+    try:
+        if not path_exists(workspace.root):
+            return
+        stop_programs(workspace.check, entries(workspace.check))
+        workspace.remove(workspace.check)
+        if any(path_exists(workspace.stage / one) for one in (MOVING_OUT, MOVING_IN)):
+            logger.warning("Finishing the interrupted installation of upgraded data.")
+            _continue_swap(workspace)
+        elif not path_exists(workspace.complete_marker):
+            if stop_programs(workspace.stage, ()):
+                stop_programs(
+                    workspace.stage, (data_dir,)
+                )  # pg_upgrade ran the old server
+            discard_staged(workspace)
+        if path_exists(workspace.old):
+            _delete_replaced_later(workspace)
+    except OSError as error:
+        logger.error("Could not recover from an interrupted upgrade: %s.", error)
+
+
+def _continue_swap(workspace: Workspace) -> None:
+    data_dir, moving_out = workspace.data_dir, workspace.stage / MOVING_OUT
+    if path_exists(moving_out):
+        _move_old_data_out(workspace)
+        moving_out.rename(workspace.stage / MOVING_IN)
+        sync_directory(workspace.stage)
+    move_entries(wal_directory(workspace.new), wal_directory(data_dir))
+    # `global` moves last, so that an incomplete directory has no pg_control.
+    for path in sorted(cluster_entries_of(workspace.new), key=_is_global):
+        if _is_global(path):
+            sync_directory(data_dir)
+        path.rename(data_dir / path.name)
+    sync_directory(data_dir)
+    workspace.complete_marker.unlink(missing_ok=True)
+    remove_file(workspace.stage / MOVING_IN)
+    workspace.stage.rename(workspace.old / "stage")
+
+
+def _move_old_data_out(workspace: Workspace) -> None:
+    data_dir, wal = workspace.data_dir, wal_directory(workspace.data_dir)
+    workspace.old.mkdir(mode=0o700, exist_ok=True)
+    workspace.old_wal.mkdir(mode=0o700, exist_ok=True)
+    for new in sorted(cluster_entries_of(workspace.new), key=_is_global, reverse=True):
+        if path_exists(data_dir / new.name):
+            (data_dir / new.name).rename(workspace.old / new.name)
+    for path in entries(wal):
+        if WAL_ENTRY.fullmatch(path.name):
+            path.rename(workspace.old_wal / path.name)
+    for name in OBSOLETE_FILES:
+        (data_dir / name).unlink(missing_ok=True)
+    for directory in (workspace.old, data_dir, wal):
+        sync_directory(directory)
+
+
+def _is_global(path: Path) -> bool:
+    return path.name == "global"
+
+
+def _delete_replaced_later(workspace: Workspace) -> None:
+    timer = threading.Timer(DELETE_DELAY, delete_replaced, (workspace,))
+    timer.daemon = True
+    timer.start()

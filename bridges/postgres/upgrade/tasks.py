@@ -1,0 +1,161 @@
+"""Run the tasks that follow an upgrade, each in a thread of its own."""
+
+import logging
+import shlex
+import threading
+from collections.abc import Callable, Sequence
+from typing import Literal
+
+from regnal.bridges.interface import Emitter
+from regnal.bridges.postgres.errors import Cancelled, OperationError
+from regnal.bridges.postgres.pgdata.conninfo import local_dsn
+from regnal.bridges.postgres.process.run import CancelToken, find_binary, run_program
+from regnal.bridges.postgres.process.versions import data_version
+from regnal.bridges.postgres.server.connections import SessionFailed, StatementFailed
+from regnal.bridges.postgres.server.shared_state import LocalServer
+from regnal.bridges.postgres.upgrade.programs import step_error
+from regnal.bridges.postgres.upgrade.source import LocalQueries
+from regnal.bridges.postgres.upgrade.workspace import Workspace
+from regnal.messages.base import Command, Seconds
+from regnal.messages.envelope import Envelope
+from regnal.messages.masking import masked_text
+from regnal.messages.upgrade import (
+    RunUpgradeTask,
+    UpgradeTask,
+    UpgradeTaskEnded,
+    UpgradeTaskResult,
+)
+
+TASK_TIMEOUT: Seconds = 7 * 86400.0
+EXTENSION_TIMEOUT: Seconds = 3600.0
+KEEPS_STATISTICS_SINCE = 18
+
+logger = logging.getLogger(__name__)
+
+Result = tuple[Literal["done", "failed", "manual"], str]
+
+
+class UpgradeTasks:
+    def __init__(self, server: LocalServer, emitter: Emitter) -> None:
+        self._server = server
+        self._emitter = emitter
+        self._cancel = CancelToken()
+        self._threads: list[threading.Thread] = []
+
+    def submit(self, envelope: Envelope[Command]) -> None:
+        """Run a `RunUpgradeTask` or a `DiscardUpgradeBundle`."""
+        thread = threading.Thread(
+            target=self._perform, args=(envelope,), name="upgrade-task", daemon=True
+        )
+        self._threads = [*(one for one in self._threads if one.is_alive()), thread]
+        thread.start()
+
+    def stop(self) -> None:
+        self._cancel.cancel("the daemon is shutting down")
+        for thread in self._threads:
+            thread.join()
+        self._cancel.close()
+
+    def _perform(self, envelope: Envelope[Command]) -> None:
+        if not isinstance(envelope.message, RunUpgradeTask):
+            self._discard_bundle()
+            return
+        task = envelope.message.task
+        tasks: dict[UpgradeTask, Callable[[], Result]] = {
+            "archive": self._begin_archive,
+            "statistics": self._analyze,
+            "extensions": self._update_extensions,
+            "backup": self._take_backup,
+        }
+        try:
+            status, detail = tasks[task]()
+        except Cancelled:
+            return
+        except (OperationError, SessionFailed, StatementFailed, OSError) as error:
+            status, detail = "failed", str(error)
+        result = UpgradeTaskResult(task=task, status=status, detail=masked_text(detail))
+        self._emitter.emit(UpgradeTaskEnded(result=result), envelope)
+
+    def _discard_bundle(self) -> None:
+        workspace = Workspace(self._server.options.data_dir)
+        try:
+            workspace.remove(workspace.bundle)
+        except OSError as error:
+            logger.warning("Could not delete %s: %s.", workspace.bundle, error)
+
+    def _begin_archive(self) -> Result:
+        steps = self._server.options.after_upgrade
+        if steps.archive:
+            return self._run(steps.archive)
+        queries = LocalQueries(self._server, self._cancel)
+        if queries.values("SELECT current_setting('archive_mode')") == ["off"]:
+            return "done", "WAL archiving is off"
+        return "manual", steps.advice
+
+    def _take_backup(self) -> Result:
+        steps = self._server.options.after_upgrade
+        if steps.backup:
+            return self._run(steps.backup)
+        return (
+            "manual",
+            "take a new base backup, because earlier ones end at the upgrade",
+        )
+
+    def _run(self, argv: Sequence[str]) -> Result:
+        result = run_program(argv, cancel=self._cancel, timeout=TASK_TIMEOUT)
+        if result.exit_status:
+            raise step_error(f"`{shlex.join(argv)}`", result.output[-500:])
+        return "done", f"ran `{shlex.join(argv)}`"
+
+    def _analyze(self) -> Result:
+        options = self._server.options
+        version, password = (
+            data_version(options.data_dir) or 0,
+            options.superuser.password,
+        )
+        has_statistics = version >= KEEPS_STATISTICS_SINCE
+        # Cumulative statistics are lost in any case, and autovacuum depends on them.
+        mode = "--analyze-only" if has_statistics else "--analyze-in-stages"
+        result = run_program(
+            [
+                find_binary(options, "vacuumdb"),
+                "--all",
+                "--no-password",
+                mode,
+                f"--maintenance-db={local_dsn(options, libpq_version=version * 10000)}",
+            ],
+            cancel=self._cancel,
+            timeout=TASK_TIMEOUT,
+            env={
+                "PGOPTIONS": "-c synchronous_commit=local -c statement_timeout=0",
+                **({"PGPASSWORD": password} if password else {}),
+            },
+        )
+        if result.exit_status:
+            raise step_error("vacuumdb", result.stderr[-500:])
+        return "done", "analyzed all databases"
+
+    def _update_extensions(self) -> Result:
+        queries = LocalQueries(self._server, self._cancel)
+        updated: set[str] = set()
+        errors = []
+        for database in queries.databases():
+            for name in queries.values(
+                "SELECT quote_ident(name) FROM pg_available_extensions"
+                " WHERE installed_version <> default_version ORDER BY 1",
+                database=database,
+            ):
+                statement = f"ALTER EXTENSION {name} UPDATE"
+                try:
+                    queries.rows(
+                        statement, database=database, timeout=EXTENSION_TIMEOUT
+                    )
+                except StatementFailed as error:
+                    errors.append(f"{statement} in the database {database}: {error}")
+                else:
+                    updated.add(name)
+        if errors:
+            return "failed", "; ".join(errors[:3])
+        if updated:
+            return "done", f"updated {', '.join(sorted(updated))}"
+        return "done", "no extension needs an update"

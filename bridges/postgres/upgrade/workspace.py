@@ -1,0 +1,181 @@
+"""The directory in which an upgrade keeps its files, and the removal of its leftovers.
+
+The directory is inside the data directory, because hard links cannot leave a volume and the
+parent need not be writable. pg_basebackup, pg_rewind, pgBackRest and Barman skip it, because
+its name begins with `pgsql_tmp`.
+"""
+
+import contextlib
+import ctypes
+import logging
+import os
+import time
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from regnal.bridges.host.files import path_exists
+from regnal.bridges.postgres.pgdata.linked_directories import PG_CONTROL
+from regnal.bridges.postgres.pgdata.volumes import delete, entries
+from regnal.bridges.postgres.pgdata.wal import wal_directory
+from regnal.bridges.postgres.process.processes import (
+    kill,
+    processes_in_directory,
+    processes_with_variable,
+)
+from regnal.bridges.postgres.process.versions import data_version
+from regnal.messages.base import Seconds
+from regnal.messages.frozen import frozen
+
+ROOT = Path("regnal.upgrade", "pgsql_tmp")
+BUNDLE = ROOT / "bundle"
+
+MARKER_VARIABLE = "UPGRADE_DIRECTORY_OF_REGNAL"
+"""The environment variable by which the programs of an upgrade are found after a crash."""
+
+EXIT_TIMEOUT: Seconds = 10.0
+POLL_INTERVAL: Seconds = 0.05
+
+logger = logging.getLogger(__name__)
+
+
+@frozen
+class Workspace:
+    data_dir: Path
+
+    @property
+    def root(self) -> Path:
+        return self.data_dir / ROOT
+
+    @property
+    def stage(self) -> Path:
+        """Return the directory for the upgrade that is in progress."""
+        return self.root / "stage"
+
+    @property
+    def new(self) -> Path:
+        """Return the data directory of the new version, until it is installed."""
+        return self.stage / "new"
+
+    @property
+    def complete_marker(self) -> Path:
+        """Return the file whose existence shows that `new` is complete and durable."""
+        return self.stage / "complete"
+
+    @property
+    def old(self) -> Path:
+        """Return the directory for the replaced data, until they are deleted."""
+        return self.root / "old"
+
+    @property
+    def old_wal(self) -> Path:
+        return wal_directory(self.data_dir) / "pgsql_tmp.upgrade"
+
+    @property
+    def bundle(self) -> Path:
+        return self.data_dir / BUNDLE
+
+    @property
+    def check(self) -> Path:
+        """Return the directory for the checks and the rehearsal."""
+        return self.root / "check"
+
+    def create(self, directory: Path) -> None:
+        """Create an empty directory in the workspace. Raises OSError."""
+        delete(directory)
+        for one in (self.root.parent, self.root, directory):
+            one.mkdir(mode=self.data_dir.stat().st_mode & 0o750, exist_ok=True)
+
+    def remove(self, directory: Path) -> None:
+        """Delete a directory, and the workspace if it is then empty. Raises OSError."""
+        delete(directory)
+        with contextlib.suppress(OSError):
+            self.root.rmdir()
+            self.root.parent.rmdir()
+
+
+def tablespace_directories(data_dir: Path, version: int | None) -> Iterator[Path]:
+    """Yield the directories of `version` in the tablespaces of `data_dir`. Raises OSError."""
+    for link in entries(data_dir / "pg_tblspc"):
+        yield from sorted(link.resolve().glob(f"PG_{version}_*"))
+
+
+def discard_staged(workspace: Workspace) -> None:
+    """Delete upgraded data that were not installed, so that the old data can be started.
+
+    The two share their table files, so the first start of either invalidates the other.
+    Raises OSError.
+    """
+    if not path_exists(workspace.stage):
+        return
+    workspace.complete_marker.unlink(missing_ok=True)
+    stop_programs(workspace.stage, (workspace.new,))
+    enable_old_data(workspace.data_dir)
+    version = data_version(workspace.new)
+    if version is not None and version != data_version(workspace.data_dir):
+        for directory in tablespace_directories(workspace.new, version):
+            delete(directory)
+    delete(workspace.bundle)
+    workspace.remove(workspace.stage)
+
+
+def enable_old_data(data_dir: Path) -> None:
+    """Revert pg_upgrade's renaming of pg_control. Raises OSError."""
+    control = data_dir / PG_CONTROL
+    disabled = control.with_name("pg_control.old")
+    if path_exists(disabled) and not path_exists(control):
+        disabled.rename(control)
+        sync_volumes([data_dir])
+
+
+def stop_programs(directory: Path, data_dirs: Iterable[Path]) -> bool:
+    """Kill the programs that were started for `directory`, and the servers in `data_dirs`.
+
+    Return True if there were any. Raises OSError if they do not exit.
+    """
+    deadline, has_found = time.monotonic() + EXIT_TIMEOUT, False
+    directories = tuple(data_dirs)
+    while remaining := [
+        *processes_with_variable(MARKER_VARIABLE, str(directory)),
+        *(
+            process
+            for one in directories
+            for process in processes_in_directory(one)
+            if process.command_line.startswith("postgres:")
+        ),
+    ]:
+        if time.monotonic() > deadline:
+            raise OSError(f"process {remaining[0].pid} of the upgrade does not exit")
+        has_found = True
+        for process in remaining:
+            kill(process)
+        time.sleep(POLL_INTERVAL)
+    return has_found
+
+
+def delete_replaced(workspace: Workspace) -> None:
+    """Delete the data that an upgrade has replaced. A failure is logged."""
+    try:
+        version = data_version(workspace.old)
+        if version is not None and version != data_version(workspace.data_dir):
+            for directory in tablespace_directories(workspace.old, version):
+                delete(directory)
+        delete(workspace.old_wal)
+        workspace.remove(workspace.old)
+    except OSError as error:
+        logger.warning("Could not delete the data of the old version: %s.", error)
+
+
+def sync_volumes(directories: Iterable[Path]) -> None:
+    """Flush the file systems that hold the directories. Raises OSError.
+
+    That is much faster than an fsync of each of the thousands of catalog files.
+    """
+    libc = ctypes.CDLL(None, use_errno=True)
+    for directory in {one.stat().st_dev: one for one in directories}.values():
+        descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            if libc.syncfs(descriptor):
+                number = ctypes.get_errno()
+                raise OSError(number, os.strerror(number), str(directory))
+        finally:
+            os.close(descriptor)

@@ -1,0 +1,1 @@
+"""`regnalctl upgrade`: upgrade the cluster to a new major version of PostgreSQL."""

@@ -1,0 +1,229 @@
+"""Check every member, and print the plan of an upgrade."""
+
+from concurrent.futures import ThreadPoolExecutor
+from http import HTTPStatus
+
+import click
+from pydantic import ValidationError
+
+from regnal.actors.shared.standby_clusters import defines_standby_cluster
+from regnal.cli.ctl.rest import CtlMemberClient
+from regnal.cli.ctl.session import CtlSession
+from regnal.cli.ctl.settings import dynamic_configuration
+from regnal.cli.ctl.times import log_timestamp
+from regnal.cli.rest_client import MemberUnreachable
+from regnal.messages.application_name import sender_key
+from regnal.messages.base import MemberName, Seconds
+from regnal.messages.cluster import ClusterView, MemberView
+from regnal.messages.frozen import frozen
+from regnal.messages.upgrade import UpgradeCheck
+
+CHECK_TIMEOUT: Seconds = 4 * 3600.0
+"""The rehearsal takes as long as a dump and two restores of the schema."""
+
+MAX_PARALLEL_CHECKS = 16
+
+OVERHEAD: Seconds = 3.0
+"""The time for stopping and starting the primary, and for upgrading the first standby."""
+
+QUERY_WAIT_TIMEOUT: Seconds = 120.0
+"""The default time after which PgBouncer disconnects a paused client."""
+
+_UNSUPPORTED = (HTTPStatus.NOT_FOUND, HTTPStatus.NOT_IMPLEMENTED)
+
+
+@frozen
+class UpgradePlan:
+    leader: MemberName
+    standbys: tuple[MemberName, ...]
+    """The standbys that are upgraded at once."""
+
+    held: MemberName | None
+    old_version: int
+    new_version: int
+    seconds: Seconds
+    """The time that pg_upgrade took in the rehearsal."""
+
+    notes: tuple[str, ...]
+
+
+def make_plan(
+    session: CtlSession, view: ClusterView, version: int, held: MemberName | None
+) -> UpgradePlan:
+    """Run all checks. Raise click.ClickException with the problems, if there are any."""
+    reject_unfit_cluster(view)
+    leader = view.leader_member
+    assert leader is not None
+    click.echo(
+        f"{log_timestamp()} Checking all members, and rehearsing pg_upgrade on a copy of "
+        "the schema"
+    )
+    with ThreadPoolExecutor(MAX_PARALLEL_CHECKS) as pool:
+        results = pool.map(lambda one: _check(session, one, version), view.members)
+        checks = dict(zip((one.name for one in view.members), results, strict=True))
+    _reject(_by_text({name: check.problems for name, check in checks.items()}))
+    rehearsal = checks[leader.name]
+    if rehearsal.version is None or rehearsal.seconds is None:
+        raise click.ClickException("The leader has changed: rerun this command")
+    notes = _by_text({name: check.notes for name, check in checks.items()})
+    return UpgradePlan(
+        leader=leader.name,
+        standbys=tuple(name for name in checks if name not in (leader.name, held)),
+        held=held,
+        old_version=rehearsal.version,
+        new_version=version,
+        seconds=round(rehearsal.seconds, 1),
+        notes=(*notes, *_other_replicas(session, view, leader)),
+    )
+
+
+def reject_unfit_cluster(view: ClusterView) -> None:
+    """Raise click.ClickException unless the cluster has a primary and healthy standbys."""
+    problems = []
+    if defines_standby_cluster(view.config):
+        problems.append(
+            "this is a standby cluster; upgrade its source, then create it again"
+        )
+    elif view.leader_member is None or view.leader_member.role != "primary":
+        problems.append("the cluster has no primary")
+    if (dynamic_configuration(view) or {}).get("pause"):
+        problems.append("the cluster is paused; resume it")
+    if view.failover is not None and (view.failover.leader or view.failover.candidate):
+        problems.append("a switchover is pending; let it finish, or flush it")
+    for member in view.members:
+        is_connected = member.name == view.leader_name or member.tags.nostream
+        if not member.is_running:
+            problems.append(
+                f"{member.name} is {member.state}; repair it or stop its daemon"
+            )
+        elif not is_connected and member.replication_state != "streaming":
+            problems.append(
+                f"{member.name} does not stream; repair it or stop its daemon"
+            )
+    _reject(problems)
+
+
+def choose_held_back(
+    view: ClusterView, requested: MemberName | None
+) -> MemberName | None:
+    """Return the standby that keeps the old data, or None if the cluster cannot spare one."""
+    standbys = [one for one in view.members if one.name != view.leader_name]
+    eligible = [one for one in standbys if one.tags.may_lead and not one.tags.nostream]
+    config = dynamic_configuration(view) or {}
+    is_synchronous = view.sync is not None and view.sync.leader is not None
+    needed = int(config.get("synchronous_node_count") or 1) if is_synchronous else 1
+
+    def can_spare(member: MemberView) -> bool:
+        others = [one for one in eligible if one is not member]
+        voters = [one for one in others if one.tags.may_be_synchronous]
+        return len(voters if is_synchronous else others) >= needed
+
+    if requested is not None:
+        member = next((one for one in eligible if one.name == requested), None)
+        if member is None:
+            names = ", ".join(one.name for one in eligible) or "none"
+            raise click.ClickException(
+                f"--hold-back {requested}: give a streaming standby that may be promoted "
+                f"({names})"
+            )
+        if (
+            config.get("synchronous_mode_strict")
+            and is_synchronous
+            and not can_spare(member)
+        ):
+            raise click.ClickException(
+                f"--hold-back {requested}: commits need that standby in strict mode"
+            )
+        return requested
+    upstreams = {one.tags.replicatefrom for one in standbys}
+    spare = sorted(
+        filter(can_spare, eligible),
+        key=lambda one: (
+            one.name not in upstreams,
+            view.sync is None or not view.sync.lists(one.name),
+            -one.tags.failover_priority,
+        ),
+    )
+    return spare[-1].name if spare else None
+
+
+def print_plan(plan: UpgradePlan) -> None:
+    pause = plan.seconds + OVERHEAD
+    lines = [
+        f"Upgrade from PostgreSQL {plan.old_version} to {plan.new_version}:",
+        (
+            f"  {plan.leader} stops and runs pg_upgrade. Writes pause for about {pause:.0f} s "
+            f"(pg_upgrade took {plan.seconds:.1f} s in the rehearsal)."
+        ),
+    ]
+    if plan.standbys:
+        lines.append(f"  Then upgraded in place: {', '.join(plan.standbys)}.")
+    if plan.held is not None:
+        lines.append(
+            f"  {plan.held} stays stopped on PostgreSQL {plan.old_version} for --undo, "
+            "until you run --finish."
+        )
+    else:
+        lines.append("  No standby is held back, so the upgrade cannot be undone.")
+    lines.append("  Connections that do not go through `regnal pooler` are closed.")
+    if pause > QUERY_WAIT_TIMEOUT / 2:
+        lines.append(
+            "  Make sure that PgBouncer's query_wait_timeout exceeds the pause."
+        )
+    click.echo("\n".join([*lines, *(f"Warning: {note}" for note in plan.notes)]))
+
+
+def _check(session: CtlSession, member: MemberView, version: int) -> UpgradeCheck:
+    try:
+        response = CtlMemberClient(session).request(
+            member, "POST", "upgrade", {"version": version}, timeout=CHECK_TIMEOUT
+        )
+        if response.status == HTTPStatus.OK:
+            return UpgradeCheck.model_validate_json(response.text)
+        problem = f"HTTP {response.status}: {response.text}"
+        if response.status in _UNSUPPORTED:
+            problem = (
+                "it runs Patroni or an older Regnal, which cannot take part; install this "
+                "release there, or stop that member and reinitialize it afterward"
+            )
+    except (MemberUnreachable, ValidationError) as error:
+        problem = f"could not check it: {error}"
+    return UpgradeCheck(version=None, problems=(problem,), notes=(), seconds=None)
+
+
+def _other_replicas(
+    session: CtlSession, view: ClusterView, leader: MemberView
+) -> list[str]:
+    """Return a note on the physical replication clients that are not members."""
+    try:
+        status = CtlMemberClient(session).request(leader, "GET", "patroni").document()
+    except MemberUnreachable as error:
+        return [f"could not list the replication clients: {error}"]
+    members = {sender_key(one.name) for one in view.members}
+    others = sorted(
+        {str(row.get("application_name")) for row in status.get("replication", ())}
+    )
+    names = [name for name in others if sender_key(name) not in members]
+    if not names:
+        return []
+    return [
+        (
+            f"replication clients that are not members: {', '.join(names)}; a standby cluster or "
+            "another physical replica cannot follow the upgrade, and must be created again"
+        )
+    ]
+
+
+def _by_text(by_member: dict[MemberName, tuple[str, ...]]) -> list[str]:
+    """Return one line for each distinct text, preceded by the members that reported it."""
+    members: dict[str, list[MemberName]] = {}
+    for name, texts in by_member.items():
+        for text in texts:
+            members.setdefault(text, []).append(name)
+    return [f"{', '.join(names)}: {text}" for text, names in members.items()]
+
+
+def _reject(problems: list[str]) -> None:
+    if problems:
+        lines = "".join(f"\n  {problem}" for problem in problems)
+        raise click.ClickException(f"Cannot upgrade, and nothing was changed:{lines}")

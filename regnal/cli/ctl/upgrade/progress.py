@@ -1,0 +1,160 @@
+"""Follow an upgrade in the DCS. The daemons perform it whether or not this command runs."""
+
+import time
+from collections.abc import Callable
+
+import click
+
+from regnal.actors.shared.upgrade import parse_upgrade
+from regnal.cli.ctl.session import ClusterHandle
+from regnal.cli.ctl.times import log_timestamp
+from regnal.messages.base import Seconds
+from regnal.messages.cluster import ClusterView
+from regnal.messages.upgrade import UpgradeRecord
+
+POLL_INTERVAL: Seconds = 0.25
+REPORT_INTERVAL: Seconds = 15.0
+
+PRIMARY_TIMEOUT: Seconds = 600.0
+LONG_TIMEOUT: Seconds = 86400.0
+"""Timeout for steps whose duration depends on the size of the data, such as a clone."""
+
+FAILURE_TIMEOUT: Seconds = 60.0
+"""Time for which a standby may be absent or report a failure before the wait for it ends."""
+
+FindBlocker = Callable[[ClusterView, UpgradeRecord], str | None]
+
+
+def report(text: str) -> None:
+    click.echo(f"{log_timestamp()} {text}")
+
+
+class UpgradeProgress:
+    """Each wait returns the latest record, and raises click.ClickException on a timeout."""
+
+    def __init__(self, cluster: ClusterHandle, record: UpgradeRecord) -> None:
+        self._cluster = cluster
+        self._record = record
+
+    def until_decided(self) -> UpgradeRecord:
+        """Wait until the upgrade is committed or abandoned."""
+
+        def find_blocker(view: ClusterView, record: UpgradeRecord) -> str | None:
+            if record.step != "switching":
+                return None
+            leader = view.member(record.leader)
+            if leader is None:
+                return f"the daemon of {record.leader} is not running"
+            return leader.trouble or f"PostgreSQL of {leader.name} is {leader.state}"
+
+        timeout = PRIMARY_TIMEOUT + 10 * self._record.expected
+        return self._wait("pg_upgrade", find_blocker, timeout)
+
+    def until_primary(self) -> UpgradeRecord:
+        """Wait until a primary runs with the data that the record names."""
+        names = []
+
+        def find_blocker(view: ClusterView, record: UpgradeRecord) -> str | None:
+            leader = view.leader_member
+            is_current = view.initialize == record.system and record.step != "undoing"
+            if is_current and leader and leader.role == "primary" and leader.is_running:
+                names.append(leader.name)
+                return None
+            name = record.held if record.step == "undoing" else record.leader
+            member = leader or view.member(name or "")
+            if member is None:
+                return f"the daemon of {name} is not running"
+            return f"{member.name}: {member.trouble or member.state}"
+
+        record = self._wait("a primary", find_blocker, PRIMARY_TIMEOUT)
+        report(f"{names[-1]} accepts writes on PostgreSQL {record.version}")
+        return record
+
+    def until_standbys_follow(self) -> UpgradeRecord:
+        """Wait until every standby that is not held back runs the cluster's version."""
+        waiting: set[str] = set()
+        failing_since: dict[str, float] = {}
+
+        def find_blocker(view: ClusterView, record: UpgradeRecord) -> str | None:
+            blocker, now = None, time.monotonic()
+            for member in view.members:
+                is_held = record.step == "upgraded" and member.name == record.held
+                if member.name == view.leader_name or is_held:
+                    continue
+                # A server of the other version cannot stream, nor reach the leader's timeline.
+                leader = view.leader_member
+                is_current = leader is not None and member.timeline == leader.timeline
+                follows = (
+                    member.replication_state == "streaming" or member.tags.nostream
+                )
+                if member.is_running and follows and is_current:
+                    if member.name in waiting:
+                        waiting.discard(member.name)
+                        report(
+                            f"{member.name} is a standby on PostgreSQL {record.version}"
+                        )
+                    continue
+                waiting.add(member.name)
+                blocker = f"{member.name}: {member.trouble or member.state}"
+                if not member.has_failed and not (member.is_running and member.trouble):
+                    failing_since.pop(member.name, None)
+                elif now > failing_since.setdefault(member.name, now) + FAILURE_TIMEOUT:
+                    raise click.ClickException(
+                        f"The primary runs PostgreSQL {record.version}, but {blocker}. Repair "
+                        "or reinitialize that member, then rerun this command"
+                    )
+            return blocker
+
+        return self._wait("the standbys", find_blocker, LONG_TIMEOUT)
+
+    def until_tasks_end(self) -> UpgradeRecord:
+        """Wait for the leader's tasks, and print the result of each."""
+        printed: set[str] = set()
+
+        def find_blocker(view: ClusterView, record: UpgradeRecord) -> str | None:
+            for result in record.results:
+                if result.task not in printed:
+                    printed.add(result.task)
+                    label = {"done": "", "manual": " (to do)", "failed": " failed"}
+                    report(
+                        f"{result.task.capitalize()}{label[result.status]}: {result.detail}"
+                    )
+            if not record.pending_tasks:
+                return None
+            if view.leader_name is None:
+                return "the cluster has no leader"
+            return (
+                f"{view.leader_name} runs the task `{record.pending_tasks[0]}`, which continues "
+                "if you interrupt this command"
+            )
+
+        return self._wait("the final tasks", find_blocker, LONG_TIMEOUT)
+
+    def _wait(
+        self, goal: str, find_blocker: FindBlocker, timeout: Seconds
+    ) -> UpgradeRecord:
+        started = reported = time.monotonic()
+        while True:
+            try:
+                view = self._cluster.read()
+            except click.ClickException as error:
+                blocker: str | None = error.message
+            else:
+                record = parse_upgrade(view.config)
+                if record is None or record.began != self._record.began:
+                    raise click.ClickException(
+                        "The record of this upgrade was removed or replaced: see `list`"
+                    )
+                self._record, blocker = record, find_blocker(view, record)
+            if blocker is None:
+                return self._record
+            now = time.monotonic()
+            if now > started + timeout:
+                raise click.ClickException(
+                    f"Timed out after {timeout:.0f} s waiting for {goal}: {blocker}. The "
+                    "daemons keep trying; rerun this command to wait again"
+                )
+            if now > reported + REPORT_INTERVAL:
+                reported = now
+                report(f"Waiting for {goal}: {blocker}")
+            time.sleep(POLL_INTERVAL)

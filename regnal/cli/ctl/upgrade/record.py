@@ -1,0 +1,51 @@
+"""Change and describe the record of an upgrade."""
+
+from typing import Any
+
+import click
+
+from regnal.actors.shared.upgrade import UPGRADE_KEY, serialize_upgrade, upgrade_in
+from regnal.cli.ctl.config_keys import update_config_entry
+from regnal.cli.ctl.exclusion import check_upgrade_may_run
+from regnal.cli.ctl.session import ClusterHandle
+from regnal.messages.upgrade import UpgradeRecord
+
+
+def start_record(
+    cluster: ClusterHandle, record: UpgradeRecord, previous: UpgradeRecord | None
+) -> None:
+    """Request an upgrade, unless another operation has begun since `previous` was read."""
+
+    def change(found: object) -> dict[str, Any]:
+        stored = upgrade_in({UPGRADE_KEY: found})
+        if stored is not None and (previous is None or stored.began != previous.began):
+            raise _changed_meanwhile()
+        return serialize_upgrade(record)
+
+    update_config_entry(cluster, UPGRADE_KEY, change, check_upgrade_may_run)
+
+
+def change_record(
+    cluster: ClusterHandle, expected: UpgradeRecord, **fields: object
+) -> None:
+    """Change fields of the record. Raise click.ClickException if the upgrade is no longer at
+    the step of `expected`, or holds back another member.
+    """
+
+    def change(found: object) -> dict[str, Any]:
+        stored = upgrade_in({UPGRADE_KEY: found})
+        if stored is None or _position(stored) != _position(expected):
+            raise _changed_meanwhile()
+        return serialize_upgrade(stored.changed(**fields))
+
+    update_config_entry(cluster, UPGRADE_KEY, change)
+
+
+def _position(record: UpgradeRecord) -> tuple[str | None, ...]:
+    return record.began, record.step, record.held
+
+
+def _changed_meanwhile() -> click.ClickException:
+    return click.ClickException(
+        "The state of the upgrade has changed meanwhile: rerun this command"
+    )

@@ -1,0 +1,317 @@
+"""Start, resume, finish and undo an upgrade."""
+
+import getpass
+import socket
+from contextlib import ExitStack
+from datetime import UTC, datetime
+
+import click
+
+from regnal.actors.shared.upgrade import applies_to, parse_upgrade
+from regnal.bridges.http.status_document import parse_status
+from regnal.cli.ctl.exclusion import check_upgrade_may_run
+from regnal.cli.ctl.invocation import suggested_command
+from regnal.cli.ctl.member_selection import confirm_or_abort
+from regnal.cli.ctl.poolers import check_pooler_clients
+from regnal.cli.ctl.rest import CtlMemberClient
+from regnal.cli.ctl.roll.drain import Drain
+from regnal.cli.ctl.session import ClusterHandle, CtlSession
+from regnal.cli.ctl.settings import dynamic_configuration
+from regnal.cli.ctl.times import local_time
+from regnal.cli.ctl.upgrade.plan import (
+    UpgradePlan,
+    choose_held_back,
+    make_plan,
+    print_plan,
+    reject_unfit_cluster,
+)
+from regnal.cli.ctl.upgrade.progress import UpgradeProgress, report
+from regnal.cli.ctl.upgrade.record import change_record, start_record
+from regnal.cli.rest_client import MemberUnreachable
+from regnal.messages.base import MemberName, Seconds
+from regnal.messages.cluster import ClusterView
+from regnal.messages.frozen import frozen
+from regnal.messages.upgrade import UpgradeRecord
+
+DRAIN_TIMEOUT: Seconds = 10.0
+"""Time allowed for the poolers' readers to leave each standby."""
+
+UNCHANGED = "Nothing was changed"
+
+
+@frozen
+class UpgradeWorkflow:
+    """Each method raises click.ClickException on failure."""
+
+    session: CtlSession
+    cluster: ClusterHandle
+    dry_run: bool
+    force: bool
+
+    def upgrade(
+        self, version: int, hold_back: MemberName | None, *, may_hold: bool
+    ) -> None:
+        view = self.cluster.read()
+        previous = parse_upgrade(view.config)
+        if previous is not None and _is_resumable(previous, view, version):
+            click.echo(
+                f"{previous.by} started the upgrade to PostgreSQL {version} at "
+                f"{_local(previous.began)}"
+            )
+            if not self.dry_run:
+                self._retry_failed_tasks(previous)
+                self._wait_for_tasks(self._wait_for_members(previous))
+            return
+        check_upgrade_may_run(view)
+        reject_unfit_cluster(view)
+        held = choose_held_back(view, hold_back) if may_hold else None
+        plan = make_plan(self.session, view, version, held)
+        print_plan(plan)
+        has_poolers = bool(check_pooler_clients(self.session, view, "try"))
+        if self.dry_run:
+            return
+        confirm_or_abort("Upgrade?", UNCHANGED, force=self.force)
+        with ExitStack() as drains:
+            if has_poolers:
+                self._drain_standbys(drains, view)
+            record = self._wait_for_members(self._start(plan, view, previous))
+        self._wait_for_tasks(record)
+
+    def finish(self) -> None:
+        view = self.cluster.read()
+        record = _committed_record(view)
+        if not record.is_active:
+            click.echo(
+                f"The upgrade to PostgreSQL {record.new_version} is {record.step}"
+            )
+            return
+        if record.step == "undoing":
+            click.echo("The undo has not taken effect, and will be canceled.")
+        elif not _has_primary(view, record):
+            raise click.ClickException(
+                f"No primary runs PostgreSQL {record.new_version}, so the old data are kept. "
+                f"Repair the leader, or run `{suggested_command('upgrade', '--undo')}`"
+            )
+        if record.held is not None and record.step == "upgraded":
+            click.echo(
+                f"{record.held} will be upgraded or cloned, and its data of PostgreSQL "
+                f"{record.old_version} deleted. The upgrade can then no longer be undone."
+            )
+        if self.dry_run:
+            return
+        confirm_or_abort("Continue?", UNCHANGED, force=self.force)
+        if record.step == "undoing":
+            change_record(self.cluster, record, step="upgraded")
+        else:
+            change_record(self.cluster, record, held=None)
+        self._wait_for_tasks(self._wait_for_members(record))
+
+    def undo(self) -> None:
+        view = self.cluster.read()
+        record = parse_upgrade(view.config)
+        if record is not None and record.step == "switching":
+            self._cancel(record)
+            return
+        record = _committed_record(view)
+        if record.step == "finished":
+            raise click.ClickException(
+                f"The upgrade is finished, and no member has data of PostgreSQL "
+                f"{record.old_version} any more; only a backup has them"
+            )
+        if record.step == "upgraded":
+            held = self._print_undo_plan(view, record)
+            if self.dry_run:
+                return
+            confirm_or_abort("Undo the upgrade?", UNCHANGED, force=self.force)
+            change_record(self.cluster, record, step="undoing", held=held)
+            report(f"Stopping PostgreSQL {record.new_version} on all members")
+        elif self.dry_run:
+            click.echo("The undo has already been requested")
+            return
+        else:
+            self._retry_failed_tasks(record)
+        progress = UpgradeProgress(self.cluster, record)
+        if progress.until_primary().step != "undone":
+            raise click.ClickException("The undo was canceled")
+        progress.until_standbys_follow()
+        _reject_failed_tasks(progress.until_tasks_end())
+        click.echo(f"The cluster runs PostgreSQL {record.old_version} again")
+
+    def _start(
+        self, plan: UpgradePlan, planned: ClusterView, previous: UpgradeRecord | None
+    ) -> UpgradeRecord:
+        view = self.cluster.read()
+        reject_unfit_cluster(view)
+        if _membership(view) != _membership(planned):
+            raise click.ClickException(
+                f"The leader or the members have changed since the checks. {UNCHANGED}: rerun "
+                "this command"
+            )
+        record = UpgradeRecord(
+            step="switching",
+            began=datetime.now(UTC).isoformat(),
+            by=f"{getpass.getuser()}@{socket.gethostname()}",
+            leader=plan.leader,
+            held=plan.held,
+            old_version=plan.old_version,
+            new_version=plan.new_version,
+            old_system=view.initialize or "",
+            expected=plan.seconds,
+            timeline=max(view.timeline, previous.timeline if previous else 0),
+        )
+        start_record(self.cluster, record, previous)
+        report(
+            f"{plan.leader} runs the upgrade, which continues if this command is lost"
+        )
+        return record
+
+    def _wait_for_members(self, record: UpgradeRecord) -> UpgradeRecord:
+        progress = UpgradeProgress(self.cluster, record)
+        decided = progress.until_decided()
+        if decided.step == "failed":
+            report(f"The upgrade was abandoned: {decided.error}")
+            progress.until_primary()
+            raise click.ClickException(
+                f"The upgrade failed, and the cluster stays on PostgreSQL {record.old_version}"
+            )
+        if not progress.until_primary().uses_new_version:
+            raise click.ClickException("The upgrade was undone")
+        record = progress.until_standbys_follow()
+        if record.step == "upgraded" and record.held is None:
+            change_record(self.cluster, record, step="finished")
+        return record
+
+    def _wait_for_tasks(self, record: UpgradeRecord) -> None:
+        record = UpgradeProgress(self.cluster, record).until_tasks_end()
+        click.echo(f"The cluster runs PostgreSQL {record.version}")
+        if record.step == "upgraded":
+            click.echo(
+                f"{record.held} is held back. Once you have tested the application, run "
+                f"`{suggested_command('upgrade', '--finish')}`"
+            )
+        _reject_failed_tasks(record)
+
+    def _cancel(self, record: UpgradeRecord) -> None:
+        click.echo("The upgrade is not committed yet. Canceling it loses no data.")
+        if not self.dry_run:
+            change_record(self.cluster, record, step="failed", error="it was canceled")
+            UpgradeProgress(self.cluster, record).until_primary()
+
+    def _retry_failed_tasks(self, record: UpgradeRecord) -> None:
+        kept = tuple(result for result in record.results if result.status != "failed")
+        if kept != record.results:
+            change_record(self.cluster, record, results=kept)
+
+    def _drain_standbys(self, drains: ExitStack, view: ClusterView) -> None:
+        """Move the poolers' readers to the primary, where they are paused like writers."""
+        assert view.leader_member is not None
+        for member in view.members:
+            if member.name != view.leader_name:
+                drain = Drain(self.session, view.leader_member, member.name)
+                drains.enter_context(drain.active())
+                if obstacle := drain.wait(DRAIN_TIMEOUT, needs_pooler=False):
+                    click.echo(
+                        f"Warning: readers may lose their connections: {obstacle}"
+                    )
+
+    def _print_undo_plan(self, view: ClusterView, record: UpgradeRecord) -> MemberName:
+        """Print what an undo loses, and return the member that would become the leader."""
+        if (dynamic_configuration(view) or {}).get("pause"):
+            raise click.ClickException("The cluster is paused: resume it first")
+        held, position = self._find_old_data(view, record)
+        click.echo(
+            f"{held} will become the leader on PostgreSQL {record.old_version}. All other "
+            "members will be cloned from it.\n"
+            f"Every transaction since {_local(record.stopped_at or record.began)} will be lost."
+        )
+        leader = view.leader_member
+        if leader is not None and _has_primary(view, record):
+            click.echo(f"To keep any of them, dump them from {leader.name} first.")
+        if position is None:
+            click.echo(
+                f"Warning: it is unknown whether {held} has all earlier transactions"
+            )
+        elif position < record.end_lsn:
+            click.echo(
+                f"Warning: {held} also lacks the last {record.end_lsn - position} bytes of "
+                "WAL from before the upgrade"
+            )
+        return held
+
+    def _find_old_data(
+        self, view: ClusterView, record: UpgradeRecord
+    ) -> tuple[MemberName, int | None]:
+        """Return the member with old data that has the most WAL, and the end of that WAL."""
+        client, found = CtlMemberClient(self.session), []
+        for member in view.members:
+            # Only a member that is held back is certain to keep its data while a primary runs.
+            is_kept = member.name == record.held or not _has_primary(view, record)
+            if not is_kept or not member.tags.may_lead or member.name == record.leader:
+                continue
+            try:
+                response = client.request(member, "GET", "patroni")
+            except MemberUnreachable:
+                continue
+            if (
+                response.document().get("database_system_identifier")
+                == record.old_system
+            ):
+                found.append(
+                    (
+                        member.name,
+                        parse_status(member.name, response.text.encode()).position,
+                    )
+                )
+        if not found:
+            advice = (
+                f"start the daemon of {record.held}"
+                if record.held
+                else "none was held back"
+            )
+            raise click.ClickException(
+                f"No reachable member has the data of PostgreSQL {record.old_version}: {advice}"
+            )
+        return max(found, key=lambda one: (one[1] or 0, one[0] == record.held))
+
+
+def _is_resumable(record: UpgradeRecord, view: ClusterView, version: int) -> bool:
+    if record.new_version != version:
+        return False
+    return record.step == "switching" or (
+        record.uses_new_version and applies_to(record, view)
+    )
+
+
+def _committed_record(view: ClusterView) -> UpgradeRecord:
+    record = parse_upgrade(view.config)
+    if record is not None and record.step == "switching":
+        raise click.ClickException(
+            "The upgrade is not committed yet: wait, or use --undo"
+        )
+    if record is None or not applies_to(record, view):
+        raise click.ClickException("The cluster has no upgrade to finish or undo")
+    return record
+
+
+def _has_primary(view: ClusterView, record: UpgradeRecord) -> bool:
+    leader = view.leader_member
+    if leader is None or view.initialize != record.new_system:
+        return False
+    return leader.role == "primary" and leader.is_running
+
+
+def _membership(view: ClusterView) -> tuple[str | None, ...]:
+    return view.initialize, view.leader_name, *(one.name for one in view.members)
+
+
+def _reject_failed_tasks(record: UpgradeRecord) -> None:
+    failed = [result.task for result in record.results if result.status == "failed"]
+    if failed:
+        raise click.ClickException(
+            f"These tasks failed: {', '.join(failed)}. Perform them by hand, or remove the "
+            "cause and rerun this command"
+        )
+
+
+def _local(timestamp: str) -> str:
+    return local_time(datetime.fromisoformat(timestamp))
