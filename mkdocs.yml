@@ -43,6 +43,7 @@ nav:
       - Troubleshooting and maintenance: operate.md
       - Backups and point-in-time recovery: backups.md
       - Recovery after the loss of all hosts: disaster-recovery.md
+      - Upgrading PostgreSQL: upgrade.md
       - Connection pooling with PgBouncer: poolers.md
       - Two sites: two-sites.md
       - Logical slots and failover: logical-slots.md
@@ -55,6 +56,7 @@ nav:
       - The console: console.md
       - Operations reference: operations-reference.md
       - Backup tool reference: backup-tools.md
+      - Upgrade reference: upgrade-reference.md
       - Fencing: fencing.md
       - Early takeover: takeover.md
       - Irreversible actions: irreversible-actions.md
