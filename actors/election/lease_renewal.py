@@ -9,6 +9,7 @@ from math import inf
 
 from regnal.actors.election.leader_shutdown import successor_deadline
 from regnal.actors.election.lease import FAILSAFE_TIMEOUT
+from regnal.actors.election.pitr import reason_to_leave_the_data
 from regnal.actors.election.state import (
     CRASH_COUNT_TIMEOUT,
     POLL_INTERVAL,
@@ -82,7 +83,8 @@ def _withdraw_ineligibility(
     state: Election, now: Instant, emitted: list[Message]
 ) -> Election:
     """Withdraw the published reason for not taking over once the cluster has a leader
-    again, the primary that it names has stopped, or the policy no longer applies.
+    again, the primary that it names has stopped, or the policy or the restore no longer
+    applies.
     """
     unfit = state.race.unfit
     if unfit is None or unfit.code == "LEADER_SILENT":
@@ -91,8 +93,13 @@ def _withdraw_ineligibility(
         unfit.code in ("PRIMARY_STILL_RUNS", "PRIMARY_WITHOUT_DAEMON")
         and running_primary(state.race.peers, state.member) is None
     )
-    is_lifted = (unfit.code == "CRASH_LOOP" and not state.is_barred) or (
-        unfit.code == "FAILOVER_HELD" and not state.failover_is_held(now)
+    is_lifted = (
+        (unfit.code == "CRASH_LOOP" and not state.is_barred)
+        or (unfit.code == "FAILOVER_HELD" and not state.failover_is_held(now))
+        or (
+            unfit.code in ("RESTORE", "BEFORE_THE_RESTORE")
+            and reason_to_leave_the_data(state) is None
+        )
     )
     if state.leader is None and not has_primary_stopped and not is_lifted:
         return state

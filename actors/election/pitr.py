@@ -64,13 +64,8 @@ def leave_the_data_to_a_restore(
     After the recovery is accepted, a member with old data stays stopped until there is
     a leader to follow (BACK-12, BACK-13).
     """
-    if state.restore is None or state.paused or state.shutdown.asked:
-        return None
-    if not state.restore.is_accepted:
-        reason = because("RESTORE", host=state.restore.host)
-    elif _has_old_data_and_no_leader(state, state.restore.timeline):
-        reason = because("BEFORE_THE_RESTORE", host=state.restore.host)
-    else:
+    reason = reason_to_leave_the_data(state)
+    if reason is None:
         return None
     if state.leader is not None or state.race.unfit == reason:
         return RuleResult(state, facts={"reason": reason})
@@ -96,6 +91,17 @@ def wait_after_a_restore_of_another_system(
     if state.leader is not None and reinitialize_this_member(state, now) is not None:
         return None
     return RuleResult(state, facts={"reason": reason})
+
+
+def reason_to_leave_the_data(state: Election) -> Reason | None:
+    """Return the reason if a restore keeps this member from starting PostgreSQL."""
+    if state.restore is None or state.paused or state.shutdown.asked:
+        return None
+    if not state.restore.is_accepted:
+        return because("RESTORE", host=state.restore.host)
+    if _has_old_data_and_no_leader(state, state.restore.timeline):
+        return because("BEFORE_THE_RESTORE", host=state.restore.host)
+    return None
 
 
 def mismatch_from_restore(state: Election) -> Reason | None:

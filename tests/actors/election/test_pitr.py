@@ -165,6 +165,17 @@ def test_reason_for_having_no_leader_is_emitted_once() -> None:
     assert not any(isinstance(one, CandidacyJudged) for one in again.emitted)
 
 
+@pytest.mark.parametrize("earlier", [IN_PROGRESS, ACCEPTED])
+def test_reason_is_withdrawn_once_the_restored_data_are_in_place(
+    earlier: object,
+) -> None:
+    """It would otherwise hide why PostgreSQL does not start with those data."""
+    waiting = decide(restored(OLD, earlier)).state
+    assert CandidacyJudged(reason=None) not in decide(waiting).emitted
+    swapped = restored(with_postgres(waiting, timeline=3), ACCEPTED)
+    assert CandidacyJudged(reason=None) in decide(swapped).emitted
+
+
 def test_member_that_missed_restore_cannot_win_race() -> None:
     """BACK-13: also where the restored leader was lost before it wrote the history."""
     given = restored(with_postgres(RACER, timeline=2, received_lsn=10**9), ACCEPTED)
