@@ -22,17 +22,18 @@ from regnal.bridges.postgres.pgdata.recovery_settings import ALL_RECOVERY_PARAME
 from regnal.bridges.postgres.pgdata.staging import user_links
 from regnal.bridges.postgres.pgdata.volumes import delete, entries, is_real_directory
 from regnal.bridges.postgres.server.recovery_files import AUTO_CONF
+from regnal.cli.ctl.restore.referenced_files import referenced_entries
 
 CONFIGURATION = re.compile(r".*\.(?:conf|d|crt|key|pem|crl)")
 """Top-level entries of a data directory that configure the server."""
 
 
-def copy_configuration(old: Path, new: Path) -> None:
+def copy_configuration(old: Path, new: Path, main_file: Path) -> None:
     """Replace the configuration files, certificates and the administrator's links in `new`
-    with those in `old`. Raises OSError.
+    with those in `old`. `main_file` is the member's postgresql.conf. Raises OSError.
     """
     named = (one for one in entries(old) if CONFIGURATION.fullmatch(one.name))
-    for source in {*named, *user_links(old)}:
+    for source in {*named, *user_links(old), *referenced_entries(old, main_file)}:
         # Recovery settings are written to AUTO_CONF, so it must not be a link to a live file.
         is_auto = source.name == AUTO_CONF
         _copy(source.resolve() if is_auto else source, new / source.name)

@@ -374,7 +374,7 @@ class RestoredServer:
             hand_over_unarchived_wal(self._old, self.data)
         if not self.data.is_symlink():  # Kept data have this member's own files.
             reenable_archive_command(self.data)
-            copy_configuration(self._old, self.data)
+            copy_configuration(self._old, self.data, self._instance.live.configuration)
         remove_restore_settings(self.data)
         # Mark the data as diverged, so that it cannot become the primary before the
         # restore is accepted. This also holds if this host fails now and the restore is
