@@ -7,17 +7,27 @@ from pathlib import Path
 
 from regnal.bridges.postgres.pgdata.control_data import Fields, parse_fields
 
+WRONG_CHECKSUM = "CRC checksum does not match"
+"""The warning of pg_controldata, which then prints arbitrary values and exits with status 0."""
+
+READ_ATTEMPTS = 3
+"""The checksum is also wrong if a running server writes the file while it is read."""
+
 
 def read_control_fields(bin_dir: Path, data: Path) -> Fields:
-    """Return the output of pg_controldata, which is empty if there is no cluster."""
-    result = subprocess.run(
-        [bin_dir / "pg_controldata", data],
-        env={**os.environ, "LC_ALL": "C", "TZ": "UTC"},
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    return parse_fields(result.stdout)
+    """Return the output of pg_controldata, which is empty if there is no valid pg_control."""
+    for _ in range(READ_ATTEMPTS):
+        result = subprocess.run(
+            [bin_dir / "pg_controldata", data],
+            env={**os.environ, "LC_ALL": "C", "TZ": "UTC"},
+            capture_output=True,
+            text=True,
+            errors="replace",
+            check=False,
+        )
+        if WRONG_CHECKSUM not in result.stdout + result.stderr:
+            return parse_fields(result.stdout)
+    return {}
 
 
 def checkpoint_time(fields: Fields) -> datetime | None:

@@ -417,7 +417,7 @@ class RestoredServer:
         needs = state["needs"]
         if needs.get("warning"):
             click.echo(
-                "WARNING: this host does not have the last primary's data, so the end of the "
+                "WARNING: this host does not have the last primary's WAL, so the end of the "
                 f"WAL is unknown. Transactions after {format_lsn(progress.lsn)} may be missing"
             )
         elif needs.get("named"):
@@ -437,7 +437,9 @@ class RestoredServer:
         self, lineage: Lineage, running: RunningCluster | None
     ) -> tuple[LSN, datetime | None]:
         """Return an LSN that the WAL is known to reach, and the time up to which that LSN
-        covers all commits. Return (0, None) if the old data are on another history."""
+        covers all commits. Return (0, None) if the old data are on another history, or have
+        lost their WAL.
+        """
         if not is_same_system(self._old, self.data):
             return 0, None
         written = running.complete_wal() if running is not None else None
@@ -449,6 +451,11 @@ class RestoredServer:
             control.timeline, control.checkpoint_lsn
         ):
             return 0, None
+        if not has_wal_since(self._old, control.checkpoint_lsn):
+            return (
+                0,
+                None,
+            )  # The files in pg_wal were deleted, so no repair can supply them.
         if control.was_standby or control.timeline != lineage.timeline:
             return control.checkpoint_lsn, checkpoint_time(fields)
         # After a crash the WAL continues past the checkpoint. The last record may be torn,

@@ -35,6 +35,7 @@ from regnal.bridges.backups.recovery_target import (
 )
 from regnal.bridges.host.files import path_exists
 from regnal.cli.ctl.backups.choice import NO_CHOICE, BackupChoice
+from regnal.cli.ctl.backups.control_file import read_control_fields
 from regnal.cli.ctl.backups.coverage import route_wal
 from regnal.cli.ctl.backups.live_files import ASSUMED_SIZE
 from regnal.cli.ctl.exclusion import check_restore_may_run
@@ -215,7 +216,8 @@ class RestoreWorkflow:
             )
             if not dry_run:
                 self._confirm(view, force=force)
-                self._revert(view, record, description, is_stopping=stop_first)
+                is_stopping = reason_to_stop is not None
+                self._revert(view, record, description, is_stopping=is_stopping)
 
     def _check_possible(self, view: ClusterView) -> None:
         record = read_record(view)
@@ -230,10 +232,22 @@ class RestoreWorkflow:
             is_swapping = False
         blocker = restore_blocker(view, self._host.member)
         if blocker is None and path_exists(self._local.data) and not is_swapping:
-            blocker = rename_blocker(self._local.data)
+            blocker = self._data_blocker()
         if blocker is not None:
             raise click.ClickException(f"Not possible: {blocker}")
         self._server.check_location(self._local.tool)
+
+    def _data_blocker(self) -> str | None:
+        """Return the reason why the local data cannot be replaced, or None if they can."""
+        data, bin_dir = self._local.data, self._local.bin_dir
+        if path_exists(data / "PG_VERSION") and read_control_fields(bin_dir, data):
+            return rename_blocker(data)
+        return (
+            f"{data} is damaged, or is not of the PostgreSQL version in {bin_dir}: PG_VERSION "
+            "or global/pg_control cannot be read. Run this command on the host of a member with "
+            "intact data. If there is none, move the directory's contents away, keep them, and "
+            "rerun this command. It then rebuilds the cluster from the backups and the archived WAL"
+        )
 
     def _tablespace_names(self) -> Mapping[str, str]:
         """Return the names of the tablespaces by OID, if the tool can restore each directly
@@ -348,20 +362,29 @@ class RestoreWorkflow:
     def _check_revertible(self, view: ClusterView, record: RestoreRecord) -> None:
         check_restore_may_run(view)
         member, kept = self._host.member, self._host.kept(record)
-        blocker = restore_blocker(view, member) or rename_blocker(self._local.data)
+        blocker = restore_blocker(view, member) or self._data_blocker()
         if record.host != member:
             blocker = (
                 f"{record.host} has the previous data: run this command on its host"
             )
-        elif view.leader_name != member:
+        elif view.leader_name not in (None, member):
             blocker = f"{member} has the previous data: switch over to it first"
         elif not path_exists(kept):
             blocker = f"{kept} no longer exists"
+        elif blocker is None and view.leader is None and self._is_superseded(view):
+            blocker = (
+                f"another member has been the leader since {member}, and its data would not be "
+                f"kept: start it, and switch over to {member} first"
+            )
         blocker = (
             blocker or rename_blocker(kept) or self._server.reason_not_to_adopt(kept)
         )
         if blocker is not None:
             raise click.ClickException(f"Not possible: {blocker}")
+
+    def _is_superseded(self, view: ClusterView) -> bool:
+        """Return True if another member may have accepted writes that the local data lack."""
+        return self._host.highest_timeline(view) > self._server.old_timeline()
 
     def _revert(
         self,

@@ -188,7 +188,8 @@ def archived_by(tool: str) -> Iterator[ArchivedServer]:
         yield server
     finally:
         with as_postgres():
-            server.control("stop", "-m", "immediate")
+            if (folder / "data" / "postmaster.pid").exists():
+                server.control("stop", "-m", "immediate")
         shutil.rmtree(folder)
 
 
