@@ -100,7 +100,19 @@ class PgBackRestRepository:
     def after_upgrade(self, data: Path) -> AfterUpgrade:
         argv = (*self.argv, ON_THIS_HOST, f"--pg1-path={data}")
         return AfterUpgrade(
-            archive=(*argv, "stanza-upgrade"), backup=(*argv, "--type=full", "backup")
+            trial=(
+                self.argv[0],
+                "--no-config",
+                "--no-online",
+                "--stanza=trial",
+                "--log-level-file=off",
+                "--pg1-path={data}",
+                "--repo1-path={directory}/repository",
+                "--lock-path={directory}/lock",
+                "stanza-create",
+            ),
+            archive=(*argv, "stanza-upgrade"),
+            backup=(*argv, "--type=full", "backup"),
         )
 
     def tool(

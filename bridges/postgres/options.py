@@ -57,6 +57,11 @@ class RoleSettings:
 class AfterUpgrade:
     """What the backup tool needs after a major version upgrade or its undo."""
 
+    trial: tuple[str, ...] = ()
+    """A command that fails if the tool does not support the stopped cluster in `{data}`. It
+    writes only into `{directory}`.
+    """
+
     archive: tuple[str, ...] = ()
     """The command that prepares the archive for the new database system, if there is one."""
 

@@ -5,7 +5,7 @@ import shutil
 import subprocess
 import tempfile
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from regnal.demo.cluster import Amend, DemoMember, Document, leave_unchanged
@@ -79,6 +79,10 @@ class UpgradeSite:
     old: int
     new: int
     content: object = None
+    rows_before: set[int] = field(default_factory=set)
+    """The rows that were acknowledged before the last upgrade."""
+
+    lost: set[int] = field(default_factory=set)
 
     def load(self) -> None:
         self.scenario.sql(self.scenario.leader(), SCHEMA)
@@ -86,6 +90,7 @@ class UpgradeSite:
         self.content = self.scenario.sql(self.scenario.leader(), CONTENT)
 
     def upgrade(self, *arguments: str) -> str:
+        self.rows_before = set(self.scenario.writer.acknowledged) - self.lost
         return self.scenario.ctl(
             "upgrade", "--to", str(self.new), "--force", *arguments
         )
@@ -103,11 +108,21 @@ class UpgradeSite:
     def was_cloned(self, member: DemoMember, after: int) -> bool:
         return bool(journal_messages(member, "postgres_cloned", after))
 
+    def forget_lost_rows(self) -> None:
+        """After an undo, exempt the rows that the new version has acknowledged."""
+        self.scenario.wait_for_commits()
+        rows = self.scenario.sql(self.scenario.leader(), "SELECT id FROM regnal_demo")
+        kept = {row for (row,) in rows}
+        assert self.rows_before <= kept
+        self.lost = {
+            one for one in self.scenario.writer.acknowledged if one < max(kept)
+        } - kept
+
     def assert_intact(self, version: int, *members: DemoMember) -> None:
         """Assert that the members run `version`, and have every acknowledged row."""
         scenario = self.scenario
         scenario.wait_for_commits()
-        acknowledged = set(scenario.writer.acknowledged)
+        acknowledged = set(scenario.writer.acknowledged) - self.lost
         for member in members or scenario.members:
             assert data_version(member) == version
             scenario.wait(
@@ -122,8 +137,8 @@ class UpgradeSite:
             )
             assert scenario.sql(member, CONTENT) == self.content
 
-    def assert_amcheck_is_clean(self) -> None:
-        for member in self.scenario.members:
+    def assert_amcheck_is_clean(self, *members: DemoMember) -> None:
+        for member in members or self.scenario.members:
             dsn = self.scenario.cluster.connection_string_to(member)
             program = self.programs.bin_dir(self.new) / "pg_amcheck"
             result = subprocess.run(

@@ -22,9 +22,10 @@ NO_SYNC_SINCE = 15
 SERVER_OPTIONS = "-c max_worker_processes=0"
 """A background worker could change tables that the standbys are assumed to have as well."""
 
-_ROUTINE_LINE = re.compile(
-    r"\s*$|-+$|Performing |.* (ok|fatal)$|\*failure\*$|Failure, exiting"
-)
+_STEP_END = re.compile(r"^(?:.*  (?:ok|fatal)|\*failure\*)$", re.MULTILINE)
+"""The line with which pg_upgrade ends a step. The message about a failure follows the last."""
+
+MAX_MESSAGE_LINES = 8
 
 
 def create_cluster(
@@ -87,9 +88,9 @@ def _describe_failure(output: str, directory: Path, new: Path) -> Iterator[str]:
     """Yield pg_upgrade's message, and the details from the files that it refers to. Those
     files are deleted with the failed attempt.
     """
-    for line in output.splitlines():
-        if not _ROUTINE_LINE.match(line) and str(directory) not in line:
-            yield line
+    message = _STEP_END.split(output)[-1].replace("Failure, exiting", "").splitlines()
+    lines = [line for line in message if line.strip() and str(directory) not in line]
+    yield from lines[-MAX_MESSAGE_LINES:]
     for folder in (directory, *new.glob("pg_upgrade_output.d/*")):
         for file in sorted(folder.glob("*.txt")):
             yield "; ".join(

@@ -6,7 +6,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from regnal.bridges.postgres.pgdata.conninfo import local_dsn
-from regnal.bridges.postgres.process.run import CancelToken
+from regnal.bridges.postgres.process.run import (
+    CancelToken,
+    clean_environment,
+    run_program,
+)
 from regnal.bridges.postgres.server.connections import (
     PostgresSession,
     StatementFailed,
@@ -14,7 +18,12 @@ from regnal.bridges.postgres.server.connections import (
 )
 from regnal.bridges.postgres.server.shared_state import APPLICATION_NAME
 from regnal.bridges.postgres.upgrade.pg_upgrade import create_cluster, run_pg_upgrade
-from regnal.bridges.postgres.upgrade.programs import PORT, Programs, error_lines
+from regnal.bridges.postgres.upgrade.programs import (
+    PORT,
+    TIMEOUT,
+    Programs,
+    error_lines,
+)
 from regnal.bridges.postgres.upgrade.source import (
     QUERY_TIMEOUT,
     LocalQueries,
@@ -63,6 +72,29 @@ def find_missing_software(
                 session.query("LOAD %s", [name], timeout=QUERY_TIMEOUT)
             except StatementFailed as error:
                 yield f"PostgreSQL {version} cannot load the library {name}: {error}"
+    yield from _check_backup_tool(programs, data_dir, version)
+
+
+def _check_backup_tool(
+    programs: Programs, data_dir: Path, version: int
+) -> Iterator[str]:
+    """Yield a problem if the backup tool could not archive the new version's WAL."""
+    argv = [
+        word.replace("{data}", str(data_dir)).replace(
+            "{directory}", str(programs.directory)
+        )
+        for word in programs.options.after_upgrade.trial
+    ]
+    if not argv:
+        return
+    # The tool's environment variables could select the real repository.
+    path = f"PATH={clean_environment()['PATH']}"
+    result = run_program(
+        ["env", "-i", path, *argv], cancel=programs.cancel, timeout=TIMEOUT
+    )
+    if result.exit_status:
+        error = " ".join(error_lines(result.output) or result.output.split()[-40:])
+        yield f"{argv[0]} does not work with PostgreSQL {version} ({error}); update it"
 
 
 def rehearse(

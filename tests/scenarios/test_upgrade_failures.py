@@ -1,0 +1,145 @@
+"""Upgrades that are rejected, fail or are undone, on real servers."""
+
+from functools import partial
+
+import pytest
+
+from regnal.bridges.postgres.upgrade.workspace import Workspace
+from tests.scenarios.upgrades import upgrade_site
+from tests.servers.archives import PgBackRestArchive, archive, needs_pgbackrest
+from tests.servers.etcd import needs_etcd
+from tests.servers.members import postmaster_pid
+from tests.servers.postgres import needs_versions
+
+pytestmark = [pytest.mark.server, pytest.mark.slow, needs_etcd, needs_versions(15, 18)]
+
+FAIL_AFTER_LINKING = """
+"$real" "$@" || exit
+case "$*" in */stage/*) echo "the disk is full"; exit 1;; esac
+"""
+
+
+def test_problems_are_found_before_anything_stops(tmp_path):
+    """UPG-01."""
+    with upgrade_site(tmp_path, 15, 18) as site:
+        scenario, leader = site.scenario, site.scenario.leader()
+        pids = [postmaster_pid(member) for member in scenario.members]
+
+        def rejection(version="18"):
+            result = scenario.cluster.ctl("upgrade", "--to", version, "--force")
+            assert result.returncode == 1
+            return result.stderr
+
+        assert f"not installed in {site.programs.bin_dir(19)}" in rejection("19")
+        assert "give a higher version" in rejection("15")
+        scenario.sql(leader, "CREATE EXTENSION adminpack")
+        assert "extension adminpack is not installed for PostgreSQL 18" in rejection()
+        scenario.sql(
+            leader, "DROP EXTENSION adminpack; CREATE TABLE acl (item aclitem)"
+        )
+        assert "public.acl.item" in rejection()
+        scenario.sql(leader, "DROP TABLE acl")
+        scenario.sql(leader, "ALTER SYSTEM SET vacuum_defer_cleanup_age = 1")
+        scenario.sql(leader, "SELECT pg_reload_conf()")
+        assert "rejects vacuum_defer_cleanup_age" in site.upgrade("--dry-run")
+
+        assert site.record() == {}
+        assert [postmaster_pid(member) for member in scenario.members] == pids
+        assert not any(Workspace(one.data).root.exists() for one in scenario.members)
+        site.upgrade("--no-hold-back")
+        site.assert_intact(18)
+        assert site.record()["step"] == "finished"
+
+
+def test_failed_pg_upgrade_returns_to_the_old_version(tmp_path):
+    """UPG-03. The failure comes after pg_upgrade has disabled the old data."""
+    with upgrade_site(tmp_path, 15, 18) as site:
+        scenario, leader = site.scenario, site.scenario.leader()
+        with site.programs.replaced(18, "pg_upgrade", FAIL_AFTER_LINKING):
+            result = scenario.cluster.ctl("upgrade", "--to", "18", "--force")
+        assert result.returncode == 1
+        assert "the disk is full" in result.stdout
+        assert "stays on PostgreSQL 15" in result.stderr
+        scenario.wait_until_healthy()
+        site.assert_intact(15)
+        assert scenario.leader() is leader
+        assert not Workspace(leader.data).root.exists()
+
+
+@pytest.fixture
+def repository():
+    with archive("pgbackrest") as created:
+        yield created
+
+
+def archive_with_pgbackrest(repository, member, document):
+    repository.amend(member, document)
+    restore = f'{PgBackRestArchive.program(member)} archive-get %f "%p"'
+    document["postgresql"]["recovery_conf"] = {"restore_command": restore}
+
+
+def archive_by_copying(repository, member, document):
+    folder = repository.folder
+    copy = f"test ! -f {folder}/%f && cp %p {folder}/%f || cmp %p {folder}/%f"
+    document["postgresql"]["parameters"] |= {
+        "archive_mode": "on",
+        "archive_command": copy,
+    }
+    document["postgresql"]["recovery_conf"] = {"restore_command": f"cp {folder}/%f %p"}
+
+
+@needs_pgbackrest
+@pytest.mark.parametrize(
+    ("old", "new", "quorum", "configure"),
+    [
+        # Debian 12's pgBackRest does not support later versions.
+        pytest.param(
+            13,
+            15,
+            True,
+            archive_with_pgbackrest,
+            id="pgbackrest",
+            marks=needs_versions(13),
+        ),
+        pytest.param(15, 18, True, archive_by_copying, id="copy"),
+        pytest.param(15, 18, False, lambda *_: None, id="no-archive"),
+    ],
+)
+def test_undo_and_second_upgrade(tmp_path, repository, old, new, quorum, configure):
+    """UPG-06, UPG-07, UPG-09, UPG-10. The archive has history files of the old version."""
+    modify = partial(configure, repository)
+    with upgrade_site(tmp_path, old, new, quorum=quorum, modify=modify) as site:
+        scenario = site.scenario
+        if configure is archive_with_pgbackrest:
+            repository.initialize(scenario.leader())
+        scenario.ctl("switchover", "--force")
+        scenario.wait_until_healthy()
+        output = site.upgrade()
+        assert ("Backup: ran" in output) == (configure is archive_with_pgbackrest)
+        held = site.held()
+        refused = scenario.cluster.ctl("roll", "restart", "--force")
+        assert f"upgrade to PostgreSQL {new} is not finished" in refused.stderr
+        scenario.sql(
+            scenario.leader(), "CREATE TABLE after_upgrade AS SELECT pg_switch_wal()"
+        )
+
+        plan = scenario.ctl("upgrade", "--undo", "--dry-run")
+        assert "will be lost" in plan
+        assert "Warning" not in plan
+        assert site.record()["step"] == "upgraded"
+        scenario.ctl("upgrade", "--undo", "--force")
+        assert scenario.leader() is held
+        assert scenario.sql(held, "SELECT to_regclass('after_upgrade')") == [(None,)]
+        site.forget_lost_rows()
+        site.assert_intact(old)
+
+        scenario.wait_until_healthy()
+        site.upgrade("--no-hold-back")
+        site.assert_intact(new)
+        scenario.wait_until_healthy()
+        scenario.ctl("switchover", "--force")
+        scenario.wait_until_healthy()
+        site.assert_intact(new)
+        assert scenario.sql(
+            scenario.leader(), "SELECT last_failed_wal FROM pg_stat_archiver"
+        ) == [(None,)]
