@@ -66,6 +66,14 @@ from regnal.messages.postgres import (
 )
 from regnal.messages.reasons import because
 from regnal.messages.timers import SetTimer, TimerFired
+from regnal.messages.upgrade import (
+    InstallUpgrade,
+    PrepareUpgrade,
+    StageUpgrade,
+    UpgradeInstalled,
+    UpgradePrepared,
+    UpgradeStaged,
+)
 from tests.actors.builders import SYSTEM, ActorHarness, start_actor
 
 Outcome = Literal["well", "badly", "late", "refused", "broken", "cancelled"]
@@ -318,6 +326,16 @@ class FakeServer:
                 return PrePromoteEnded(exit_status=0)
             case ReloadPostgres():
                 return PostgresReloaded()
+            case PrepareUpgrade():
+                return UpgradePrepared()
+            case StageUpgrade():
+                assert not self.running
+                return UpgradeStaged(
+                    system_identifier="2", timeline=2, end_lsn=1, stopped_at="", took=1
+                )
+            case InstallUpgrade():
+                assert not self.running
+                return UpgradeInstalled(control=control(timeline=2), history=())
         raise AssertionError(command)
 
     def crash(self) -> None:

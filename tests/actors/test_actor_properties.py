@@ -49,6 +49,7 @@ from regnal.messages.daemon import (
 )
 from regnal.messages.dcs_cache import ClusterRecalled
 from regnal.messages.fencing import (
+    FencingJudged,
     FencingWanted,
     GuardArmed,
     GuardFailed,
@@ -61,6 +62,8 @@ from regnal.messages.fencing import (
 from regnal.messages.host import KernelCounters, StallNoticed
 from regnal.messages.incidents import (
     ExplanationFailed,
+    FailoverHeld,
+    FailoverReleased,
     Incident,
     IncidentJudged,
     IncidentsRecalled,
@@ -136,6 +139,7 @@ from regnal.messages.takeover import (
     TakeoversJudged,
     TakeoverVote,
 )
+from regnal.messages.upgrade import UpgradeInstalled
 from tests.actors.builders import (
     HEARTBEAT,
     acquired,
@@ -151,6 +155,7 @@ from tests.actors.builders import (
     start_actor,
     tags,
 )
+from tests.actors.operator_model import control
 from tests.actors.rest.requests import FAILSAFE
 from tests.examples import examples
 
@@ -326,6 +331,9 @@ ANYTHING: tuple[Message, ...] = (
     ExplanationFailed(incident="reign-1", error=""),
     LeadershipBarred(incident="", reason=REASON),
     LeadershipAllowed(incident=""),
+    FailoverHeld(incident="", leader="", until=0),
+    FailoverReleased(incident=""),
+    FencingJudged(verdict="failed"),
     CandidacyJudged(reason=REASON),
     CandidacyJudged(reason=None),
     SwitchoverRefused(reasons=()),
@@ -364,6 +372,7 @@ ANYTHING: tuple[Message, ...] = (
     RewindPostgres(upstream=OTHER_MEMBER, timeout=0),
     ClonePostgres(source=None),
     StartPostgres(role="standby", upstream=OTHER_MEMBER, timeout=0),
+    UpgradeInstalled(control=control(timeline=0), history=()),
 )
 
 

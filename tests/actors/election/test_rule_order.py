@@ -117,6 +117,43 @@ PRECEDENCES = (
         ),
     ),
     *before(
+        (
+            "take_the_free_lease_in_pause",
+            "acquire_as_the_best_candidate",
+            "claim_the_sync_key",
+            "promote_with_the_lease",
+            "promote_the_candidate_in_pause",
+            "start_on_request",
+            "start_the_primary_again",
+            "start_as_standby",
+            "follow_the_leader",
+        ),
+        wait_for_the_outcome_of_the_upgrade=(
+            "The old data would change although the upgrade can still be committed."
+        ),
+        keep_obsolete_data_stopped="Two major versions could accept writes.",
+        wait_for_the_new_version_to_stop=(
+            "The data that are held back would be compared with the new version's."
+        ),
+    ),
+    *before(
+        ("promote_with_the_lease", "start_the_primary_again"),
+        change_the_system_identifier=(
+            "A member that does not know the record would start obsolete data."
+        ),
+        commit_the_undo="The old data would accept writes that `--finish` can discard.",
+    ),
+    *before(
+        ("wait_for_the_outcome_of_the_upgrade",),
+        step_down_before_the_lease_ends=(
+            "The primary would outlast its lease while the new cluster is created."
+        ),
+    ),
+    *before(
+        ("clone_over_obsolete_data",),
+        install_the_upgraded_data="A standby that can be linked would be cloned.",
+    ),
+    *before(
         ("acquire_as_the_best_candidate", "promote_with_the_lease"),
         leave_the_lease_to_a_primary_without_a_store=(
             "A standby would be promoted while the primary continues in failsafe mode."

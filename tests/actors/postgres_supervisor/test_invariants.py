@@ -18,6 +18,8 @@ from regnal.messages.operations import (
     RestartInPlace,
     StartAsPrimary,
     StopForShutdown,
+    UpgradeMember,
+    UpgradePrimary,
 )
 from regnal.messages.postgres import Upstream
 from regnal.messages.reasons import because
@@ -43,6 +45,8 @@ INTENTS: tuple[Message, ...] = (
     RestartInPlace(timeout=60, request="r", reason=REASON),
     ReinitializeMember(source=PG2, force=False, request="r", reason=REASON),
     ReinitializeMember(source=PG2, force=True, request="r", reason=REASON),
+    UpgradePrimary(new_version=18, above=1, expected=1.0, reason=REASON),
+    UpgradeMember(system_identifier="2", source=PG2, reason=REASON),
 )
 OUTCOMES = ("well", "well", "badly", "late", "refused", "cancelled")
 VERDICTS = ("can_follow", "diverged", "upstream_not_ready", "unknown")

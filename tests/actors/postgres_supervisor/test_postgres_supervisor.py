@@ -24,6 +24,8 @@ from regnal.messages.operations import (
     RestartInPlace,
     StartAsPrimary,
     StopForShutdown,
+    UpgradeMember,
+    UpgradePrimary,
 )
 from regnal.messages.postgres import (
     CancelOperation,
@@ -73,6 +75,8 @@ START = StartAsPrimary(timeout=300, reason=REASON)
 STOP = StopForShutdown(reason=REASON)
 RESTART = RestartInPlace(timeout=60, request="r1", reason=REASON)
 REBUILD = ReinitializeMember(source=PG2, force=False, request="r2", reason=REASON)
+UPGRADE = UpgradePrimary(new_version=18, above=1, expected=1.0, reason=REASON)
+INSTALL = UpgradeMember(system_identifier="2", source=PG2, reason=REASON)
 
 PRIMARY: dict[str, Any] = {"running": True, "role": "primary", "clean": False}
 STANDBY: dict[str, Any] = {"running": True, "role": "standby", "clean": False}
@@ -530,6 +534,28 @@ SCENARIOS = {
     ),
     "a former primary cannot be repaired": Scenario(
         {**STOPPED, **DIVERGED}, COMPARE, "check_divergence", "stopped", fails=True
+    ),
+    "upgrade of the primary": Scenario(
+        PRIMARY,
+        UPGRADE,
+        "prepare_upgrade checkpoint_postgres stop_postgres stage_upgrade",
+        "stopped",
+    ),
+    "the primary keeps running if the new cluster cannot be created": Scenario(
+        PRIMARY, UPGRADE, "prepare_upgrade!", "primary", fails=True
+    ),
+    "pg_upgrade fails": Scenario(
+        STOPPED, UPGRADE, "stage_upgrade!", "stopped", fails=True
+    ),
+    "pg_upgrade does not run after an immediate stop": Scenario(
+        PRIMARY,
+        UPGRADE,
+        "prepare_upgrade checkpoint_postgres stop_postgres! stop_postgres",
+        "stopped",
+        fails=True,
+    ),
+    "installation of upgraded data": Scenario(
+        STOPPED_STANDBY, INSTALL, "install_upgrade", "stopped"
     ),
 }
 
