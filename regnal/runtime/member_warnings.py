@@ -34,7 +34,13 @@ def member_problem(cluster: ClusterView, member: MemberView) -> str | None:
     if streams or member.role != "replica" or _has_just_changed(member):
         return None
     if member.is_running and leader.is_running and leader.role == "primary":
-        return "does not stream from any member; check its daemon and PostgreSQL logs"
+        # Without an LSN, the daemon could not query PostgreSQL, which may be streaming.
+        problem = (
+            "does not stream from any member"
+            if member.position
+            else "has not reported its replication status"
+        )
+        return f"{problem}; check its daemon and PostgreSQL logs"
     return None
 
 

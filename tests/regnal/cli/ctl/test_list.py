@@ -153,6 +153,21 @@ def test_a_standby_that_does_not_stream_is_named(
     assert ("does not stream from any member" in text) == is_named
 
 
+def test_a_standby_without_an_lsn_is_not_said_to_have_stopped_streaming(
+    tmp_path: Path,
+) -> None:
+    keys = keys_of("plain")
+    unknown = ("replication_state", "xlog_location", "receive_lsn", "replay_lsn")
+    for key in [key for key in keys if "members/" in key]:
+        shown = json.loads(keys[key])
+        if shown["role"] == "replica":
+            shown["hlc"] = "2020-01-01T00:00:00.000000Z+0/n1"
+            keys[key] = json.dumps({k: v for k, v in shown.items() if k not in unknown})
+    text = Ctl(tmp_path, MemoryDCS(keys))("list").stdout
+    assert "has not reported its replication status" in text
+    assert "does not stream" not in text
+
+
 def test_logical_slots_at_risk_are_shown_below_the_table(
     tmp_path: Path,
 ) -> None:
