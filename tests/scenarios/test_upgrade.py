@@ -5,9 +5,11 @@ import pytest
 from tests.scenarios.test_poolers import registered
 from tests.scenarios.upgrades import data_version, upgrade_site
 from tests.servers.etcd import needs_etcd
+from tests.servers.hosts import needs_hosts
 from tests.servers.members import last_record, synchronous_standbys
 from tests.servers.pgbouncer import Clients, needs_pgbouncer, pooler
 from tests.servers.postgres import needs_versions
+from tests.servers.variations import LAB_ONLY, Variation, is_available, wal_location
 
 pytestmark = [pytest.mark.server, needs_etcd]
 
@@ -73,3 +75,50 @@ def test_upgrade_loses_no_row_and_no_client(tmp_path, old, new, quorum):
         successor = scenario.wait_for_another_leader(former)
         site.assert_intact(new, successor)
         assert scenario.sql(successor, "SELECT count(*) FROM sessions") == [(0,)]
+
+
+@pytest.mark.slow
+@needs_hosts
+@needs_versions(15, 18)
+def test_upgrade_on_realistic_hosts(tmp_path):
+    """UPG-05, with mount points, tablespaces, a WAL volume and Debian's layout."""
+    # The rehearsal needs two connections, and the writing client needs the member names.
+    omitted = {*LAB_ONLY, Variation.FULL_CONNECTIONS, Variation.VANISHING_NAMES}
+    variations = [one for one in Variation if one not in omitted and is_available(one)]
+    with upgrade_site(tmp_path, 15, 18, variations=variations) as site:
+        scenario = site.scenario
+        starts = {member: last_record(member) for member in scenario.members}
+        site.upgrade("--no-hold-back")
+        site.assert_intact(18)
+        site.assert_amcheck_is_clean()
+        for member in scenario.members:
+            assert not site.was_cloned(member, starts[member])
+            wal = wal_location(scenario.cluster.hosts[member])
+            assert (member.data / "pg_wal").readlink() == wal
+            assert scenario.sql(member, "SHOW work_mem") == [("5MB",)]
+            assert scenario.sql(member, "SELECT count(*) FROM in_early, in_late") == [
+                (10000,)
+            ]
+        scenario.wait_until_healthy()
+        scenario.ctl("switchover", "--force")
+        scenario.wait_until_healthy()
+        site.assert_intact(18)
+
+
+@pytest.mark.slow
+@needs_versions(15, 18)
+def test_standby_that_missed_the_upgrade_is_cloned(tmp_path):
+    """UPG-06."""
+    with upgrade_site(tmp_path, 15, 18, dcs_name="raft") as site:
+        scenario = site.scenario
+        absent = scenario.replicas()[-1]
+        scenario.cluster.stop_daemon(absent)
+        start = last_record(absent)
+        scenario.wait(
+            "its key to expire", lambda: absent.name not in scenario.ctl("list")
+        )
+        assert "cannot be undone" in site.upgrade()
+        scenario.cluster.start(absent)
+        scenario.wait_until_healthy()
+        site.assert_intact(18)
+        assert site.was_cloned(absent, start)

@@ -4,7 +4,7 @@ import contextlib
 import shutil
 import subprocess
 import tempfile
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -18,6 +18,7 @@ from tests.scenarios.test_takeover import let_standbys_take_over
 from tests.servers.dcs_backends import DCS_BACKENDS
 from tests.servers.members import ScenarioCluster, journal_messages, running_cluster
 from tests.servers.postgres import installed_version
+from tests.servers.variations import Variation
 
 SCHEMA = """
 CREATE EXTENSION amcheck;
@@ -165,6 +166,7 @@ def upgrade_site(
     quorum: bool = True,
     dcs_name: str = "etcd3",
     modify: Amend = leave_unchanged,
+    variations: Collection[Variation] = (),
 ) -> Iterator[UpgradeSite]:
     """Yield a loaded cluster of version `old`. Its journals are verified afterward."""
     with installations(old, new) as programs, DCS_BACKENDS[dcs_name](folder) as dcs:
@@ -175,7 +177,9 @@ def upgrade_site(
                 let_standbys_take_over(member, document)
             modify(member, document)
 
-        with running_cluster(dcs, configure, synchronous=quorum) as scenario:
+        with running_cluster(
+            dcs, configure, synchronous=quorum, variations=variations
+        ) as scenario:
             scenario.keep_files = True
             site = UpgradeSite(scenario, programs, old, new)
             site.load()

@@ -31,7 +31,6 @@ from regnal.bridges.postgres.upgrade.workspace import (
     Workspace,
     discard_staged,
     enable_old_data,
-    stop_programs,
     sync_volumes,
 )
 from regnal.messages.base import LSN, Timeline, format_lsn
@@ -85,17 +84,13 @@ def stage(operation: OperationContext, command: StageUpgrade) -> UpgradeStaged:
         if control is None or control.state != "shut down" or old_version is None:
             raise step_error("the shutdown", "PostgreSQL did not stop cleanly")
         started_at = time.monotonic()
-        try:
-            run_pg_upgrade(
-                Programs(options, workspace.stage, operation.cancel),
-                (workspace.stage / OWNER_FILE).read_text(),
-                (old_version, _write_old_configuration(options, workspace)),
-                (command.new_version, workspace.new),
-                command.timeout,
-            )
-        except BaseException:
-            stop_programs(workspace.stage, (data_dir, workspace.new))
-            raise
+        run_pg_upgrade(
+            Programs(options, workspace.stage, operation.cancel),
+            (workspace.stage / OWNER_FILE).read_text(),
+            (old_version, _write_old_configuration(options, workspace)),
+            (command.new_version, workspace.new),
+            command.timeout,
+        )
         took = time.monotonic() - started_at
         enable_old_data(data_dir)
         end_lsn = control.checkpoint_end_lsn or control.checkpoint_lsn

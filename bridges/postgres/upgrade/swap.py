@@ -74,10 +74,6 @@ def recover_from_interrupted_upgrade(data_dir: Path) -> None:
             logger.warning("Finishing the interrupted installation of upgraded data.")
             _continue_swap(workspace)
         elif not path_exists(workspace.complete_marker):
-            if stop_programs(workspace.stage, ()):
-                stop_programs(
-                    workspace.stage, (data_dir,)
-                )  # pg_upgrade ran the old server
             discard_staged(workspace)
         if path_exists(workspace.old):
             _delete_replaced_later(workspace)

@@ -10,7 +10,7 @@ import ctypes
 import logging
 import os
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from regnal.bridges.host.files import path_exists
@@ -19,10 +19,10 @@ from regnal.bridges.postgres.pgdata.volumes import delete, entries
 from regnal.bridges.postgres.pgdata.wal import wal_directory
 from regnal.bridges.postgres.process.processes import (
     kill,
-    processes_in_directory,
     processes_with_variable,
 )
 from regnal.bridges.postgres.process.versions import data_version
+from regnal.bridges.postgres.server.postmaster import find_orphans
 from regnal.messages.base import Seconds
 from regnal.messages.frozen import frozen
 
@@ -108,7 +108,7 @@ def discard_staged(workspace: Workspace) -> None:
     if not path_exists(workspace.stage):
         return
     workspace.complete_marker.unlink(missing_ok=True)
-    stop_programs(workspace.stage, (workspace.new,))
+    stop_programs(workspace.stage, (workspace.data_dir, workspace.new))
     enable_old_data(workspace.data_dir)
     version = data_version(workspace.new)
     if version is not None and version != data_version(workspace.data_dir):
@@ -127,29 +127,20 @@ def enable_old_data(data_dir: Path) -> None:
         sync_volumes([data_dir])
 
 
-def stop_programs(directory: Path, data_dirs: Iterable[Path]) -> bool:
-    """Kill the programs that were started for `directory`, and the servers in `data_dirs`.
-
-    Return True if there were any. Raises OSError if they do not exit.
+def stop_programs(directory: Path, data_dirs: Sequence[Path]) -> None:
+    """Kill the programs that were started for `directory`, and the processes that their
+    servers leave in `data_dirs`. Raises OSError if they do not exit.
     """
-    deadline, has_found = time.monotonic() + EXIT_TIMEOUT, False
-    directories = tuple(data_dirs)
+    deadline = time.monotonic() + EXIT_TIMEOUT
     while remaining := [
         *processes_with_variable(MARKER_VARIABLE, str(directory)),
-        *(
-            process
-            for one in directories
-            for process in processes_in_directory(one)
-            if process.command_line.startswith("postgres:")
-        ),
+        *(process for one in data_dirs for process in find_orphans(one)),
     ]:
         if time.monotonic() > deadline:
             raise OSError(f"process {remaining[0].pid} of the upgrade does not exit")
-        has_found = True
         for process in remaining:
             kill(process)
         time.sleep(POLL_INTERVAL)
-    return has_found
 
 
 def delete_replaced(workspace: Workspace) -> None:

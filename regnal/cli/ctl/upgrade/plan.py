@@ -1,5 +1,6 @@
 """Check every member, and print the plan of an upgrade."""
 
+import time
 from concurrent.futures import ThreadPoolExecutor
 from http import HTTPStatus
 
@@ -8,7 +9,7 @@ from pydantic import ValidationError
 
 from regnal.actors.shared.standby_clusters import defines_standby_cluster
 from regnal.cli.ctl.rest import CtlMemberClient
-from regnal.cli.ctl.session import CtlSession
+from regnal.cli.ctl.session import ClusterHandle, CtlSession
 from regnal.cli.ctl.settings import dynamic_configuration
 from regnal.cli.ctl.times import log_timestamp
 from regnal.cli.rest_client import MemberUnreachable
@@ -22,6 +23,11 @@ CHECK_TIMEOUT: Seconds = 4 * 3600.0
 """The rehearsal takes as long as a dump and two restores of the schema."""
 
 MAX_PARALLEL_CHECKS = 16
+
+SETTLE_TIMEOUT: Seconds = 5.0
+"""Time for which a standby may be reconnecting."""
+
+POLL_INTERVAL: Seconds = 0.25
 
 OVERHEAD: Seconds = 3.0
 """The time for stopping and starting the primary, and for upgrading the first standby."""
@@ -51,7 +57,6 @@ def make_plan(
     session: CtlSession, view: ClusterView, version: int, held: MemberName | None
 ) -> UpgradePlan:
     """Run all checks. Raise click.ClickException with the problems, if there are any."""
-    reject_unfit_cluster(view)
     leader = view.leader_member
     assert leader is not None
     click.echo(
@@ -77,8 +82,19 @@ def make_plan(
     )
 
 
-def reject_unfit_cluster(view: ClusterView) -> None:
-    """Raise click.ClickException unless the cluster has a primary and healthy standbys."""
+def read_fit_cluster(cluster: ClusterHandle) -> ClusterView:
+    """Return a snapshot in which the cluster has a primary and healthy standbys. Raise
+    click.ClickException if there is none within `SETTLE_TIMEOUT`.
+    """
+    deadline = time.monotonic() + SETTLE_TIMEOUT
+    while problems := _find_cluster_problems(view := cluster.read()):
+        if time.monotonic() > deadline:
+            _reject(problems)
+        time.sleep(POLL_INTERVAL)
+    return view
+
+
+def _find_cluster_problems(view: ClusterView) -> list[str]:
     problems = []
     if defines_standby_cluster(view.config):
         problems.append(
@@ -100,7 +116,7 @@ def reject_unfit_cluster(view: ClusterView) -> None:
             problems.append(
                 f"{member.name} does not stream; repair it or stop its daemon"
             )
-    _reject(problems)
+    return problems
 
 
 def choose_held_back(

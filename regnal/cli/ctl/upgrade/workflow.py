@@ -23,7 +23,7 @@ from regnal.cli.ctl.upgrade.plan import (
     choose_held_back,
     make_plan,
     print_plan,
-    reject_unfit_cluster,
+    read_fit_cluster,
 )
 from regnal.cli.ctl.upgrade.progress import UpgradeProgress, report
 from regnal.cli.ctl.upgrade.record import change_record, start_record
@@ -63,7 +63,7 @@ class UpgradeWorkflow:
                 self._wait_for_tasks(self._wait_for_members(previous))
             return
         check_upgrade_may_run(view)
-        reject_unfit_cluster(view)
+        view = read_fit_cluster(self.cluster)
         held = choose_held_back(view, hold_back) if may_hold else None
         plan = make_plan(self.session, view, version, held)
         print_plan(plan)
@@ -140,8 +140,7 @@ class UpgradeWorkflow:
     def _start(
         self, plan: UpgradePlan, planned: ClusterView, previous: UpgradeRecord | None
     ) -> UpgradeRecord:
-        view = self.cluster.read()
-        reject_unfit_cluster(view)
+        view = read_fit_cluster(self.cluster)
         if _membership(view) != _membership(planned):
             raise click.ClickException(
                 f"The leader or the members have changed since the checks. {UNCHANGED}: rerun "
