@@ -14,7 +14,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import BinaryIO
 
-from regnal.bridges.host.files import path_exists
+from regnal.bridges.host.files import is_directory, path_exists
 from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.pgdata.volumes import entries
 from regnal.bridges.postgres.pgdata.wal import SEGMENT, wal_directory
@@ -77,7 +77,7 @@ def write_bundle(workspace: Workspace, control: ControlData, new_system: str) ->
             old = old_files.get((status.st_dev, status.st_ino))
             if name.startswith("pg_replslot/"):
                 continue  # a standby must not have the primary's slots
-            if path.is_dir():
+            if is_directory(path):
                 directories.append(name)
             elif old is None:
                 stored, checksum = _append(content, path, checksum)
@@ -210,7 +210,7 @@ def _walk(data_dir: Path, names: tuple[str, ...]) -> Iterator[Path]:
         yield path
         if path == data_dir / "pg_tblspc":
             pending += path.glob(f"*/PG_{version}_*")
-        elif path.is_dir():
+        elif is_directory(path):
             pending += path.iterdir()
 
 
