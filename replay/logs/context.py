@@ -47,7 +47,7 @@ class LogOutageContext:
         """Start of the search range. Earlier events belong to another incident."""
         before = self.outage.before
         since = min(self.outage.since, before.until) - CAUSE_WINDOW
-        return max(since, before.since) if before.is_start_logged else since
+        return max(since, before.since if before.is_start_logged else before.not_before)
 
     @property
     def ended(self) -> Timestamp:
@@ -143,6 +143,14 @@ class LogOutageContext:
             until - MAX_CYCLE_GAP, until, "leads", member=self.former
         )
         return cycle is not None
+
+    @property
+    def last_cycle(self) -> Timestamp:
+        """The earliest time at which the former leader's daemon can have ended: about its
+        last HA cycle as the leader, or else the start of the search range.
+        """
+        cycles = self.of_former("leads")
+        return cycles[-1].until - TOLERANCE if cycles else self.started
 
     def was_demoted_before(self, event: TimedLogEvent) -> bool:
         return self.demotion is not None and self.demotion.timestamp < event.timestamp

@@ -43,7 +43,7 @@ REPEATING_KINDS: frozenset[LogKind] = frozenset({
     "promoting", "demoting", "ineligible", "awaits_leader", "crash_notice",
     "cannot_follow", "host_stalled", "shutting_down", "still_starting", "was_demoted",
     "not_promoted", "bootstrapping", "store_rejects", "status_failed", "service_denied",
-    "copying", "error_logged", "in_transition",
+    "copying", "error_logged", "in_transition", "stays_primary",
 })  # fmt: skip
 """Message kinds that repeat. Identical repetitions are merged into one occurrence with
 a duration.
@@ -166,6 +166,8 @@ class Log:
                 last.at = new.at
                 last.has_fraction |= new.has_fraction
             return last
+        if last is not None and _is_timeline_switch(last, new):
+            self.occurrences.pop()
         if new.kind in REPEATING_KINDS:
             key = (
                 new.kind,
@@ -191,6 +193,17 @@ class Log:
         """
         key = (occurrence.kind, "", *occurrence.facts.values())
         return self._latest.get(key) is occurrence
+
+
+def _is_timeline_switch(ended: Occurrence, following: Occurrence) -> bool:
+    """Return True if a stream ended only because the standby reached the end of a
+    timeline. PostgreSQL logs the same line as for a shutdown of the primary.
+    """
+    return (
+        ended.kind == "stream_ended"
+        and following.kind in ("fetches_history", "new_timeline")
+        and following.at - ended.at <= 1
+    )
 
 
 class LogFileReader:

@@ -186,7 +186,7 @@ def estimate_from_other_logs(pair: IntervalPair) -> WritesEnd | None:
     """
     if pair.before.has_own_log:
         return None
-    earliest = pair.before.until - LONGEST_TTL
+    earliest = max(pair.before.until - LONGEST_TTL, pair.before.not_before)
     commit = pair.last_commit
     if commit is not None and commit > earliest:
         return WritesEnd(commit, LAST_COMMIT_TEXT, "at_most")

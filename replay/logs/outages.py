@@ -147,11 +147,26 @@ def find_log_outages(
         if after is not None and before is not None and _is_within(after, before):
             continue
         yield from _find_between(log_timeline, before, after, settled_at)
+        if after is not None and before is not None and not after.is_implied:
+            after = replace(after, not_before=_find_change(log_timeline, before, after))
         if after is not None and (
             after.is_start_logged or (before and before.member != after.member)
         ):
             settled_at = after.since + MAX_REPORT_DELAY
         before = after
+
+
+def _find_change(
+    log_timeline: LogTimeline, before: LogWriteInterval, after: LogWriteInterval
+) -> Timestamp:
+    """Return the last line which shows that the term of `after` had not begun."""
+    free = (
+        event.until
+        for event in log_timeline.between(before.until, after.since)
+        if event.shows_free_key or event.kind == "raced_in_vain"
+    )
+    earlier = -inf if before.member == after.member else before.until
+    return min(max([earlier, *free]), after.since)
 
 
 def _is_within(one: LogWriteInterval, other: LogWriteInterval) -> bool:

@@ -170,6 +170,7 @@ PATTERNS = (
     _daemon("turns", "Lock owner: ", rf": (?P<leader>[^\s;]*); +{_OWN_NAME}"),
     _daemon("paused", "PAUSE: "),
     _daemon("failsafe", "continue to run as a leader because failsafe mode"),
+    _daemon("stays_primary", "continue to run as ", r"as (?:master|primary) "),
     _daemon("reacquires", "acquired session lock as a leader"),
     _daemon("bootstraps", "initialized a new cluster"),
     _daemon("bootstraps", "trying to bootstrap a new"),
@@ -241,7 +242,7 @@ PATTERNS = (
         "asked",
         "received ",
         r"(?P<what>switchover|failover) request with leader=(?P<leader>\S+)"
-        r" candidate=(?P<candidate>\S+)",
+        r" candidate=(?P<candidate>\S+)(?: scheduled_at=(?P<scheduled_at>\d\S*))?",
     ),
     _daemon("scheduled", "Manual scheduled failover at"),
     _daemon("scheduled", "Scheduled switchover at"),

@@ -149,6 +149,8 @@ def find_change_request(context: LogOutageContext) -> Symptom | None:
         return None
     named = context.of_others("as_asked", "meant_for")
     won = next((e for e in named if e.facts.get("candidate") != context.former), None)
+    if asked is not None and "scheduled_at" in asked.facts and won is None:
+        return None  # Nothing shows that its time had come.
     signs, leaderless = distinct(asked, won), outage.leaderless
     if not signs or (
         leaderless and leaderless.since < signs[0].timestamp - MAX_CYCLE_GAP
@@ -168,7 +170,12 @@ def find_restart_request(context: LogOutageContext) -> Symptom | None:
 
 
 def find_oom_kill(context: LogOutageContext) -> Symptom | None:
-    kills = context.of_former("oom_kill")
+    # A daemon that completed a later HA cycle was not the victim, or has been restarted.
+    kills = tuple(
+        kill
+        for kill in context.of_former("oom_kill")
+        if kill.facts["process"] != "patroni" or kill.timestamp >= context.last_cycle
+    )
     if not kills:
         return None
     died = context.first_of_former("child_died")
@@ -220,7 +227,7 @@ def find_crash(context: LogOutageContext) -> Symptom | None:
 def find_service_end(context: LogOutageContext) -> Symptom | None:
     """Find what systemd or the kernel logged about the end of the daemon."""
     cycles = context.of_former("leads")
-    since = cycles[-1].until - TOLERANCE if cycles else context.started
+    since = context.last_cycle
     events = context.of_former(
         "service_stopping", "service_killed", "service_failed", "watchdog_fired"
     )

@@ -8,13 +8,13 @@ leader's logs do not cover, the other members' logs are used.
 
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from math import inf
 from typing import Literal
 
 from regnal.messages.base import MemberName, Seconds
 from regnal.replay.evidence.evidence import Timestamp
-from regnal.replay.logs.gaps import MAX_CYCLE_GAP
+from regnal.replay.logs.gaps import LONG_SILENCE, MAX_CYCLE_GAP
 from regnal.replay.logs.kinds import (
     CRASH_KINDS,
     DEMOTION_KINDS,
@@ -72,6 +72,9 @@ class LogWriteInterval:
     is_end_exact: bool = True
     """False if the line at `until` is only a consequence of an earlier crash."""
 
+    not_before: Timestamp = -inf
+    """The last line that shows an earlier term or a free leader key before `since`."""
+
     is_standby_cluster: bool = False
     """True if the member was the leader of a standby cluster at `until`."""
 
@@ -88,7 +91,7 @@ class LogWriteInterval:
         )
 
 
-WRITABLE_KINDS: Kinds = ("leads", "ready", "failsafe", "reacquires")
+WRITABLE_KINDS: Kinds = ("leads", "ready", "failsafe", "reacquires", "stays_primary")
 
 BECOMING_PRIMARY: Kinds = (
     "promoted_by",
@@ -158,12 +161,30 @@ def find_log_write_intervals(log_timeline: LogTimeline) -> tuple[LogWriteInterva
     return tuple(_place_implied(sorted(found, key=lambda one: one.since)))
 
 
+def _repeat_cycles_after_crashes(events: list[TimedLogEvent]) -> list[TimedLogEvent]:
+    """Add the last line of each run of HA cycles during which a child process crashed.
+
+    The run is one event that precedes the crash, but its last line shows the recovery.
+    """
+    crashes = [one.timestamp for one in events if one.kind in CRASH_KINDS]
+    repeated = [
+        replace(one, timestamp=one.until)
+        for one in events
+        if one.kind == "leads"
+        and bisect_right(crashes, one.timestamp)
+        < bisect_right(crashes, one.until - SAME_CYCLE)
+    ]
+    return sorted([*events, *repeated], key=lambda one: one.timestamp)
+
+
 class _IntervalTracker:
     """State machine that follows one member's PostgreSQL through its log events."""
 
     def __init__(self, log_timeline: LogTimeline, member: MemberName) -> None:
         self._member = member
-        self._events = [one for one in log_timeline.events if one.member == member]
+        self._events = _repeat_cycles_after_crashes(
+            [one for one in log_timeline.events if one.member == member]
+        )
         self._server = [one for one in self._events if one.kind in SERVER_STATE_KINDS]
         self._found: list[LogWriteInterval] = []
         self._current: LogWriteInterval | None = None
@@ -226,9 +247,15 @@ class _IntervalTracker:
         if (
             event.kind in ("promotes", "recovered")
             and not is_slow
+            and not self._is_rejected(at)
             and not self._is_down(at)
         ):
             self._start(event)
+
+    def _is_rejected(self, at: Timestamp) -> bool:
+        """Return True if the pre_promote script rejected the promotion that began then."""
+        outcomes = self._ahead(at, "promotion_refused", *WRITABLE_KINDS)
+        return bool(outcomes) and outcomes[0].kind == "promotion_refused"
 
     def _find_end(self, event: TimedLogEvent) -> IntervalEnd | None:
         """Return how the event ends a writable interval, or None if it does not."""
@@ -243,6 +270,8 @@ class _IntervalTracker:
             case "hands_over" if self._ahead(at, "demotes"):
                 return None
             case "key_lost" if self._ahead(at, "demotes", "leads"):
+                return None
+            case "key_lost" if self._is_paused(at):
                 return None
             case "key_lost" if self._current is None and self._is_not_promoted(at):
                 return None
@@ -266,6 +295,16 @@ class _IntervalTracker:
                 return None
             case kind:
                 return "silent" if kind in NOT_WRITABLE_KINDS else None
+
+    def _is_paused(self, at: Timestamp) -> bool:
+        """Return True if an HA cycle at about that time was paused. The daemon then does
+        not demote PostgreSQL.
+        """
+        return any(
+            one.kind == "paused"
+            and one.timestamp - SAME_CYCLE <= at <= one.until + LONG_SILENCE
+            for one in self._events
+        )
 
     def _is_not_promoted(self, at: Timestamp) -> bool:
         """Return True if the HA cycle at that time shows that the member is a standby."""
@@ -355,6 +394,8 @@ class _IntervalTracker:
         """Return the role that the member had before the first line that shows it
         stopped. Return None if it was a standby, or if the line shows no interruption.
         """
+        if event.kind == "was_interrupted" and self._is_first_start(event.timestamp):
+            return None
         if event.kind in ONLY_AS_LEADER or event.kind == "was_interrupted":
             # A new clone has the control file of the primary.
             is_clone = self._is_standby and event.kind not in DEMOTION_KINDS
@@ -380,6 +421,14 @@ class _IntervalTracker:
                 was_primary = one.kind in ("was_down", "was_interrupted", "ready")
                 return "primary" if was_primary else None
         return "unknown"
+
+    def _is_first_start(self, at: Timestamp) -> bool:
+        """Return True if the server starts from a base backup. Like a crashed primary, it
+        "was interrupted", but it does not add that it was not properly shut down.
+        """
+        start = ["was_interrupted", "standby", "ready_to_read"]
+        lines = self._ahead(at, "was_interrupted", "standby", "ready_to_read")
+        return [one.kind for one in lines[: len(start)]] == start
 
 
 def _from_other_logs(log_timeline: LogTimeline) -> Iterator[LogWriteInterval]:
