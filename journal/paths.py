@@ -73,14 +73,29 @@ def list_segments(directory: Path) -> tuple[Segment, ...]:
     """Return all segments in order. Raises OSError.
 
     If a crash left a segment both uncompressed and compressed, the uncompressed file is
-    used.
+    used, unless it has less content. It then remains from an earlier copy of the journal.
     """
     found: dict[RecordNumber, Segment] = {}
     for path in sorted(directory.iterdir()):
         segment = parse_segment_path(path)
-        if segment is not None:  # .jsonl sorts before .jsonl.gz.
-            found.setdefault(segment.first, segment)
+        if segment is None:
+            continue
+        plain = found.get(segment.first)  # .jsonl sorts before .jsonl.gz.
+        if plain is None or _is_superseded(plain.path, path):
+            found[segment.first] = segment
     return tuple(sorted(found.values()))
+
+
+def _is_superseded(plain: Path, compressed: Path) -> bool:
+    """Compare the sizes. A gzip file ends with the size of its content."""
+    if not compressed.is_file():  # Opening a pipe would block.
+        return False
+    try:
+        with compressed.open("rb") as file:
+            file.seek(-4, os.SEEK_END)
+            return plain.stat().st_size < int.from_bytes(file.read(4), "little")
+    except OSError:  # The reader reports it, or finds the compressed file itself.
+        return False
 
 
 def find_journals(directory: Path) -> Iterator[Path]:

@@ -136,3 +136,12 @@ def test_a_hole_that_retention_made_around_a_pin_is_no_damage(tmp_path: Path) ->
     assert verdict.first == 1
     assert verdict.expired
     assert verdict.is_intact, verdict.damages
+
+
+def test_outdated_copy_of_a_compressed_segment_is_ignored(journal: Path) -> None:
+    plain = list_segments(journal)[0].path
+    beginning = plain.read_bytes()[:1000]
+    compressed = compress(plain)
+    plain.write_bytes(beginning)
+    assert list_segments(journal)[0].path == compressed
+    assert verify(journal).is_intact
