@@ -297,6 +297,8 @@ def it_was_stopped(stop: symptoms.CleanShutdown) -> CauseFinding:
         causes = (MANUAL_STOP, "restart_requested", "leader_shut_down")
     elif stop.came_back_as == "primary":
         causes = ("restart_requested", MANUAL_STOP)
+    elif stop.came_back_as == "standby" and stop.was_key_released:
+        causes = ("switchover", "leader_shut_down", CUT_OFF)
     elif stop.came_back_as == "standby":
         causes = (CUT_OFF, "switchover", "leader_shut_down")
     elif stop.daemon == "running":

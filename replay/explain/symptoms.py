@@ -170,6 +170,9 @@ class CleanShutdown(Symptom):
     came_back_as: Literal["primary", "standby"] | None = None
     """The role in which PostgreSQL was started next, or None if it stayed down."""
 
+    was_key_released: bool = False
+    """True if another member took over too soon for the leader key to have expired."""
+
 
 @dataclass(frozen=True, kw_only=True)
 class PublishedReason(Symptom):

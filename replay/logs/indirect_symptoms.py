@@ -60,6 +60,8 @@ def find_shutdown(context: LogOutageContext) -> Symptom | None:
         daemon="unaware" if alive is not None and alive.timestamp < soon else None,
         is_immediate=stopped.facts.get("mode") == "immediate",
         came_back_as=role,
+        was_key_released=outage.has_leader_changed
+        and 0 < outage.seconds < SHORT_OUTAGE,
         shown_by=(stopped,),
         missing=context.missing_log("Patroni's"),
     )

@@ -117,3 +117,22 @@ def test_switchover_that_is_not_due_is_not_the_cause(tmp_path: Path) -> None:
     """
     (found,) = reports(tmp_path, ash=log(script))
     assert found.verdict.cause == "postgres_stopped_by_hand"
+
+
+@pytest.mark.parametrize(
+    ("promoted", "cause"), [(12, "switchover"), (30, "leader_cut_off_from_dcs")]
+)
+def test_prompt_successor_suggests_a_switchover(
+    promoted: int, cause: str, tmp_path: Path
+) -> None:
+    former = """
+        0 LOG:  database system is ready to accept connections
+        10 LOG:  received fast shutdown request
+        14 LOG:  entering standby mode
+    """
+    successor = f"""
+        {promoted} LOG:  received promote request
+        {promoted}.1 LOG:  database system is ready to accept connections
+    """
+    (found,) = reports(tmp_path, ash=log(former), fir=log(successor))
+    assert (found.verdict.cause, found.verdict.certainty) == (cause, "probable")
