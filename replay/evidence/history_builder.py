@@ -178,6 +178,9 @@ class HistoryBuilder:
         self._sealed: int | None = None
         """Record number of the last seal, or None if none was read."""
 
+        self._last_missing: int | None = None
+        """Number of the last record that is known to be missing, or None."""
+
         self._needs_snapshot = False
         """True from a segment whose predecessor was not read until its snapshot."""
 
@@ -199,6 +202,8 @@ class HistoryBuilder:
         return rule.decode() not in UNEVENTFUL
 
     def record_damage(self, damage: Damage) -> None:
+        if damage.what == "missing":
+            self._last_missing = damage.last
         if damage.is_serious:
             self.history.problems.append(str(damage))
 
@@ -270,7 +275,8 @@ class HistoryBuilder:
             return  # another segment of the same run
         when = BootTime(boot, entry.at)
         if run is not None and run.end == "open":
-            run.end = "vanished"
+            is_missing = self._last_missing == entry.number - 1
+            run.end = "missing" if is_missing else "vanished"
             history.record_change("daemon", run.last, "absent", run.last_record)
         self._boot = boot
         versions = fields.get("versions")

@@ -93,11 +93,12 @@ class WalSample(NamedTuple):
     lsn: LSN
 
 
-RunEnd = Literal["stopped", "vanished", "open"]
+RunEnd = Literal["stopped", "vanished", "missing", "open"]
 """How a daemon run ended.
 
 - `stopped`: the journal was closed cleanly.
 - `vanished`: the next run found the journal unclosed.
+- `missing`: the last records before the next run are missing.
 - `open`: the journal ends without showing whether the daemon exited.
 """
 

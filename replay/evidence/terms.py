@@ -14,7 +14,7 @@ from regnal.messages.frozen import frozen
 from regnal.messages.postgres import PostgresPromoted
 from regnal.messages.terms import is_new_term
 from regnal.replay.evidence.clock_alignment import ClockAlignment
-from regnal.replay.evidence.evidence import Evidence, Timestamp
+from regnal.replay.evidence.evidence import CATCH_UP_TIME, Evidence, Timestamp
 from regnal.replay.evidence.member_history import MemberHistory, ObservedLeaderKey
 
 
@@ -73,7 +73,7 @@ def _find_terms_by_revision(
     """
     started: dict[tuple[str, str], Timestamp] = {}
     ended: dict[tuple[str, str], Timestamp] = {}
-    gone: set[tuple[str, str]] = set()
+    gone: dict[tuple[str, str], Timestamp] = {}
     for history in histories:
         for key in history.leader_keys:
             if key.holder is not None:
@@ -88,14 +88,16 @@ def _find_terms_by_revision(
                     timestamp, ended.get(_key_identity(key), timestamp)
                 )
                 if following.holder is None:
-                    gone.add(_key_identity(key))
+                    name = _key_identity(key)
+                    gone[name] = min(timestamp, gone.get(name, timestamp))
     return [
         LeadershipTerm(
             holder=MemberName(name[0]),
             revisions=(name[1],),
             started=timestamp,
             ended=ended.get(name),
-            was_gone=name in gone,
+            # A member that was down may have missed the terms in between.
+            was_gone=name in gone and gone[name] - ended[name] < CATCH_UP_TIME,
         )
         for name, timestamp in started.items()
     ]

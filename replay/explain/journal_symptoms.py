@@ -378,7 +378,7 @@ def _was_daemon_gone(context: OutageContext) -> bool:
     already gone.
     """
     run = context.run
-    if run is None:
+    if run is None or run.run.end == "missing":
         return False
     if run.run.end == "stopped":
         return context.vanished

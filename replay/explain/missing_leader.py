@@ -133,6 +133,8 @@ def detect_dcs_outage(context: OutageContext) -> Symptom | None:
     """
     evidence, until = context.evidence, context.end
     since = context.writes_ended - (context.settings.get("ttl") or DEFAULT_TTL)
+    if context.outage.term is not None:
+        since = max(since, context.outage.term.started)  # The DCS responded then.
     if context.outage.term is not None and context.outage.term.ended is not None:
         until = min(until, context.outage.term.ended)
     witnesses = [m for m in context.others if evidence.covers(m, context.writes_ended)]

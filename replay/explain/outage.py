@@ -112,17 +112,25 @@ def measure_outage(context: OutageContext) -> Outage:
     return Outage(
         since=since,
         until=until,
-        seconds=max(MIN_DURATION, _find_known_end(context) - since),
+        seconds=max(MIN_DURATION, _find_known_end(context, certainty) - since),
         certainty=certainty,
         how=f"from: {start}; to: {end}",
         is_approximate=is_announced or (crash is not None and certainty == "measured"),
     )
 
 
-def _find_known_end(context: OutageContext) -> Timestamp:
+def _find_known_end(context: OutageContext, certainty: str) -> Timestamp:
     """Return the end of the outage, or the last time at which it is known to have lasted."""
     if context.outage.unseen_successors:
         return max(context.writes_ended, find_end_of_watch(context.evidence))
+    if certainty == "at_least" and _is_restart_seen_in_dcs(context):
+        down = (
+            status.timestamp
+            for status in context.evidence.published.get(context.member, ())
+            if status.timestamp < context.end
+            and (status.role, status.state) != ("primary", "running")
+        )
+        return max(down, default=context.writes_ended)
     return context.end
 
 
@@ -156,9 +164,12 @@ def is_resumption_unrecorded(context: OutageContext) -> bool:
     and another source may have shown it late.
 
     That is the case if the journal had ended, if the member that saw the promotion had just
-    stalled, or if PostgreSQL was already a primary when its daemon first looked.
+    stalled, if only its member key shows a restart, or if PostgreSQL was already a primary
+    when its daemon first looked.
     """
     run = context.evidence.run_at(context.outage.successor or "", context.end)
+    if _is_restart_seen_in_dcs(context):
+        return True
     if run is None:
         since, until = context.end - RELATED_WINDOW, context.end + RELATED_WINDOW
         return context.evidence.first(since, until, StallNoticed) is not None
@@ -170,6 +181,19 @@ def is_resumption_unrecorded(context: OutageContext) -> bool:
             return state == "unknown"
         state = span.state
     return False
+
+
+def _is_restart_seen_in_dcs(context: OutageContext) -> bool:
+    """Return True if the outage ends when other members saw the same leader publish that
+    PostgreSQL runs again, which can be several HA cycles after it did.
+    """
+    term = context.outage.term
+    return (
+        context.outage.successor == context.member
+        and context.evidence.run_at(context.member, context.end) is None
+        and term is not None
+        and (term.ended is None or term.ended > context.end)
+    )
 
 
 def _may_have_stopped_before_streams(context: OutageContext) -> bool:
@@ -188,11 +212,12 @@ def _may_have_stopped_before_streams(context: OutageContext) -> bool:
         and estimate_last_alive(context.evidence, term) is None
     ):
         return True
+    since = max(until - DEFAULT_TTL, context.outage.before.since)
     noticed_by = min(until + DEFAULT_TTL, context.end)
     return any(
         any(
             context.evidence.overlapping(
-                member, "store", "unreachable", until - DEFAULT_TTL, noticed_by
+                member, "store", "unreachable", since, noticed_by
             )
         )
         for member in context.others

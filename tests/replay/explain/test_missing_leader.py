@@ -234,3 +234,31 @@ def test_lost_host_is_inferred_even_if_the_dcs_keeps_its_member_key() -> None:
         extract_symptoms(OutageContext(scenario.evidence(), scenario.gap()))
     )
     assert (finding.code, finding.certainty) == ("host_lost", "probable")
+
+
+def restarted_leader() -> Scenario:
+    """Return a leader that takes over at 40, and is seen to restart from 50 to 58."""
+    scenario = Scenario("pg1", "pg2", "pg3").leads("pg2", 40.0, key_gone=39.0)
+    scenario.publishes("pg2", 41.0, 45.0).streams_end(50.0, "pg3")
+    return scenario.publishes("pg2", 51.0, state="starting").publishes("pg2", 58.0)
+
+
+@pytest.mark.parametrize(
+    ("dcs_lost", "expected"),
+    [
+        (30.0, ("at_most", 8.0, "postgres_crashed")),
+        (44.0, ("at_least", 1.0, "dcs_down")),
+    ],
+)
+def test_published_restart_gives_only_a_bound(
+    dcs_lost: float, expected: tuple[str, float, str]
+) -> None:
+    """The key shows the end of a restart late. A DCS outage before the term is unrelated."""
+    scenario = restarted_leader().lane("pg3", "store", dcs_lost, "unreachable")
+    scenario.lane("pg3", "store", dcs_lost + 5, "reachable").without("pg1", "pg2")
+    outage = scenario.incidents()[-1].outage
+    assert outage is not None
+    context = OutageContext(scenario.evidence(), outage)
+    _, finding = find_root_cause(extract_symptoms(context))
+    found = measure_outage(context)
+    assert (found.certainty, round(found.seconds, 1), finding.code) == expected

@@ -124,3 +124,18 @@ def test_pause_that_began_before_the_first_segment_is_found(tmp_path: Path) -> N
     assert summarize(part) == summarize(whole)
     texts = [minor.text for one in part.incidents for minor in one.minor_incidents]
     assert any("paused for at least" in text for text in texts)
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("target", ["@primary", "@standby"])
+def test_missing_end_of_a_run_is_no_crash(target: str, tmp_path: Path) -> None:
+    journals = record(tmp_path, f"50 stop_daemon {target} 20")
+    whole = Investigation(journals)
+    (member,) = (name for name in NAMES if len(whole.evidence.runs[name]) > 1)
+    restarted = whole.evidence.runs[member][1].run.first_record
+    *_, last = (one for one in list_segments(journals[member]) if one.first < restarted)
+    last.path.unlink()
+    part = Investigation(journals)
+    verdicts = [part.build_report(one).verdict for one in part.incidents]
+    certain = {one.root for one in verdicts if one.certainty == "shown"}
+    assert not certain & {"host_lost", "daemon_killed"}
