@@ -84,9 +84,9 @@ def request_upgrade(site, leader, held):
 
 
 def wait_for_step(site, leader, step):
-    deadline = time.monotonic() + 2 * TIMEOUT
+    deadline = time.monotonic() + TIMEOUT
     while not STEPS[step](site, leader):
-        assert time.monotonic() < deadline
+        assert time.monotonic() < deadline, site.record()
         time.sleep(0.001)  # some steps last only milliseconds
 
 
