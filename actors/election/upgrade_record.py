@@ -53,9 +53,10 @@ def abandon_the_upgrade(state: Election, now: Instant) -> RuleResult[Election] |
     reason = _reason_to_abandon(state, record, now)
     if reason is None:
         return None
-    written = _write_record(
-        state, record.changed(step="failed", error=str(reason)), now
-    )
+    # The write may take effect at any time, so the upgrade must not begin afterward.
+    attempted = replace(state, upgrade=replace(state.upgrade, attempt=record.began))
+    failed = record.changed(step="failed", error=str(reason))
+    written = _write_record(attempted, failed, now)
     return written and replace(written, facts={"reason": reason})
 
 

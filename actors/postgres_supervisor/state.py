@@ -3,6 +3,7 @@
 from typing import Literal
 
 from regnal.actors.facts import Facts
+from regnal.actors.shared.upgrade import parse_upgrade
 from regnal.actors.shared.upstreams import (
     is_copy_unfit_for_sync,
     leader_to_compare_with,
@@ -19,6 +20,7 @@ from regnal.messages.operations import (
     Phase,
     ReinitializeMember,
     StartAsPrimary,
+    UpgradePrimary,
 )
 from regnal.messages.postgres import ControlData, Upstream
 from regnal.messages.reasons import Reason
@@ -322,6 +324,14 @@ def is_checking_clone(supervisor: Supervisor) -> bool:
 
 def is_preparing_upgrade(supervisor: Supervisor) -> bool:
     return supervisor.outstanding == "prepare_upgrade"
+
+
+def upgrade_is_abandoned(supervisor: Supervisor) -> bool:
+    """Return True if the primary need not stop, because its upgrade was canceled."""
+    if not isinstance(supervisor.intent, UpgradePrimary) or supervisor.cluster is None:
+        return False
+    record = parse_upgrade(supervisor.cluster.config)
+    return record is not None and record.step == "failed"
 
 
 def rebuilds_vanished_data(supervisor: Supervisor) -> bool:

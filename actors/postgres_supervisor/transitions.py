@@ -316,6 +316,11 @@ def install_upgrade(supervisor: Supervisor) -> Command:
 
 _RUNNING: tuple[Phase, ...] = ("primary", "standby")
 
+_STEPS_BEFORE_UPGRADE_STOP: tuple[tuple[Phase, type[Message]], ...] = (
+    ("primary", UpgradePrepared),
+    ("checkpointing", CheckpointDone),
+)
+
 TRANSITIONS: tuple[Transition, ...] = (
     # Bootstrap of a new cluster.
     Transition(
@@ -389,6 +394,18 @@ TRANSITIONS: tuple[Transition, ...] = (
     Transition(("promoting",), OperationFailed, "standby", failed=True),
     Transition(
         ("stopped",), BecomePrimary, "stopped", when=when.has_failed, failed=True
+    ),
+    # An upgrade that is canceled in time does not stop the primary.
+    *(
+        Transition(
+            (phase,),
+            outcome,
+            "primary",
+            when=when.upgrade_is_abandoned,
+            failed=True,
+            reason=because("UPGRADE_ABANDONED"),
+        )
+        for phase, outcome in _STEPS_BEFORE_UPGRADE_STOP
     ),
     # Demotion and shutdown.
     Transition(

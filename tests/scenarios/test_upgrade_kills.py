@@ -19,12 +19,19 @@ from tests.servers.postgres import needs_versions
 
 pytestmark = [pytest.mark.server, pytest.mark.slow, needs_etcd, needs_versions(15, 18)]
 
+
+def pg_upgrade_runs_server(leader, data):
+    has_begun = (Workspace(leader.data).stage / "old-configuration").exists()
+    return has_begun and (data / "postmaster.pid").exists()
+
+
 STEPS = {
     "preparing": lambda site, leader: Workspace(leader.data).new.exists(),
     "stopped": lambda site, leader: postmaster_pid(leader) == 0,
-    "restoring": lambda site, leader: (
-        Workspace(leader.data).new / "postmaster.pid"
-    ).exists(),
+    "dumping": lambda site, leader: pg_upgrade_runs_server(leader, leader.data),
+    "restoring": lambda site, leader: pg_upgrade_runs_server(
+        leader, Workspace(leader.data).new
+    ),
     "linked": lambda site, leader: (leader.data / "global/pg_control.old").exists(),
     "staged": lambda site, leader: (
         Workspace(leader.data).complete_marker.exists() or data_version(leader) == 18
@@ -41,7 +48,7 @@ STEPS = {
 }
 
 
-BEFORE_THE_COMMIT = ("preparing", "stopped", "restoring", "linked")
+BEFORE_THE_COMMIT = ("preparing", "stopped", "dumping", "restoring", "linked")
 
 
 @pytest.fixture(scope="module")

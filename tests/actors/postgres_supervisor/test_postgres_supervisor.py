@@ -57,6 +57,7 @@ from regnal.messages.settings import (
 )
 from regnal.messages.timers import SetTimer
 from tests.actors.builders import cluster_observed, configured, start_actor
+from tests.actors.election.test_upgrade import FAILED, config_of
 from tests.actors.operator_model import FakeServer, Outcome, control
 
 REASON = because("SHUTDOWN")
@@ -667,11 +668,28 @@ def test_data_that_probably_diverged_stay_down_with_a_reason(
     assert reported_delays(server) == [code]
 
 
+def canceled_upgrade(completed: int) -> FakeServer:
+    """Return a primary whose upgrade is canceled after `completed` commands."""
+    server = Scenario(PRIMARY, UPGRADE, "prepare_upgrade " * completed, "").play()
+    server.receive(cluster_observed("pg1", leader="pg1", config=config_of(FAILED)))
+    server.complete("well")
+    return server
+
+
+@pytest.mark.parametrize("completed", [0, 1])
+def test_upgrade_that_is_canceled_in_time_does_not_stop_the_primary(completed):
+    """UPG-03."""
+    server = canceled_upgrade(completed)
+    assert not server.queue
+    assert server.transitions[-1].endswith("[upgrade_is_abandoned]")
+
+
 def test_scenarios_cover_every_transition() -> None:
     taken = {
         text for scenario in SCENARIOS.values() for text in scenario.play().transitions
     }
     taken.update(waiting_for_upstream(STOPPED_STANDBY)[0].transitions)
+    taken.update(*(canceled_upgrade(count).transitions for count in (0, 1)))
     rows = {row.describe(phase) for row in TRANSITIONS for phase in row.phases}
     assert rows - taken == set()
 
