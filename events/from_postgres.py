@@ -22,6 +22,7 @@ from regnal.events.safety import (
 from regnal.events.translator_state import TranslatorState
 from regnal.messages import fencing, postgres
 from regnal.messages.base import Message
+from regnal.messages.reasons import Reason
 from regnal.messages.synchronous import StandbyNamesFound
 
 POSTGRES_MESSAGES: tuple[type[Message], ...] = (
@@ -91,6 +92,8 @@ def _server_event(message: Message) -> Event | None:
             return PostgresRewound()
         case postgres.PostgresCloned(method=method):
             return PostgresRebuilt(method=method)
+        case postgres.OperationFailed(reason=Reason(code="UPGRADE_NEEDS_CLONE")):
+            return None  # this is expected, and `postgres.rebuilt` follows
         case postgres.OperationFailed(command=command, reason=reason):
             return PostgresOperationFailed(
                 operation=command, code=reason.code, reason=str(reason)

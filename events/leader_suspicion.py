@@ -9,10 +9,11 @@ A restored stream does not show that the leader has recovered, because a leader 
 loses the DCS restarts PostgreSQL as a standby. The DCS must also show that it still leads.
 
 A stream also ends when the standby itself is stopped, and a new clone may need several
-attempts to connect. Neither is a symptom of the leader.
+attempts to connect. Neither is a symptom of the leader, and nor is its stop for an upgrade.
 """
 
 from regnal.actors.shared.last_dcs_state import ACTIVE_LEADER_ROLES
+from regnal.actors.shared.upgrade import parse_upgrade, stops_the_leader
 from regnal.events.cloudevents import EventDraft, Reporter
 from regnal.events.leadership import LeaderRecovered, LeaderSuspected
 from regnal.events.tracing import term_trace
@@ -44,7 +45,7 @@ DCS_DELAY: Seconds = 3.0
 
 _DOWN_PHASES: tuple[Phase, ...] = (
     *("stopping", "restarting", "stopped", "absent"),
-    *("recovering", "rewinding", "removing", "cloning"),
+    *("recovering", "rewinding", "removing", "cloning", "upgrading"),
 )
 """The phases in which the local server is not running, or is being stopped."""
 
@@ -187,12 +188,18 @@ def _add(
         if term.stopping_at is None:
             term = term.model_copy(update={"stopping_at": since})
         return _with(memory, term, None), []
+    is_upgrading = stops_the_leader(parse_upgrade(cluster.config))
+    if is_upgrading and symptom in _STREAM_SYMPTOMS:
+        if memory.stream == "established":
+            memory = memory.model_copy(update={"stream": "awaited"})
+        return memory, []
     suspicion = Suspicion(
         since=since,
         first_symptom=symptom,
         symptoms=(symptom,),
         # After an unconfirmed recovery, either symptom can be the start of the outage.
-        is_outlived=known is not None,
+        # During an upgrade, the outage can be older than any symptom.
+        is_outlived=known is not None or is_upgrading,
     )
     event = LeaderSuspected(leader=term.leader, revision=term.revision, symptom=symptom)
     draft = EventDraft(event, None, term_trace(term.revision))

@@ -72,6 +72,7 @@ def record_opened_incident(
         former=opened.member,
         began_at=opened.began_at if ended_at is None else ended_at,
         position=former.position if former is not None else 0,
+        system=former.system if former is not None else None,
         suspicion=suspicion,
         stopping_at=stopping_at,
         backdated_by=backdated_by,
@@ -175,6 +176,9 @@ def _completion_event(
         return None
     if promotion.at < change.began_at:
         return None
+    # After the undo of an upgrade, the new leader does not continue the former one's WAL.
+    cluster = memory.facts.cluster
+    is_continued = cluster is None or change.system in (None, cluster.initialize)
     facts = {
         "incident": change.incident,
         "former": change.former,
@@ -184,12 +188,14 @@ def _completion_event(
         "lsn": promotion.lsn,
         "leaderless_seconds": max(0.0, change.noted_at - change.began_at),
         "promoted_after_seconds": promotion.at - change.began_at,
-        "unreceived_wal_bytes": unreceived_wal(change, promotion),
+        "unreceived_wal_bytes": unreceived_wal(change, promotion)
+        if is_continued
+        else None,
         "commits_held": memory.hold is not None,
         "outage_seconds": change.outage_until(promotion.at),
     }
     if change.change == "planned":
-        return SwitchoverCompleted.model_validate(facts)
+        return SwitchoverCompleted.model_validate(facts) if is_continued else None
     if change.suspicion is not None:
         facts["symptom"] = change.suspicion.first_symptom
     return FailoverCompleted.model_validate({**facts, "change": change.change})

@@ -57,6 +57,14 @@ from regnal.events.safety import (
     WatchdogActivated,
     WatchdogFailed,
 )
+from regnal.events.upgrades import (
+    UpgradeAbandoned,
+    UpgradeCommitted,
+    UpgradeFinished,
+    UpgradeStarted,
+    UpgradeUndone,
+    UpgradeUndoRequested,
+)
 
 EVENT_CLASSES: tuple[type[Event], ...] = (
     LeaderElected,
@@ -73,6 +81,12 @@ EVENT_CLASSES: tuple[type[Event], ...] = (
     SwitchoverCancelled,
     SwitchoverCompleted,
     CommitsReleased,
+    UpgradeStarted,
+    UpgradeCommitted,
+    UpgradeAbandoned,
+    UpgradeUndoRequested,
+    UpgradeUndone,
+    UpgradeFinished,
     MemberJoined,
     MemberLeft,
     MemberStateChanged,

@@ -18,6 +18,11 @@ def term_trace(revision: str) -> TraceName:
     return f"reign-{revision}"
 
 
+def upgrade_trace(began: str) -> TraceName:
+    """Return the name of the trace for the upgrade that was requested at this time."""
+    return f"upgrade-{_digest(began)[:8]}"
+
+
 def trace_id(scope: str, name: TraceName) -> str:
     """Return the trace ID, as 32 hexadecimal digits, for a trace name."""
     return _digest("trace", scope, name)[:32]

@@ -20,6 +20,7 @@ from regnal.events.cloudevents import (
 )
 from regnal.events.from_postgres import POSTGRES_MESSAGES, postgres_events
 from regnal.events.from_requests import REQUEST_MESSAGES, request_events
+from regnal.events.from_upgrades import upgrade_events
 from regnal.events.held_commits import release_events
 from regnal.events.incidents import (
     IncidentAcknowledged,
@@ -153,7 +154,9 @@ def _draft_events(
     match message:
         case ClusterObserved(view=view):
             now = envelope.at
-            return apply_snapshot(check_suspicion(memory, view, now), view, now)
+            memory, steps = upgrade_events(check_suspicion(memory, view, now), view)
+            memory, elected = apply_snapshot(memory, view, now)
+            return memory, [*steps, *elected]
         case dcs_changes.LeaderElected(member=member, previous=previous):
             return elected_events(memory, member, previous)
         case dcs_changes.LeaderLost(previous=former):

@@ -26,8 +26,9 @@ from regnal.messages.cluster import ClusterView
 MAXIMUM_INCIDENTS = 20
 MAXIMUM_REQUESTS = 50
 MAXIMUM_SLOT_ERRORS = 100
-"""Limits on the remembered incidents, requests and slot errors. The oldest are
-discarded first.
+MAXIMUM_UPGRADE_EVENTS = 20
+"""Limits on the remembered incidents, requests, slot errors and upgrade events. The oldest
+are discarded first.
 """
 
 DEFAULT_TTL: Seconds = 30.0
@@ -83,6 +84,9 @@ class ObservedTerm(_StoredModel):
     position: LSN = 0
     """The highest LSN that the leader published, or 0 if unknown."""
 
+    system: str | None = None
+    """The cluster's system identifier in the term's last snapshot, or None if unknown."""
+
     suspicion: Suspicion | None = None
     """The suspicion against the leader, or None if it is not suspected."""
 
@@ -120,6 +124,9 @@ class TrackedLeaderChange(_StoredModel):
 
     change: str = ""
     noted_at: Instant = 0.0
+    system: str | None = None
+    """The `system` of the term that ended."""
+
     told: bool = False
     """True if the completion of the change has been reported."""
 
@@ -171,7 +178,7 @@ class TranslatorState(_StoredModel):
 
     stream: Literal["established", "stopped", "awaited"] = "established"
     """`stopped` from the time at which the daemon stops the local server, and `awaited`
-    from its next start until it streams.
+    from its next start, or from the leader's stop for an upgrade, until it streams.
     """
 
     facts: Facts = Facts(member="")
@@ -201,6 +208,9 @@ class TranslatorState(_StoredModel):
     requests: tuple[TrackedRequest, ...] = ()
     refusals: dict[str, str] = {}
     """The last reported error for each slot that could not be changed."""
+
+    upgrade_events: tuple[str, ...] = ()
+    """IDs of the upgrade events that were reported, or that predate the daemon's start."""
 
     @field_serializer("facts")
     def _serialize_facts(self, facts: Facts) -> dict[str, Any]:
@@ -263,6 +273,7 @@ class TranslatorState(_StoredModel):
                 leader=view.leader.name,
                 revision=str(view.leader.revision),
                 position=max(_position(view), current.position if current else 0),
+                system=view.initialize or None,
                 suspicion=current.suspicion if current else None,
                 stopping_at=_stopping_at(current, self.facts.cluster, view, now),
             )

@@ -9,6 +9,7 @@ from regnal.actors.incidents.ids import local_incident_id, term_incident_id
 from regnal.actors.incidents.state import Incidents, IncidentTrigger, LastLeaderKey
 from regnal.actors.rule_list import RuleResult
 from regnal.actors.shared.pitr import parse_restore
+from regnal.actors.shared.upgrade import parse_upgrade
 from regnal.messages.base import Instant, Message, WallTime
 from regnal.messages.cluster import FailoverRequest
 from regnal.messages.frozen import replace
@@ -155,6 +156,9 @@ def _was_planned(state: Incidents, former: LastLeaderKey) -> bool:
     member = view.member(name) if view is not None else None
     if view is None or member is None or member.state in _FAILED_STATES:
         return False
+    upgrade = parse_upgrade(view.config)
+    if upgrade is not None and upgrade.step == "undoing":
+        return True
     requests = (former.request, view.failover)
     if any(_requests_other_leader(request, name, state) for request in requests):
         return True

@@ -64,6 +64,16 @@ def applies_to(record: UpgradeRecord, cluster: ClusterView) -> bool:
     return cluster.initialize == record.system
 
 
+def stops_the_leader(record: UpgradeRecord | None) -> bool:
+    """Return True while the leader is expected to stop for an upgrade or its undo."""
+    return record is not None and record.step in ("switching", "undoing")
+
+
+def is_for_upgrade(reason: Reason) -> bool:
+    """Return True if an intent with this reason is a step of an upgrade or its undo."""
+    return reason.code.partition("_")[0] == "UPGRADE"
+
+
 def is_held_back(cluster: ClusterView, member: MemberName) -> bool:
     record = parse_upgrade(cluster.config)
     return record is not None and record.step == "upgraded" and record.held == member

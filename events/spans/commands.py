@@ -18,6 +18,7 @@ from regnal.messages import (
     postgres,
     probes,
     slots,
+    upgrade,
 )
 from regnal.messages.base import Message, format_lsn, kind_of
 from regnal.messages.cluster import KeyRefused, KeyUnconfirmed
@@ -28,7 +29,10 @@ Attributes = dict[str, Attribute]
 
 INTENTS: tuple[type[Message], ...] = get_args(operations.Intent)
 
-OPERATIONS: tuple[type[Message], ...] = get_args(postgres.OperatorCommand)
+OPERATIONS: tuple[type[Message], ...] = (
+    *get_args(postgres.OperatorCommand),
+    *get_args(upgrade.UpgradeCommand),
+)
 """PostgreSQL operations. They run one at a time, and each always has an outcome."""
 
 _OTHER_COMMANDS: tuple[type[Message], ...] = (
@@ -73,6 +77,9 @@ COMMANDS: tuple[type[Message], ...] = (*OPERATIONS, *_OTHER_COMMANDS)
 OUTCOMES: tuple[type[Message], ...] = (
     *get_args(postgres.OperatorOutcome),
     *get_args(lease.LeaseOutcome),
+    upgrade.UpgradePrepared,
+    upgrade.UpgradeStaged,
+    upgrade.UpgradeInstalled,
     KeyRefused,
     KeyUnconfirmed,
     postgres.SynchronousStandbysSet,
@@ -158,8 +165,14 @@ def command_attributes(message: Message) -> Attributes:
             | postgres.RewindPostgres(upstream=upstream)
             | postgres.ClonePostgres(source=upstream)
             | postgres.CheckClone(source=upstream)
+            | upgrade.InstallUpgrade(source=upstream)
         ):
             found |= _upstream(upstream)
+        case (
+            upgrade.PrepareUpgrade(new_version=version)
+            | upgrade.StageUpgrade(new_version=version)
+        ):
+            found[semantic_attributes.VERSION] = version
         case postgres.SetSynchronousStandbys(value=value):
             found[semantic_attributes.SYNCHRONOUS] = value
         case (
@@ -195,6 +208,7 @@ def intent_attributes(intent: Message) -> Attributes:
         case (
             operations.CloneMember(source=upstream)
             | operations.ReinitializeMember(source=upstream)
+            | operations.UpgradeMember(source=upstream)
         ):
             found |= _upstream(upstream)
         case _:
@@ -215,8 +229,21 @@ def reason_attributes(reason: Reason) -> Attributes:
     }
 
 
+def failure_result(reason: Reason, attributes: Attributes) -> CommandResult:
+    """Return the result of a failed operation or intent. It is no error that a standby
+    must be cloned to be upgraded.
+    """
+    if reason.code == "UPGRADE_NEEDS_CLONE":
+        outcome: Attributes = {semantic_attributes.OUTCOME: "needs_clone"}
+        return CommandResult(outcome | reason_attributes(reason))
+    error: Attributes = {semantic_attributes.ERROR: reason.code}
+    return CommandResult(error | attributes, reason.code, _reason_text(reason))
+
+
 def result_of(outcome: Message) -> CommandResult:
     """Convert an outcome to the result for its command's span."""
+    if isinstance(outcome, postgres.OperationFailed):
+        return failure_result(outcome.reason, {})
     failed = _failure(outcome)
     if failed is not None:
         code, text = failed
@@ -242,6 +269,11 @@ def result_of(outcome: Message) -> CommandResult:
             found = _divergence(outcome)
         case postgres.PostgresCloned(method=method):
             found = {semantic_attributes.METHOD: method}
+        case upgrade.UpgradeStaged(timeline=timeline, took=took):
+            found = {
+                semantic_attributes.TIMELINE: timeline,
+                semantic_attributes.PG_UPGRADE_TIME: took,
+            }
         case postgres.SynchronousStandbysSet(lsn=lsn):
             found = {semantic_attributes.POSITION: format_lsn(lsn)}
         case postgres.SlotChanged(change=change):
@@ -275,8 +307,6 @@ def _failure(outcome: Message) -> tuple[str, str] | None:
     expected rejection.
     """
     match outcome:
-        case postgres.OperationFailed(reason=reason):
-            return reason.code, _reason_text(reason)
         case postgres.OperationCancelled():
             return "cancelled", "canceled by an operation with higher priority"
         case lease.LeaseUnconfirmed(error=error):

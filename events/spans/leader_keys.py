@@ -1,15 +1,18 @@
 """Update the current trace segment (this member's part of a trace) from changes of the
-leader key and the `failover` key.
+leader key, the `failover` key and the upgrade record.
 """
 
+from regnal.actors.shared.upgrade import parse_upgrade, stops_the_leader
 from regnal.events.spans import pending_spans, semantic_attributes
 from regnal.events.spans.commands import SUCCESS
 from regnal.events.spans.open_trace import SegmentTracker
 from regnal.events.spans.span import Span, UnixNanos
-from regnal.events.spans.state import TermEnd, TraceSegment
+from regnal.events.spans.state import TermEnd, TracedUpgrade, TraceSegment
+from regnal.events.tracing import upgrade_trace
 from regnal.messages.base import Message
 from regnal.messages.cluster import ClusterView, FailoverRequest, LeaderView
 from regnal.messages.envelope import Envelope
+from regnal.messages.upgrade import UpgradeRecord
 
 
 def handle_snapshot(
@@ -21,7 +24,8 @@ def handle_snapshot(
         tracker.add_event(envelope, "dcs answered")
     before, leader = memory.reigns, view.leader
     memory.reigns = before.with_key(leader, envelope.at)
-    spans = _handle_failover_key(tracker, envelope, view.failover)
+    spans = _handle_upgrade_record(tracker, envelope, parse_upgrade(view.config))
+    spans += _handle_failover_key(tracker, envelope, view.failover)
     if memory.is_down or before.is_stale(leader, envelope.at):
         return spans
     if leader is None:
@@ -48,6 +52,43 @@ def _record_leader(segment: TraceSegment, leader: LeaderView) -> None:
         return
     if str(leader.revision) != ending.revision:
         ending.leader = leader.name
+
+
+def _handle_upgrade_record(
+    tracker: SegmentTracker, envelope: Envelope[Message], record: UpgradeRecord | None
+) -> list[Span]:
+    if record is None:
+        return []
+    memory, segment = tracker.memory, tracker.memory.episode
+    trace = upgrade_trace(record.began)
+    upgrade = TracedUpgrade(
+        trace=trace,
+        leader=record.leader,
+        step=record.step,
+        stops_the_leader=stops_the_leader(record),
+    )
+    before, memory.upgrade = memory.upgrade, upgrade
+    if upgrade == before or memory.is_down:
+        return []
+    if upgrade.stops_the_leader:
+        spans = tracker.record_symptom(envelope, "upgrade")
+        # An undo ends the term on request.
+        tracker.segment.has_request |= record.step == "undoing"
+        return spans
+    if segment is not None and segment.upgrade and segment.upgrade.trace == trace:
+        segment.upgrade = upgrade
+        tracker.add_event(
+            envelope,
+            "upgrade record changed",
+            {semantic_attributes.OUTCOME: record.step},
+        )
+        if (
+            record.step == "failed"
+            and segment.ending is None
+            and record.leader == tracker.reporter.member
+        ):
+            segment.error = record.error or ""
+    return []
 
 
 def _handle_failover_key(

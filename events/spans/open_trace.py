@@ -124,6 +124,8 @@ class SegmentTracker:
             )
             self.memory.episode = segment
         pending_spans.reclassify(segment, what)
+        if what == "upgrade":
+            segment.upgrade = self.memory.upgrade
         segment.last = max(segment.last, now)
         segment.attributes |= attributes or {}
         return spans

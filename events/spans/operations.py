@@ -1,5 +1,6 @@
 """Create spans for intents and commands, and end them on their outcomes."""
 
+from regnal.actors.shared.upgrade import is_for_upgrade
 from regnal.events.spans import pending_spans, semantic_attributes
 from regnal.events.spans.commands import (
     COMMANDS,
@@ -12,6 +13,7 @@ from regnal.events.spans.commands import (
     Attributes,
     CommandResult,
     command_attributes,
+    failure_result,
     intent_attributes,
     reason_attributes,
     result_of,
@@ -38,6 +40,8 @@ _ROOT_BY_INTENT: dict[type[Message], RootName] = {
     operations.DemotePostgres: "step down",
     operations.FollowLeader: "follow",
     operations.BecomePrimary: "promotion",
+    operations.UpgradePrimary: "upgrade",
+    operations.UpgradeMember: "upgrade",
 }
 _STANDBY = ("standby", "following", "checking")
 """Supervisor phases in which acquiring the lease leads to a promotion."""
@@ -79,14 +83,8 @@ def _handle_decision(tracker: SegmentTracker, envelope: Envelope[Message]) -> No
         case operations.IntentFulfilled(intent=intent):
             _end_intent(tracker, envelope, intent, SUCCESS)
         case operations.IntentFailed(intent=intent, reason=reason):
-            found = {
-                semantic_attributes.ERROR: reason.code,
-                **reason_attributes(reason),
-            }
-            text = str(found[semantic_attributes.REASON_TEXT])
-            _end_intent(
-                tracker, envelope, intent, CommandResult(found, reason.code, text)
-            )
+            result = failure_result(reason, reason_attributes(reason))
+            _end_intent(tracker, envelope, intent, result)
         case operations.IntentRefused(intent=intent, reason=reason):
             rejected: Attributes = {semantic_attributes.OUTCOME: "refused"}
             _end_intent(
@@ -113,8 +111,13 @@ def _handle_decision(tracker: SegmentTracker, envelope: Envelope[Message]) -> No
 def _start_intent(tracker: SegmentTracker, envelope: Envelope[Message]) -> list[Span]:
     intent = envelope.message
     what = _ROOT_BY_INTENT[type(intent)]
+    reason = getattr(intent, "reason", None)
+    if isinstance(reason, Reason) and is_for_upgrade(reason):
+        what = "upgrade"
     spans = tracker.record_symptom(envelope, what, is_fresh=False)
     segment, now = tracker.segment, tracker.timestamp(envelope)
+    if what == "upgrade":
+        segment.awaits_stream = False  # a standby that is held back stays stopped
     if isinstance(intent, operations.FollowLeader):
         segment.awaits_stream = intent.upstream is not None
     if isinstance(intent, operations.BecomePrimary):

@@ -14,6 +14,7 @@ RootName = Literal[
     "failover",
     "switchover",
     "failover averted",
+    "upgrade undo",
     "bootstrap",
     "reinitialize",
     "rebuild",
@@ -23,6 +24,7 @@ RootName = Literal[
     "dcs outage",
     "stall",
     "actor failure",
+    "upgrade",
     "restart",
     "promotion",
     "start",
@@ -80,6 +82,8 @@ DIVERGENCE: Final = "regnal.divergence"
 LOST_COMMITS: Final = "regnal.lost.commits"
 LOST_WAL: Final = "regnal.lost.wal_bytes"
 METHOD: Final = "regnal.clone.method"
+VERSION: Final = "regnal.upgrade.version"
+PG_UPGRADE_TIME: Final = "regnal.upgrade.pg_upgrade_seconds"
 SLOT: Final = "regnal.slot"
 SYNCHRONOUS: Final = "regnal.synchronous_standby_names"
 KEY: Final = "regnal.dcs.key"

@@ -41,6 +41,8 @@ def trace_of(segment: TraceSegment) -> TraceName:
         return term_trace(segment.ending.revision)
     if segment.incident is not None:
         return segment.incident
+    if segment.upgrade is not None:
+        return segment.upgrade.trace
     prefix = _TRACE_PREFIXES.get(segment.what, segment.what)
     return "-".join((prefix, *segment.opened_by.split("/")))
 
@@ -62,12 +64,17 @@ class SpanBuilder(NamedTuple):
     @property
     def is_root(self) -> bool:
         """Return True if this trace segment provides the trace's root span. The root
-        comes from the new leader if a term ended, and otherwise from the only member
-        involved.
+        comes from the new leader if a term ended, from the member that runs pg_upgrade
+        in an upgrade, and otherwise from the only member involved.
         """
-        ending = self.segment.ending
-        is_first = self.segment.ordinal < 2
-        return is_first and (ending is None or ending.leader == self.reporter.member)
+        segment, member = self.segment, self.reporter.member
+        if segment.ordinal > 1:
+            return False
+        if segment.ending is not None:
+            return segment.ending.leader == member
+        if segment.incident is None and segment.upgrade is not None:
+            return segment.upgrade.leader == member
+        return True
 
     def spans(self, drafts: Iterable[SpanDraft]) -> list[Span]:
         return [self._span(draft) for draft in drafts]
@@ -142,6 +149,9 @@ class SpanBuilder(NamedTuple):
     def _root_name(self) -> semantic_attributes.RootName:
         ending, change = self.segment.ending, self.segment.change
         assert ending is not None
+        upgrade = self.segment.upgrade
+        if upgrade is not None and upgrade.step == "undone":
+            return "upgrade undo"
         if change == "planned" or (not change and ending.is_planned):
             return "switchover"
         return "failover averted" if ending.former == ending.leader else "failover"

@@ -14,6 +14,7 @@ from regnal.events.spans.span import Attribute, UnixNanos
 from regnal.messages.base import Instant, MemberName
 from regnal.messages.envelope import MessageId, PartName
 from regnal.messages.terms import TermTracker
+from regnal.messages.upgrade import UpgradeStep
 
 MAXIMUM_SPANS = 400
 MAXIMUM_SPAN_EVENTS = 60
@@ -87,6 +88,17 @@ class TermEnd(_StoredModel):
     is_planned: bool = False
 
 
+class TracedUpgrade(_StoredModel):
+    """A major version upgrade, whose trace all members share."""
+
+    trace: str
+    leader: MemberName
+    """The member that runs pg_upgrade, and reports the root span."""
+
+    step: UpgradeStep
+    stops_the_leader: bool
+
+
 class TraceSegment(_StoredModel):
     """A period of activity on one member, from the first symptom until recovery."""
 
@@ -112,6 +124,9 @@ class TraceSegment(_StoredModel):
     """The end of a term, if one occurred. The trace segment then belongs to the trace
     that all members share.
     """
+
+    upgrade: TracedUpgrade | None = None
+    """The upgrade to which the trace segment belongs, or None if there is none."""
 
     has_request: bool = False
     """True if a switchover or failover was requested."""
@@ -178,6 +193,9 @@ class TracerState(_StoredModel):
     reigns: TermTracker = TermTracker()
     request: str | None = None
     """The last observed revision of the `failover` key, or None if there was none."""
+
+    upgrade: TracedUpgrade | None = None
+    """The last observed upgrade record, or None if there was none."""
 
     rule: FiredRule | None = None
     episode: TraceSegment | None = None

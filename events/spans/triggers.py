@@ -125,6 +125,13 @@ def _handle_symptom(
     """Record a symptom of a lost leader. `failed_at` is the time of the failure if the
     symptom shows that it was earlier.
     """
+    upgrade = tracker.memory.upgrade
+    is_silent = isinstance(envelope.message, takeover.LeaderFellSilent)
+    if upgrade is not None and upgrade.stops_the_leader and not is_silent:
+        spans = tracker.record_symptom(envelope, "upgrade", is_fresh=False)
+        tracker.add_event(envelope, name)
+        tracker.segment.awaits_stream = True
+        return spans
     # Heartbeats also stop for a failure that the current trace segment already covers.
     is_fresh = isinstance(envelope.message, pg.ReplicationEnded)
     spans = tracker.record_symptom(envelope, "suspicion", is_fresh=is_fresh)

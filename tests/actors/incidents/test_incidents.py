@@ -51,6 +51,7 @@ from tests.actors.incidents.scenarios import (
     stalled,
     standby,
 )
+from tests.events.upgrades import upgrade_config
 
 RETRIED = ActorFailed(
     actor="rest", heard="", error="boom", traceback="", failures=FAILURES_FOR_INCIDENT
@@ -193,6 +194,15 @@ def test_cluster_restore_is_only_a_notice() -> None:
     harness = standby(held_by(None, config='{"restore": {"step": "stopping"}}'))
     harness = harness.receive(WAKE, at=100.0 + SAME_TERM_WINDOW)
     assert incidents(harness)["reign-10"].weight == "notice"
+
+
+@pytest.mark.parametrize(("gone", "severity"), [((), "notice"), (("pg2",), "outage")])
+def test_undo_of_an_upgrade_is_a_notice_unless_the_leader_died(
+    gone: tuple[str, ...], severity: str
+) -> None:
+    harness = standby(held_by(None, config=upgrade_config("undoing"), gone=gone))
+    harness = harness.receive(WAKE, at=100.0 + SAME_TERM_WINDOW)
+    assert incidents(harness)["reign-10"].weight == severity
 
 
 def test_lease_transfer_is_classified_as_planned() -> None:
