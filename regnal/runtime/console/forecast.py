@@ -41,8 +41,14 @@ def forecast_document(
         )
     failover = None
     if view.leader is not None:
-        forecast = forecast_failover(view, settings, survey.peers, survey.holds)
+        peers = tuple(one for one in survey.peers if one.name not in survey.obsolete)
+        forecast = forecast_failover(view, settings, peers, survey.holds)
         failover = _describe(forecast, view, settings, lease)
+        failover["ineligible"] += [
+            f"{name} cannot take over, because {why}"
+            for name, why in survey.obsolete.items()
+            if name != view.leader_name
+        ]
         if forecast.successor is not None:
             responding = {peer.name for peer in survey.peers if peer.answered}
             failover["doubt"] = describe_doubt(

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
 from regnal.actors.rest.status import parse_object
+from regnal.actors.shared.upgrade import explain_obsolete_data, parse_upgrade
 from regnal.bridges.http.member_client import (
     MemberClient,
     MemberRequestFailed,
@@ -61,6 +62,9 @@ class Survey(NamedTuple):
     holds: dict[MemberName, Reason]
     """The members that `min_time_between_failovers` keeps out of an election."""
 
+    obsolete: dict[MemberName, Reason]
+    """The members whose data an upgrade or its undo has made obsolete."""
+
     backup: BackupStatus
 
 
@@ -96,29 +100,40 @@ async def survey_members(view: ClusterView, settings: Settings, fetch: Fetch) ->
     names = {sender_key(member.name): member.name for member in view.members}
     streams = {
         names[key]: Stream(peer.name, str(sender.get("sync_state")))
-        for peer, senders in statuses
-        for sender in senders
+        for peer, document in statuses
+        for sender in _objects(document.get("replication"))
         if sender.get("state") in ("streaming", "catchup")
         and (key := sender_key(str(sender.get("application_name")))) in names
+    }
+    record = parse_upgrade(view.config)
+    obsolete = {
+        peer.name: reason
+        for peer, document in statuses
+        if (
+            reason := explain_obsolete_data(
+                record, view, peer.name, document.get("database_system_identifier")
+            )
+        )
     }
     return Survey(
         peers=tuple(peer for peer, _ in statuses),
         streams=streams,
         holds={m.name: why for m, why in zip(may_be_held, holds, strict=True) if why},
+        obsolete=obsolete,
         backup=backup,
     )
 
 
 async def _query_status(
     member: MemberView, fetch: Fetch
-) -> tuple[PeerStatus, list[dict[str, Any]]]:
-    """Return the member's status and its WAL senders."""
+) -> tuple[PeerStatus, dict[str, Any]]:
+    """Return the member's status, and the whole document of its response."""
     try:
         body = await fetch(member, "patroni?now")
         status = parse_status(member.name, body.encode())
     except (MemberRequestFailed, ValueError) as error:
-        return PeerStatus(name=member.name, answered=False, error=str(error)), []
-    return status, _objects(parse_object(body).get("replication"))
+        return PeerStatus(name=member.name, answered=False, error=str(error)), {}
+    return status, parse_object(body)
 
 
 async def _query_hold(member: MemberView, fetch: Fetch) -> Reason | None:

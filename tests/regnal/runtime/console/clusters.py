@@ -64,6 +64,9 @@ class FixedCluster:
     bodies: dict[tuple[str, str], str] = field(default_factory=dict)
     """Responses other than the status document, by member and path."""
 
+    systems: dict[str, str] = field(default_factory=dict)
+    """The system identifiers that differ from the `initialize` key, by member."""
+
     has_dcs: bool = True
     dcs_hosts: tuple[str, ...] = ()
     lacks_spare_voter: bool = False
@@ -108,6 +111,9 @@ class FixedCluster:
                 "state": member.state,
                 "role": member.role,
                 "timeline": member.timeline,
+                "database_system_identifier": self.systems.get(
+                    member.name, self.view.initialize
+                ),
                 "xlog": {position: member.xlog_location},
                 "tags": json.loads(member.tags.document),
                 "replication": self._senders(member),

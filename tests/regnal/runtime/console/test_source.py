@@ -11,6 +11,7 @@ from regnal.messages.cluster import LeaderStatus, SlotAtRisk, SlotPosition
 from regnal.runtime.console.source import SURVEY_LIFETIME
 from tests.actors.builders import settings
 from tests.bridges.http.api_harness import primary
+from tests.events.upgrades import NEW_SYSTEM, OLD_SYSTEM, upgrade_config
 from tests.regnal.runtime.console.clusters import (
     FixedCluster,
     cluster_view,
@@ -159,3 +160,17 @@ def test_the_forecast_omits_the_slots_and_errors_of_the_candidates() -> None:
     protected = json.dumps(asyncio.run(cluster.console.candidates()))
     for detail in ("billing", "connection refused", "may_lead"):
         assert (detail in public, detail in protected) == (False, True)
+
+
+@pytest.mark.parametrize(("state", "upgraded"), [("running", None), ("stopped", "pg3")])
+def test_a_standby_with_the_data_of_the_old_version_is_no_successor(
+    state: str, upgraded: str | None
+) -> None:
+    members = leader(), standby("pg2", state=state), standby("pg3", lag=40)
+    view = cluster_view(
+        *members, config=upgrade_config("upgraded"), initialize=NEW_SYSTEM
+    )
+    systems = {name: OLD_SYSTEM for name in ("pg2", "pg3") if name != upgraded}
+    failover = FixedCluster(view, systems=systems).forecast()["failover"]
+    assert failover["successor"] == upgraded
+    assert "pg2 cannot take over, because it is held back" in failover["ineligible"][0]
