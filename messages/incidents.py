@@ -353,7 +353,13 @@ class DropExplanation(Command):
 
 
 REQUESTED_CAUSES = frozenset(
-    {"switchover", "scheduled_switchover", "manual_failover", "leader_shut_down"}
+    {
+        "switchover",
+        "scheduled_switchover",
+        "manual_failover",
+        "leader_shut_down",
+        "upgrade_undo",
+    }
 )
 """The cause codes (see `regnal explain --causes`) that denote a requested change."""
 

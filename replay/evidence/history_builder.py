@@ -101,6 +101,11 @@ EVENT_TYPES = frozenset(
         "intent_failed",
         "intent_refused",
         "login_checked",
+        "stop_for_shutdown",
+        # Major version upgrades.
+        "upgrade_primary",
+        "stage_upgrade",
+        "upgrade_staged",
         # Membership and synchronous standbys.
         "leader_elected",
         "leader_lost",

@@ -8,6 +8,7 @@ This module decides when a state variable is updated and how its states are name
 from typing import Any, cast, get_args
 
 from regnal.actors.facts import Facts, update_facts_from_journal
+from regnal.actors.shared.upgrade import parse_upgrade, serialize_upgrade
 from regnal.messages.cluster import (
     ClusterObserved,
     ClusterView,
@@ -57,6 +58,8 @@ class FactTracker:
     def __init__(self, history: MemberHistory) -> None:
         self.history = history
         self.facts = Facts(history.member)
+        self._upgrade_step: tuple[str, str] | None = None
+        """The start and the step of the last upgrade record, or None if there was none."""
 
     def start_run(self, entry: ScannedRecord, when: BootTime) -> None:
         self.facts = Facts(self.history.member)
@@ -73,6 +76,7 @@ class FactTracker:
         match entry.message:
             case ClusterObserved(view=view):
                 self._record_keys(view, entry, when)
+                self._record_upgrade(view, entry, when)
             case ConfigurationApplied():
                 self._record_settings(entry.data, entry, when)
 
@@ -112,6 +116,17 @@ class FactTracker:
             if line.leader:
                 promoted = line.leader, parse_wall_time(str(line.at))
                 self.history.promotions[line.timeline + 1] = promoted
+
+    def _record_upgrade(
+        self, view: ClusterView, entry: ScannedRecord, when: BootTime
+    ) -> None:
+        """Record each step of an upgrade as an event, with the record as its content."""
+        record = parse_upgrade(view.config)
+        if record is None or (record.began, record.step) == self._upgrade_step:
+            return
+        self._upgrade_step = record.began, record.step
+        event = entry.to_event(when, "upgrade_recorded", serialize_upgrade(record))
+        self.history.events.append(event._replace(content=record))
 
     def _record_settings(
         self, data: dict[str, Any], entry: ScannedRecord, when: BootTime

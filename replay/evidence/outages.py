@@ -26,6 +26,12 @@ from regnal.replay.evidence.evidence import Evidence, MemberEvent, Timestamp
 from regnal.replay.evidence.inferred_terms import find_stopping_time
 from regnal.replay.evidence.member_history import StateVariable
 from regnal.replay.evidence.terms import LeadershipTerm
+from regnal.replay.evidence.upgrades import (
+    RecordEvent,
+    UpgradeStop,
+    find_undo,
+    find_upgrade_stop,
+)
 from regnal.replay.evidence.write_interval import WriteInterval
 from regnal.replay.evidence.write_intervals import (
     find_write_intervals,
@@ -75,7 +81,9 @@ class WriteOutage:
     """The term of the former primary, or None if its leader key was never observed."""
 
     is_planned: bool
-    """True if the outage was requested: a switchover, a restart or a daemon shutdown."""
+    """True if the outage was requested: a switchover, a restart, a daemon shutdown, or
+    an upgrade that went as planned.
+    """
 
     first_record: int
     is_starting: bool = False
@@ -90,6 +98,12 @@ class WriteOutage:
     """True if writes do not resume within the journals, and no recorded daemon watched
     the leader key to their end.
     """
+
+    upgrade: UpgradeStop | None = None
+    """The stop for an upgrade or its undo that ended writes, or None if there was none."""
+
+    undo: RecordEvent | None = None
+    """The undo of an upgrade that took effect during the outage, or None if none did."""
 
     @property
     def unseen_successors(self) -> tuple[MemberName, ...]:
@@ -144,19 +158,44 @@ def _build_outage(
     first = _find_first_symptom(evidence, before)
     started = before.until if first is None else min(first.timestamp, before.until)
     term = _find_term(terms, before)
+    is_starting = after is None and _is_starting(evidence, before, term)
+    upgrade = find_upgrade_stop(
+        evidence, before, evidence.end if after is None else after.since
+    )
+    if upgrade is None:
+        is_planned = _is_planned(evidence, before, after) or (
+            after is not None and _was_stopped(evidence, before, term)
+        )
+    else:
+        is_planned = _went_as_planned(upgrade, before, after, is_starting=is_starting)
     return WriteOutage(
         before=before,
         after=after,
         started=max(started, before.since),
         recovered=_find_recovery_time(evidence, before, after),
         term=term,
-        is_planned=_is_planned(evidence, before, after)
-        or (after is not None and _was_stopped(evidence, before, term)),
+        is_planned=is_planned,
         first_record=first.record if first is not None else 0,
-        is_starting=after is None and _is_starting(evidence, before, term),
+        is_starting=is_starting,
         unrecorded=find_unrecorded_members(evidence, before.until),
         is_end_unseen=after is None and not is_watched_to_the_end(evidence),
+        upgrade=upgrade,
+        undo=find_undo(evidence, before, after),
     )
+
+
+def _went_as_planned(
+    stop: UpgradeStop,
+    before: WriteInterval,
+    after: WriteInterval | None,
+    *,
+    is_starting: bool,
+) -> bool:
+    if stop.is_abandoned or stop.ended_run is not None:
+        return False
+    if after is None:
+        return is_starting
+    return stop.is_undo or after.member == before.member
 
 
 def _is_starting(

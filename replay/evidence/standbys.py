@@ -20,6 +20,7 @@ from regnal.replay.evidence.minor_incident import (
     is_shutting_down,
 )
 from regnal.replay.evidence.terms import LeadershipTerm
+from regnal.replay.evidence.upgrades import was_stopped_for_upgrade
 
 MIN_REPORTED_INTERRUPTION: Seconds = 3.0
 """A replication interruption shorter than this is not reported as a lost standby."""
@@ -86,6 +87,9 @@ def find_lost_replicas(
             or find_unexpected_exit(evidence, member, span.since) is not None
         )
         and not is_shutting_down(evidence, member, span.since)
+        and not was_stopped_for_upgrade(
+            evidence, member, span.since - MERGE_WINDOW, get_span_end(evidence, span)
+        )
     ]
     for group in group_spans(evidence, spans):
         members = tuple(sorted({span.member for span in group}))

@@ -4,6 +4,7 @@ A term is identified by the revision of its leader key, which is the same for al
 watchers. The module also detects timeline numbers that several leaders started.
 """
 
+from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from itertools import pairwise
@@ -16,6 +17,7 @@ from regnal.messages.terms import is_new_term
 from regnal.replay.evidence.clock_alignment import ClockAlignment
 from regnal.replay.evidence.evidence import CATCH_UP_TIME, Evidence, Timestamp
 from regnal.replay.evidence.member_history import MemberHistory, ObservedLeaderKey
+from regnal.replay.evidence.upgrades import find_undos
 
 
 @frozen
@@ -112,11 +114,16 @@ def find_duplicate_timelines(
 ) -> Iterator[tuple[Timeline, tuple[MemberName, ...]]]:
     """Yield each timeline number that more than one member started, with those members.
 
-    Independent promotions can give different WAL histories the same number.
+    Independent promotions can give different WAL histories the same number. The undo of an
+    upgrade discards the timelines of the new version, so their numbers may be used again.
     """
-    promoted_members: dict[Timeline, dict[MemberName, None]] = defaultdict(dict)
+    undone_at = [undo.timestamp for undo in find_undos(evidence)]
+    promoted_members: dict[tuple[Timeline, int], dict[MemberName, None]] = defaultdict(
+        dict
+    )
     for promoted in evidence.between(evidence.start, evidence.end, PostgresPromoted):
-        promoted_members[promoted.content.timeline][promoted.member] = None
-    for number, members in sorted(promoted_members.items()):
+        undos = bisect_right(undone_at, promoted.timestamp)
+        promoted_members[promoted.content.timeline, undos][promoted.member] = None
+    for (number, _), members in sorted(promoted_members.items()):
         if len(members) > 1:
             yield number, tuple(sorted(members))

@@ -60,6 +60,9 @@ Adviser = Callable[[AdviceInput], Iterator[Advice]]
 
 def collect_advice(inputs: AdviceInput) -> tuple[Advice, ...]:
     """Run all advisers, and return the first recommendation for each setting."""
+    outage = inputs.context.outage
+    if outage.upgrade is not None or outage.undo is not None:
+        return ()  # these settings change neither the pause nor what an undo loses
     found: dict[str, Advice] = {}
     for adviser in ADVISERS:
         for one in adviser(inputs):

@@ -68,6 +68,9 @@ NOTABLE_TYPES = frozenset(
         "store_answered",
         "store_unreachable",
         "switchover_requested",
+        "upgrade_installed",
+        "upgrade_prepared",
+        "upgrade_staged",
     }
 )
 """Message types that always appear in a report."""

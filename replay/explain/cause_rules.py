@@ -99,6 +99,19 @@ def the_cluster_was_restored(request: symptoms.RestoreRequest) -> CauseFinding:
     return shows(request, "cluster_restored")
 
 
+def an_upgrade_was_requested(request: symptoms.UpgradeRequest) -> CauseFinding:
+    if not request.is_undo:
+        is_abandoned = request.outcome == "failed"
+        return shows(request, "upgrade_abandoned" if is_abandoned else "major_upgrade")
+    cause = shows(request, "upgrade_undo")
+    if request.outcome == "undone":
+        return cause
+    state = "has not taken effect" if request.outcome is None else "was canceled"
+    return replace(
+        cause, headline=f"{{member}} stopped for the undo of an upgrade, which {state}"
+    )
+
+
 def a_restart_was_asked_for(request: symptoms.RestartRequest) -> CauseFinding:
     return shows(request, "restart_requested")
 
@@ -339,6 +352,7 @@ def nothing_is_known(gap: symptoms.MissingRecords) -> CauseFinding:
 
 CAUSE_RULES: tuple[CauseRule[Any], ...] = (
     CauseRule(symptoms.EmptyDataDirectory, data_was_lost),
+    CauseRule(symptoms.UpgradeRequest, an_upgrade_was_requested),
     CauseRule(symptoms.ChangeRequest, somebody_asked_for_it),
     CauseRule(symptoms.DaemonStop, the_daemon_was_told_to_stop),
     CauseRule(symptoms.RestoreRequest, the_cluster_was_restored),

@@ -274,6 +274,29 @@ CAUSES: Mapping[str, CauseDescription] = {
         "it stopped because of the key `restore` in the dynamic configuration",
         "none, this was intended; the key records the user and the recovery target",
     ),
+    "major_upgrade": CauseDescription(
+        "{member} stopped for a major version upgrade",
+        "it stopped because of the key `upgrade` in the dynamic configuration",
+        "none, this was intended",
+    ),
+    "upgrade_abandoned": CauseDescription(
+        "{member} stopped for a major version upgrade, which was abandoned",
+        "it stopped for the upgrade, and the key `upgrade` then had the step `failed`",
+        "the cluster stays on the old version; correct the error in the key `upgrade` "
+        "(`regnalctl show-config`), and run `regnalctl upgrade` again",
+    ),
+    "upgrade_interrupted": CauseDescription(
+        "the daemon of {member} or its host stopped during the upgrade",
+        "its journal ends, or a new run begins, while PostgreSQL is stopped for the upgrade",
+        "check the host and the log of {member}, and start its daemon; `regnalctl list` "
+        "shows the state of the upgrade",
+    ),
+    "upgrade_undo": CauseDescription(
+        "a major version upgrade was undone",
+        "the key `upgrade` had the step `undoing`, and then `undone` unless the undo "
+        "was canceled",
+        "none, this was intended",
+    ),
     "restart_requested": CauseDescription(
         "a restart of PostgreSQL on {member} was requested",
         "the journal records an immediate or a scheduled request",
@@ -477,6 +500,9 @@ REQUESTED_CAUSES = (
     "scheduled_switchover",
     "manual_failover",
     "cluster_restored",
+    "major_upgrade",
+    "upgrade_abandoned",
+    "upgrade_undo",
     "restart_requested",
 )
 """Cause codes of the actions that an administrator requested."""

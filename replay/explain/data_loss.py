@@ -27,6 +27,7 @@ from regnal.replay.explain.causes import sentence
 from regnal.replay.explain.outage_context import OutageContext
 from regnal.replay.explain.report import Loss
 from regnal.replay.explain.skipped_candidates import find_skipped_with_more_wal
+from regnal.replay.explain.upgrades import describe_undo_loss
 
 PLANNED_CAUSES = (
     "switchover",
@@ -40,6 +41,8 @@ PLANNED_CAUSES = (
 
 def calculate_loss(context: OutageContext, cause: str) -> Loss | None:
     """Return the data loss of the outage, or None if no other member took over."""
+    if (undo := context.outage.undo) is not None:
+        return describe_undo_loss(undo.content, _get_fork_lsn(context.promotion))
     loss = _measure_loss(context, cause)
     if loss is None or 0 in (loss.wal_bytes, loss.transactions, loss.acknowledged):
         return loss

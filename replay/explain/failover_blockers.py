@@ -26,11 +26,13 @@ from regnal.replay.explain.dcs_data_loss import detect_dcs_wipe
 from regnal.replay.explain.findings import CauseFinding
 from regnal.replay.explain.message_text import describe_reason
 from regnal.replay.explain.outage_context import OutageContext
+from regnal.replay.explain.upgrades import find_interruption, find_later_undo
 
 
 def find_blockers(context: OutageContext) -> tuple[CauseFinding, ...]:
     """Return the blockers of an outage, the most important first."""
     return (
+        *find_interruption(context),
         *_find_pause(context),
         *_find_promotion_blockers(context),
         *_find_lost_successors(context),
@@ -51,15 +53,18 @@ def find_decisive_cause(
     cause did.
 
     A blocker is decisive if it accounts for most of the outage, or if it prevented a
-    failover that should have happened within `ttl`. A manual failover after the failure
-    is decisive too.
+    failover that should have happened within `ttl`. A manual failover or the undo of an
+    upgrade after the failure is decisive too.
     """
     outage = context.end - context.writes_ended
+    if (undo := find_later_undo(context)) is not None:
+        return undo
     if root.code in REQUESTED_CAUSES:
         long = (
             one
             for one in found
-            if one.code in FAILED_PROMOTION_CAUSES or one.duration > outage / 2
+            if one.code in (*FAILED_PROMOTION_CAUSES, "upgrade_interrupted")
+            or one.duration > outage / 2
         )
         return next(long, None)
     manual = _find_manual_failover(context)

@@ -131,7 +131,7 @@ class Investigation:
 
         `latest` is the most recent unplanned outage or second primary, or degradation
         since the last leader change. If there is none, it is the most recent leader
-        change, or else any other non-routine incident. `latest~N` goes back N such
+        change or upgrade, or else any other non-routine incident. `latest~N` goes back N such
         incidents. Raise NoSuchIncident if nothing matches.
         """
         if not self.incidents:
@@ -221,7 +221,7 @@ class Investigation:
         outages = [
             one for one in self.incidents if one.outage and one.severity == "outage"
         ]
-        changes = [one for one in self.incidents if one.kind == "leader_changed"]
+        changes = [one for one in self.incidents if _is_change(one)]
         last_change = changes[-1].started if changes else 0.0
         serious = [
             one
@@ -318,16 +318,25 @@ class Investigation:
         return found
 
     def _note_later_changes(self, incident: DetectedIncident) -> tuple[Trouble, ...]:
-        """Return a note if the leader changed after the incident, as `latest` skips
+        """Return notes on leader changes and upgrades after the incident, as `latest` skips
         planned changes.
         """
-        later = [
+        changes = [
             one
             for one in self.incidents
-            if one.kind == "leader_changed" and one.started > incident.started
+            if _is_change(one) and one.started > incident.started
         ]
+        later = [one for one in changes if one.kind == "leader_changed"]
+        notes = [
+            Trouble(
+                code="OTHER_INCIDENTS",
+                text=f"writes were paused later for a major version upgrade; see incident {one.name}",
+            )
+            for one in changes
+            if one not in later
+        ][-1:]
         if not later:
-            return ()
+            return tuple(notes)
         last = later[-1]
         times = "" if len(later) == 1 else f" {len(later)} times, last"
         how = " on request" if last.severity == "notice" else ""
@@ -335,7 +344,7 @@ class Investigation:
             f"the leader changed later{times} from {last.member} to {last.successor}{how}; "
             f"see incident {last.name}"
         )
-        return (Trouble(code="OTHER_INCIDENTS", text=text),)
+        return (*notes, Trouble(code="OTHER_INCIDENTS", text=text))
 
     def _list_report_warnings(self, is_truncated: bool) -> tuple[Trouble, ...]:
         missing = [
@@ -365,6 +374,12 @@ def _is_aftermath(
 
 
 AFTERMATH_PERIOD: Seconds = 600.0
+
+
+def _is_change(incident: DetectedIncident) -> bool:
+    """Return True for a change of the leader or of the major version."""
+    is_upgrade = incident.outage is not None and incident.outage.upgrade is not None
+    return is_upgrade or incident.kind == "leader_changed"
 
 
 def _is_routine(incident: DetectedIncident) -> bool:

@@ -37,6 +37,7 @@ from regnal.replay.explain.outage_context import (
 )
 from regnal.replay.explain.stall_diagnosis import diagnose
 from regnal.replay.explain.symptoms import Symptom
+from regnal.replay.explain.upgrades import find_upgrade_request
 
 MISSING_EXIT_STATUS = (
     "the exit status of the postmaster, which another daemon had started: "
@@ -48,6 +49,7 @@ FIRST_RECORDS_HINT = (
 
 
 def extract_journal_symptoms(context: OutageContext) -> Iterator[Symptom | None]:
+    yield find_upgrade_request(context)
     yield from _find_requests(context)
     yield from _find_demotions(context)
     yield from _find_key_losses(context)

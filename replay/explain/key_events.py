@@ -76,6 +76,11 @@ def _generate_key_events(
             context.member,
             _END_DESCRIPTIONS[outage.before.end_evidence],
         )
+    if outage.upgrade is not None:
+        for shown in analysis.root.shown_by[1:]:
+            yield _KeyEvent(
+                3, shown.timestamp, shown.member, describe_source_record(shown)
+            )
     for blocker in analysis.blockers:
         for shown in blocker.shown_by[-1:]:
             text = describe_blocker(blocker, context.member)
@@ -118,7 +123,8 @@ def _find_cause_event(context: OutageContext, root: CauseFinding) -> _KeyEvent |
     """Return the first event that shows the cause, or the failed member's last sign of
     life.
     """
-    if context.request is not None and root.code in REQUESTED_CAUSES:
+    is_requested = root.code in REQUESTED_CAUSES and context.outage.upgrade is None
+    if context.request is not None and is_requested:
         request = context.request
         return _KeyEvent(
             2, request.timestamp, request.member, describe_source_record(request)

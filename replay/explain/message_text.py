@@ -223,6 +223,23 @@ def _describe_divergence_check(data: Data) -> str:
     return f"histories compared: {data.get('verdict')}; {explanation}"
 
 
+UPGRADE_TEXTS: Mapping[str, str] = {
+    "switching": "was requested",
+    "failed": "was abandoned",
+    "upgraded": "is committed",
+    "finished": "is finished",
+    "undoing": "is to be undone",
+    "undone": "was undone",
+}
+"""Descriptions of an upgrade record, keyed by its step."""
+
+
+def _describe_upgrade(data: Data) -> str:
+    return (
+        f"the upgrade to PostgreSQL {data['new_version']} {UPGRADE_TEXTS[data['step']]}"
+    )
+
+
 FORMATTERS: Mapping[str, Callable[[Data], str]] = {
     "stance_heard": _describe_vote,
     "fencing_judged": _describe_fencing,
@@ -231,6 +248,7 @@ FORMATTERS: Mapping[str, Callable[[Data], str]] = {
     "divergence_checked": _describe_divergence_check,
     "cluster_observed": _describe_cluster,
     "peers_probed": _describe_probes,
+    "upgrade_recorded": _describe_upgrade,
     "switchover_requested": _describe_request,
 }
 """Formatters for the message types that need more than their `report_template` template."""

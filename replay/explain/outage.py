@@ -25,6 +25,7 @@ from regnal.replay.explain.observed_symptoms import find_dcs_failure
 from regnal.replay.explain.outage_context import OutageContext
 from regnal.replay.explain.report import Outage, Phase, PhaseCode
 from regnal.replay.explain.report_builder import build_phases
+from regnal.replay.explain.upgrades import find_upgrade_phases
 
 DETECTION_TYPES = (
     PostmasterExited,
@@ -236,7 +237,8 @@ def _is_cut_off(context: OutageContext) -> bool:
 
 
 def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
-    """Return the consecutive phases: detection, decision, promotion and `clients_back`.
+    """Return the consecutive phases: detection, decision, promotion and `clients_back`. An
+    upgrade has its own phases instead of the first.
 
     There are none if the journals do not show whether a member took over, or when the
     outage can have begun.
@@ -249,6 +251,8 @@ def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
     ends: dict[PhaseCode, tuple[Timestamp, str]] = {
         "detection": (noticed, f"until a member{among} detected the failure")
     }
+    if (stop := context.outage.upgrade) is not None and not stop.is_undo:
+        ends = find_upgrade_phases(context)
     if (decided := _find_decision_time(context)) is not None:
         decided = min(max(decided, noticed), end)
         ends["decision"] = decided, _describe_decision_phase(context, noticed, decided)
@@ -258,6 +262,8 @@ def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
         )
     elif context.outage.ended is None:
         ends["decision"] = end, "no member accepted writes until the journals end"
+    elif "upgrade" in ends and context.outage.successor == context.member:
+        ends["startup"] = end, "from then until PostgreSQL accepted writes again"
     elif context.outage.successor != context.member or context.run is None:
         ends["decision"] = end, "until PostgreSQL accepted writes again"
     else:

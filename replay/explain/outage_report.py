@@ -68,7 +68,17 @@ def find_author(context: OutageContext) -> Author | None:
     """Return the user or program that requested the change, or None if it was not
     requested.
     """
-    request = context.request
+    request, stop = context.request, context.outage.upgrade
+    if stop is not None:
+        # The record does not name the user who requested an undo.
+        user = None if stop.is_undo else stop.request.content.by
+        return Author(
+            what="upgrade",
+            address=None,
+            username=user,
+            user_agent=None,
+            through=context.member,
+        )
     if context.switchover_step is not None or context.restart_step is not None:
         if request is not None:
             return _author_from_request(request)

@@ -94,7 +94,7 @@ class Author(ReportPart):
     """The origin of the request that caused the incident."""
 
     what: str
-    """The requested action: `switchover`, `failover`, `restart` or `shutdown`."""
+    """The requested action: `switchover`, `failover`, `restart`, `shutdown` or `upgrade`."""
 
     address: str | None
     """The client's address, or None if the request came from a signal or a DCS key."""
@@ -164,7 +164,15 @@ class Loss(ReportPart):
     sentence: str
 
 
-PhaseCode = Literal["detection", "decision", "promotion", "clients_back"]
+PhaseCode = Literal[
+    "detection",
+    "shutdown",
+    "upgrade",
+    "startup",
+    "decision",
+    "promotion",
+    "clients_back",
+]
 
 
 class Phase(ReportPart):

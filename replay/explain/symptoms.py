@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any, Literal
 
 from regnal.messages.base import MemberName, Seconds
+from regnal.messages.upgrade import UpgradeStep
 from regnal.replay.explain.findings import SourceRecord
 
 
@@ -43,6 +44,15 @@ class RestartRequest(Symptom):
 
 class RestoreRequest(Symptom):
     """A request for a point-in-time recovery, for which all members stop."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class UpgradeRequest(Symptom):
+    """A request for a major version upgrade or its undo, for which the leader stopped."""
+
+    is_undo: bool
+    outcome: UpgradeStep | None
+    """The step that followed the request, or None if the records end before it."""
 
 
 class DaemonStop(Symptom):

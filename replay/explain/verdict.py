@@ -33,6 +33,7 @@ from regnal.replay.explain.report import (
 )
 from regnal.replay.explain.report_builder import ExplainedIncident, ReportDetails
 from regnal.replay.explain.timeline import build_member_timelines, build_timeline_events
+from regnal.replay.explain.upgrades import describe_pg_upgrade_time
 from regnal.replay.explain.window import IncidentRecords
 
 
@@ -136,7 +137,11 @@ def summarize_incident(
     else:
         parts.append(_describe_takeover(context, analysis))
         more = ", and are still unavailable" if outage.ended is None else ""
-        parts.append(describe_duration(measure_outage(context)) + more)
+        parts.append(
+            describe_duration(measure_outage(context))
+            + describe_pg_upgrade_time(context)
+            + more
+        )
         parts += _describe_commit_wait(context)
     loss = calculate_loss(context, analysis.root.code)
     if loss is not None:
@@ -214,9 +219,8 @@ def _describe_takeover(context: OutageContext, analysis: CauseAnalysis) -> str:
         else ""
     )
     if outage.is_starting:
-        return (
-            f"{outage.member} still holds the lease and is restarting PostgreSQL{why}"
-        )
+        doing = "" if outage.upgrade else " and is restarting PostgreSQL"
+        return f"{outage.member} still holds the lease{doing}{why}"
     if outage.successor is None:
         return f"no member took over{why}"
     timeline = context.promotion.content.timeline if context.promotion else None

@@ -247,6 +247,8 @@ def _format_number(value: object) -> str:
 
 def describe_author(author: Author) -> str:
     """Describe who requested a change, and which member received the request."""
+    if author.what == "upgrade":
+        return f"{author.username or 'an unknown user'}, with `regnalctl upgrade`"
     if author.address is None:
         how = {
             "shutdown": "a signal to the daemon",

@@ -28,6 +28,9 @@ MAX_CANDIDATES = 6
 
 PHASES = {
     "detection": "until the failure was detected",
+    "shutdown": "until the old version had stopped",
+    "upgrade": "until pg_upgrade had ended",
+    "startup": "until PostgreSQL accepted writes",
     "decision": "until a member acquired the lease",
     "promotion": "until PostgreSQL accepted writes",
     "clients_back": "until a standby streamed again",

@@ -32,6 +32,7 @@ _STATES: dict[Tone, tuple[str, ...]] = {
         "rewinding",
         "starting",
         "stopping",
+        "upgrading",
     ),
     "gone": ("absent", "frozen", "lost", "none", "stopped", "unreachable"),
 }

@@ -608,6 +608,10 @@ def test_a_failed_login_explains_why_no_member_took_over() -> None:
 
 SYMPTOM_CASES = {
     "data_was_lost": (symptoms.EmptyDataDirectory(), "data_directory_lost"),
+    "an_upgrade_was_requested": (
+        symptoms.UpgradeRequest(is_undo=False, outcome="failed"),
+        "upgrade_abandoned",
+    ),
     "the_daemon_was_killed": (symptoms.DaemonKill(by_watchdog=True), "watchdog"),
     "postgres_died_alone": (
         symptoms.PostgresAbsence(state="timing_out"),
