@@ -64,11 +64,20 @@ def parse_assignments(text: str) -> dict[str, str]:
 
 def included_directories(text: str) -> list[str]:
     """Return the arguments of the `include_dir` directives."""
+    return _arguments_of(text, ("include_dir",))
+
+
+def included_files(text: str) -> list[str]:
+    """Return the arguments of the `include` and `include_if_exists` directives."""
+    return _arguments_of(text, ("include", "include_if_exists"))
+
+
+def _arguments_of(text: str, directives: Container[str]) -> list[str]:
     matches = (_ASSIGNMENT.match(line) for line in _NO_COMMENT.findall(text))
     return [
         _unquote(match["value"])
         for match in matches
-        if match is not None and match["name"].lower() == "include_dir"
+        if match is not None and match["name"].lower() in directives
     ]
 
 

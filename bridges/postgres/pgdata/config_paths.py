@@ -2,6 +2,7 @@
 directory.
 """
 
+import contextlib
 import logging
 import os
 import re
@@ -12,7 +13,12 @@ from regnal.bridges.host.files import is_regular_file, path_exists
 from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.atomic_write import OWNER_ONLY, replace_file
-from regnal.bridges.postgres.pgdata.conf_syntax import included_directories
+from regnal.bridges.postgres.pgdata.conf_syntax import (
+    included_directories,
+    included_files,
+    parse_assignments,
+)
+from regnal.bridges.postgres.pgdata.conninfo import sslpassword_of
 from regnal.messages.reasons import because
 
 logger = logging.getLogger("regnal.bridges.postgres.disk.config_paths")
@@ -32,6 +38,7 @@ def file_mode(options: PostgresOptions, path: Path, source: Path | None = None) 
     Inside the data directory, they follow that directory's mode. Elsewhere they follow
     the umask, but an existing file never gains permissions for other users (P-CFG-20).
     Neither does a new file, compared with the `source` that it copies or succeeds.
+    Other users cannot read the main file if `primary_conninfo` needs a passphrase.
     """
     if path.parent.resolve().is_relative_to(options.data_dir.resolve()):
         directory_mode = stat.S_IMODE(options.data_dir.stat().st_mode)
@@ -41,6 +48,8 @@ def file_mode(options: PostgresOptions, path: Path, source: Path | None = None) 
         allowed = stat.S_IMODE(model.stat().st_mode) | OWNER_ONLY
     except FileNotFoundError:
         allowed = 0o666
+    if path == main_file(options) and sslpassword_of(options.replication):
+        allowed &= ~stat.S_IRWXO
     return 0o666 & allowed & ~_umask()
 
 
@@ -52,6 +61,28 @@ def read_file(path: Path) -> str | None:
         return path.read_bytes().decode(errors="surrogateescape")
     except FileNotFoundError:
         return None
+
+
+def is_set_by(file: Path, name: str) -> bool:
+    """Return True if `file`, or a file that it includes, sets the parameter `name`.
+
+    An unreadable file is skipped, because PostgreSQL cannot read it either.
+    """
+    pending, seen = [file], set[str]()
+    while pending:
+        path = pending.pop()
+        real = os.path.realpath(path)
+        if real in seen:
+            continue
+        seen.add(real)
+        with contextlib.suppress(OSError):
+            text = read_file(path) or ""
+            if name in parse_assignments(text):
+                return True
+            pending += (path.parent / one for one in included_files(text))
+            for directory in included_directories(text):
+                pending += (path.parent / directory).glob("[!.]*.conf")
+    return False
 
 
 def back_up_config_files(options: PostgresOptions) -> None:

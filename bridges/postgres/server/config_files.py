@@ -37,6 +37,7 @@ from regnal.bridges.postgres.pgdata.config_paths import (
     backup_path,
     base_file,
     file_mode,
+    is_set_by,
     main_file,
     read_file,
     restore_missing_files,
@@ -302,8 +303,11 @@ def main_text(
     for name, file in (("hba_file", "pg_hba.conf"), ("ident_file", "pg_ident.conf")):
         if name not in configured:
             settings[name] = str(options.config_dir / file)
-    if options.config_dir.resolve() != options.data_dir.resolve():
-        # The base file can be another member's, and its data_directory would override -D.
+    # The included file can be another member's, and its data_directory would override -D.
+    # Otherwise the parameter is omitted, so that a copy of the data starts where it is.
+    if options.config_dir.resolve() != options.data_dir.resolve() or is_set_by(
+        options.config_dir / _included_name(options), "data_directory"
+    ):
         settings["data_directory"] = str(options.data_dir)
     if server_version >= 120000 and configuration.recovery is not None:
         settings |= configuration.recovery.settings
@@ -317,7 +321,11 @@ def main_text(
 
 
 def _include_line(options: PostgresOptions) -> str:
-    return f"include {quote_value(options.custom_conf or base_file(options).name)}"
+    return f"include {quote_value(_included_name(options))}"
+
+
+def _included_name(options: PostgresOptions) -> str:
+    return options.custom_conf or base_file(options).name
 
 
 def _fallback_text(

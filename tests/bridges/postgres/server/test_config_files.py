@@ -43,6 +43,7 @@ from tests.bridges.postgres.servers import options_for, sql
 
 LEADER = Upstream(member="pg1", host="10.0.0.1", port="5433", slot="me", is_leader=True)
 ORIGINAL = "# as initdb made it\nwork_mem = 1MB\n"
+REDIRECTION = "data_directory = '/var/lib/postgresql/leader'\n"
 
 
 @pytest.fixture
@@ -265,16 +266,77 @@ def test_base_file_of_another_member_cannot_redirect_the_data_directory(
 ) -> None:
     """CFG-32: Debian's postgresql.conf sets data_directory, and a clone receives it."""
     backup = options.data_dir / "postgresql.base.conf.backup"
-    backup.write_text("data_directory = '/var/lib/postgresql/leader'\n")
+    backup.write_text(REDIRECTION)
     moved = dataclasses.replace(options, config_dir=tmp_path / "etc")
     moved.config_dir.mkdir()
 
     write(moved)
-    write(options)
 
     assert conf(moved)["data_directory"] == str(options.data_dir)
-    # A copy of a directory with its own configuration must start where it is.
+
+
+@pytest.mark.parametrize(
+    "base",
+    [
+        REDIRECTION,
+        "include 'conf.d/paths.conf'\n",
+        "include_if_exists 'missing.conf'\ninclude_dir = 'conf.d'\n",
+    ],
+)
+def test_included_file_in_the_data_directory_cannot_redirect_it(
+    options: PostgresOptions, base: str
+) -> None:
+    """CFG-32: the server would start another cluster, which nothing fences."""
+    (options.data_dir / "postgresql.base.conf.backup").write_text(base)
+    (options.data_dir / "conf.d").mkdir()
+    (options.data_dir / "conf.d" / "paths.conf").write_text(REDIRECTION)
+
+    write(options)
+
+    assert conf(options)["data_directory"] == str(options.data_dir)
+
+
+def test_custom_conf_cannot_redirect_the_data_directory(
+    options: PostgresOptions, tmp_path: Path
+) -> None:
+    custom = tmp_path / "custom.conf"
+    custom.write_text(REDIRECTION)
+
+    write(dataclasses.replace(options, custom_conf=str(custom)))
+
+    assert conf(options)["data_directory"] == str(options.data_dir)
+
+
+def test_copy_of_a_data_directory_with_its_own_configuration_starts_where_it_is(
+    options: PostgresOptions,
+) -> None:
+    (options.data_dir / "postgresql.base.conf").write_text(
+        f"#{REDIRECTION}include_if_exists 'postgresql.base.conf'\n"
+    )
+
+    write(options)
+
     assert "data_directory" not in conf(options)
+
+
+def test_other_users_cannot_read_the_passphrase_in_primary_conninfo(
+    options: PostgresOptions, tmp_path: Path
+) -> None:
+    replication = dataclasses.replace(
+        options.replication, connection_parameters={"sslpassword": "hunter2"}
+    )
+    moved = dataclasses.replace(
+        options, config_dir=tmp_path / "etc", replication=replication
+    )
+    moved.config_dir.mkdir()
+    main = moved.config_dir / "postgresql.conf"
+    main.write_text(ORIGINAL)
+    main.chmod(0o644)
+
+    write(moved, LEADER)
+
+    assert "hunter2" in main.read_text()
+    assert not mode_of(main) & stat.S_IRWXO
 
 
 def test_access_files_are_replaced_only_if_they_are_configured(
