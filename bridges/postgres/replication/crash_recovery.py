@@ -113,13 +113,18 @@ def recover(operation: OperationContext, timeout: Seconds | None) -> None:
 def single_user_settings(options: PostgresOptions) -> list[str]:
     """Return the settings of the last start as `-c name=value` arguments, with
     archiving neutralized.
+
+    The data may have been moved or copied since that start. postmaster.opts and the
+    configuration file then name the former directory, which must not be recovered instead.
     """
     try:
         text = (options.data_dir / "postmaster.opts").read_text()
     except OSError:
         text = ""
-    settings = {"config_file": str(config_file(options))}
-    settings |= parse_postmaster_options(text) | NO_ARCHIVING_SETTINGS
+    settings = parse_postmaster_options(text) | NO_ARCHIVING_SETTINGS
+    settings["data_directory"] = str(options.data_dir)
+    if "config_file" not in settings or path_exists(config_file(options)):
+        settings["config_file"] = str(config_file(options))
     return [word for n, value in settings.items() for word in ("-c", f"{n}={value}")]
 
 
