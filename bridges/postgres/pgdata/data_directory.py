@@ -23,6 +23,7 @@ from regnal.bridges.postgres.pgdata.linked_directories import (
     STAGING,
     cluster_entries,
     find_other_owner,
+    find_unlinked_entry,
     links,
     location_of,
     read_system_identifier,
@@ -296,12 +297,15 @@ def foreign_links(options: PostgresOptions) -> Iterator[tuple[Path, str]]:
 
     Raises OSError.
     """
-    for link in all_links(options.data_dir):
-        owner = find_other_owner(
-            location_of(link), options.data_dir, major_version(options)
-        )
-        if owner is not None:
+    found, version = list(all_links(options.data_dir)), major_version(options)
+    for link in found:
+        location = location_of(link)
+        if owner := find_other_owner(location, options.data_dir, version):
             yield link, owner
+        elif location.is_relative_to(options.data_dir.resolve()):
+            continue
+        elif entry := find_unlinked_entry(location, found, version):
+            yield link, f"the server or archive that wrote {entry.name} there"
 
 
 def owned_locations(options: PostgresOptions) -> tuple[Path, ...]:

@@ -10,7 +10,7 @@ own.
 import contextlib
 import re
 import struct
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from regnal.bridges.host.files import is_directory, path_exists
@@ -78,6 +78,24 @@ def cluster_entries(location: Path, version: int) -> list[Path]:
         or WAL_ENTRY.fullmatch(path.name)
         or tablespace.fullmatch(path.name)
     ]
+
+
+def find_unlinked_entry(
+    location: Path, own_links: Iterable[Path], version: int
+) -> Path | None:
+    """Return WAL or a tablespace in `location` for which `own_links` has no link of that
+    kind, such as a WAL archive in a tablespace location.  Raises OSError.
+    """
+    is_wal_link = {
+        link == wal_directory(link.parent)
+        for link in own_links
+        if location_of(link) == location
+    }
+    for path in cluster_entries(location, version):
+        is_wal = WAL_ENTRY.fullmatch(path.name) is not None
+        if path.name != STAGING and is_wal not in is_wal_link:
+            return path
+    return None
 
 
 def find_other_owner(

@@ -243,6 +243,36 @@ def test_directories_of_another_cluster_are_kept(
     assert (space / "PG_15_202209061" / "5").exists()
 
 
+@pytest.mark.parametrize("action", [remove, move_aside])
+def test_files_that_no_link_accounts_for_are_kept(
+    options: PostgresOptions, tmp_path: Path, action: Callable[[PostgresOptions], None]
+) -> None:
+    """A WAL archive in a tablespace location, and a tablespace in the WAL directory."""
+    create_fake_data(options)
+    wal, space = link_external_directories(options, tmp_path / "elsewhere")
+    others = space / "000000010000000000000009", wal / "PG_15_202209061"
+    for path in others:
+        path.touch()
+
+    action(options)
+
+    assert examine(options) in ("missing", "empty")
+    assert all(path.exists() for path in others)
+
+
+def test_directory_with_both_the_wal_and_a_tablespace_is_emptied(
+    options: PostgresOptions, tmp_path: Path
+) -> None:
+    data_dir = create_fake_data(options)
+    wal, _ = link_external_directories(options, tmp_path / "elsewhere")
+    (wal / "PG_15_202209061").mkdir()
+    (data_dir / "pg_tblspc" / "99999").symlink_to(wal)
+
+    remove(options)
+
+    assert names_in(wal) == []
+
+
 def test_wal_with_another_system_identifier_is_kept(
     options: PostgresOptions, tmp_path: Path
 ) -> None:
