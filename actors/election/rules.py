@@ -218,6 +218,7 @@ to a standby cluster, before any later rule can promote or start PostgreSQL.
 """
 
 UPGRADE_RULES: tuple[Rule[Election], ...] = (
+    upgrade.drop_an_expiring_lease_during_an_upgrade,
     upgrade_record.commit_the_upgrade,
     upgrade_record.abandon_the_upgrade,
     upgrade.begin_the_upgrade,

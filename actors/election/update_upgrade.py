@@ -4,9 +4,10 @@ decisions.
 
 from regnal.actors.election.state import Election
 from regnal.actors.election.substates import UpgradeState
-from regnal.actors.shared.upgrade import parse_upgrade
+from regnal.actors.shared.upgrade import has_lost_record, is_earlier, parse_upgrade
 from regnal.messages.base import Message
 from regnal.messages.cluster import ClusterObserved, ClusterView
+from regnal.messages.dcs_cache import ClusterRecalled
 from regnal.messages.frozen import replace
 from regnal.messages.operations import IntentFailed, PhaseChanged
 from regnal.messages.settings import ConfigurationApplied
@@ -17,13 +18,15 @@ def update_upgrade(before: Election, state: Election, message: Message) -> Elect
     upgrade = state.upgrade
     match message:
         case ClusterObserved(view=view):
-            upgrade = _with_record(upgrade, parse_upgrade(view.config))
+            # A DCS that was restored from a backup must not make obsolete data eligible.
+            if not has_lost_record(upgrade.record, view):
+                upgrade = _with_record(upgrade, parse_upgrade(view.config))
             if upgrade.retry_at and _has_changed(before.cluster, view):
                 upgrade = replace(upgrade, retry_at=0.0)
         case ConfigurationApplied(dynamic=saved) if before.settings is None:
-            record = parse_upgrade(saved)
-            if record is not None and _is_later(record, upgrade.record):
-                upgrade = replace(upgrade, record=record)
+            upgrade = _with_saved_record(state, parse_upgrade(saved))
+        case ClusterRecalled(view=view):
+            upgrade = _with_saved_record(state, parse_upgrade(view.config))
         case UpgradeStaged():
             upgrade = replace(upgrade, staged=message)
         case PhaseChanged(phase=phase) if upgrade.staged and phase != "stopped":
@@ -42,9 +45,24 @@ def update_upgrade(before: Election, state: Election, message: Message) -> Elect
     return state if upgrade is state.upgrade else replace(state, upgrade=upgrade)
 
 
-def _with_record(upgrade: UpgradeState, stored: UpgradeRecord | None) -> UpgradeState:
+def _with_saved_record(state: Election, saved: UpgradeRecord | None) -> UpgradeState:
+    """Adopt a committed record from the local disk, unless a later one is known.
+
+    Either saved copy can lack it: the configuration follows a DCS rollback, and the snapshot
+    is invalid between the installation of the upgraded data and the next save.
+    """
+    known = state.upgrade.record
+    if saved is None or saved.new_system is None:
+        return state.upgrade
+    if known is not None and is_earlier(saved, known):
+        return state.upgrade
+    if state.cluster is not None and not has_lost_record(saved, state.cluster):
+        return state.upgrade
+    return _with_record(state.upgrade, saved)
+
+
+def _with_record(upgrade: UpgradeState, record: UpgradeRecord | None) -> UpgradeState:
     known = upgrade.record
-    record = known if known is not None and _is_later(known, stored) else stored
     pending = record.pending_tasks if record is not None else ()
     if upgrade.result is not None and upgrade.result.task not in pending:
         upgrade = replace(upgrade, result=None)
@@ -53,20 +71,6 @@ def _with_record(upgrade: UpgradeState, stored: UpgradeRecord | None) -> Upgrade
     if record is None or known is None or record.began != known.began:
         return UpgradeState(record=record, running_task=upgrade.running_task)
     return replace(upgrade, record=record)
-
-
-def _is_later(known: UpgradeRecord, stored: UpgradeRecord | None) -> bool:
-    """Return True if `known` is committed and the DCS has an earlier record or none.
-
-    A DCS that was restored from a backup must not make obsolete data eligible again.
-    """
-    if known.new_system is None or (stored is None and not known.is_active):
-        return False
-    if stored is None:
-        return True
-    if stored.began == known.began:
-        return stored.serial < known.serial
-    return known.is_active and stored.old_system != known.system
 
 
 def _has_changed(before: ClusterView | None, view: ClusterView) -> bool:

@@ -5,7 +5,7 @@ The old version is authoritative until the leader commits the upgrade in the DCS
 upgrade is undone, which makes the new data obsolete instead.
 """
 
-from regnal.actors.election.lease import release_lease_command
+from regnal.actors.election.lease import drop_expired_lease, release_lease_command
 from regnal.actors.election.pitr import STOPPING_INTENTS, has_postmaster
 from regnal.actors.election.replica import desired_upstream, reinitialize_this_member
 from regnal.actors.election.state import Election
@@ -77,6 +77,24 @@ def interrupt_an_abandoned_upgrade(
         replace(state, busy="stop_for_shutdown"),
         emitted=(StopForShutdown(reason=because("UPGRADE_ABANDONED")),),
     )
+
+
+def drop_an_expiring_lease_during_an_upgrade(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Drop a lease that cannot be renewed while an upgrade keeps PostgreSQL stopped.
+
+    This member would otherwise still report the role of a primary, and no other member
+    could be elected (UPG-03).
+    """
+    record, lease = state.upgrade.record, state.lease
+    if record is None or not record.is_active or state.phase != "stopped":
+        return None
+    if not state.has_lease or state.lease_is_safe(now) or lease.handed_to is not None:
+        return None
+    if state.paused or (lease.asking and state.store_lost_at is None):
+        return None
+    return RuleResult(drop_expired_lease(state))
 
 
 @logged_as("waiting for the upgrade to be committed or abandoned")
@@ -231,20 +249,28 @@ def wait_for_the_new_version_to_stop(
 ) -> RuleResult[Election] | None:
     """During an undo, start only the member that was held back, after all others stopped.
 
-    It would otherwise follow a server of the new version, and count as diverged (UPG-07).
+    It would otherwise follow a server of the new version, and count as diverged (UPG-07). A
+    member that has missed the commit is still running, and is stopped for the same reason.
     """
     record, cluster = state.upgrade.record, state.cluster
     if record is None or record.step != "undoing" or cluster is None:
         return None
     others = [one for one in cluster.members if one.name != state.member]
-    is_alone = state.leader in (None, state.member) and not any(
-        one.is_running for one in others
-    )
-    if record.held == state.member and (is_alone or has_postmaster(state)):
+    has_other_leader = state.leader not in (None, state.member)
+    is_alone = not has_other_leader and not any(one.is_running for one in others)
+    reason = because("UPGRADE_UNDO", held=record.held)
+    is_active = has_postmaster(state) or state.busy is not None
+    if record.held == state.member and (
+        is_alone or (is_active and not has_other_leader)
+    ):
         return None
-    return RuleResult(
-        state, facts={"reason": because("UPGRADE_UNDO", held=record.held)}
-    )
+    if is_active and state.busy not in STOPPING_INTENTS and not state.paused:
+        return RuleResult(
+            replace(state, busy="stop_for_shutdown"),
+            emitted=(StopForShutdown(reason=reason),),
+            facts={"reason": reason},
+        )
+    return RuleResult(state, facts={"reason": reason})
 
 
 def _may_replace(state: Election, now: Instant) -> bool:

@@ -13,7 +13,7 @@ from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.actors.shared.upgrade import (
     UPGRADE_KEY,
     applies_to,
-    parse_upgrade,
+    has_lost_record,
     serialize_upgrade,
 )
 from regnal.messages.base import Instant, Message, Seconds
@@ -31,6 +31,11 @@ def commit_the_upgrade(state: Election, now: Instant) -> RuleResult[Election] | 
     """Make the upgraded data authoritative, once pg_upgrade has succeeded (UPG-02)."""
     record, staged = state.upgrade.record, state.upgrade.staged
     if record is None or staged is None or not _may_commit(state, record, now):
+        return None
+    sync = state.cluster.sync if state.cluster else None
+    if sync is not None and sync.leader == state.member and sync.takeover_state:
+        # A standby that has not seen the record could take over and promote the old data. The
+        # key is being rewritten, because the primary has stopped.
         return None
     committed = record.changed(
         step="upgraded",
@@ -91,11 +96,11 @@ def _may_commit(state: Election, record: UpgradeRecord, now: Instant) -> bool:
 def repair_the_upgrade_record(
     state: Election, now: Instant
 ) -> RuleResult[Election] | None:
-    """Write the record of an unfinished upgrade again if the DCS has lost it (UPG-08)."""
+    """Write the record of a committed upgrade again if the DCS has lost it (UPG-08)."""
     record = _record_of_leader(state)
-    if record is None or not record.is_active or state.cluster is None:
+    if record is None or state.cluster is None:
         return None
-    if parse_upgrade(state.cluster.config) == record:
+    if not has_lost_record(record, state.cluster):
         return None
     return _write_record(state, record, now)
 
@@ -113,6 +118,8 @@ def change_the_system_identifier(
         return None
     if cluster.initialize is None or cluster.initialize == record.system:
         return None
+    if cluster.config is not None and has_lost_record(record, cluster):
+        return RuleResult(state)  # only the record explains the change to the others
     command = ConfirmInitialize(
         system_identifier=record.system or "",
         replacing=cluster.initialize,

@@ -7,6 +7,11 @@ in later ones, until the cluster has a leader that rewrites the keys.
 """
 
 from regnal.actors.shared.synchronous_standby_names import parse_standby_names
+from regnal.actors.shared.upgrade import (
+    has_lost_record,
+    only_upgrade_record,
+    parse_upgrade,
+)
 from regnal.messages.base import Instant, MemberName, Message
 from regnal.messages.cluster import (
     ClusterObserved,
@@ -91,7 +96,7 @@ def update_memory(
         memory, sync_revision=cluster.sync.revision if cluster.sync else None
     )
     past = memory.past
-    if past is None or (cluster.initialize and cluster.initialize != past.initialize):
+    if past is None or _has_other_data(past, cluster):
         return _accept_snapshot(memory, cluster)
     if not memory.is_seen and _was_removed(past, cluster):
         return _accept_snapshot(memory, cluster)
@@ -145,6 +150,20 @@ def _accept_snapshot(memory: DCSMemory, cluster: ClusterView) -> DCSMemory:
         remnant=None,
         went_back=False,
     )
+
+
+def _has_other_data(past: ClusterView, cluster: ClusterView) -> bool:
+    """Return True if the system identifier has changed, other than by a DCS rollback."""
+    is_changed = bool(cluster.initialize) and cluster.initialize != past.initialize
+    return is_changed and not _has_lost_upgrade(past, cluster)
+
+
+def _has_lost_upgrade(past: ClusterView, cluster: ClusterView) -> bool:
+    """Return True if the DCS predates a step of a committed upgrade (UPG-08)."""
+    record = parse_upgrade(past.config)
+    if record is None or not has_lost_record(record, cluster):
+        return False
+    return cluster.initialize in (record.old_system, record.new_system)
 
 
 def _was_removed(past: ClusterView, cluster: ClusterView) -> bool:
@@ -214,6 +233,8 @@ def _has_lost_data(past: ClusterView, cluster: ClusterView, went_back: bool) -> 
     leader.
     """
     if not cluster.is_initialized or max(cluster.timeline, 1) < past.timeline:
+        return True
+    if _has_lost_upgrade(past, cluster):
         return True
     if not went_back:
         return False
@@ -341,7 +362,7 @@ def snapshot_to_save(memory: DCSMemory) -> ClusterView | None:
             )
             for member in past.members
         ),
-        config=None,
+        config=only_upgrade_record(past.config),
         config_revision=None,
         failover=None,
         sync=past.sync,

@@ -7,6 +7,7 @@ from typing import Any
 
 from pydantic import ValidationError
 
+from regnal.actors.shared.pitr import parse_restore
 from regnal.messages.base import JsonText, MemberName
 from regnal.messages.cluster import ClusterView
 from regnal.messages.reasons import Reason, because
@@ -54,13 +55,16 @@ def keep_upgrade_record(
 def applies_to(record: UpgradeRecord, cluster: ClusterView) -> bool:
     """Return True if a committed upgrade decides which data belong to the cluster.
 
-    The `initialize` key changes after the commit, so either value is accepted until the
-    upgrade has ended. Any other value comes from a later restore or a manual upgrade.
+    The `initialize` key changes after the commit, and a DCS rollback or a delayed write can
+    change it back. Either value is therefore accepted, unless a restore may have set it after
+    the upgrade had ended. Any other value comes from a restore or a manual upgrade.
     """
     if record.new_system is None:
         return False
     if record.is_active:
         return cluster.initialize in (None, record.old_system, record.new_system)
+    if cluster.initialize == record.obsolete_system:
+        return parse_restore(cluster.config) is None
     return cluster.initialize == record.system
 
 
@@ -72,6 +76,32 @@ def stops_the_leader(record: UpgradeRecord | None) -> bool:
 def is_for_upgrade(reason: Reason) -> bool:
     """Return True if an intent with this reason is a step of an upgrade or its undo."""
     return reason.code.partition("_")[0] == "UPGRADE"
+
+
+def is_earlier(record: UpgradeRecord, other: UpgradeRecord) -> bool:
+    return (record.began, record.serial) < (other.began, other.serial)
+
+
+def has_lost_record(known: UpgradeRecord | None, cluster: ClusterView) -> bool:
+    """Return True if `known` is committed and the DCS has an earlier record or none.
+
+    The record of an upgrade that has ended may be removed on purpose. It counts as lost only
+    if the `initialize` key has gone back as well.
+    """
+    if known is None or known.new_system is None:
+        return False
+    stored = parse_upgrade(cluster.config)
+    if stored is not None and stored.began >= known.began:
+        return is_earlier(stored, known)
+    return known.is_active or (
+        cluster.initialize != known.system and applies_to(known, cluster)
+    )
+
+
+def only_upgrade_record(config: JsonText | None) -> JsonText | None:
+    """Return a configuration with only the record of `config`, or None if it has none."""
+    record = parse_upgrade(config)
+    return record and json.dumps({UPGRADE_KEY: serialize_upgrade(record)})
 
 
 def is_held_back(cluster: ClusterView, member: MemberName) -> bool:

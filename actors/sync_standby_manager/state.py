@@ -10,6 +10,7 @@ from regnal.actors.shared.synchronous_standby_names import (
     StandbyNames,
     standby_names_text,
 )
+from regnal.actors.shared.upgrade import parse_upgrade
 from regnal.actors.sync_standby_manager.plan import SyncSituation, Voters, is_safe
 from regnal.actors.sync_standby_manager.selection import (
     VERSION_9_6,
@@ -272,8 +273,12 @@ class SyncManager(Facts):
         switchover.
 
         The standbys keep their permission to take over, in case the host fails
-        meanwhile.
+        meanwhile. They lose it after pg_upgrade, because the commit waits for that (UPG-02).
         """
+        if self.phase == "stopped" and self.cluster is not None:
+            upgrade = parse_upgrade(self.cluster.config)
+            if upgrade is not None and upgrade.step == "switching":
+                return False
         if self.phase == "starting":
             return self.has_lease and self.intent_kind == "follow_leader"
         return self.has_lease and self.phase in ("checkpointing", "stopping", "stopped")

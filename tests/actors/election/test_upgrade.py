@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from regnal.actors.dcs_cache import DCS_CACHE
 from regnal.actors.election import upgrade, upgrade_record
 from regnal.actors.election.state import Election
 from regnal.actors.election.substates import UpgradeState
@@ -13,6 +14,7 @@ from regnal.actors.shared.upgrade import parse_upgrade, serialize_upgrade
 from regnal.actors.step import Step
 from regnal.messages.base import Message
 from regnal.messages.cluster import ClusterObserved
+from regnal.messages.dcs_cache import ClusterRecalled
 from regnal.messages.dcs_commands import ConfirmInitialize, WriteConfig, WriteFailover
 from regnal.messages.lease import ReleaseLeader
 from regnal.messages.operations import (
@@ -33,7 +35,7 @@ from regnal.messages.upgrade import (
     UpgradeTaskEnded,
     UpgradeTaskResult,
 )
-from tests.actors.builders import SYSTEM, configured, member
+from tests.actors.builders import SYSTEM, configured, member, start_actor
 from tests.actors.election.views import (
     CHOSEN,
     CRASHED,
@@ -46,6 +48,7 @@ from tests.actors.election.views import (
     assert_rule_does_not_fire,
     assert_rule_fires,
     decide,
+    sync,
     with_cluster,
     with_postgres,
     with_request,
@@ -70,6 +73,7 @@ FAILED = SWITCHING.changed(step="failed")
 UPGRADED = SWITCHING.changed(
     step="upgraded", new_system=NEW_SYSTEM, timeline=2, end_lsn=1100, stopped_at=""
 )
+FINISHED = UPGRADED.changed(step="finished")
 BY_PG2 = UPGRADED.changed(leader="pg2")
 HOLDING_PG1 = BY_PG2.changed(held="pg1")
 UNDOING = HOLDING_PG1.changed(step="undoing")
@@ -143,6 +147,26 @@ FIRING_CASES = {
         during(RUNNING, FAILED, attempt=FAILED.began),
         (StopForShutdown,),
     ),
+    "the DCS is unreachable": RuleCase(
+        upgrade.drop_an_expiring_lease_during_an_upgrade,
+        replace(READY, lease=replace(READY.lease, until=NOW + 1)),
+        (ReleaseLeader,),
+    ),
+    "the held-back standby has missed the commit": RuleCase(
+        upgrade.wait_for_the_new_version_to_stop,
+        during(under_primary(STANDBY), UNDOING),
+        (StopForShutdown,),
+    ),
+    "record of a finished upgrade lost": RuleCase(
+        upgrade_record.repair_the_upgrade_record,
+        with_cluster(during(NEW_LEADER, FINISHED), config="{}", initialize=SYSTEM),
+        (WriteConfig,),
+    ),
+    "a delayed write has changed the key after the undo": RuleCase(
+        upgrade_record.change_the_system_identifier,
+        with_cluster(during(LEADER, UNDONE), initialize=NEW_SYSTEM),
+        (ConfirmInitialize,),
+    ),
     "staged": RuleCase(upgrade_record.commit_the_upgrade, READY, (WriteConfig,)),
     "the daemon was restarted": RuleCase(
         upgrade_record.abandon_the_upgrade, during(CRASHED, SWITCHING), (WriteConfig,)
@@ -215,7 +239,7 @@ FIRING_CASES = {
     ),
     "finished": RuleCase(
         upgrade_record.discard_the_upgrade_bundle,
-        during(NEW_LEADER, UPGRADED.changed(step="finished"), running_task="backup"),
+        during(NEW_LEADER, FINISHED, running_task="backup"),
         (DiscardUpgradeBundle,),
     ),
 }
@@ -232,6 +256,15 @@ NON_FIRING_CASES = {
         during(RACER, SWITCHING.changed(leader="pg2")),
     ),
     "still requested": RuleCase(upgrade.interrupt_an_abandoned_upgrade, RUNNING),
+    "the lease is safe": RuleCase(
+        upgrade.drop_an_expiring_lease_during_an_upgrade, READY
+    ),
+    "a restore has changed the key after the upgrade": RuleCase(
+        upgrade.keep_obsolete_data_stopped,
+        with_cluster(
+            during(STOPPED, FINISHED), config='{"restore": {"step": "accepted"}}'
+        ),
+    ),
     "not staged": RuleCase(upgrade_record.commit_the_upgrade, RUNNING),
     "in progress": RuleCase(upgrade_record.abandon_the_upgrade, RUNNING),
     "the leader stops first in an undo": RuleCase(
@@ -298,13 +331,21 @@ def test_commit_needs_the_lease_and_untouched_old_data() -> None:
         control=None,
     )
     for step in (
-        decide(replace(READY, lease=replace(READY.lease, until=NOW + 1))),
+        decide(replace(with_cluster(READY, leader=None), lease=STANDBY.lease)),
         decide(with_settings(READY, paused=True)),
         decide(READY, started),
     ):
         record = written(step)
         assert record is not None
         assert record.step == "failed"
+
+
+def test_commit_waits_until_no_standby_may_take_over() -> None:
+    """UPG-02: a takeover does not need a snapshot that has the record."""
+    revoked = sync("pg1", "pg2")
+    permitting = revoked.model_copy(update={"takeover_after": 2.0})
+    assert commands(decide(with_cluster(READY, sync=permitting))) == []
+    assert written(decide(with_cluster(READY, sync=revoked))) == UPGRADED
 
 
 def test_old_data_stay_stopped_until_a_snapshot_shows_the_outcome() -> None:
@@ -387,9 +428,34 @@ def test_commit_survives_a_dcs_rollback(stored: UpgradeRecord | None) -> None:
     assert written(step) == UPGRADED
 
 
-def test_commit_survives_a_dcs_rollback_while_the_daemon_is_down() -> None:
-    """UPG-08: the saved copy of the configuration has the record."""
-    saved = configured().model_copy(update={"dynamic": config_of(HOLDING_PG1)})
-    started = decide(replace(STOPPED, settings=None), saved).state
-    step = decide(started, observed(started, None, leader=None))
+def test_record_of_a_finished_upgrade_may_be_removed() -> None:
+    """UPG-08."""
+    leader = during(NEW_LEADER, FINISHED)
+    assert decide(leader, observed(leader, None)).state.upgrade.record is None
+
+
+def test_member_that_missed_an_undo_accepts_the_next_upgrade() -> None:
+    """UPG-08: it must not write its outdated commit again."""
+    absent = during(with_new_data(STOPPED), BY_PG2)
+    later = FAILED.changed(began="2030-01-02T00:00:00+00:00")
+    assert decide(absent, observed(absent, later)).state.upgrade.record == later
+
+
+def saved_after_a_rollback() -> Message:
+    """Return the snapshot on the disk of a member that has seen a commit and its loss."""
+    committed = observed(OLD_STANDBY, HOLDING_PG1)
+    rollback = observed(OLD_STANDBY, None, initialize=SYSTEM)
+    kept = start_actor(DCS_CACHE, committed, rollback).state.kept
+    assert kept is not None
+    return ClusterRecalled(view=kept)
+
+
+@pytest.mark.parametrize("copy", ["configuration", "snapshot"])
+def test_commit_survives_a_dcs_rollback_and_a_daemon_restart(copy: str) -> None:
+    """UPG-08."""
+    applied = configured().model_copy(update={"dynamic": config_of(HOLDING_PG1)})
+    saved = applied if copy == "configuration" else saved_after_a_rollback()
+    unknown = None if copy == "configuration" else STOPPED.settings
+    started = decide(replace(STOPPED, settings=unknown, cluster=None), saved).state
+    step = decide(started, observed(STOPPED, None, leader=None))
     assert step.rule == upgrade.keep_obsolete_data_stopped.__name__
