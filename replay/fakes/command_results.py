@@ -80,8 +80,11 @@ def is_possible(
             return server.is_open
         case RecoverCrashed():
             return not server.running
-        case CheckClone():
-            return source is not None
+        case CheckClone(system_identifier=system):
+            return source is not None and system in (None, source.system_identifier)
+        case RewindPostgres() if source is not None:
+            is_related = source.system_identifier == server.system_identifier
+            return is_related and not server.running
         case RewindPostgres() | ClonePostgres():
             return source is not None and not server.running
         case _:

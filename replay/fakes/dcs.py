@@ -104,6 +104,8 @@ def may_write(keys: ClusterKeys, command: WriteCommand) -> bool:
     match command:
         case TakeInitialize() | WriteConfig(if_revision="absent"):
             return found is None
+        case ConfirmInitialize(system_identifier=value, replacing=replacing):
+            return keys.initialize in (None, replacing, value)
         case WriteSync(if_revision=expected):
             return found == expected
         case (

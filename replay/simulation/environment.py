@@ -93,6 +93,10 @@ class SimulatedEnvironment(Protocol):
         """Called before a data directory is removed or overwritten."""
         ...
 
+    def on_overwriting(self, name: MemberName) -> None:
+        """Called before a data directory is rewound or upgraded in place."""
+        ...
+
     def on_creating(self, name: MemberName) -> None:
         """Called before initdb creates a database cluster."""
         ...

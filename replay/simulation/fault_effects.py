@@ -26,6 +26,7 @@ from regnal.replay.simulation.member import SimulatedMember
 from regnal.replay.simulation.network import DCS_ENDPOINT, OUTSIDE, Network
 from regnal.replay.simulation.postgres import SimulatedPostgres
 from regnal.replay.simulation.scheduler import Scheduler
+from regnal.replay.simulation.upgrade_operator import UpgradeOperator
 
 ADMINISTRATOR = Caller(address="192.0.2.1", username="ann", user_agent="simulation")
 
@@ -37,6 +38,7 @@ class FaultTarget(Protocol):
     network: Network
     dcs: SimulatedDCS
     clients: Clients
+    upgrade_operator: UpgradeOperator
     hosts: dict[MemberName, SimulatedHost]
     members: dict[MemberName, SimulatedMember]
     postgres: dict[MemberName, SimulatedPostgres]
@@ -565,6 +567,20 @@ def _set_ttl(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> Non
     cluster.configure(ttl=amount)
 
 
+def _upgrade(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
+    cluster.upgrade_operator.upgrade(holds_back=amount > 0)
+
+
+def _undo_upgrade(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
+    cluster.upgrade_operator.undo()
+
+
+def _finish_upgrade(
+    cluster: FaultTarget, names: tuple[str, ...], amount: float
+) -> None:
+    cluster.upgrade_operator.finish()
+
+
 INJECTORS: Mapping[FaultKind, InjectFault] = {
     "kill_host": _kill_host,
     "replace_host": _replace_host,
@@ -618,6 +634,9 @@ INJECTORS: Mapping[FaultKind, InjectFault] = {
     "restart_postgres": _restart_postgres,
     "reinitialize": _reinitialize,
     "set_ttl": _set_ttl,
+    "upgrade": _upgrade,
+    "undo_upgrade": _undo_upgrade,
+    "finish_upgrade": _finish_upgrade,
 }
 """The function that injects each fault kind. It returns a function that ends the fault,
 or None.

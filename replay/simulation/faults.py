@@ -52,6 +52,13 @@ TRIGGERS: dict[str, str] = {
     "check_divergence": "a former primary is about to be compared with the leader",
     "rewind_postgres": "a former primary is about to be rewound",
     "clone_postgres": "a member is about to be cloned",
+    "prepare_upgrade": "the leader is about to create the cluster of a new version",
+    "stage_upgrade": "pg_upgrade is about to run",
+    "upgrade_staged": "pg_upgrade has succeeded, and the daemon does not know yet",
+    "write_config": "the config key is about to change, as at the commit of an upgrade",
+    "install_upgrade": "upgraded data are about to replace the old data",
+    "upgrade_installed": "they have replaced them, and the daemon does not know yet",
+    "confirm_initialize": "the initialize key is about to change",
 }
 """The message kinds, commands or their responses, that can trigger a fault, each with a
 description.
@@ -219,6 +226,19 @@ KINDS: dict[FaultKind, FaultSpec] = {
     ),
     "set_ttl": FaultSpec(
         "operators", "ttl is changed", targets=0, lasts=False, amount="seconds"
+    ),
+    "upgrade": FaultSpec(
+        "operators",
+        "a major version upgrade that holds back 0 or 1 standbys",
+        targets=0,
+        lasts=False,
+        amount="standbys",
+    ),
+    "undo_upgrade": FaultSpec(
+        "operators", "regnalctl upgrade --undo", targets=0, lasts=False
+    ),
+    "finish_upgrade": FaultSpec(
+        "operators", "regnalctl upgrade --finish", targets=0, lasts=False
     ),
 }
 

@@ -34,6 +34,7 @@ from regnal.replay.fakes.postgres import (
 )
 from regnal.replay.simulation.dcs import SimulatedDCS
 from regnal.replay.simulation.postgres import SimulatedPostgres
+from regnal.replay.simulation.upgrade_invariants import UpgradeHistory
 
 RESUME_WITHIN: Seconds = 0.1
 """Time that a primary gets after a pause ends to see the change and arm its guard.
@@ -73,6 +74,7 @@ class SimulationState(Protocol):
         ...
 
     dcs: SimulatedDCS
+    upgrades: UpgradeHistory
     snapshots: dict[MemberName, StatusSnapshot]
     lease_until: dict[MemberName, Instant]
     guards: dict[MemberName, Instant]
@@ -369,9 +371,12 @@ def verify_removal(state: SimulationState, name: MemberName) -> None:
     """Check that the last copy of the data is not removed (invariant 7).
 
     Servers of both sites count, because a standby cluster gets its data from the other
-    one.
+    one. Data that an upgrade has made obsolete can be on a later timeline than the others.
     """
+    verify_overwrite(state, name)
     own = state.postgres[name]
+    if state.upgrades.is_obsolete(name):
+        return
     others = (
         other.timeline
         for other in state.all_servers.values()
@@ -379,6 +384,16 @@ def verify_removal(state: SimulationState, name: MemberName) -> None:
     )
     if own.exists:
         _raise_if_violated(state, find_removal_violation(name, own.timeline, others))
+
+
+def verify_overwrite(state: SimulationState, name: MemberName) -> None:
+    """Check that the data which are held back for an undo stay unchanged (UPG-07)."""
+    _raise_if_violated(state, state.upgrades.find_overwrite_violation(name))
+
+
+def verify_upgrade(state: SimulationState) -> None:
+    """Check that only the data of one major version run (UPG-02, UPG-04)."""
+    _raise_if_violated(state, state.upgrades.find_violation())
 
 
 def verify_creation(state: SimulationState, name: MemberName) -> None:

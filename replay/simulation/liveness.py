@@ -12,6 +12,7 @@ other healthy members must allow it. There are some special cases:
 - In failsafe mode, a member that the `failsafe` key does not list is not able to lead.
   No member is while a restarted daemon may have allowed the leader to continue before
   its restart.
+- A member whose data are obsolete after a major version upgrade is not able to lead.
 
 Time is counted while no member accepts writes, some member is able to lead, and the
 lease holder is not starting PostgreSQL after a crash, shutting it down cleanly, or
@@ -31,6 +32,7 @@ from regnal.replay.simulation.host import SimulatedHost
 from regnal.replay.simulation.member import SimulatedMember
 from regnal.replay.simulation.network import DCS_ENDPOINT, Network
 from regnal.replay.simulation.postgres import SimulatedPostgres
+from regnal.replay.simulation.upgrade_invariants import UpgradeHistory
 
 ELECTION_ALLOWANCE: Seconds = 15.0
 """Time allowed in addition to `ttl`, for an election, a promotion and one or two
@@ -46,6 +48,7 @@ class LivenessState(Protocol):
     members: dict[MemberName, SimulatedMember]
     network: Network
     dcs: SimulatedDCS
+    upgrades: UpgradeHistory
     lossy: float
 
     @property
@@ -113,7 +116,12 @@ class LeaderlessCheck:
         if holder is None or not _is_busy(cluster.postgres[holder]):
             self._counted += self._promoting + elapsed
             self._promoting = 0.0
-        limit = cluster.settings_of(able[0]).ttl + ELECTION_ALLOWANCE
+        ttl, upgrade = cluster.settings_of(able[0]).ttl, cluster.upgrades.record
+        limit = ttl + ELECTION_ALLOWANCE
+        if upgrade is not None and upgrade.step in ("switching", "failed"):
+            limit += (
+                ttl  # the election waits for a leader that has the WAL of pg_upgrade
+            )
         if self._counted <= limit:
             return ""
         return (
@@ -180,6 +188,8 @@ def _may_lead(
     cluster: LivenessState, name: MemberName, healthy: list[MemberName]
 ) -> bool:
     settings, server = cluster.settings_of(name), cluster.postgres[name]
+    if cluster.upgrades.is_obsolete(name):
+        return False
     if not settings.tags.may_lead or settings.min_time_between_failovers:
         return False
     if settings.crash_loop_limit or settings.is_standby_cluster:

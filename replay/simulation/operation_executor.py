@@ -6,6 +6,7 @@ import math
 from collections.abc import Callable
 from functools import partial
 
+from regnal.actors.shared.wall_time import format_iso_time
 from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.base import Command, Instant, Message, Seconds, kind_of
 from regnal.messages.envelope import Envelope
@@ -28,6 +29,16 @@ from regnal.messages.postgres import (
     StartPostgres,
     StopPostgres,
 )
+from regnal.messages.reasons import because
+from regnal.messages.upgrade import (
+    InstallUpgrade,
+    PrepareUpgrade,
+    StageUpgrade,
+    UpgradeCommand,
+    UpgradeInstalled,
+    UpgradePrepared,
+    UpgradeStaged,
+)
 from regnal.replay.fakes.command_results import (
     NOT_VERIFIED,
     SELF_COMPLETING_COMMANDS,
@@ -38,6 +49,7 @@ from regnal.replay.fakes.command_results import (
     is_possible,
     is_upstream_withheld,
 )
+from regnal.replay.fakes.postgres import build_control_data
 from regnal.replay.fakes.postgres_transitions import (
     after_follow,
     after_initdb,
@@ -65,6 +77,9 @@ DURATIONS: dict[type[Command], tuple[float, float]] = {
     ClonePostgres: (1.0, 5.0),
     CheckClone: (0.02, 0.1),
     RemoveDataDirectory: (0.01, 0.1),
+    PrepareUpgrade: (0.5, 2.0),
+    StageUpgrade: (1.0, 5.0),
+    InstallUpgrade: (0.05, 1.0),
 }
 """Minimum and maximum duration of each command, in seconds."""
 
@@ -95,8 +110,12 @@ QUERY_TERMINATION_TIME: Seconds = 1.2
 PRE_STOP_CHECKPOINT: Seconds = 0.05
 """Duration of the checkpoint that precedes a stop, on an idle disk."""
 
-NEED_DISK_SPACE = (RecoverCrashed, RewindPostgres, ClonePostgres)
+NEED_DISK_SPACE = (RecoverCrashed, RewindPostgres, ClonePostgres, UpgradeCommand)
 """Commands that fail on a full disk."""
+
+NEEDS_CLONE = because("UPGRADE_NEEDS_CLONE", why="simulated")
+FIRST_WAL_REMOVED_PROBABILITY = 0.2
+"""Probability that the leader no longer has the WAL that an upgraded standby needs."""
 
 
 class SimulatedOperationExecutor:
@@ -116,6 +135,7 @@ class SimulatedOperationExecutor:
         self._schedule = partial(member.schedule, daemon)
         self._queue: list[Envelope[Command]] = []
         self._current: Envelope[Command] | None = None
+        self._upgrade_timeline = 0
 
     @property
     def _server(self) -> SimulatedPostgres:
@@ -391,6 +411,8 @@ class SimulatedOperationExecutor:
         if command.role == "primary" and isinstance(command, StartPostgres):
             self._cluster.on_starting_primary(self._member.name)
             self._forget_standbys_of_another_timeline()
+        if server.upgrade is not None and not server.upgrade.is_installed:
+            server.upgrade.is_discarded = True
         server.apply(after_start(command.role))
         server.running = server.starting = True
         server.restart_count += 1
@@ -491,11 +513,59 @@ class SimulatedOperationExecutor:
             return build_failure(command)
         if not is_possible(command, self._server, source):
             return build_failure(command)
+        if isinstance(command, UpgradeCommand):
+            return self._upgrade(command, source)
         if isinstance(command, FollowUpstream) and self._is_withheld(command):
             self._server.apply(after_follow(None))
             return build_failure(command, NOT_VERIFIED)
         self._apply(command, source)
         return build_outcome(command, self._server)
+
+    def _upgrade(
+        self, command: UpgradeCommand, source: SimulatedPostgres | None
+    ) -> Message:
+        server = self._server
+        match command:
+            case PrepareUpgrade(above=above) if server.is_open:
+                self._upgrade_timeline = max(above, server.timeline) + 1
+                return UpgradePrepared()
+            case StageUpgrade() if server.clean and not server.running:
+                end_lsn, now = server.lsn, self._cluster.scheduler.now
+                system = str(int(server.system_identifier) + int(now * 1000))
+                server.stage_upgrade(system, self._upgrade_timeline)
+                return UpgradeStaged(
+                    system_identifier=system,
+                    timeline=self._upgrade_timeline,
+                    end_lsn=end_lsn,
+                    stopped_at=format_iso_time(self._host.wall()),
+                    took=1.0,
+                )
+            case InstallUpgrade() if not server.running:
+                return self._install_upgrade(command, source)
+        return build_failure(command)
+
+    def _install_upgrade(
+        self, command: InstallUpgrade, source: SimulatedPostgres | None
+    ) -> Message:
+        server = self._server
+        if command.source is not None and source is None:
+            return build_failure(command)
+        if server.system_identifier != command.system_identifier:
+            upgrade = (source or server).upgrade
+            if upgrade is None or upgrade.system != command.system_identifier:
+                return build_failure(command, NEEDS_CLONE)
+            is_linkable = source is None or (
+                server.clean
+                and server.wal == upgrade.old_wal
+                and self._cluster.scheduler.rng.random() > FIRST_WAL_REMOVED_PROBABILITY
+            )
+            if upgrade.is_discarded or not is_linkable:
+                return build_failure(command, NEEDS_CLONE)
+            self._cluster.on_overwriting(server.member)
+            server.install_upgrade(upgrade)
+        control = build_control_data(server)
+        assert control is not None
+        return UpgradeInstalled(control=control, history=server.history)
 
     def _source(self, command: Command) -> SimulatedPostgres | None:
         """Return the remote server that the command refers to, or None if it is
@@ -529,9 +599,10 @@ class SimulatedOperationExecutor:
                 server.clean, server.recovery = True, 0.0
             case RemoveDataDirectory():
                 self._cluster.on_removing(name)
-                server.exists = False
+                server.exists, server.upgrade = False, None
                 server.replace_log([])
             case RewindPostgres() if source is not None:
+                self._cluster.on_overwriting(name)
                 server.copy_from(source)
             case ClonePostgres() if source is not None:
                 self._cluster.on_removing(name)

@@ -8,7 +8,15 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Literal
 
-from regnal.messages.base import LSN, Bytes, Instant, MemberName, Seconds, Timeline
+from regnal.messages.base import (
+    LSN,
+    Bytes,
+    Instant,
+    JsonText,
+    MemberName,
+    Seconds,
+    Timeline,
+)
 from regnal.messages.cluster import ClusterView, HistoryLine
 from regnal.messages.postgres import PostgresStatus, SlotView
 from regnal.replay.fakes.postgres import (
@@ -40,6 +48,20 @@ class SimulatedWalRecord:
     """The client row that the record commits, or None for an internal record."""
 
     size: Bytes = BYTES_PER_RECORD
+
+
+@dataclass
+class SimulatedUpgrade:
+    """The result of pg_upgrade."""
+
+    system: str
+    old_wal: list[SimulatedWalRecord]
+    """The WAL up to the old primary's shutdown checkpoint."""
+
+    first: SimulatedWalRecord
+    is_installed: bool = False
+    is_discarded: bool = False
+    """True if the old data, which share their files with it, were started since."""
 
 
 @dataclass
@@ -174,6 +196,11 @@ class SimulatedPostgres:
 
     promise: ReplicationFence | None = None
     system_identifier: str = SYSTEM_IDENTIFIER
+    saved_config: JsonText | None = None
+    """The saved copy of a dynamic configuration, in a cluster that has had an upgrade."""
+
+    upgrade: SimulatedUpgrade | None = None
+    """The result of this member's last pg_upgrade, from which standbys are upgraded too."""
 
     @property
     def is_hung(self) -> bool:
@@ -288,6 +315,8 @@ class SimulatedPostgres:
         self.timeline = other.timeline
 
     def has_diverged_from(self, other: "SimulatedPostgres") -> bool:
+        if self.system_identifier != other.system_identifier:
+            return True
         if self.prefix_of == (other.member, other.generation):
             return False
         shorter = min(len(self.wal), len(other.wal))
@@ -302,6 +331,7 @@ class SimulatedPostgres:
         self.synchronous_standby_names = ""
         self.slots, self.promise, self.saved_view = {}, None, None
         self.recovery, self.replay_blocked_at = 0.0, None
+        self.saved_config = self.upgrade = None
 
     def apply(self, change: ServerUpdate) -> None:
         for name, value in change.items():
@@ -313,7 +343,22 @@ class SimulatedPostgres:
         self.replace_log(other.wal)
         self.system_identifier = other.system_identifier
         self.recovery = 0.0
-        self.replay_blocked_at = None
+        self.replay_blocked_at = self.upgrade = None
+
+    def stage_upgrade(self, system: str, timeline: Timeline) -> None:
+        """Run pg_upgrade, which starts the old server and so extends its WAL."""
+        first = SimulatedWalRecord(timeline, self.member, None)
+        self.upgrade = SimulatedUpgrade(system, list(self.wal), first)
+        self.append(None)
+
+    def install_upgrade(self, upgrade: SimulatedUpgrade) -> None:
+        """Replace the data. Even on a standby, the result is that of a stopped primary."""
+        self.replace_log([*upgrade.old_wal, upgrade.first])
+        self.system_identifier, self.timeline = upgrade.system, upgrade.first.timeline
+        self.promoted_at = self.lsn - upgrade.first.size
+        self.was_standby, self.slots, self.replay_blocked_at = False, {}, None
+        self.restart_count += 1
+        upgrade.is_installed = True
 
     def read_standby_names(self) -> None:
         """Let the checkpointer load `synchronous_standby_names`, as at startup or

@@ -25,6 +25,7 @@ from regnal.replay.simulation.targeted_faults import (
     draw_scenario_with_slow_dcs,
     draw_targeted_scenario,
 )
+from regnal.replay.simulation.upgrade_faults import draw_upgrade_scenario
 
 HOUR: Seconds = 3600.0
 
@@ -289,5 +290,10 @@ PROFILES: Mapping[str, Profile] = {
         "a primary survives its guard, a standby is ahead, a write to `sync` is late",
         12.0,
         draw_durability_scenario,
+    ),
+    "upgrades": Profile(
+        "a major version upgrade, its undo or its end, with faults at their steps",
+        6.0,
+        draw_upgrade_scenario,
     ),
 }

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
 from regnal.actors.registry import ACTORS
+from regnal.actors.shared.upgrade import parse_upgrade
 from regnal.bridges.dcs.backend import BackendBehavior
 from regnal.bridges.dcs.etcd.backend import ETCD3
 from regnal.messages.base import Instant, MemberName, Seconds
@@ -199,11 +200,21 @@ def _describe_unhealthy(cluster: SimulatedCluster) -> str:
     holder = cluster.dcs.keys.holder
     if holder != leader:
         return f"{leader} is primary, but the leader key names {holder}"
+    record = parse_upgrade(cluster.dcs.view().config)
+    if record is not None and record.step in ("switching", "undoing"):
+        return f"the upgrade is still {record.step}"
+    if (
+        record is not None
+        and record.system != cluster.postgres[leader].system_identifier
+    ):
+        return f"the upgrade is {record.step}, but {leader} runs the other version"
     for name, member in cluster.members.items():
         if member.exited is not None and member.daemon is None:
             return f"the daemon of {name} exited: {member.exited}"
         server = cluster.postgres[name]
-        if name != leader and not server.streaming and not is_stranded(cluster, name):
+        if name == leader or cluster.upgrades.is_held_back(name):
+            continue
+        if not server.streaming and not is_stranded(cluster, name):
             return f"{name} does not stream"
     if cluster.clients.time_without_writes(
         cluster.now
@@ -233,6 +244,8 @@ def is_stranded(cluster: SimulatedCluster, name: MemberName) -> bool:
     if len(leaders) != 1 or not server.has_diverged_from(leaders[0]):
         return False
     if settings.remove_data_directory_on_diverged_timelines:
+        return False
+    if cluster.upgrades.is_obsolete(name):
         return False
     return not settings.use_pg_rewind or server.timeline >= leaders[0].timeline
 

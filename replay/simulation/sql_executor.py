@@ -25,6 +25,7 @@ from regnal.messages.takeover import (
     ReceivingStopped,
     StopReceiving,
 )
+from regnal.messages.upgrade import RunUpgradeTask, UpgradeTaskEnded, UpgradeTaskResult
 from regnal.replay.fakes.command_results import build_standbys_outcome
 from regnal.replay.fakes.postgres import ReplicationFence, may_fence_replication
 from regnal.replay.simulation.environment import SimulatedEnvironment
@@ -32,6 +33,7 @@ from regnal.replay.simulation.member import SimulatedDaemon, SimulatedMember
 
 QUERY_TIME: Seconds = 0.002
 RELOAD_TIME: Seconds = 0.01
+UPGRADE_TASK_TIME: Seconds = 1.0
 RECEIVER_STOP_TIME = (0.05, 0.3)
 """Minimum and maximum seconds needed to confirm that a standby has stopped receiving
 WAL.
@@ -94,6 +96,10 @@ class SimulatedSQLExecutor:
                 self._schedule(
                     delay + RELOAD_TIME, lambda: self._receive_again(revision)
                 )
+            case RunUpgradeTask(task=task):
+                result = UpgradeTaskResult(task=task, status="done", detail="simulated")
+                ended = UpgradeTaskEnded(result=result)
+                self._schedule(UPGRADE_TASK_TIME, lambda: self._emit(ended, envelope))
             case CompareLogicalSlots():
                 self._schedule(QUERY_TIME, lambda: self._emit(NOT_SIMULATED, envelope))
             case _:

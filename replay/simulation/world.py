@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from regnal.actors.shared.synchronous_standby_names import StandbyNames
+from regnal.actors.shared.upgrade import parse_upgrade
 from regnal.actors.step import ActorDefinition
 from regnal.bridges.dcs.backend import BackendBehavior
 from regnal.bridges.dcs.etcd.backend import ETCD3
@@ -54,7 +55,12 @@ from regnal.messages.requests import (
     FailsafePosted,
     RequestAnswered,
 )
-from regnal.messages.settings import PROTOCOL, ConfigurationApplied, Settings
+from regnal.messages.settings import (
+    PROTOCOL,
+    ApplyDynamicConfiguration,
+    ConfigurationApplied,
+    Settings,
+)
 from regnal.messages.status import PublishStatus, StatusSnapshot
 from regnal.messages.takeover import PromiseFound
 from regnal.replay.fakes.invariants import is_fenced_again
@@ -76,6 +82,8 @@ from regnal.replay.simulation.recording import VERSIONS, Recorder
 from regnal.replay.simulation.replication import Replication
 from regnal.replay.simulation.scheduler import Scheduler
 from regnal.replay.simulation.sql_executor import SimulatedSQLExecutor
+from regnal.replay.simulation.upgrade_invariants import UpgradeHistory
+from regnal.replay.simulation.upgrade_operator import UpgradeOperator
 
 REPLICATION_DELAY: Seconds = 0.02
 
@@ -130,6 +138,8 @@ class SimulatedCluster:
             self.postgres, self.network, self._replication_ended, self.all_servers
         )
         self.clients: Clients = other_site.clients if other_site else Clients()
+        self.upgrades = UpgradeHistory(self.dcs, self.postgres)
+        self.upgrade_operator = UpgradeOperator(self)
         self.settings = settings
         self.guards: dict[MemberName, Instant] = {}
         """The deadline of each armed guard. A guard survives its daemon."""
@@ -646,6 +656,7 @@ class SimulatedCluster:
         if self.unfenced:
             self.unfenced = set(filter(self._is_still_unfenced, self.unfenced))
         invariants.verify_writers(self)
+        invariants.verify_upgrade(self)
         key = self.dcs.keys.sync
         is_present = key is not self.dcs.old_sync
         if key is not None and is_present and key.leader in self.postgres:
@@ -674,6 +685,11 @@ class SimulatedCluster:
     def on_promoted(self, name: MemberName) -> None:
         named_at = self._manual_failovers.get(name, float("-inf"))
         is_manual = self.scheduler.now < named_at + MANUAL_FAILOVER_WINDOW
+        if self.upgrades.is_undone_by(name):
+            # The administrator has accepted the loss of the rows that this member lacks.
+            is_manual, rows = True, self.rows(name)
+            self.clients.acknowledged = [r for r in self.acknowledged if r in rows]
+            self._complete.clear()
         invariants.verify_promotion(self, name, is_manual=is_manual)
 
     def on_starting_primary(self, name: MemberName) -> None:
@@ -696,6 +712,9 @@ class SimulatedCluster:
     def on_removing(self, name: MemberName) -> None:
         invariants.verify_removal(self, name)
 
+    def on_overwriting(self, name: MemberName) -> None:
+        invariants.verify_overwrite(self, name)
+
     def on_creating(self, name: MemberName) -> None:
         invariants.verify_creation(self, name)
 
@@ -717,8 +736,15 @@ class SimulatedCluster:
             settings=self.settings_of(name),
             document="{}",
             postgres_changed=False,
-            dynamic=None,
+            dynamic=self.postgres[name].saved_config,
         )
+
+    def _save_configuration(self, name: MemberName, document: JsonText) -> None:
+        """Save and apply a dynamic configuration. Only its upgrade record is simulated."""
+        server = self.postgres[name]
+        if server.saved_config is not None or parse_upgrade(document) is not None:
+            server.saved_config = document
+            self.deliver(name, self._build_configuration(name), "configuration_files")
 
     def _perform(self, daemon: SimulatedDaemon, envelope: Envelope[Any]) -> None:
         name = daemon.name
@@ -737,6 +763,9 @@ class SimulatedCluster:
                 return
             case KeepClusterMemory(view=view):
                 self.postgres[name].saved_view = view
+                return
+            case ApplyDynamicConfiguration(document=document):
+                self._save_configuration(name, document)
                 return
             case ExitDaemon() | ShutdownCompleted():
                 self._stop_daemon(name, orderly=True)
