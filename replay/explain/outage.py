@@ -248,8 +248,9 @@ def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
     started, end = context.writes_ended, context.end
     noticed = min(max(_find_detection_time(context), started), end)
     among = " with a journal" if context.outage.unrecorded else ""
+    what = "reacted" if context.outage.upgrade else "detected the failure"
     ends: dict[PhaseCode, tuple[Timestamp, str]] = {
-        "detection": (noticed, f"until a member{among} detected the failure")
+        "detection": (noticed, f"until a member{among} {what}")
     }
     if (stop := context.outage.upgrade) is not None and not stop.is_undo:
         ends = find_upgrade_phases(context)

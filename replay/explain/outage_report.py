@@ -61,6 +61,8 @@ def _find_root_messages(inputs: ReportInput, context: OutageContext) -> list[str
         context.writes_ended - END_TOLERANCE, context.end, *DETECTION_TYPES
     )
     shown = (*inputs.analysis.root.shown_by, noticed)
+    if context.outage.upgrade is not None:
+        shown = shown[:1]  # the others are results of the decision to stop
     return [one.id for one in shown if isinstance(one, MemberEvent)]
 
 

@@ -106,6 +106,8 @@ def test_a_daemon_that_is_killed_during_pg_upgrade_is_named() -> None:
     verdict = report.verdict
     assert (verdict.cause, verdict.root) == ("upgrade_interrupted", "upgrade_abandoned")
     assert "pg_upgrade took" not in verdict.sentence
+    moments = [link.moment for link in report.chain]
+    assert moments == sorted(moments)
 
 
 @pytest.mark.extended
