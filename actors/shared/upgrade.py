@@ -101,7 +101,7 @@ def has_lost_record(known: UpgradeRecord | None, cluster: ClusterView) -> bool:
 def only_upgrade_record(config: JsonText | None) -> JsonText | None:
     """Return a configuration with only the record of `config`, or None if it has none."""
     record = parse_upgrade(config)
-    return record and json.dumps({UPGRADE_KEY: serialize_upgrade(record)})
+    return json.dumps({UPGRADE_KEY: serialize_upgrade(record)}) if record else None
 
 
 def is_held_back(cluster: ClusterView, member: MemberName) -> bool:
