@@ -29,6 +29,8 @@ REINITIALIZE_AFTER: Seconds = 30.0
 The delay lets it retry after failing to reach the new leader.
 """
 
+ANNOUNCE_WAIT_AFTER: Seconds = 10.0
+
 CLONING_STATE = "creating replica"
 
 
@@ -62,10 +64,17 @@ class OtherMembers:
         """Wait until every other member is streaming or being cloned. Reinitialize
         those that cannot be rewound after `restore`. Return those that are not streaming.
         """
-        deadline = time.monotonic() + REJOIN_TIMEOUT
+        started, is_announced = time.monotonic(), False
         while pending := self._pending_members(restore):
-            if time.monotonic() > deadline:
-                names = ", ".join(one.name for one in pending)
+            names = ", ".join(one.name for one in pending)
+            waited = time.monotonic() - started
+            if waited > ANNOUNCE_WAIT_AFTER and not is_announced:
+                is_announced = True
+                click.echo(
+                    f"{log_timestamp()} Waiting up to {REJOIN_TIMEOUT:.0f} s for {names} "
+                    "to stream from the leader"
+                )
+            if waited > REJOIN_TIMEOUT:
                 member = shlex.join([self._cluster.scope, pending[0].name])
                 click.echo(
                     f"{log_timestamp()} {names} has not rejoined yet: `regnalctl list` shows why, and "

@@ -81,3 +81,16 @@ def test_repeated_accept_reinitializes_no_member_after_a_later_failover(
             session, session.cluster("demo"), MemberName("n1")
         ).wait_until_rejoined(RESTORE)
         assert servers["n2"].requests == []
+
+
+def test_wait_for_a_member_that_does_not_stream_is_announced(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(replicas, "ANNOUNCE_WAIT_AFTER", -1.0)
+    monkeypatch.setattr(replicas, "REJOIN_TIMEOUT", 0.0)
+    dcs = dcs_with({"n1": None, "n2": None}, n2={"state": "starting"})
+    file = Ctl(tmp_path, dcs).file
+    session = CtlSession(Invocation(str(file), None, False), lambda _: dcs)
+    others = OtherMembers(session, session.cluster("demo"), MemberName("n1"))
+    others.wait_until_rejoined(RESTORE)
+    assert "Waiting up to 0 s for n2 to stream" in capsys.readouterr().out
