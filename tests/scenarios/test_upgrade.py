@@ -2,6 +2,7 @@
 
 import pytest
 
+from tests.pages import ROOT, blocks, commands
 from tests.scenarios.test_poolers import registered
 from tests.scenarios.upgrades import data_version, upgrade_site
 from tests.servers.etcd import needs_etcd
@@ -122,3 +123,29 @@ def test_standby_that_missed_the_upgrade_is_cloned(tmp_path):
         scenario.wait_until_healthy()
         site.assert_intact(18)
         assert site.was_cloned(absent, start)
+
+
+@pytest.mark.slow
+@needs_versions(15, 18)
+def test_commands_of_the_manual(tmp_path):
+    """The page offers `--undo` and `--finish` as alternatives, so it is followed twice."""
+    check, upgrade, undo, finish = (
+        (*arguments, "--force")
+        for block in blocks(ROOT / "docs" / "upgrade.md", "bash")
+        for _program, *arguments in commands(block.text)
+    )
+    with upgrade_site(tmp_path, 15, 18) as site:
+        scenario = site.scenario
+        scenario.ctl(*check)
+        site.assert_intact(15)
+
+        site.rows_before = set(scenario.writer.acknowledged)
+        scenario.ctl(*upgrade)
+        scenario.ctl(*undo)
+        site.forget_lost_rows()
+        site.assert_intact(15)
+
+        scenario.wait_until_healthy()
+        scenario.ctl(*upgrade)
+        scenario.ctl(*finish)
+        site.assert_intact(18)

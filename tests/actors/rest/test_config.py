@@ -159,6 +159,14 @@ def test_put_preserves_restore_section() -> None:
     assert write.document == '{"restore":{}}'
 
 
+@pytest.mark.parametrize("body", ['{"ttl": 25}', '{"ttl": 25, "upgrade": {}}'])
+def test_put_preserves_upgrade_section(body: str) -> None:
+    """UPG-06: without the section, a member with the old data could become the leader."""
+    upgraded = cluster_observed("pg1", config='{"ttl":30,"upgrade":{"serial":3}}')
+    (write,) = leader(seen=upgraded).receive(put(body)).of(WriteConfig)
+    assert json.loads(write.document) == {"ttl": 25, "upgrade": {"serial": 3}}
+
+
 def test_put_of_the_same_is_not_written() -> None:
     """Covers requirement REST-16."""
     harness = leader(seen=WITH_CONFIG).receive(put(CONFIG))
