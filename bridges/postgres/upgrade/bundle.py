@@ -39,6 +39,7 @@ class Manifest(Value):
     old_system: str
     old_timeline: Timeline
     old_checkpoint: LSN
+    has_checksums: bool
     new_system: str
     first_segment: str
     """The WAL segment from which a standby streams."""
@@ -90,6 +91,7 @@ def write_bundle(workspace: Workspace, control: ControlData, new_system: str) ->
         old_system=control.system_identifier,
         old_timeline=control.timeline,
         old_checkpoint=control.checkpoint_lsn,
+        has_checksums=control.checksums,
         new_system=new_system,
         first_segment=min(filter(SEGMENT.fullmatch, segments)),
         tablespaces=tuple(

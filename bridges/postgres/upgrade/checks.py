@@ -28,6 +28,7 @@ from regnal.bridges.postgres.upgrade.install import read_remote_file
 from regnal.bridges.postgres.upgrade.programs import Programs
 from regnal.bridges.postgres.upgrade.rehearsal import find_missing_software, rehearse
 from regnal.bridges.postgres.upgrade.source import (
+    QUERY_TIMEOUT,
     LocalQueries,
     SourceCluster,
     read_source,
@@ -73,7 +74,7 @@ def check_member(
             if leader_url is None:
                 _check_primary(options, queries, source, problems, notes)
             else:
-                notes += _check_file_access(options, leader_url, cancel)
+                notes += _compare_with_leader(options, source, leader_url, cancel)
         if not problems:
             programs = Programs(options, workspace.check, cancel)
             with _temporary_workspace(workspace):
@@ -253,17 +254,30 @@ def _check_primary(
         )
 
 
-def _check_file_access(
-    options: PostgresOptions, leader_url: str, cancel: CancelToken
+def _compare_with_leader(
+    options: PostgresOptions,
+    source: SourceCluster,
+    leader_url: str,
+    cancel: CancelToken,
 ) -> Iterator[str]:
-    """Yield a note if this standby could not fetch the new catalogs from the leader."""
+    """Yield a note if this standby would be cloned, or would lose its data checksums."""
     try:
         leader = upstream_from_url(leader_url)
         session = connect_for_queries(options, leader, {}, cancel=cancel)
         with contextlib.closing(session):
             read_remote_file(session, cancel, "PG_VERSION", 0, 1)
+            ((leader_has_checksums,),) = session.query(
+                "SELECT pg_catalog.current_setting('data_checksums') = 'on'",
+                timeout=QUERY_TIMEOUT,
+                cancel=cancel,
+            )
     except (SessionFailed, StatementFailed) as error:
         yield (
             "it will be cloned, because its rewind account cannot read files on the "
             f"leader: {error}"
         )
+        return
+    if leader_has_checksums and not source.has_checksums:
+        yield "it will be cloned, because it lacks the data checksums that the leader has"
+    elif source.has_checksums and not leader_has_checksums:
+        yield "it will lose its data checksums, because the leader has none"

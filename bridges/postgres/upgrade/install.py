@@ -159,3 +159,6 @@ def _check_qualifies(
     is_same = control.checkpoint_lsn == manifest.old_checkpoint
     if not is_same or control.timeline != manifest.old_timeline:
         raise needs_clone("it has not replayed the old primary's last checkpoint")
+    # The standby gets the leader's pg_control, and would then reject every page of its tables.
+    if manifest.has_checksums and not control.checksums:
+        raise needs_clone("it lacks the data checksums that the leader has")
