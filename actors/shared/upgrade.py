@@ -105,8 +105,14 @@ def only_upgrade_record(config: JsonText | None) -> JsonText | None:
 
 
 def is_held_back(cluster: ClusterView, member: MemberName) -> bool:
-    record = parse_upgrade(cluster.config)
-    return record is not None and record.step == "upgraded" and record.held == member
+    """Return True if the upgrade holds this member back, and it has not been cloned since.
+
+    Only the upgraded data can run on their first timeline or a later one.
+    """
+    record, view = parse_upgrade(cluster.config), cluster.member(member)
+    if record is None or record.step != "upgraded" or record.held != member:
+        return False
+    return view is None or not view.is_running or (view.timeline or 0) < record.timeline
 
 
 def explain_obsolete_data(

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 
 import click
 
+from regnal.actors.shared.upgrade import is_held_back
 from regnal.bridges.error_text import without_errno
 from regnal.cli.ctl.backups.progress import CLEAR_LINE, LINE_INTERVAL, format_bar
 from regnal.cli.ctl.copy_progress import ask_copy_status
@@ -74,6 +75,13 @@ def reinit_command(
     )
     if not members:
         return
+    for member in members:
+        if is_held_back(cluster, member.name):
+            click.echo(
+                f"Warning: {member.name} is held back with the data from before the "
+                "upgrade. Reinitializing it makes `upgrade --undo` impossible.",
+                err=True,
+            )
     confirm_members("reinitialize", members, force=force)
     client = CtlMemberClient(session)
     started = [one for one in members if _reinitialize(client, one, force, from_leader)]

@@ -7,7 +7,7 @@ from datetime import UTC, datetime
 
 import click
 
-from regnal.actors.shared.upgrade import applies_to, parse_upgrade
+from regnal.actors.shared.upgrade import applies_to, is_held_back, parse_upgrade
 from regnal.bridges.http.status_document import parse_status
 from regnal.cli.ctl.exclusion import check_upgrade_may_run
 from regnal.cli.ctl.invocation import suggested_command
@@ -92,7 +92,7 @@ class UpgradeWorkflow:
                 f"No primary runs PostgreSQL {record.new_version}, so the old data are kept. "
                 f"Repair the leader, or run `{suggested_command('upgrade', '--undo')}`"
             )
-        if record.held is not None and record.step == "upgraded":
+        if record.held is not None and is_held_back(view, record.held):
             click.echo(
                 f"{record.held} will be upgraded or cloned, and its data of PostgreSQL "
                 f"{record.old_version} deleted. The upgrade can then no longer be undone."
@@ -123,6 +123,11 @@ class UpgradeWorkflow:
             if self.dry_run:
                 return
             confirm_or_abort("Undo the upgrade?", UNCHANGED, force=self.force)
+            # A standby may have been upgraded while the prompt was open.
+            if held not in self._find_old_data(self.cluster.read(), record):
+                raise click.ClickException(
+                    f"{held} can no longer take over. {UNCHANGED}: rerun this command"
+                )
             change_record(self.cluster, record, step="undoing", held=held)
             report(f"Stopping PostgreSQL {record.new_version} on all members")
         elif self.dry_run:
@@ -183,9 +188,11 @@ class UpgradeWorkflow:
     def _wait_for_tasks(self, record: UpgradeRecord) -> None:
         record = UpgradeProgress(self.cluster, record).until_tasks_end()
         click.echo(f"The cluster runs PostgreSQL {record.version}")
-        if record.step == "upgraded":
+        if record.step == "upgraded" and record.held is not None:
+            is_held = is_held_back(self.cluster.read(), record.held)
+            state = "is held back" if is_held else "no longer has the old data"
             click.echo(
-                f"{record.held} is held back. Once you have tested the application, run "
+                f"{record.held} {state}. Once you have tested the application, run "
                 f"`{suggested_command('upgrade', '--finish')}`"
             )
         _reject_failed_tasks(record)
@@ -217,7 +224,10 @@ class UpgradeWorkflow:
         """Print what an undo loses, and return the member that would become the leader."""
         if (dynamic_configuration(view) or {}).get("pause"):
             raise click.ClickException("The cluster is paused: resume it first")
-        held, position = self._find_old_data(view, record)
+        held, position = max(
+            self._find_old_data(view, record).items(),
+            key=lambda one: (one[1] or 0, one[0] == record.held),
+        )
         click.echo(
             f"{held} will become the leader on PostgreSQL {record.old_version}. All other "
             "members will be cloned from it.\n"
@@ -239,9 +249,9 @@ class UpgradeWorkflow:
 
     def _find_old_data(
         self, view: ClusterView, record: UpgradeRecord
-    ) -> tuple[MemberName, int | None]:
-        """Return the member with old data that has the most WAL, and the end of that WAL."""
-        client, found = CtlMemberClient(self.session), []
+    ) -> dict[MemberName, int | None]:
+        """Return the members that could lead with the old data, and the end of their WAL."""
+        client, found = CtlMemberClient(self.session), {}
         for member in view.members:
             # Only a member that is held back is certain to keep its data while a primary runs.
             is_kept = member.name == record.held or not _has_primary(view, record)
@@ -255,22 +265,19 @@ class UpgradeWorkflow:
                 response.document().get("database_system_identifier")
                 == record.old_system
             ):
-                found.append(
-                    (
-                        member.name,
-                        parse_status(member.name, response.text.encode()).position,
-                    )
-                )
+                status = parse_status(member.name, response.text.encode())
+                found[member.name] = status.position
         if not found:
-            advice = (
-                f"start the daemon of {record.held}"
-                if record.held
-                else "none was held back"
-            )
+            if record.held is None:
+                advice = "none was held back"
+            elif is_held_back(view, record.held):
+                advice = f"start the daemon of {record.held}, unless it has lost them"
+            else:
+                advice = f"{record.held} has been cloned since the upgrade"
             raise click.ClickException(
                 f"No reachable member has the data of PostgreSQL {record.old_version}: {advice}"
             )
-        return max(found, key=lambda one: (one[1] or 0, one[0] == record.held))
+        return found
 
 
 def _is_resumable(record: UpgradeRecord, view: ClusterView, version: int) -> bool:
