@@ -106,13 +106,14 @@ def restore_command(
     return command or ""
 
 
-def find_overdue_wal_file(options: PostgresOptions) -> str | None:
-    """Return the first WAL file that has been ready for archiving for longer than
-    `OVERDUE_AGE`.
+def find_overdue_wal_file(
+    options: PostgresOptions, age: Seconds = OVERDUE_AGE
+) -> str | None:
+    """Return the first WAL file that has been ready for archiving for longer than `age`.
 
     Return None if there is no such file or the status files cannot be read.
     """
-    before = time.time() - OVERDUE_AGE
+    before = time.time() - age
     try:
         waiting = _status_directory(options).glob("*.ready")
         overdue = [file.stem for file in waiting if file.stat().st_mtime < before]

@@ -20,7 +20,7 @@ from regnal.bridges.postgres.replication.remote_connections import (
     connect_for_queries,
     upstream_from_url,
 )
-from regnal.bridges.postgres.server.archiving import find_overdue_wal_file
+from regnal.bridges.postgres.server.archiving import OVERDUE_AGE, find_overdue_wal_file
 from regnal.bridges.postgres.server.connections import SessionFailed, StatementFailed
 from regnal.bridges.postgres.server.recovery_files import AUTO_CONF
 from regnal.bridges.postgres.server.shared_state import LocalServer
@@ -29,6 +29,7 @@ from regnal.bridges.postgres.upgrade.programs import Programs
 from regnal.bridges.postgres.upgrade.rehearsal import find_missing_software, rehearse
 from regnal.bridges.postgres.upgrade.source import (
     QUERY_TIMEOUT,
+    SLOTS_SURVIVE_SINCE,
     LocalQueries,
     SourceCluster,
     read_source,
@@ -44,7 +45,10 @@ from regnal.messages.masking import masked_text
 from regnal.messages.upgrade import UpgradeCheck
 
 OLDEST_TARGET = 13
-SLOTS_SURVIVE_SINCE = 17
+
+ORIGINS_PARAMETER = "max_active_replication_origins"
+ORIGINS_PARAMETER_SINCE = 18
+DEFAULT_ORIGINS = 10
 
 CATALOG_COPIES = 5
 """The rehearsal holds a dump and two clusters, and pg_upgrade makes another dump."""
@@ -71,6 +75,8 @@ def check_member(
             problems += _check_layout(options, version)
             problems += _check_space(options, queries, source)
             _check_parameters(options, queries, version, problems, notes)
+            problems += _check_origins(options, queries, source, version)
+            notes += _check_huge_pages(queries, version)
             if leader_url is None:
                 _check_primary(options, queries, source, problems, notes)
             else:
@@ -206,6 +212,35 @@ def _check_parameters(
             problems.append(f"{text}; remove that line")
 
 
+def _check_origins(
+    options: PostgresOptions, queries: LocalQueries, source: SourceCluster, version: int
+) -> Iterator[str]:
+    """Yield a problem if the new version has too few replication origins, in which case it
+    does not start. Earlier versions take that limit from max_replication_slots.
+    """
+    if not source.version < ORIGINS_PARAMETER_SINCE <= version:
+        return
+    (needed,) = queries.values("SELECT count(*) FROM pg_subscription")
+    configured = {name.lower(): value for name, value in options.parameters.items()}
+    limit = str(configured.get(ORIGINS_PARAMETER, ""))
+    if needed > (int(limit) if limit.isdecimal() else DEFAULT_ORIGINS):
+        yield (
+            f"PostgreSQL {version} needs a replication origin for each of the {needed} "
+            f"subscriptions; set {ORIGINS_PARAMETER} to "
+            f"{max(needed, int(source.settings['max_replication_slots']))} in "
+            "postgresql.parameters, where it is ignored until the upgrade"
+        )
+
+
+def _check_huge_pages(queries: LocalQueries, version: int) -> Iterator[str]:
+    """Yield a note if the start depends on memory that the running server has reserved."""
+    if queries.values("SELECT current_setting('huge_pages')") == ["on"]:
+        yield (
+            f"PostgreSQL {version} may need more huge pages, and does not start without "
+            "them; reserve spare ones, or set huge_pages to try"
+        )
+
+
 def _check_primary(
     options: PostgresOptions,
     queries: LocalQueries,
@@ -225,9 +260,14 @@ def _check_primary(
         problems.append(
             f"the database {name} rejects connections; allow them or drop it"
         )
-    (is_archiving,) = queries.values("SELECT current_setting('archive_mode') <> 'off'")
-    if is_archiving and (file := find_overdue_wal_file(options)):
-        problems.append(f"{file} is not archived yet, and the old WAL would be deleted")
+    if queries.values(
+        "SELECT 1 FROM pg_database WHERE datname = 'template0' AND datallowconn"
+    ):
+        problems.append(
+            "template0 allows connections; run `ALTER DATABASE template0 "
+            "ALLOW_CONNECTIONS false`"
+        )
+    problems += _check_archiving(options, queries)
     for name, is_active in queries.rows(
         "SELECT slot_name, active FROM pg_replication_slots"
         " WHERE slot_type = 'logical' AND NOT temporary ORDER BY 1"
@@ -248,10 +288,38 @@ def _check_primary(
                 f"the subscription {name} will be disabled and lose its position; stop the "
                 "writes on its publisher first, then enable and refresh it afterward"
             )
+    if source.version >= SLOTS_SURVIVE_SINCE:
+        problems += _check_subscribed_tables(queries)
     if queries.values("SELECT 1 FROM pg_largeobject_metadata LIMIT 1"):
         notes.append(
             "large objects lengthen the pause, and are not part of the rehearsal"
         )
+
+
+def _check_archiving(options: PostgresOptions, queries: LocalQueries) -> Iterator[str]:
+    """Yield a problem if archiving is failing or far behind."""
+    ((is_archiving, has_failed),) = queries.rows(
+        "SELECT current_setting('archive_mode') <> 'off',"
+        " last_failed_time > coalesce(last_archived_time, '-infinity')"
+        " FROM pg_stat_archiver"
+    )
+    age = 0.0 if has_failed else OVERDUE_AGE
+    if is_archiving and (file := find_overdue_wal_file(options, age)):
+        yield (
+            f"{file} is not archived yet, and the old WAL would be deleted; repair WAL "
+            "archiving or let it catch up"
+        )
+
+
+def _check_subscribed_tables(queries: LocalQueries) -> Iterator[str]:
+    """Yield a problem for each subscription whose state pg_upgrade rejects."""
+    for database in queries.databases():
+        for name in queries.values(
+            "SELECT DISTINCT subname FROM pg_subscription_rel"
+            " JOIN pg_subscription AS s ON s.oid = srsubid WHERE srsubstate NOT IN ('i', 'r')",
+            database=database,
+        ):
+            yield f"the subscription {name} is still synchronizing tables; let it finish"
 
 
 def _compare_with_leader(

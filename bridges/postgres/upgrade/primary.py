@@ -21,7 +21,11 @@ from regnal.bridges.postgres.pgdata.timeline_history import history_name
 from regnal.bridges.postgres.pgdata.wal import segments_by_timeline, wal_directory
 from regnal.bridges.postgres.process.versions import data_version
 from regnal.bridges.postgres.replication.crash_recovery import check_not_running
-from regnal.bridges.postgres.server.archiving import is_in_archive
+from regnal.bridges.postgres.server.archiving import (
+    configured_value,
+    find_overdue_wal_file,
+    is_in_archive,
+)
 from regnal.bridges.postgres.server.operation_context import OperationContext
 from regnal.bridges.postgres.upgrade.bundle import write_bundle
 from regnal.bridges.postgres.upgrade.pg_upgrade import create_cluster, run_pg_upgrade
@@ -83,6 +87,7 @@ def stage(operation: OperationContext, command: StageUpgrade) -> UpgradeStaged:
     ):
         if control is None or control.state != "shut down" or old_version is None:
             raise step_error("the shutdown", "PostgreSQL did not stop cleanly")
+        _reject_unarchived_wal(operation)
         started_at = time.monotonic()
         run_pg_upgrade(
             Programs(options, workspace.stage, operation.cancel),
@@ -116,6 +121,16 @@ def _discarding_on_failure(workspace: Workspace) -> Iterator[None]:
     except BaseException:
         discard_staged(workspace)
         raise
+
+
+def _reject_unarchived_wal(operation: OperationContext) -> None:
+    """Raise OperationError if the shutdown has left WAL unarchived. The upgrade would delete
+    it, and no backup could then be recovered up to the upgrade.
+    """
+    options = operation.options
+    file = find_overdue_wal_file(options, age=0.0)
+    if file and configured_value(options, "archive_mode", operation.cancel) != "off":
+        raise step_error("WAL archiving", f"{file} was not archived at the shutdown")
 
 
 def _unused_timeline(operation: OperationContext, above: Timeline) -> Timeline:

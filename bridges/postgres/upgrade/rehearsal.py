@@ -26,6 +26,7 @@ from regnal.bridges.postgres.upgrade.programs import (
 )
 from regnal.bridges.postgres.upgrade.source import (
     QUERY_TIMEOUT,
+    SLOTS_SURVIVE_SINCE,
     LocalQueries,
     SourceCluster,
 )
@@ -49,7 +50,7 @@ def find_missing_software(
     Raises OperationError if it does not start with the preloaded libraries and the
     authentication files, and OSError, SessionFailed, StatementFailed and Cancelled.
     """
-    extensions, libraries = _software_in_use(queries)
+    extensions, libraries = _software_in_use(queries, source)
     data_dir = programs.directory / "trial"
     create_cluster(programs, source, version, data_dir)
     rows = queries.rows(
@@ -145,7 +146,9 @@ def rehearse(
     return time.monotonic() - started_at, errors
 
 
-def _software_in_use(queries: LocalQueries) -> tuple[set[str], set[str]]:
+def _software_in_use(
+    queries: LocalQueries, source: SourceCluster
+) -> tuple[set[str], set[str]]:
     """Return the names of the extensions and of the libraries that any database uses."""
     extensions: set[str] = set()
     libraries: set[str] = set()
@@ -160,6 +163,13 @@ def _software_in_use(queries: LocalQueries) -> tuple[set[str], set[str]]:
         "SELECT setting FROM pg_settings WHERE name = ANY(%s)", [list(LIBRARY_SETTINGS)]
     ):
         libraries.update(filter(None, (one.strip(' "') for one in setting.split(","))))
+    if source.version >= SLOTS_SURVIVE_SINCE:
+        libraries.update(
+            queries.values(
+                "SELECT plugin::text FROM pg_replication_slots"
+                " WHERE slot_type = 'logical' AND NOT temporary"
+            )
+        )
     return extensions, libraries
 
 

@@ -12,8 +12,12 @@ from regnal.messages.frozen import frozen
 
 QUERY_TIMEOUT: Seconds = 60.0
 
+SLOTS_SURVIVE_SINCE = 17
+"""The first old version whose logical slots and subscription states pg_upgrade migrates."""
+
 INHERITED_SETTINGS = (
     "dynamic_library_path",
+    "lc_monetary",
     "max_connections",
     "max_locks_per_transaction",
     "max_prepared_transactions",

@@ -58,8 +58,8 @@ def upgrade_command(
 
     Install the new version on every member first. The command checks all members and
     rehearses pg_upgrade. The leader then stops, runs pg_upgrade and starts the new version, and
-    the standbys follow without copying their tables. If anything fails before that start,
-    the cluster stays on the old version.
+    the standbys follow without copying their tables. If anything fails before pg_upgrade has
+    finished, the cluster stays on the old version.
 
     Rerun the command to follow an upgrade after an interruption.
     """

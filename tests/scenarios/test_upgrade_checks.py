@@ -1,0 +1,119 @@
+"""States of a cluster that a copy of the schema does not show, on real servers."""
+
+import subprocess
+
+import pytest
+
+from tests.scenarios.upgrades import upgrade_site
+from tests.servers.etcd import needs_etcd
+from tests.servers.members import postmaster_pid
+from tests.servers.postgres import needs_versions
+
+pytestmark = [pytest.mark.server, pytest.mark.slow, needs_etcd, needs_versions(17, 18)]
+
+
+def rejection(site):
+    result = site.scenario.cluster.ctl("upgrade", "--to", "18", "--force")
+    assert result.returncode == 1
+    return result.stdout + result.stderr
+
+
+def test_standby_without_the_leaders_checksums_is_cloned(tmp_path):
+    """UPG-06. pg_checksums changes one member at a time."""
+    with upgrade_site(tmp_path, 17, 18, quorum=False) as site:
+        scenario = site.scenario
+        plain, other = scenario.replicas()
+        scenario.cluster.stop_daemon(plain)
+        program = site.programs.bin_dir(17) / "pg_checksums"
+        owner = plain.data.stat()
+        subprocess.run(
+            [program, "--disable", plain.data], check=True, user=owner.st_uid
+        )
+        scenario.heal()
+        # Without checksums, a changed page keeps the checksum of its former content. The
+        # pages are frozen, because setting hint bits later would send them again.
+        scenario.sql(scenario.leader(), "UPDATE orders SET note = note")
+        scenario.sql(scenario.leader(), "VACUUM FREEZE orders")
+        output = site.upgrade("--hold-back", other.name)
+        site.assert_intact(18, plain)
+        assert f"{plain.name}: it will be cloned, because it lacks the data" in output
+
+
+def test_states_that_pg_upgrade_or_the_new_version_rejects(tmp_path):
+    """UPG-01."""
+
+    def decode(member, document):
+        document["bootstrap"]["dcs"]["postgresql"].setdefault("parameters", {}).update(
+            wal_level="logical", max_replication_slots=20
+        )
+
+    with upgrade_site(tmp_path, 17, 18, quorum=False, modify=decode) as site:
+        scenario, leader = site.scenario, site.scenario.leader()
+        pid = postmaster_pid(leader)
+        for number in range(11):
+            scenario.sql(
+                leader,
+                f"CREATE SUBSCRIPTION s{number} CONNECTION 'dbname=none' PUBLICATION p"
+                " WITH (connect = false)",
+            )
+        scenario.sql(
+            leader,
+            "SELECT pg_replication_origin_advance(roname, '0/1') FROM pg_replication_origin;"
+            "INSERT INTO pg_subscription_rel SELECT oid, 'orders'::regclass, 'd', NULL"
+            " FROM pg_subscription WHERE subname = 's0'",
+        )
+        scenario.sql(leader, "ALTER DATABASE template0 ALLOW_CONNECTIONS true")
+        output = rejection(site)
+        assert "set max_active_replication_origins to 20" in output
+        assert "the subscription s0 is still synchronizing" in output
+        assert "template0 allows connections" in output
+        assert postmaster_pid(leader) == pid
+
+        scenario.sql(leader, "ALTER DATABASE template0 ALLOW_CONNECTIONS false")
+        scenario.sql(leader, "DELETE FROM pg_subscription_rel")
+        scenario.ctl(
+            "edit-config", "--force", "-p", "max_active_replication_origins=20"
+        )
+        scenario.wait(
+            "the parameter on all members",
+            lambda: (
+                scenario.cluster.ctl("upgrade", "--to", "18", "--dry-run").returncode
+                == 0
+            ),
+        )
+        site.upgrade("--no-hold-back")
+        site.assert_intact(18)
+
+
+def test_unarchived_wal_is_not_deleted(tmp_path):
+    """UPG-01, UPG-03. Archiving fails at the shutdown, and then before the checks."""
+
+    def fail_to_archive(member, document):
+        document["postgresql"]["parameters"] |= {
+            "archive_mode": "on",
+            "archive_command": "test ! -f archive-is-down",
+        }
+
+    with upgrade_site(tmp_path, 17, 18, quorum=False, modify=fail_to_archive) as site:
+        scenario, leader = site.scenario, site.scenario.leader()
+        status = leader.data / "pg_wal/archive_status"
+        scenario.wait("archiving", lambda: not any(status.glob("*.ready")))
+        (leader.data / "archive-is-down").touch()
+        assert "was not archived at the shutdown" in rejection(site)
+        scenario.wait_until_healthy()
+        site.assert_intact(17)
+        assert "is not archived yet" in rejection(site)
+
+
+def test_held_back_standby_streams_once_it_is_reinitialized(tmp_path):
+    """UPG-07."""
+    with upgrade_site(tmp_path, 17, 18, quorum=False) as site:
+        scenario = site.scenario
+        site.upgrade()
+        scope = scenario.cluster.get(scenario.leader(), "patroni")["patroni"]["scope"]
+        result = scenario.cluster.ctl("reinit", scope, site.held().name, "--force")
+        assert "makes `upgrade --undo` impossible" in result.stderr
+        scenario.wait_until_healthy()
+        site.assert_intact(18)
+        result = scenario.cluster.ctl("upgrade", "--undo", "--force")
+        assert "has been cloned since the upgrade" in result.stderr
