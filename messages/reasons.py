@@ -114,7 +114,6 @@ SENTENCES = {
         "outside the cluster, or else fail over manually to the member with the highest "
         "timeline and LSN"
     ),
-    "DATA_MAY_BE_ELSEWHERE": "members that have data may not have reached the DCS yet",
     "DATA_ARE_ELSEWHERE": (
         "the DCS has no cluster, but there is existing data on {members}; not "
         "bootstrapping a new cluster"

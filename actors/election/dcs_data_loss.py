@@ -172,9 +172,9 @@ def let_members_with_data_begin(
         return None
     with_data = _members_with_data(state, cluster)
     if with_data:
-        reason = because("DATA_ARE_ELSEWHERE", members=", ".join(with_data))
         if state.race.may_try_at is not None and now < state.race.may_try_at:
-            return RuleResult(state, facts={"with_data": with_data, "reason": reason})
+            return RuleResult(state, facts={"with_data": with_data})
+        reason = because("DATA_ARE_ELSEWHERE", members=", ".join(with_data))
         return stay_out(state, now + RECHECK_INTERVAL, reason, ())
     if state.race.leader_gone_at is None or cluster.position is None:
         return None  # members with data can still object during the bootstrap
@@ -184,8 +184,7 @@ def let_members_with_data_begin(
             state, until, now
         )  # the watch may deliver their keys late
     race = replace(state.race, may_try_at=until)
-    facts = {"until": until, "reason": because("DATA_MAY_BE_ELSEWHERE")}
-    return RuleResult(replace(state, race=race), facts=facts)
+    return RuleResult(replace(state, race=race), facts={"until": until})
 
 
 def _would_bootstrap(state: Election, cluster: ClusterView) -> bool:

@@ -187,7 +187,10 @@ class DecisionLogger:
             return (
                 f"no action. I am ({state.member}), a secondary, and there is no leader"
             )
-        return LOG_TEXTS.get(rule, rule.replace("_", " ")).format(**values)
+        text = LOG_TEXTS.get(rule, rule.replace("_", " "))
+        if self._reason is None:
+            text = text.removesuffix(" because {reason}")
+        return text.format(**values)
 
 
 def _awaits_clone_source(state: Election) -> bool:

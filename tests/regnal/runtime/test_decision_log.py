@@ -146,6 +146,13 @@ def test_standby_logs_that_it_waits_while_the_heartbeats_are_missing(
     assert "for its lease to expire" in caplog.text
 
 
+def test_rule_without_a_reason_is_logged_without_one(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    decide(make_driver(), "let_members_with_data_begin")
+    assert caplog.messages[-1] == "not bootstrapping a new cluster"
+
+
 def test_fencing_is_not_attributed_to_the_lease_alone(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
