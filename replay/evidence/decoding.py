@@ -17,6 +17,7 @@ from regnal.messages.base import LSN, JsonText, MemberName, Seconds, Timeline, V
 from regnal.messages.cluster import FailoverRequest
 from regnal.messages.reasons import Reason
 from regnal.messages.registry import MESSAGE_TYPES
+from regnal.messages.upgrade import UpgradeRecord
 from regnal.replay.evidence.sanitize import parse_valid_fields
 
 
@@ -101,7 +102,7 @@ class PromptRenewal(RecordedFacts):
     """The first prompt renewal after a slow or unconfirmed one."""
 
 
-FACT_TYPES: Mapping[str, type[RecordedFacts]] = {
+FACT_TYPES: Mapping[str, type[Value]] = {
     "election/stay_out_of_the_race": RaceJudged,
     "election/stay_out_of_a_race_that_we_must_not_win": RaceJudged,
     "election/leave_the_race_to_a_better_one": RaceJudged,
@@ -119,6 +120,7 @@ FACT_TYPES: Mapping[str, type[RecordedFacts]] = {
     "backend_crashed": BackendCrashed,
     "slow_renewal": SlowRenewal,
     "prompt_renewal": PromptRenewal,
+    "upgrade_recorded": UpgradeRecord,
 }
 """The class of each step (`actor/rule`) and derived event that the analysis uses."""
 

@@ -126,7 +126,7 @@ class FactTracker:
             return
         self._upgrade_step = record.began, record.step
         event = entry.to_event(when, "upgrade_recorded", serialize_upgrade(record))
-        self.history.events.append(event._replace(content=record))
+        self.history.events.append(event)
 
     def _record_settings(
         self, data: dict[str, Any], entry: ScannedRecord, when: BootTime

@@ -13,6 +13,7 @@ import pytest
 from regnal.cli.ctl.commands import ctl as regnalctl
 from regnal.cli.main import regnal
 from tests.bridges.postgres.servers import BIN_DIR, SUPERUSER
+from tests.events.upgrades import upgrade_config
 from tests.regnal.cli.ctl.backups.archives import ArchivedServer, archived_by
 from tests.regnal.cli.ctl.restore.test_plan import FIRST
 from tests.regnal.cli.ctl.runs import CONFIGURATION, Ctl, dcs_with
@@ -22,6 +23,9 @@ ACCEPTED = replace(FIRST, host="n1", kept="data.before", reached=None)
 RESTORED = {"restore": asdict(ACCEPTED)}
 RESTORING = {"restore": asdict(replace(ACCEPTED, step="looking"))}
 ROLLING = {"roll": {"action": "restart", "began": "today", "by": "alice", "done": []}}
+UPGRADING = json.loads(upgrade_config("switching", leader="n1", held="n2"))
+UPGRADED = json.loads(upgrade_config("upgraded", leader="n1", held="n2"))
+UNDOING = json.loads(upgrade_config("undoing", leader="n1", held="n2"))
 
 
 class Mode(NamedTuple):
@@ -60,6 +64,13 @@ MODES = [
     Mode("roll restart --force --take-over --ignore-missing n3", "on n2", ROLLING),
     Mode("roll --abandon", "Would abandon", ROLLING),
     Mode("roll restart --pending --abandon", "Would abandon", ROLLING),
+    # The rehearsal of a new upgrade needs daemons: scenarios/test_upgrade_failures.py.
+    Mode("upgrade --to 18 --hold-back n2 --force", "started the upgrade", UPGRADING),
+    Mode("upgrade --to 18 --no-hold-back --force", "started the upgrade", UPGRADED),
+    Mode("upgrade --undo --force", "loses no data", UPGRADING),
+    Mode("upgrade --undo --force", "already been requested", UNDOING),
+    Mode("upgrade --finish --force", "n2 will be upgraded", UPGRADED),
+    Mode("upgrade --finish --force", "will be canceled", UNDOING),
 ]
 
 SAME_MODE_AS = {
@@ -106,8 +117,11 @@ def cluster(
     leader = {"conn_url": f"postgres://127.0.0.1:{archived.port}/postgres", "hlc": "1"}
     standby = {"hlc": "1", "pending_restart": True, "xlog_location": 1}
     config = {"backup": archived.section, **records}
+    system = archived.dcs(config).value("initialize")
+    if "upgrade" in records:
+        config["upgrade"] = {**records["upgrade"], "new_system": system}
     dcs = dcs_with(members, config=config, n1=leader, n2=standby)
-    dcs.put("initialize", archived.dcs(config).value("initialize"))
+    dcs.put("initialize", system)
     ctl = Ctl(directory, dcs)
     account = {"username": SUPERUSER.username, "password": SUPERUSER.password}
     postgresql = {

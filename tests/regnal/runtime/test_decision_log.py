@@ -300,7 +300,7 @@ def test_every_decision_names_its_rule(
     matches, and ends with the rule name that the journal and `regnal explain` use. This
     also holds for a demotion.
     """
-    decide(make_driver(), rule, COMMAND)
+    decide(make_driver(), rule, COMMAND, reason="a reason")
     owner, line = (make_formatter(LogFormatOptions()).format(r) for r in caplog.records)
     assert owner.endswith("INFO: Lock owner: pg2; I am pg1")
     line = line.partition("INFO: ")[2]
