@@ -21,7 +21,7 @@ import yaml
 
 from benchmarks.restore import BLOCK_MB, INSERT_BLOCK_SQL, REPEAT_BLOCK_SQL
 from regnal.demo.binaries import unprivileged_user
-from regnal.demo.cluster import SCOPE, DemoMember
+from regnal.demo.cluster import SCOPE, DemoMember, Document
 from regnal.messages.base import Seconds
 from tests.scenarios.upgrades import UpgradeSite, upgrade_site
 from tests.servers.members import journal_messages
@@ -55,7 +55,7 @@ def populated_site(
 ) -> Iterator[UpgradeSite]:
     with (
         tempfile.TemporaryDirectory() as folder,
-        upgrade_site(Path(folder), old, new) as site,
+        upgrade_site(Path(folder), old, new, modify=_allow_many_locks) as site,
     ):
         scenario, leader = site.scenario, site.scenario.leader()
         for first in range(0, tables, TABLES_PER_TRANSACTION):
@@ -71,6 +71,12 @@ def populated_site(
         for member in scenario.members:
             scenario.sql(member, "CHECKPOINT")
         yield site
+
+
+def _allow_many_locks(_member: DemoMember, document: Document) -> None:
+    """pg_dump, which pg_upgrade runs, locks all tables of a database."""
+    postgresql = document["bootstrap"]["dcs"].setdefault("postgresql", {})
+    postgresql.setdefault("parameters", {})["max_locks_per_transaction"] = 256
 
 
 def upgrade_by_command(site: UpgradeSite) -> Seconds:
@@ -89,6 +95,7 @@ def upgrade_by_hand(site: UpgradeSite) -> Seconds:
     _run(
         leader,
         new / "initdb",
+        "--auth=trust",
         "--encoding=UTF8",
         "--data-checksums",
         "-U",
