@@ -64,6 +64,9 @@ class BecomePrimary(Decision):
     not_after: Instant | None = None
     """The latest time at which the promotion may start. See `PromotePostgres`."""
 
+    above: Timeline = 0
+    """See `PromotePostgres`."""
+
     reason: Reason
 
 

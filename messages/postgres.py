@@ -478,6 +478,9 @@ class PromotePostgres(Command):
     None while the cluster is paused, because fencing is then disabled.
     """
 
+    above: Timeline = 0
+    """The new timeline must be higher than this one, which other data have used."""
+
 
 class FollowUpstream(Command):
     """Point the running standby at `upstream`, with a reload if the PostgreSQL version

@@ -181,7 +181,9 @@ def run_hook(supervisor: Supervisor) -> Command:
 
 
 def promote(supervisor: Supervisor) -> Command:
+    intent = supervisor.intent
     return PromotePostgres(
+        above=intent.above if isinstance(intent, BecomePrimary) else 0,
         timeout=_settings(supervisor).pg_ctl_timeout,
         not_after=_promotion_deadline(supervisor),
     )

@@ -13,6 +13,8 @@ from tests.servers.postgres import needs_versions
 
 pytestmark = [pytest.mark.server, pytest.mark.slow, needs_etcd, needs_versions(15, 18)]
 
+TIMELINE = "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)"
+
 FAIL_AFTER_LINKING = """
 "$real" "$@" || exit
 case "$*" in */stage/*) echo "the disk is full"; exit 1;; esac
@@ -123,12 +125,15 @@ def test_undo_and_second_upgrade(tmp_path, repository, old, new, quorum, configu
             scenario.leader(), "CREATE TABLE after_upgrade AS SELECT pg_switch_wal()"
         )
 
+        undone_timeline = scenario.sql(scenario.leader(), TIMELINE)
+
         plan = scenario.ctl("upgrade", "--undo", "--dry-run")
         assert "will be lost" in plan
         assert "Warning" not in plan
         assert site.record()["step"] == "upgraded"
         scenario.ctl("upgrade", "--undo", "--force")
         assert scenario.leader() is held
+        assert scenario.sql(held, TIMELINE) > undone_timeline
         assert scenario.sql(held, "SELECT to_regclass('after_upgrade')") == [(None,)]
         site.forget_lost_rows()
         site.assert_intact(old)

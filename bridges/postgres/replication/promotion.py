@@ -11,8 +11,9 @@ import time
 from pathlib import Path
 
 from regnal.bridges.postgres.errors import OperationError
-from regnal.bridges.postgres.pgdata.timeline_history import read_history
-from regnal.bridges.postgres.pgdata.wal import parse_lsn
+from regnal.bridges.postgres.pgdata.atomic_write import replace_file
+from regnal.bridges.postgres.pgdata.timeline_history import history_name, read_history
+from regnal.bridges.postgres.pgdata.wal import parse_lsn, wal_directory
 from regnal.bridges.postgres.process.run import find_binary, run_program
 from regnal.bridges.postgres.replication.apply_config import (
     mark_promoted,
@@ -117,6 +118,8 @@ def _try_promotion(
         is_standby = _wait_for_replay(operation, replay, stall_timeout)
         with operation.server.config_lock:
             if is_standby:
+                if command.above:
+                    _skip_timelines(session, operation, command.above)
                 operation.server.expect_receiver_exit(stall_timeout)
                 _request_promotion(session, operation, command)
                 _wait_for_promotion(session, operation, replay, stall_timeout)
@@ -213,6 +216,32 @@ def _is_in_recovery(session: PostgresSession, operation: OperationContext) -> bo
 
 def _poll_interval(started_at: float) -> Seconds:
     return POLL_INTERVAL if time.monotonic() < started_at + 1.0 else SLOW_POLL_INTERVAL
+
+
+def _skip_timelines(
+    session: PostgresSession, operation: OperationContext, last: Timeline
+) -> None:
+    """Write the missing history files up to timeline `last`, without archiving them.
+
+    PostgreSQL chooses the first timeline that has no history file. Without a `restore_command`,
+    it would reuse timelines whose WAL is in the archive.
+    """
+    ((timeline, lsn),) = session.query(
+        "SELECT greatest(timeline_id, min_recovery_end_timeline), pg_last_wal_replay_lsn()::text"
+        " FROM pg_control_checkpoint(), pg_control_recovery()",
+        timeout=QUERY_TIMEOUT,
+        cancel=operation.cancel,
+    )
+    wal = wal_directory(operation.options.data_dir)
+    try:
+        own = wal / history_name(timeline)
+        earlier = own.read_text() if timeline > 1 else ""
+        text = f"{earlier}\n{timeline}\t{lsn}\tused by an upgrade that was undone\n"
+        for skipped in range(timeline + 1, last + 1):
+            if not (file := wal / history_name(skipped)).exists():
+                replace_file(file, text, wal.stat().st_mode & 0o640)
+    except OSError as error:
+        logger.warning("The new timeline may reuse the ID of another: %s", error)
 
 
 def _request_promotion(

@@ -417,6 +417,15 @@ def test_old_data_are_not_promoted_before_the_undo_is_committed() -> None:
     assert canceled.rule == upgrade.stop_a_server_with_obsolete_data.__name__
 
 
+@pytest.mark.parametrize(("first", "above"), [(5, 5), (1, 0)])
+def test_promotion_after_an_undo_skips_the_undone_timelines(first, above) -> None:
+    """UPG-07. The member is on timeline 1."""
+    given = during(with_cluster(CHOSEN, leader="pg1"), UNDONE.changed(timeline=first))
+    given = replace(given, fencing=replace(given.fencing, answer="stands"))
+    (promotion,) = commands(decide(given))
+    assert promotion.above == above
+
+
 @pytest.mark.parametrize("stored", [None, SWITCHING], ids=["no record", "switching"])
 def test_commit_survives_a_dcs_rollback(stored: UpgradeRecord | None) -> None:
     """UPG-08."""
