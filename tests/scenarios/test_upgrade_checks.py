@@ -117,3 +117,18 @@ def test_held_back_standby_streams_once_it_is_reinitialized(tmp_path):
         site.assert_intact(18)
         result = scenario.cluster.ctl("upgrade", "--undo", "--force")
         assert "has been cloned since the upgrade" in result.stderr
+
+
+def test_library_that_awaits_a_restart_is_tried(tmp_path):
+    """UPG-01. The upgrade would be the restart that loads it."""
+    with upgrade_site(tmp_path, 17, 18, quorum=False) as site:
+        scenario, leader = site.scenario, site.scenario.leader()
+        pid = postmaster_pid(leader)
+        program = (site.programs.bin_dir(17) / "pg_config").resolve()
+        directory = subprocess.check_output([program, "--pkglibdir"], text=True).strip()
+        scenario.sql(
+            leader,
+            f"ALTER SYSTEM SET shared_preload_libraries = '{directory}/auto_explain'",
+        )
+        assert "a trial start of PostgreSQL 18" in rejection(site)
+        assert postmaster_pid(leader) == pid

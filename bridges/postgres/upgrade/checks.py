@@ -286,7 +286,8 @@ def _check_primary(
         if source.version < SLOTS_SURVIVE_SINCE:
             notes.append(
                 f"the subscription {name} will be disabled and lose its position; stop the "
-                "writes on its publisher first, then enable and refresh it afterward"
+                "writes on its publisher first, and afterward enable it and run `REFRESH "
+                "PUBLICATION WITH (copy_data = false)` before they resume"
             )
     if source.version >= SLOTS_SURVIVE_SINCE:
         problems += _check_subscribed_tables(queries)

@@ -124,11 +124,16 @@ def read_source(queries: LocalQueries) -> SourceCluster:
             [list(INHERITED_SETTINGS)],
         )
     )
+    # The upgrade is a restart, so it loads the libraries that the files name by then.
+    preloaded = queries.rows(
+        "SELECT lower(name), setting FROM pg_file_settings"
+        " WHERE lower(name) = 'shared_preload_libraries' ORDER BY seqno"
+    )
     return SourceCluster(
         version=version,
         owner=owner,
         template={**template, "encoding": encoding},
         has_checksums=checksums,
         segment_size=segment_size,
-        settings=settings,
+        settings=settings | {row[0]: row[1] for row in preloaded},
     )
