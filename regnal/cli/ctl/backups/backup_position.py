@@ -13,6 +13,7 @@ from regnal.bridges.backups.recovery_target import LsnTarget, RecoveryTarget, Ti
 from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.pgdata.control_data import Fields, parse_control_data
 from regnal.bridges.postgres.pgdata.wal import parse_lsn
+from regnal.bridges.postgres.process.versions import data_version
 from regnal.cli.ctl.backups.control_file import checkpoint_time
 from regnal.cli.ctl.restore.recovery_path import UnsuitableBackup
 from regnal.messages.base import LSN, Timeline
@@ -34,7 +35,11 @@ def backup_positions(data: Path, fields: Fields) -> list[WalPosition]:
     """Return WAL positions that the backup is known to contain, its start first."""
     control = parse_control_data(fields, data)
     if control is None:
-        raise click.ClickException(f"pg_controldata finds no PostgreSQL in {data}")
+        version = data_version(data)
+        hint = f": the backup is damaged, or PostgreSQL {version} is not installed"
+        raise click.ClickException(
+            f"pg_controldata finds no PostgreSQL in {data}{hint if version else ''}"
+        )
     found = [WalPosition(control.timeline, control.redo_lsn)]
     label, manifest = data / "backup_label", data / "backup_manifest"
     if path_exists(label) and (

@@ -123,7 +123,7 @@ def _verify(local: LocalMember, label: str | None) -> None:
         server.create(
             local.tool, route, None, "the end of the archive", local.superuser
         )
-        read_every_row(server, local.bin_dir, local.superuser)
+        read_every_row(server, local.superuser)
     name = "The newest backup" if label is None else f"The backup {label}"
     click.echo(
         f"{name} in the history of timeline {route.timeline} was restored, and every "

@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from regnal.bridges.postgres.pgdata.control_data import Fields, parse_fields
+from regnal.cli.ctl.backups.programs import program_for
 
 WRONG_CHECKSUM = "CRC checksum does not match"
 """The warning of pg_controldata, which then prints arbitrary values and exits with status 0."""
@@ -18,7 +19,7 @@ def read_control_fields(bin_dir: Path, data: Path) -> Fields:
     """Return the output of pg_controldata, which is empty if there is no valid pg_control."""
     for _ in range(READ_ATTEMPTS):
         result = subprocess.run(
-            [bin_dir / "pg_controldata", data],
+            [program_for(bin_dir, data, "pg_controldata"), data],
             env={**os.environ, "LC_ALL": "C", "TZ": "UTC"},
             capture_output=True,
             text=True,

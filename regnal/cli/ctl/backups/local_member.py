@@ -35,7 +35,6 @@ from regnal.bridges.postgres.pgdata.control_data import parse_control_data
 from regnal.bridges.postgres.pgdata.timeline_history import history_name, parse_history
 from regnal.bridges.postgres.pgdata.wal import parse_lsn
 from regnal.bridges.postgres.process.placeholders import expand
-from regnal.bridges.postgres.process.versions import data_version, versioned_bin_dir
 from regnal.bridges.postgres.provision.destinations import configured_wal_location
 from regnal.cli.ctl.backups.archived_timelines import (
     lineage_from_archive,
@@ -57,6 +56,7 @@ from regnal.cli.ctl.backups.own_timeline import (
     lineage_without_leader,
 )
 from regnal.cli.ctl.backups.owner import command_runner, owner_of
+from regnal.cli.ctl.backups.programs import programs_for
 from regnal.cli.ctl.backups.side_instance import SideInstance
 from regnal.cli.ctl.backups.workspace import work_directory
 from regnal.cli.ctl.restore.plan import abandoned_timeline, find_discarding_restore
@@ -432,15 +432,7 @@ class LocalMember:
         if `pg_ctl` is not found.
         """
         found = self._postgresql.get("bin_dir")
-        directory = versioned_bin_dir(
-            Path(found) if found else None, data_version(self.data)
-        )
-        pg_ctl = shutil.which("pg_ctl", path=directory)
-        if pg_ctl is None:
-            raise click.ClickException(
-                "pg_ctl is not found: set postgresql.bin_dir in the configuration"
-            )
-        return Path(pg_ctl).resolve().parent
+        return programs_for(Path(found) if found else None, self.data)
 
     def _backup_location(self) -> BackupRepository:
         section = self._dynamic_configuration.get("backup", {})

@@ -28,7 +28,7 @@ LOCKS_PER_CONNECTION = """SELECT count(*) / current_setting('max_connections')::
 """Query for the `max_locks_per_transaction` that locks all relations, and the current one."""
 
 
-def read_every_row(server: SideInstance, programs: Path, user: str) -> None:
+def read_every_row(server: SideInstance, user: str) -> None:
     """Raise click.ClickException if a row cannot be read.
 
     This opens databases that do not allow connections, so the server must be a temporary one.
@@ -45,7 +45,7 @@ def read_every_row(server: SideInstance, programs: Path, user: str) -> None:
         ) from error
     done = subprocess.run(
         [
-            programs / "pg_dumpall",
+            server.program("pg_dumpall"),
             f"--host={server.folder}",
             f"--port={PORT}",
             f"--username={user}",

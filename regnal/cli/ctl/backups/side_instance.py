@@ -53,6 +53,7 @@ from regnal.cli.ctl.backups.control_file import read_control_fields
 from regnal.cli.ctl.backups.isolation import isolating_settings
 from regnal.cli.ctl.backups.live_files import ASSUMED_SIZE, LiveFiles
 from regnal.cli.ctl.backups.owner import Ownership
+from regnal.cli.ctl.backups.programs import program_for
 from regnal.cli.ctl.backups.progress import showing_progress, size_of
 from regnal.cli.ctl.backups.replay_progress import showing_replay
 from regnal.cli.ctl.backups.restored_files import make_self_contained
@@ -311,7 +312,7 @@ class SideInstance:
         replace_file(configuration, text, 0o600)
         if self._owner:
             os.chown(configuration, self._owner["user"], self._owner["group"])
-        postgres = self._bin_dir / "postgres"
+        postgres = self.program("postgres")
         isolating = isolating_settings(self.folder, self.data, postgres)
         settings = {**SETTINGS, **isolating, **overrides}
         options = [f"--{name}={value}" for name, value in settings.items()]
@@ -628,8 +629,12 @@ class SideInstance:
         """
         return find_postmaster(self.data) is not None
 
+    def program(self, name: str) -> Path:
+        """Return a program of the restored data's version, which an upgrade may have left."""
+        return program_for(self._bin_dir, self.data, name)
+
     def run_pg_ctl(self, action: str, *arguments: str) -> None:
-        self.run_as_owner(self._bin_dir / "pg_ctl", action, "-D", self.data, *arguments)
+        self.run_as_owner(self.program("pg_ctl"), action, "-D", self.data, *arguments)
 
     def run_as_owner(self, *argv: str | Path) -> None:
         result = subprocess.run(

@@ -31,6 +31,7 @@ from regnal.bridges.postgres.pgdata.divergence_marker import (
     MARKER_NAME as DIVERGENCE_MARKER,
 )
 from regnal.bridges.postgres.pgdata.linked_directories import read_system_identifier
+from regnal.bridges.postgres.process.versions import data_version
 from regnal.bridges.postgres.server.roles import RoleDefinition
 from regnal.cli.ctl.backups.backup_position import WalPosition
 from regnal.cli.ctl.backups.control_file import checkpoint_time, read_control_fields
@@ -188,6 +189,11 @@ class RestoredServer:
         lineage = self._instance.fetch_backup(
             tool, route, target, is_cluster_stopped=running is None
         )
+        if (mismatch := self._version_mismatch(self.data)) is not None:
+            raise click.ClickException(
+                f"The backup {route.backup.label} {mismatch}. It cannot be recovered past an "
+                "upgrade. To read its data, use --beside"
+            )
         end, complete_until = self._end_of_old_data(lineage, running)
         archived = tool.wal_since(route.backup)
         if running is None:
@@ -222,7 +228,9 @@ class RestoredServer:
         follows = target is None and running is not None and end > 0
         # Not every backup tool syncs its files. After a power failure, the saved state
         # must not describe an incomplete copy as fetched.
-        self._instance.run_as_owner(self._bin_dir / "initdb", "--sync-only", self.data)
+        self._instance.run_as_owner(
+            self._instance.program("initdb"), "--sync-only", self.data
+        )
         self._save_state(
             to=description,
             end=max(end, archive_end),
@@ -349,6 +357,8 @@ class RestoredServer:
 
     def reason_not_to_adopt(self, kept: Path) -> str | None:
         """Return the reason why the cluster cannot continue with `kept`, or None if it can."""
+        if (mismatch := self._version_mismatch(kept)) is not None:
+            return f"{kept} {mismatch}"
         control = self._recovery.read_control_data(kept)
         if read_system_identifier(self._old) not in (None, control.system_identifier):
             return None  # Each database system has its own archive.
@@ -362,6 +372,13 @@ class RestoredServer:
                     "with archiving disabled, and transfer the data with pg_dump"
                 )
         return None
+
+    def _version_mismatch(self, data: Path) -> str | None:
+        """Describe the major versions if `data` and the old data differ in them."""
+        theirs, ours = data_version(data), data_version(self._old)
+        if theirs is None or ours in (None, theirs):
+            return None
+        return f"is of PostgreSQL {theirs}, but the cluster has PostgreSQL {ours}"
 
     def prepare_for_swap(self) -> Timeline:
         """Stop the server, so that its data directory can replace the old one. Return
