@@ -10,6 +10,7 @@ import signal
 import time
 from pathlib import Path
 
+from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.pgdata.atomic_write import replace_file
 from regnal.bridges.postgres.pgdata.timeline_history import history_name, read_history
@@ -238,7 +239,7 @@ def _skip_timelines(
         earlier = own.read_text() if timeline > 1 else ""
         text = f"{earlier}\n{timeline}\t{lsn}\tused by an upgrade that was undone\n"
         for skipped in range(timeline + 1, last + 1):
-            if not (file := wal / history_name(skipped)).exists():
+            if not path_exists(file := wal / history_name(skipped)):
                 replace_file(file, text, wal.stat().st_mode & 0o640)
     except OSError as error:
         logger.warning("The new timeline may reuse the ID of another: %s", error)

@@ -25,6 +25,7 @@ RESTORING = {"restore": asdict(replace(ACCEPTED, step="looking"))}
 ROLLING = {"roll": {"action": "restart", "began": "today", "by": "alice", "done": []}}
 UPGRADING = json.loads(upgrade_config("switching", leader="n1", held="n2"))
 UPGRADED = json.loads(upgrade_config("upgraded", leader="n1", held="n2"))
+HOLDING_N2 = {"upgrade": {**UPGRADED["upgrade"], "timeline": 99}}
 UNDOING = json.loads(upgrade_config("undoing", leader="n1", held="n2"))
 
 
@@ -69,7 +70,8 @@ MODES = [
     Mode("upgrade --to 18 --no-hold-back --force", "started the upgrade", UPGRADED),
     Mode("upgrade --undo --force", "loses no data", UPGRADING),
     Mode("upgrade --undo --force", "already been requested", UNDOING),
-    Mode("upgrade --finish --force", "n2 will be upgraded", UPGRADED),
+    Mode("upgrade --finish --force", "only marked finished", UPGRADED),
+    Mode("upgrade --finish --force", "n2 will be upgraded", HOLDING_N2),
     Mode("upgrade --finish --force", "will be canceled", UNDOING),
 ]
 

@@ -97,6 +97,10 @@ class UpgradeWorkflow:
                 f"{record.held} will be upgraded or cloned, and its data of PostgreSQL "
                 f"{record.old_version} deleted. The upgrade can then no longer be undone."
             )
+        elif record.step == "upgraded":
+            click.echo(
+                "No member is held back, so the upgrade is only marked finished."
+            )
         if self.dry_run:
             return
         confirm_or_abort("Continue?", UNCHANGED, force=self.force)
