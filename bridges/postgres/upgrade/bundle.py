@@ -9,12 +9,13 @@ The bundle contains password hashes, so it is read over SQL with the rewind acco
 
 import os
 import re
+import stat
 import zlib
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import BinaryIO
 
-from regnal.bridges.host.files import is_directory, path_exists
+from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.pgdata.volumes import entries
 from regnal.bridges.postgres.pgdata.wal import SEGMENT, wal_directory
@@ -65,25 +66,24 @@ def write_bundle(workspace: Workspace, control: ControlData, new_system: str) ->
     """
     data_dir, new = workspace.data_dir, workspace.new
     old_files = {
-        (status.st_dev, status.st_ino): str(path.relative_to(data_dir))
-        for path in _walk(data_dir, ("base", "global", "pg_tblspc"))
-        if (status := path.stat()).st_nlink > 1 and RELATION_FILE.fullmatch(path.name)
+        (status.st_dev, status.st_ino): name
+        for name, status in _walk(data_dir, ("base", "global", "pg_tblspc"))
+        if status.st_nlink > 1 and RELATION_FILE.fullmatch(name.rpartition("/")[2])
     }
     directories, files, links, checksum = [], [], [], 0
     names = [path.name for path in (*cluster_entries_of(new), wal_directory(new))]
     workspace.create(workspace.bundle)
     with (workspace.bundle / CONTENT).open("wb") as content:
-        for path in _walk(new, tuple(names)):
-            name, status = str(path.relative_to(new)), path.stat()
+        for name, status in _walk(new, tuple(names)):
             old = old_files.get((status.st_dev, status.st_ino))
             if name.startswith("pg_replslot/"):
                 continue  # a standby must not have the primary's slots
-            if is_directory(path):
+            if stat.S_ISDIR(status.st_mode):
                 directories.append(name)
             elif old is None:
-                stored, checksum = _append(content, path, checksum)
+                stored, checksum = _append(content, new / name, checksum)
                 files.append((name, stored, status.st_size))
-            elif path.name.isdigit():
+            elif name.rpartition("/")[2].isdigit():
                 links.append((name, old))
     old_oids = {link.resolve(): link.name for link in entries(data_dir / "pg_tblspc")}
     segments = [one.name for one in entries(wal_directory(new))]
@@ -201,19 +201,26 @@ def _append(content: BinaryIO, path: Path, checksum: int) -> tuple[Bytes, int]:
     return stored, checksum
 
 
-def _walk(data_dir: Path, names: tuple[str, ...]) -> Iterator[Path]:
-    """Yield the named entries and everything below them, parents first. In a tablespace, only
-    the directory of this cluster's version is entered.
+def _walk(
+    data_dir: Path, names: tuple[str, ...]
+) -> Iterator[tuple[str, os.stat_result]]:
+    """Yield the relative path and the status of the named entries and everything below them,
+    parents first. In a tablespace, only the directory of this cluster's version is entered.
+
+    Clients are waiting meanwhile, and a `Path` for each file would take several times as long.
     """
-    pending = [data_dir / name for name in names]
+    pending = list(names)
     version = data_version(data_dir)
     while pending:
-        path = pending.pop()
-        yield path
-        if path == data_dir / "pg_tblspc":
-            pending += path.glob(f"*/PG_{version}_*")
-        elif is_directory(path):
-            pending += path.iterdir()
+        name = pending.pop()
+        status = os.stat(f"{data_dir}/{name}")  # noqa: PTH116
+        yield name, status
+        if name == "pg_tblspc":
+            found = data_dir.glob(f"pg_tblspc/*/PG_{version}_*")
+            pending += (str(path.relative_to(data_dir)) for path in found)
+        elif stat.S_ISDIR(status.st_mode):
+            with os.scandir(data_dir / name) as children:
+                pending += (f"{name}/{child.name}" for child in children)
 
 
 def _inside(directory: Path, name: str) -> Path:
