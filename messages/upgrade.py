@@ -144,6 +144,9 @@ class UpgradeCheck(Value):
     seconds: Seconds | None
     """The time that pg_upgrade took in the rehearsal, or None if there was none."""
 
+    needs_clone: bool = False
+    """True if this standby cannot be upgraded in place. A note gives the reason."""
+
 
 class PrepareUpgrade(Command):
     """Create an empty cluster of the new version, while the primary keeps running."""

@@ -318,11 +318,12 @@ _RESPONSES: Mapping[str, Schema] = {
         hold_for=typed("number"),
     ),
     "UpgradeCheck": _object(
-        "version problems notes seconds",
+        "version problems notes seconds needs_clone",
         version=typed("integer|null", "The major version that the member runs."),
         problems=_STRINGS,
         notes=_STRINGS,
         seconds=typed("number|null", "The duration of pg_upgrade in the rehearsal."),
+        needs_clone=typed("boolean", "Whether the standby would be cloned."),
     ),
     "DrainProgress": _object(
         "poolers",

@@ -1,6 +1,7 @@
 """States of a cluster that a copy of the schema does not show, on real servers."""
 
 import subprocess
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -132,3 +133,39 @@ def test_library_that_awaits_a_restart_is_tried(tmp_path):
         )
         assert "a trial start of PostgreSQL 18" in rejection(site)
         assert postmaster_pid(leader) == pid
+
+
+def test_plan_names_clones_and_lost_slots(tmp_path):
+    """UPG-01, UPG-06. In strict mode, commits wait for the clone of a delayed standby."""
+
+    def configure(member, document):
+        settings = document["bootstrap"]["dcs"]
+        settings["synchronous_mode_strict"] = True
+        settings["ignore_slots"] = [{"name": "reader"}]
+        settings["postgresql"]["parameters"]["wal_level"] = "logical"
+
+    with upgrade_site(tmp_path, 17, 18, modify=configure) as site:
+        scenario, leader = site.scenario, site.scenario.leader()
+        delayed, held = scenario.replicas()
+        with ThreadPoolExecutor() as pool:
+            created = pool.submit(
+                scenario.sql,
+                held,
+                "SELECT pg_create_logical_replication_slot('reader', 'pgoutput')",
+            )
+            scenario.wait(
+                "the slot",
+                lambda: (
+                    scenario.sql(leader, "SELECT pg_log_standby_snapshot()")
+                    and created.done()
+                ),
+            )
+        scenario.sql(delayed, "ALTER SYSTEM SET recovery_min_apply_delay = '1h'")
+        scenario.sql(delayed, "SELECT pg_reload_conf()")
+        output = site.upgrade("--dry-run", "--hold-back", held.name)
+        assert f"{delayed.name}: it will be cloned, because its WAL replay" in output
+        assert f"Then cloned: {delayed.name}." in output
+        assert "in place" not in output
+        assert "Writes pause until a standby has been cloned" in output
+        assert f"{held.name}: the logical slot reader of this standby" in output
+        assert "physical slots that match ignore_slots" in output

@@ -16,6 +16,7 @@ from regnal.bridges.postgres.pgdata.volumes import entries, mount_points
 from regnal.bridges.postgres.pgdata.wal import wal_directory
 from regnal.bridges.postgres.process.run import CancelToken
 from regnal.bridges.postgres.process.versions import bin_dir_candidates, for_version
+from regnal.bridges.postgres.replication.lifecycle import REPLAY_STALL_TIMEOUT
 from regnal.bridges.postgres.replication.remote_connections import (
     connect_for_queries,
     upstream_from_url,
@@ -45,6 +46,7 @@ from regnal.messages.masking import masked_text
 from regnal.messages.upgrade import UpgradeCheck
 
 OLDEST_TARGET = 13
+STANDBY_DECODING_SINCE = 16
 
 ORIGINS_PARAMETER = "max_active_replication_origins"
 ORIGINS_PARAMETER_SINCE = 18
@@ -67,7 +69,7 @@ def check_member(
     workspace = Workspace(options.data_dir)
     problems: list[str] = []
     notes: list[str] = []
-    source, seconds = None, None
+    source, seconds, why_clone = None, None, None
     try:
         source = read_source(queries)
         problems += _check_programs(options, source, version)
@@ -80,7 +82,12 @@ def check_member(
             if leader_url is None:
                 _check_primary(options, queries, source, problems, notes)
             else:
-                notes += _compare_with_leader(options, source, leader_url, cancel)
+                notes += _check_standby_slots(queries, source)
+                why_clone = _find_reason_to_clone(
+                    options, queries, source, leader_url, notes
+                )
+                if why_clone is not None:
+                    notes.append(f"it will be cloned, because {why_clone}")
         if not problems:
             programs = Programs(options, workspace.check, cancel)
             with _temporary_workspace(workspace):
@@ -97,6 +104,7 @@ def check_member(
         problems=tuple(map(masked_text, problems)),
         notes=tuple(map(masked_text, notes)),
         seconds=seconds,
+        needs_clone=why_clone is not None,
     )
 
 
@@ -323,13 +331,38 @@ def _check_subscribed_tables(queries: LocalQueries) -> Iterator[str]:
             yield f"the subscription {name} is still synchronizing tables; let it finish"
 
 
-def _compare_with_leader(
+def _check_standby_slots(queries: LocalQueries, source: SourceCluster) -> Iterator[str]:
+    """Yield a note for each logical slot from which a consumer may read on this standby."""
+    if source.version < STANDBY_DECODING_SINCE:
+        return
+    for name in queries.values(
+        "SELECT slot_name FROM pg_replication_slots AS s WHERE slot_type = 'logical'"
+        " AND NOT temporary AND to_jsonb(s) ->> 'synced' IS DISTINCT FROM 'true' ORDER BY 1"
+    ):
+        yield (
+            f"the logical slot {name} of this standby will be lost; a consumer that reads "
+            "from it there must be resynchronized"
+        )
+
+
+def _find_reason_to_clone(
     options: PostgresOptions,
+    queries: LocalQueries,
     source: SourceCluster,
     leader_url: str,
-    cancel: CancelToken,
-) -> Iterator[str]:
-    """Yield a note if this standby would be cloned, or would lose its data checksums."""
+    notes: list[str],
+) -> str | None:
+    """Return the reason if this standby cannot be upgraded in place. Add a note if it would
+    lose its data checksums.
+    """
+    ((delay, is_paused),) = queries.rows(
+        "SELECT coalesce(max(setting::float8), 0) / 1000, pg_is_wal_replay_paused()"
+        " FROM pg_settings WHERE name = 'recovery_min_apply_delay'"
+    )
+    if is_paused or delay >= REPLAY_STALL_TIMEOUT:
+        cause = "is paused" if is_paused else "is delayed by recovery_min_apply_delay"
+        return f"its WAL replay {cause}; the earlier state that it keeps will be lost"
+    cancel = queries.cancel
     try:
         leader = upstream_from_url(leader_url)
         session = connect_for_queries(options, leader, {}, cancel=cancel)
@@ -341,12 +374,9 @@ def _compare_with_leader(
                 cancel=cancel,
             )
     except (SessionFailed, StatementFailed) as error:
-        yield (
-            "it will be cloned, because its rewind account cannot read files on the "
-            f"leader: {error}"
-        )
-        return
+        return f"its rewind account cannot read files on the leader: {error}"
     if leader_has_checksums and not source.has_checksums:
-        yield "it will be cloned, because it lacks the data checksums that the leader has"
-    elif source.has_checksums and not leader_has_checksums:
-        yield "it will lose its data checksums, because the leader has none"
+        return "it lacks the data checksums that the leader has"
+    if source.has_checksums and not leader_has_checksums:
+        notes.append("it will lose its data checksums, because the leader has none")
+    return None

@@ -42,7 +42,13 @@ _UNSUPPORTED = (HTTPStatus.NOT_FOUND, HTTPStatus.NOT_IMPLEMENTED)
 class UpgradePlan:
     leader: MemberName
     standbys: tuple[MemberName, ...]
-    """The standbys that are upgraded at once."""
+    """The standbys that are upgraded in place at once."""
+
+    clones: tuple[MemberName, ...]
+    """The standbys that are cloned at once."""
+
+    waits_for_clone: bool
+    """True if commits need a synchronous standby, and only a clone can provide one."""
 
     held: MemberName | None
     old_version: int
@@ -71,14 +77,20 @@ def make_plan(
     if rehearsal.version is None or rehearsal.seconds is None:
         raise click.ClickException("The leader has changed: rerun this command")
     notes = _by_text({name: check.notes for name, check in checks.items()})
+    others = [one for one in view.members if one.name not in (leader.name, held)]
+    in_place = [one for one in others if not checks[one.name].needs_clone]
     return UpgradePlan(
         leader=leader.name,
-        standbys=tuple(name for name in checks if name not in (leader.name, held)),
+        standbys=tuple(one.name for one in in_place),
+        clones=tuple(one.name for one in others if checks[one.name].needs_clone),
+        waits_for_clone=_is_strict(view)
+        and len(in_place) < len(others)
+        and not any(one.tags.may_be_synchronous for one in in_place),
         held=held,
         old_version=rehearsal.version,
         new_version=version,
         seconds=round(rehearsal.seconds, 1),
-        notes=(*notes, *_other_replicas(session, view, leader)),
+        notes=(*notes, *_other_replicas(session, view, leader), *_ignored_slots(view)),
     )
 
 
@@ -142,11 +154,7 @@ def choose_held_back(
                 f"--hold-back {requested}: give a streaming standby that may be promoted "
                 f"({names})"
             )
-        if (
-            config.get("synchronous_mode_strict")
-            and is_synchronous
-            and not can_spare(member)
-        ):
+        if _is_strict(view) and not can_spare(member):
             raise click.ClickException(
                 f"--hold-back {requested}: commits need that standby in strict mode"
             )
@@ -163,17 +171,29 @@ def choose_held_back(
     return spare[-1].name if spare else None
 
 
+def _is_strict(view: ClusterView) -> bool:
+    """Return True if no commit succeeds without a synchronous standby."""
+    is_synchronous = view.sync is not None and view.sync.leader is not None
+    config = dynamic_configuration(view) or {}
+    return is_synchronous and bool(config.get("synchronous_mode_strict"))
+
+
 def print_plan(plan: UpgradePlan) -> None:
     pause = plan.seconds + OVERHEAD
+    duration = f"for about {pause:.0f} s"
+    if plan.waits_for_clone:
+        duration = "until a standby has been cloned, because of synchronous_mode_strict"
     lines = [
         f"Upgrade from PostgreSQL {plan.old_version} to {plan.new_version}:",
         (
-            f"  {plan.leader} stops and runs pg_upgrade. Writes pause for about {pause:.0f} s "
+            f"  {plan.leader} stops and runs pg_upgrade. Writes pause {duration} "
             f"(pg_upgrade took {plan.seconds:.1f} s in the rehearsal)."
         ),
     ]
     if plan.standbys:
         lines.append(f"  Then upgraded in place: {', '.join(plan.standbys)}.")
+    if plan.clones:
+        lines.append(f"  Then cloned: {', '.join(plan.clones)}.")
     if plan.held is not None:
         lines.append(
             f"  {plan.held} stays stopped on PostgreSQL {plan.old_version} for --undo, "
@@ -219,7 +239,7 @@ def _other_replicas(
     others = sorted(
         {str(row.get("application_name")) for row in status.get("replication", ())}
     )
-    names = [name for name in others if sender_key(name) not in members]
+    names = [name or "(unnamed)" for name in others if sender_key(name) not in members]
     if not names:
         return []
     return [
@@ -227,6 +247,21 @@ def _other_replicas(
             f"replication clients that are not members: {', '.join(names)}; a standby cluster or "
             "another physical replica cannot follow the upgrade, and must be created again"
         )
+    ]
+
+
+def _ignored_slots(view: ClusterView) -> list[str]:
+    """Return a note if there may be physical slots that no daemon creates again."""
+    matchers = (dynamic_configuration(view) or {}).get("ignore_slots")
+    if not isinstance(matchers, list) or not any(
+        isinstance(one, dict)
+        and one.get("type") != "logical"
+        and not (one.get("database") or one.get("plugin"))
+        for one in matchers
+    ):
+        return []
+    return [
+        "any physical slots that match ignore_slots will be lost; create them again"
     ]
 
 
