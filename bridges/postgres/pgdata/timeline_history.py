@@ -2,7 +2,7 @@
 
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.wal import parse_lsn, wal_directory
-from regnal.messages.base import LSN, Timeline
+from regnal.messages.base import LSN, Timeline, format_lsn
 from regnal.messages.cluster import HistoryLine
 
 TIMELINE_LIMIT = 1 << 32
@@ -12,6 +12,16 @@ TIMELINE_LIMIT = 1 << 32
 def history_name(timeline: Timeline) -> str:
     """Return the name of a timeline's history file."""
     return f"{timeline:08X}.history"
+
+
+def extend_history(
+    earlier: str | None, parent: Timeline, fork: LSN, reason: str
+) -> str:
+    """Return the history of a timeline that leaves `parent` at `fork`. `earlier` is the text
+    of the parent's history file.
+    """
+    line = f"{parent}\t{format_lsn(fork)}\t{reason}\n"
+    return f"{earlier}\n{line}" if earlier else line
 
 
 def read_history(

@@ -13,7 +13,11 @@ from pathlib import Path
 from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.pgdata.atomic_write import replace_file
-from regnal.bridges.postgres.pgdata.timeline_history import history_name, read_history
+from regnal.bridges.postgres.pgdata.timeline_history import (
+    extend_history,
+    history_name,
+    read_history,
+)
 from regnal.bridges.postgres.pgdata.wal import parse_lsn, wal_directory
 from regnal.bridges.postgres.process.run import find_binary, run_program
 from regnal.bridges.postgres.replication.apply_config import (
@@ -237,7 +241,8 @@ def _skip_timelines(
     try:
         own = wal / history_name(timeline)
         earlier = own.read_text() if timeline > 1 else ""
-        text = f"{earlier}\n{timeline}\t{lsn}\tused by an upgrade that was undone\n"
+        reason = "used by an upgrade that was undone"
+        text = extend_history(earlier, timeline, parse_lsn(lsn), reason)
         for skipped in range(timeline + 1, last + 1):
             if not path_exists(file := wal / history_name(skipped)):
                 replace_file(file, text, wal.stat().st_mode & 0o640)

@@ -17,7 +17,7 @@ from regnal.bridges.postgres.pgdata.linked_directories import (
     links,
     read_system_identifier,
 )
-from regnal.bridges.postgres.pgdata.timeline_history import history_name
+from regnal.bridges.postgres.pgdata.timeline_history import extend_history, history_name
 from regnal.bridges.postgres.pgdata.wal import segments_by_timeline, wal_directory
 from regnal.bridges.postgres.process.versions import data_version
 from regnal.bridges.postgres.replication.crash_recovery import check_not_running
@@ -37,7 +37,7 @@ from regnal.bridges.postgres.upgrade.workspace import (
     enable_old_data,
     sync_volumes,
 )
-from regnal.messages.base import LSN, Timeline, format_lsn
+from regnal.messages.base import LSN, Timeline
 from regnal.messages.upgrade import (
     PrepareUpgrade,
     StageUpgrade,
@@ -178,9 +178,10 @@ def _write_history(
         raise step_error("pg_upgrade", f"it has reset the timeline to {timeline}")
     earlier = read_file(wal_directory(workspace.data_dir) / history_name(old_timeline))
     reason = f"upgrade to PostgreSQL {command.new_version}"
-    line = f"{old_timeline}\t{format_lsn(end_lsn)}\t{reason}\n"
     name = history_name(timeline)
     mode = workspace.new.stat().st_mode & 0o640
-    replace_file(wal / name, f"{earlier}\n{line}" if earlier else line, mode)
+    replace_file(
+        wal / name, extend_history(earlier, old_timeline, end_lsn, reason), mode
+    )
     (wal / "archive_status" / f"{name}.ready").touch(mode)
     return timeline

@@ -138,7 +138,7 @@ def choose_held_back(
     standbys = [one for one in view.members if one.name != view.leader_name]
     eligible = [one for one in standbys if one.tags.may_lead and not one.tags.nostream]
     config = dynamic_configuration(view) or {}
-    is_synchronous = view.sync is not None and view.sync.leader is not None
+    is_synchronous = _is_synchronous(view)
     needed = int(config.get("synchronous_node_count") or 1) if is_synchronous else 1
 
     def can_spare(member: MemberView) -> bool:
@@ -171,11 +171,14 @@ def choose_held_back(
     return spare[-1].name if spare else None
 
 
+def _is_synchronous(view: ClusterView) -> bool:
+    return view.sync is not None and view.sync.leader is not None
+
+
 def _is_strict(view: ClusterView) -> bool:
     """Return True if no commit succeeds without a synchronous standby."""
-    is_synchronous = view.sync is not None and view.sync.leader is not None
     config = dynamic_configuration(view) or {}
-    return is_synchronous and bool(config.get("synchronous_mode_strict"))
+    return _is_synchronous(view) and bool(config.get("synchronous_mode_strict"))
 
 
 def print_plan(plan: UpgradePlan) -> None:
