@@ -198,6 +198,11 @@ class PostgresStatus(Value):
     """
 
     replayed_at: WallTime | None = None
+    has_apply_delay: bool = False
+    """True if this standby has a `recovery_min_apply_delay`. False in journals that did not
+    record it.
+    """
+
     replay_paused: bool = False
     replay_needs_restart: bool = False
     """True if replay is paused because a parameter is lower than on the primary, so

@@ -301,9 +301,22 @@ def _listen_command(state: TakeoverState) -> ListenForLeader | None:
         leader=leader,
         after=key.takeover_after if key else None,
         revision=key.revision if key else None,
+        can_promise=_can_promise_at_once(state),
         voters=voters,
         needed_voters=needed,
     )
+
+
+def _can_promise_at_once(state: TakeoverState) -> bool:
+    """Return False if a promise would have to wait for paused or delayed replay.
+
+    The result does not change after the heartbeats have timed out. A promise pauses replay
+    itself, and another listen command would restart the timeout.
+    """
+    if state.is_silent and state.listening is not None:
+        return state.listening.can_promise
+    assert state.postgres is not None
+    return not (state.postgres.replay_paused or state.postgres.has_apply_delay)
 
 
 def _listen_without_timeout(state: TakeoverState) -> ListenForLeader | None:

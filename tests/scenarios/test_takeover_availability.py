@@ -153,3 +153,23 @@ def test_successor_keeps_a_lease_that_is_handed_over_soon_after_failsafe_mode(
     assert journal_messages(leader, "leader_handed_over", before[leader])
     assert not journal_messages(successor, "release_leader", before[successor])
     assert proxied.writer.missing_rows() == []
+
+
+def test_list_reports_no_takeover_while_a_synchronous_standby_is_delayed(
+    proxied: ScenarioCluster,
+) -> None:
+    standby = proxied.replicas()[0]
+
+    def set_delay(delay: str) -> None:
+        proxied.sql(standby, f"ALTER SYSTEM SET recovery_min_apply_delay = '{delay}'")
+        proxied.sql(standby, "SELECT pg_reload_conf()")
+
+    set_delay("1h")
+    proxied.wait(
+        "the reason in the list",
+        lambda: "neither paused nor delayed" in " ".join(proxied.ctl("list").split()),
+    )
+    before = last_record(proxied.leader())
+    set_delay("0")
+    wait_until_takeover_is_possible(proxied, proxied.leader(), before)
+    assert proxied.writer.missing_rows() == []

@@ -31,6 +31,7 @@ def _condition(status: PostgresStatus) -> tuple[object, ...]:
         status.replication_state,
         status.primary_conninfo_host,
         status.primary_conninfo_port,
+        status.has_apply_delay,
         status.replay_paused,
         status.pending_restart,
         status.end_is_unknown,

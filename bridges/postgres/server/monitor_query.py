@@ -131,6 +131,7 @@ SELECT json_build_object(
  'replayed_at', CASE WHEN r THEN to_char(
    pg_last_xact_replay_timestamp() AT TIME ZONE 'UTC', {TIMESTAMP_FORMAT}) END,
  'replay_paused', CASE WHEN r THEN pg_is_wal_replay_paused() END,
+ 'has_apply_delay', r AND current_setting('recovery_min_apply_delay', true) <> '0',
  'replay_waits_for', CASE WHEN r THEN ({REPLAY_WAIT_QUERY}) END,
  'receiver', CASE WHEN r THEN ({_receiver_query(version)}) END,
  'has_archive', coalesce(current_setting('restore_command', true) <> '', true),
@@ -183,6 +184,7 @@ def _convert_result(result: Mapping[str, Any], version: int) -> MonitorResult:
         received_lsn=_received_lsn(result),
         replayed_lsn=_lsn(result["replayed_lsn"]),
         replayed_at=result["replayed_at"],
+        has_apply_delay=bool(result.get("has_apply_delay")),
         replay_paused=bool(result["replay_paused"]),
         receiver=_parse_receiver(receiver) if receiver else None,
         has_archive=bool(result["has_archive"]),

@@ -175,6 +175,22 @@ def test_stopped_data_that_are_compared_promise_nothing() -> None:
     assert not harness.receive(LEADER_TIMED_OUT, *missing).of(StopReceiving)
 
 
+@pytest.mark.parametrize("field", ["replay_paused", "has_apply_delay"])
+def test_standby_is_not_ready_while_replay_is_paused_or_delayed(field) -> None:
+    ready = ListenForLeader(leader="pg1", after=2.0, revision=7)
+    harness = following().receive(standby(**{field: True}))
+    assert harness.emitted == (ready.model_copy(update={"can_promise": False}),)
+    assert harness.receive(standby()).emitted == (ready,)
+
+
+def test_pause_of_a_failed_promise_does_not_restart_the_timeout() -> None:
+    missing = (vote_received(name, "misses") for name in ("pg3", "pg4"))
+    harness = following(LEADER_TIMED_OUT, *missing, standby(replay_paused=True))
+    harness = harness.receive(ReceivingGoesOn(revision=7, error="replay is blocked"))
+    assert not harness.of(ListenForLeader)
+    assert harness.state.is_silent
+
+
 def test_standby_is_not_ready_while_logins_do_not_reach_its_postmaster() -> None:
     ready = (ListenForLeader(leader="pg1", after=2.0, revision=7),)
     unreachable = LoginChecked(postmaster_pid=7, error="gone", lacks_server_error=True)
