@@ -209,7 +209,7 @@ def remove_data_directory(
         data_directory.check_removable(options)
         logger.info("Deleting the data in %s, to clone it again.", options.data_dir)
         leftovers = CloneLeftovers(options)
-        leftovers.note_wal_link()
+        leftovers.note_links()
         leftovers.write_marker()  # first, so that an interrupted removal is resumed
         data_directory.remove(options)
         release_if_nothing_is_left(operation.server)

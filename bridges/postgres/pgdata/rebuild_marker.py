@@ -25,6 +25,9 @@ class RebuildMarker:
     wal: Path | None = None
     """The directory that pg_wal was linked to, or None if it was not a link."""
 
+    links: Mapping[str, str] = field(default_factory=dict)
+    """The name and target of each other link at the top of the data directory."""
+
     is_released: bool = False
     """True if nothing is left to delete."""
 
@@ -42,6 +45,7 @@ def read_rebuild_marker(path: Path) -> RebuildMarker | None:
                     data_volume=record.get("data_volume"),
                     volumes={Path(name): one for name, one in volumes.items()},
                     wal=Path(wal) if wal else None,
+                    links=dict(record.get("links", {})),
                     is_released=record.get("is_released") is True,
                 )
             case directories:  # written by an earlier release
@@ -57,6 +61,7 @@ def write_rebuild_marker(path: Path, marker: RebuildMarker) -> None:
         "data_volume": marker.data_volume,
         "volumes": {str(name): one for name, one in marker.volumes.items()},
         "wal": marker.wal and str(marker.wal),
+        "links": dict(marker.links),
         "is_released": marker.is_released,
     }
     replace_file(path, json.dumps([record]), OWNER_ONLY)

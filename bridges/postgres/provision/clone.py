@@ -231,10 +231,10 @@ def _run_method(
                     operation, command.source, method, leftovers, prepare_retry
                 )
         _check_data_valid(options)
-        leftovers.restore_wal_link()
+        leftovers.restore_links()
     except BaseException:
         clean_up()
-        if leftovers.wal_location is not None:
+        if leftovers.has_links:
             leftovers.write_marker()  # it may have been removed for a custom method
         raise
     leftovers.remove_marker()
@@ -255,12 +255,12 @@ def _run_keeping_data(
     if data_directory.examine(options) != "valid":
         leftovers.clear()  # left by an interrupted pg_basebackup
     else:
-        leftovers.note_wal_link()
+        leftovers.note_links()
     _prepare_for_custom(options, leftovers)
     try:
         _run_custom_method(operation, command, method)
         _check_data_valid(options)
-        leftovers.restore_wal_link()
+        leftovers.restore_links()
     except BaseException:
         _check_not_remounted(options, device)
         if before is None or before != _data_fingerprint(options):
@@ -309,7 +309,7 @@ def _clear_data_directory(options: PostgresOptions) -> CloneLeftovers:
     found = data_directory.examine(options)
     leftovers.clear()
     if found not in ("missing", "empty"):
-        leftovers.note_wal_link()
+        leftovers.note_links()
         leftovers.write_marker()  # so that an interrupted removal is resumed
     data_directory.remove(options)
     if leftovers.had_marker or found != "empty":

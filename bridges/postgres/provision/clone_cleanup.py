@@ -7,13 +7,14 @@ only at the end, and refuses to start if one is not empty. The marker therefore 
 lists the directories that were empty beforehand, whose later contents must come from
 the clone, unless another volume has since been mounted on them.
 
-The marker also records where pg_wal was linked to before the removal, so that the new copy
-keeps its WAL there. Once nothing is left to delete, the marker is released: it keeps only
-that location, and files that appear later are not taken for leftovers.
+The marker also records pg_wal's target and the administrator's other links before the removal,
+so that the new copy gets the same links. Once nothing is left to delete, the marker is released:
+it keeps only the links, and files that appear later are not taken for leftovers.
 """
 
 import contextlib
 import logging
+import os
 import re
 from collections.abc import Iterable
 from pathlib import Path
@@ -40,7 +41,7 @@ from regnal.bridges.postgres.pgdata.rebuild_marker import (
     read_rebuild_marker,
     write_rebuild_marker,
 )
-from regnal.bridges.postgres.pgdata.staging import move_and_link
+from regnal.bridges.postgres.pgdata.staging import move_and_link, user_links
 from regnal.bridges.postgres.pgdata.tool_options import ToolOption
 from regnal.bridges.postgres.pgdata.volumes import delete, is_writable, volume_of
 from regnal.bridges.postgres.pgdata.wal import wal_directory
@@ -67,6 +68,8 @@ class CloneLeftovers:
         """The directories that the clone writes to, each with its volume at the start."""
         self.wal_location = found.wal if found else None
         """The directory that pg_wal was linked to, or None if it was not a link."""
+        self._links = dict(found.links) if found else {}
+        """The name and target of each link to something like a certificate or a log."""
         self._wal_volume: str | None = None
         """The volume of `wal_location`, if this object has seen the link itself."""
         self._wal_system: str | None = None
@@ -76,14 +79,17 @@ class CloneLeftovers:
         earlier rebuild did not finish.
         """
 
-    def note_wal_link(self) -> None:
-        """Remember where pg_wal is linked to, before the link is deleted.
+    def note_links(self) -> None:
+        """Remember the links in the data directory, before they are deleted.
 
         Raises OperationError.
         """
         data_dir = self._options.data_dir
         link = wal_directory(data_dir)
         with reporting_errors(data_dir):
+            self._links |= {
+                one.name: str(one.readlink()) for one in user_links(data_dir)
+            }
             location = location_of(link)
             if not link.is_symlink() or location.is_relative_to(data_dir.resolve()):
                 return
@@ -93,7 +99,25 @@ class CloneLeftovers:
             else:
                 _warn_of_lost_link(location, "is missing or belongs to another cluster")
 
-    def restore_wal_link(self) -> None:
+    def restore_links(self) -> None:
+        """Give a finished clone the links of the former data. Raises OperationError.
+
+        A link replaces the source's file of the same name, unless its target is missing.
+        """
+        self._restore_wal_link()
+        data_dir = self._options.data_dir
+        for name, target in self._links.items():
+            link = data_dir / name
+            with reporting_errors(link):
+                if os.path.exists(data_dir / target) or not os.path.lexists(link):  # noqa: PTH110 - never raises
+                    delete(link)
+                    link.symlink_to(target)
+
+    @property
+    def has_links(self) -> bool:
+        return self.wal_location is not None or bool(self._links)
+
+    def _restore_wal_link(self) -> None:
         """Move the WAL of a finished clone to `wal_location` or else to the `waldir` of
         pg_basebackup, unless the method has linked pg_wal itself.  Raises OperationError.
         """
@@ -138,6 +162,7 @@ class CloneLeftovers:
                 data_volume=volume_of(self._options.data_dir),
                 volumes=self._volumes,
                 wal=self.wal_location,
+                links=self._links,
                 is_released=is_released,
             )
             write_rebuild_marker(self._marker, marker)

@@ -14,6 +14,9 @@ IN_PLACE_TABLESPACES_SINCE = {10: 22, 11: 17, 12: 12, 13: 8, 14: 5}
 """First minor release with `allow_in_place_tablespaces`. Before it, replay of a relocated
 CREATE TABLESPACE fails, which is safe."""
 
+REPORT_DAMAGE = {"zero_damaged_pages": "off", "ignore_checksum_failure": "off"}
+"""Settings without which damaged pages would pass for intact ones."""
+
 
 def isolating_settings(folder: Path, data: Path, postgres: Path) -> dict[str, str]:
     major = int((data / "PG_VERSION").read_text().split(".")[0])
@@ -38,7 +41,10 @@ def isolating_settings(folder: Path, data: Path, postgres: Path) -> dict[str, st
         "log_min_messages": "warning",
         "log_error_verbosity": "default",
         "lc_messages": "C",
+        **REPORT_DAMAGE,
     }
+    if major >= 13:
+        settings["ignore_invalid_pages"] = "off"
     if major >= 12:
         settings |= {
             "primary_conninfo": "",

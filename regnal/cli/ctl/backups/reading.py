@@ -8,6 +8,7 @@ from pathlib import Path
 import click
 import psycopg2
 
+from regnal.cli.ctl.backups.isolation import REPORT_DAMAGE
 from regnal.cli.ctl.backups.side_instance import PORT, SideInstance
 
 DATABASES = """SELECT datname, quote_ident(datname), datallowconn FROM pg_database
@@ -26,6 +27,11 @@ does not read.
 LOCKS_PER_CONNECTION = """SELECT count(*) / current_setting('max_connections')::int + 1,
  current_setting('max_locks_per_transaction')::int FROM pg_class"""
 """Query for the `max_locks_per_transaction` that locks all relations, and the current one."""
+
+SESSION_OPTIONS = " ".join(
+    f"-c {name}={value}" for name, value in REPORT_DAMAGE.items()
+)
+"""Unlike the server's command line, these override the settings of databases and roles."""
 
 
 def read_every_row(server: SideInstance, user: str) -> None:
@@ -51,7 +57,8 @@ def read_every_row(server: SideInstance, user: str) -> None:
             f"--username={user}",
         ],
         # Variables such as PGHOSTADDR would redirect the connection to another server.
-        env={name: value for name, value in os.environ.items() if name[:2] != "PG"},
+        env={name: value for name, value in os.environ.items() if name[:2] != "PG"}
+        | {"PGOPTIONS": SESSION_OPTIONS},
         stdout=subprocess.DEVNULL,
         check=False,
     )
@@ -112,7 +119,7 @@ def _enlarge_lock_table(server: SideInstance, user: str, databases: list[str]) -
 
 def _read_what_is_not_dumped(server: SideInstance, user: str, database: str) -> None:
     with (
-        closing(server.connect(user, database)) as session,
+        closing(server.connect(user, database, SESSION_OPTIONS)) as session,
         session.cursor() as cursor,
         Path(os.devnull).open("wb") as nowhere,
     ):

@@ -213,7 +213,7 @@ def test_primary_removes_an_unreadable_lost_and_found_only_if_it_is_empty(
 
 @pytest.mark.extended
 @pytest.mark.parametrize("method", ["basebackup", "custom", "keep_data"])
-def test_a_link_from_pg_wal_survives_a_rebuild(
+def test_links_survive_a_rebuild(
     primary: MemberHarness, new_member: MemberFactory, sandbox: Path, method: str
 ) -> None:
     member = new_member.copy(primary, "pg2")
@@ -224,6 +224,12 @@ def test_a_link_from_pg_wal_survives_a_rebuild(
     (volume / "notes").write_text("kept")
     old_segment = volume / "000000070000000000000042"
     old_segment.touch()
+    (sandbox / "own.crt").write_text("own")
+    for name, target in (("server.crt", sandbox / "own.crt"), ("root.crt", "gone.crt")):
+        (data_dir / name).symlink_to(target)
+        for source in (primary.options.data_dir, backup):
+            (source / name).write_text("copied")
+    (data_dir / "log").symlink_to(sandbox / "unmounted")
 
     def use(name: str, script: str) -> None:
         section = {
@@ -249,6 +255,10 @@ def test_a_link_from_pg_wal_survives_a_rebuild(
     assert (data_dir / "pg_wal").readlink() == volume
     assert (volume / "notes").read_text() == "kept"
     assert not old_segment.exists()
+    assert (data_dir / "server.crt").readlink() == sandbox / "own.crt"
+    assert (data_dir / "server.crt").read_text() == "own"
+    assert (data_dir / "root.crt").read_text() == "copied"
+    assert (data_dir / "log").readlink() == sandbox / "unmounted"
     member.do(start_standby(primary), PostgresStarted)
     member.observe_until(is_streaming, "streamed")
 

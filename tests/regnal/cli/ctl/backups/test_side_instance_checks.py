@@ -77,10 +77,22 @@ def test_replay_stops_before_it_fills_the_volume_of_the_cluster(
             "CREATE TABLE damaged AS SELECT 1",
             "ALTER EXTENSION plpgsql ADD TABLE damaged",
         ],
+        [
+            "CREATE TABLE damaged AS SELECT 1",
+            "ALTER SYSTEM SET zero_damaged_pages = on",
+        ],
+        [
+            "CREATE TABLE damaged AS SELECT 1",
+            "ALTER DATABASE postgres SET zero_damaged_pages = on",
+        ],
+        [
+            "CREATE MATERIALIZED VIEW damaged AS SELECT 1",
+            "ALTER ROLE ALL SET zero_damaged_pages = on",
+        ],
     ],
 )
-def test_verify_reads_rows_that_pg_dump_skips(
-    tmp_path: Path, statements: list[str]
+def test_verify_reports_damage_that_pg_dump_would_miss(
+    tmp_path: Path, statements: list[str], capfd
 ) -> None:
     with archived_by("commands") as archived:
         for statement in statements:
@@ -90,4 +102,4 @@ def test_verify_reads_rows_that_pg_dump_skips(
         (archived.folder / "base" / "1" / file).write_bytes(b"\xff" * 8192)
         done = ctl_for(archived, tmp_path)("backup", "--verify")
     assert done.exit_code == 1
-    assert "invalid page" in done.output
+    assert "invalid page" in done.output + capfd.readouterr().err
