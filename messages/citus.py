@@ -190,6 +190,23 @@ class UpdateNode(Value):
         return f"move the {node.role} of group {node.group} from {node.address} to {self.address}"
 
 
+class CheckGroup(Value):
+    """Fail unless the server at `address` responds, and its data belong to no other group."""
+
+    action: Literal["check_group"] = "check_group"
+    group: int
+    address: NodeAddress
+
+
+class CheckOriginal(Value):
+    """Fail if another server runs as the coordinator's primary at one of these addresses. The
+    local data are then a copy, and the nodes in their `pg_dist_node` belong to the original.
+    """
+
+    action: Literal["check_original"] = "check_original"
+    addresses: tuple[NodeAddress, ...]
+
+
 class AddNode(Value):
     action: Literal["add"] = "add"
     group: int
@@ -235,8 +252,12 @@ class WriteAuthinfo(Value):
         return "update pg_dist_authinfo"
 
 
+CitusCheck = CheckGroup | CheckOriginal
+
 CitusStatement = Annotated[
     UpdateNode
+    | CheckGroup
+    | CheckOriginal
     | AddNode
     | RemoveSecondary
     | EndOrphanedTransactions
@@ -270,7 +291,9 @@ class RunCitusStatements(Command):
     continues_hold: bool = False
 
     def describe(self) -> str:
-        return ", ".join(str(statement) for statement in self.statements)
+        return ", ".join(
+            str(one) for one in self.statements if not isinstance(one, CitusCheck)
+        )
 
 
 class CitusStatementsRun(Outcome):

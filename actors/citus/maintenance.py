@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from regnal.actors.citus.plan import (
     find_conflict,
     find_unready_primary,
+    plan_check,
     plan_maintenance,
 )
 from regnal.actors.citus.session import run, with_duty
@@ -58,6 +59,8 @@ def recover_transactions(state: CitusState, now: Instant) -> Result:
         return None
     if duty.observed is None or not _may_run(state, None, now):
         return None
+    if state.is_coordinator and duty.groups_read_at is None:
+        return None  # the members are needed to tell whether the data are a copy
     orphans = (
         [EndOrphanedTransactions()]
         if is_after_change and state.nodes is not None
@@ -111,7 +114,16 @@ def _maintain(
 ) -> RuleResult[CitusState]:
     adds_worker = isinstance(statement, AddNode) and statement.role == "primary"
     timeout = ADD_WORKER_TIMEOUT if adds_worker else state.retry_timeout
+    primary = None if group is None else state.desired_for(group).primary
+    checks = (
+        ()
+        if group is None or primary is None
+        else plan_check(state.nodes or (), group, primary)
+    )
     command = RunCitusStatements(
-        task="maintain", group=group, statements=(statement,), deadline=now + timeout
+        task="maintain",
+        group=group,
+        statements=(*checks, statement),
+        deadline=now + timeout,
     )
     return run(state, command, {})

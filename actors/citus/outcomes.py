@@ -8,6 +8,7 @@ from regnal.actors.rule_list import RuleResult
 from regnal.actors.shared.citus_notices import answer
 from regnal.messages.base import Instant, Message, Seconds
 from regnal.messages.citus import (
+    CitusCheck,
     CitusFailed,
     CitusGroupsObserved,
     CitusGroupsUnavailable,
@@ -163,6 +164,8 @@ def _record_failure(
     if command.task != "hold":
         others = (one for one in state.duty.failures if one.group != command.group)
         state = with_duty(state, failures=(*others, failure))
+    if isinstance(command.statements[0], CitusCheck):
+        state = with_duty(state, former_primary=None)
     if RecoverTransactions() in command.statements:
         state = with_duty(state, recover_at=(failure.retry_at,))
     # The statements may have been based on outdated rows, or have been committed after all.

@@ -16,6 +16,7 @@ from regnal.actors.shared.conn_url import host_and_port
 from regnal.messages.base import Seconds
 from regnal.messages.citus import (
     AddNode,
+    CheckGroup,
     CitusNode,
     CitusStatement,
     GroupMember,
@@ -25,6 +26,7 @@ from regnal.messages.citus import (
     UpdateNode,
 )
 from regnal.messages.frozen import frozen
+from regnal.messages.settings import COORDINATOR_GROUP
 
 TEMPORARY_SUFFIX = "-demoted"
 """The suffix of a host name that stands for no server. Patroni uses the same one."""
@@ -99,6 +101,20 @@ def find_conflict(
         return None
     owner = next((one for one in groups if one.group == row.group), None)
     return row if owner is None or row.address in owner.members else None
+
+
+def plan_check(
+    nodes: Sequence[CitusNode], group: int, address: NodeAddress
+) -> tuple[CheckGroup, ...]:
+    """Return the check that must precede any change that makes `address` a group's primary.
+
+    If its `citus.group` is wrong, Citus would overwrite the group number in its data, and look
+    for shards there that it does not have. The group's known servers need no check.
+    """
+    row = _row_at(nodes, address)
+    if group == COORDINATOR_GROUP or (row is not None and row.group == group):
+        return ()
+    return (CheckGroup(group=group, address=address),)
 
 
 def plan_hold(

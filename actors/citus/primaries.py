@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from regnal.actors.citus.plan import (
     find_conflict,
     is_secondary_of,
+    plan_check,
     plan_hold,
     plan_switch,
     primary_row,
@@ -219,14 +220,17 @@ def switch_primary(state: CitusState, now: Instant) -> Result:
         return None
     row, address = stale
     cooldown = state.retry_timeout
+    checks = () if address == row.address else plan_check(nodes, row.group, address)
     if _is_replaced(state, row, address):
         # The shards of the coordinator's own group are in use on this server.
         cooldown = cooldown if row.group == state.group else REPLACED_PRIMARY_COOLDOWN
-        state = with_duty(state, former_primary=FormerPrimary(row.address, now))
+        # If the check fails, the primary in the row may be the right one.
+        at = now + DISCONNECT_INTERVAL if checks else now
+        state = with_duty(state, former_primary=FormerPrimary(row.address, at))
     command = RunCitusStatements(
         task="switch",
         group=row.group,
-        statements=plan_switch(nodes, row, address, cooldown),
+        statements=(*checks, *plan_switch(nodes, row, address, cooldown)),
         deadline=now + state.retry_timeout + LOCK_MARGIN,
         continues_hold=hold is not None,
     )

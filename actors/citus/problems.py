@@ -11,7 +11,7 @@ from regnal.actors.citus.plan import (
 )
 from regnal.actors.citus.state import CitusState
 from regnal.messages.base import Instant, Seconds
-from regnal.messages.citus import CitusNode
+from regnal.messages.citus import CitusNode, UpdateNode
 from regnal.messages.reasons import Reason, because
 
 SYNC_PATIENCE: Seconds = 10.0
@@ -112,7 +112,7 @@ def _find_maintenance_problem(
     if statement is None:
         return None
     unready = find_unready_primary(nodes, state.desired)
-    if unready is not None:
+    if unready is not None and not isinstance(statement, UpdateNode):
         is_down = state.desired_for(unready.group).primary is None
         if is_down or _is_sync_overdue(state, now):
             return because(

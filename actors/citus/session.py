@@ -8,9 +8,15 @@ from regnal.actors.rule_list import RuleResult
 from regnal.actors.shared.citus_notices import answer
 from regnal.actors.step import Fact
 from regnal.messages.base import Instant, Message, Seconds
-from regnal.messages.citus import CitusHoldEnded, CloseCitusSession, RunCitusStatements
+from regnal.messages.citus import (
+    CheckOriginal,
+    CitusHoldEnded,
+    CloseCitusSession,
+    RunCitusStatements,
+)
 from regnal.messages.frozen import replace
 from regnal.messages.reasons import Reason
+from regnal.messages.settings import COORDINATOR_GROUP
 
 RECOVERY_DELAYS: tuple[Seconds, ...] = (0.0, 1.0, 5.0)
 """Delays after a change of primary at which prepared transactions are resolved.
@@ -41,9 +47,25 @@ def with_recovery(state: CitusState, now: Instant) -> CitusState:
 def run(
     state: CitusState, command: RunCitusStatements, facts: Mapping[str, Fact]
 ) -> RuleResult[CitusState]:
+    checks = _plan_check_of_origin(state) if state.is_coordinator else ()
+    command = command.model_copy(update={"statements": (*checks, *command.statements)})
     return RuleResult(
         replace(state, is_session_busy=True, running=command), (command,), facts
     )
+
+
+def _plan_check_of_origin(state: CitusState) -> tuple[CheckOriginal, ...]:
+    """Return the check that precedes all statements while the rows do not list this server.
+
+    On a copy of the coordinator, they would roll back the original's prepared transactions, and
+    overwrite its workers' metadata. The members of this group need not be asked.
+    """
+    own = state.desired_for(COORDINATOR_GROUP)
+    listed = [one.address for one in state.nodes or () if one.group == own.group]
+    others = tuple(one for one in listed if one not in own.members)
+    if own.primary in listed or not others:
+        return ()
+    return (CheckOriginal(addresses=others),)
 
 
 def close_session(

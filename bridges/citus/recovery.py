@@ -6,8 +6,11 @@ later call therefore finds committed transactions without a record, and rolls th
 node. Citus's periodic recovery is turned off for this reason, and this one takes its place.
 """
 
+from collections.abc import Sequence
+
 from regnal.bridges.citus.authinfo import Query
 from regnal.bridges.postgres.server.connections import Row, SessionFailed
+from regnal.messages.citus import NodeAddress
 
 IDENTITY = """
 SELECT concat_ws(' ', pg_is_in_recovery(), groupid, extract(epoch FROM pg_postmaster_start_time()))
@@ -17,6 +20,10 @@ PRIMARIES = """
 SELECT n.groupid, n.hasmetadata, n.nodename, n.nodeport, r.success, r.result
   FROM pg_dist_node AS n, master_run_on_worker(ARRAY[n.nodename], ARRAY[n.nodeport], ARRAY[%s], false) AS r
  WHERE n.noderole = 'primary' AND n.isactive ORDER BY n.groupid"""
+
+COORDINATORS = """
+SELECT 0, true, node_name, node_port, success, result
+  FROM master_run_on_worker(%s::text[], %s::int[], %s::text[], true)"""
 
 OTHER_DATABASES = """
 SELECT DISTINCT datname FROM pg_stat_activity
@@ -34,6 +41,12 @@ def recover_transactions(query: Query) -> None:
     query("SELECT recover_prepared_transactions()", ())
     is_verified = before is not None and before == _identify_primaries(query)
     query("COMMIT" if is_verified else "ROLLBACK", ())
+
+
+def check_original(query: Query, addresses: Sequence[NodeAddress]) -> None:
+    """Raise SessionFailed if another server is the coordinator's primary at one of `addresses`."""
+    hosts, ports = [one.host for one in addresses], [one.port for one in addresses]
+    _reject_copy(query, query(COORDINATORS, [hosts, ports, [IDENTITY] * len(hosts)]))
 
 
 def find_other_databases(query: Query) -> list[str]:
@@ -70,5 +83,5 @@ def _reject_copy(query: Query, primaries: list[Row]) -> None:
         ):
             raise SessionFailed(
                 f"another server ({host}:{port}) runs as the primary of group {group}, "
-                "to which these data belong"
+                "so these data are a copy; keep this server from reaching the original's nodes"
             )

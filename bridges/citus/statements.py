@@ -7,10 +7,13 @@ from regnal.bridges.citus.authinfo import (
     write_authinfo,
 )
 from regnal.bridges.citus.former_primaries import end_orphaned_transactions
-from regnal.bridges.citus.recovery import recover_transactions
+from regnal.bridges.citus.recovery import check_original, recover_transactions
 from regnal.bridges.postgres.options import AccountCredentials
+from regnal.bridges.postgres.server.connections import SessionFailed
 from regnal.messages.citus import (
     AddNode,
+    CheckGroup,
+    CheckOriginal,
     CitusNode,
     CitusObserved,
     CitusStatement,
@@ -27,6 +30,10 @@ NODES_QUERY = """
 SELECT nodeid, groupid, nodename, nodeport, noderole::text, nodecluster::text, isactive,
        noderole = 'primary' AND isactive AND hasmetadata AND NOT metadatasynced
   FROM pg_dist_node ORDER BY nodeid"""
+
+REMOTE_GROUP_QUERY = """
+SELECT success, result FROM master_run_on_worker(
+ ARRAY[%s], ARRAY[%s], ARRAY['SELECT groupid FROM pg_catalog.pg_dist_local_group'], false)"""
 
 SYNC_MODE = "citus.metadata_sync_mode"
 
@@ -67,6 +74,10 @@ def execute(
                 "SELECT citus_update_node(%s, %s, %s, true, %s)",
                 [node.id, address.host, address.port, round(cooldown * 1000)],
             )
+        case CheckGroup():
+            _check_group(query, statement)
+        case CheckOriginal(addresses=addresses):
+            check_original(query, addresses)
         case AddNode(group=group, address=address, role="primary") if (
             group == COORDINATOR_GROUP
         ):
@@ -92,6 +103,25 @@ def execute(
             recover_transactions(query)
         case WriteAuthinfo():
             write_authinfo(query, superuser)
+
+
+def _check_group(query: Query, check: CheckGroup) -> None:
+    """Raise SessionFailed unless the server may be the primary of the group.
+
+    A new server, and one without metadata, report the coordinator's group.
+    """
+    address = check.address
+    ((success, result),) = query(REMOTE_GROUP_QUERY, [address.host, address.port])
+    if not success:
+        raise SessionFailed(f"could not read the group of {address}: {result}")
+    others = {node.group for node in read_nodes(query)} - {
+        check.group,
+        COORDINATOR_GROUP,
+    }
+    if int(result) in others:
+        raise SessionFailed(
+            f"the data of {address} belong to group {result}; correct its citus.group"
+        )
 
 
 def _choose_sync_mode(query: Query, statement: CitusStatement) -> None:

@@ -11,7 +11,7 @@ import yaml
 
 from tests.contract.product import find_patroni
 from tests.scenarios.journals import Replays
-from tests.servers.citus import PASSWORD, Bank, needs_citus, running_citus
+from tests.servers.citus import PASSWORD, Bank, CitusCluster, needs_citus, running_citus
 from tests.servers.etcd import needs_etcd
 from tests.servers.members import journal_messages
 
@@ -336,6 +336,62 @@ def test_group_migrates_to_patroni_and_back(cluster, bank, number):
         bank.wait_for_commits()
         assert number == 0 or bank.errors_since(since) == []
         cluster.wait_until_healthy()
+
+
+@pytest.mark.usefixtures("regnal_only")
+def test_copy_of_the_coordinator_leaves_the_workers_alone(cluster):
+    source = cluster.coordinator.primary()
+
+    def copy_coordinator(_, document):
+        document["namespace"] = "/copy/"
+        document["bootstrap"]["dcs"]["standby_cluster"] = {
+            "host": source.host,
+            "port": source.postgres_port,
+        }
+
+    other = CitusCluster(cluster.directory / "copy", cluster.etcd)
+    copy = other.add_group(0, size=1, amend=copy_coordinator)
+    (member,) = copy.members
+    try:
+        other.wait("the copy", lambda: copy.status(member, "standby-leader") == 200)
+        copy.ctl("promote-cluster", "--group", "0", "--force").check_returncode()
+        other.wait(
+            "the rejection",
+            lambda: any("data are a copy" in one for one in copy.problems()),
+        )
+        assert other.rows() == cluster.rows()
+    finally:
+        copy.kill(member)
+
+
+@pytest.mark.usefixtures("regnal_only")
+def test_worker_with_a_wrong_group_number_changes_no_row(cluster):
+    """The group has no members left in the DCS that would claim the address."""
+    group = cluster.groups[2]
+    primary, standby = group.primary(), group.standby()
+
+    def start_in_group(number):
+        document = yaml.safe_load(primary.configuration.read_text())
+        document["citus"]["group"] = number
+        group.configure(primary, document)
+        group.start(primary)
+
+    assert group.stop_daemon(standby) == 0
+    cluster.wait("the removal of the secondary", lambda: len(cluster.rows()) == 5)
+    rows = cluster.rows()
+    assert group.stop_daemon(primary) == 0
+    start_in_group(9)
+    cluster.wait(
+        "the rejection",
+        lambda: any(
+            "belong to group 2; correct its citus.group" in problem
+            for problem in cluster.coordinator.problems()
+        ),
+    )
+    assert cluster.rows() == rows
+    assert group.stop_daemon(primary) == 0
+    start_in_group(2)
+    group.start(standby)
 
 
 def test_new_worker_is_added_and_takes_shards(cluster, bank):

@@ -6,6 +6,7 @@ import pytest
 
 from regnal.messages.citus import (
     AddNode,
+    CheckOriginal,
     CitusHoldEnded,
     CitusNodeChanged,
     CitusWritesHeld,
@@ -186,7 +187,7 @@ def test_no_connection_is_closed_while_the_same_member_leads(world):
     assert (1, "primary", "a1.example") in world.run(20).rows
     assert world.of(DisconnectNode) == []
     (switch,) = (one for one in world.emitted if is_task(one, "switch"))
-    assert {one.cooldown for one in switch.statements} == {10}
+    assert {one.cooldown for one in switch.statements[1:]} == {10}
 
 
 def test_new_coordinator_corrects_its_own_row_first():
@@ -379,3 +380,44 @@ def test_any_sequence_of_faults_ends_with_the_right_rows(seed):
         for member in status.members
     }
     assert (world.uncommitted, world.unanswered, world.problems) == (None, set(), [])
+
+
+@pytest.mark.parametrize(
+    "workers",
+    [
+        pytest.param([group(1, "b"), group(2, "a")], id="exchanged numbers"),
+        pytest.param([group(1, "a"), group(2, None), group(3, "b")], id="new number"),
+    ],
+)
+def test_server_whose_data_belong_to_another_group_changes_no_row(workers):
+    rows = nodes((0, "primary", "c1"), (1, "primary", "a"), (2, "primary", "b"))
+    world = Coordinator([group(0, "c1"), group(1, None), group(2, None)], rows)
+    world.data_groups = {"a": 1, "b": 2}
+    world.run(1)
+    for status in workers:
+        world.set(status)
+    world.run(30)
+    assert world.committed == rows
+    assert not world.of(DisconnectNode)
+    assert any("belong to another group" in str(one) for one in world.state.problems)
+
+
+def test_copy_of_the_coordinator_changes_nothing_while_the_original_runs():
+    rows = nodes((0, "primary", "o1"), (0, "secondary", "o2"), (1, "primary", "a"))
+    world = Coordinator([group(0, "c1"), group(1, "b")], rows)
+    world.original = address("o2")
+    world.run(70)
+    assert world.committed == rows
+    first = {type(one.statements[0]) for one in world.of(RunCitusStatements)}
+    assert first == {CheckOriginal}
+    assert any("a copy" in str(one) for one in world.state.problems)
+    world.original = None
+    assert world.run(20).rows == {(0, "primary", "c1"), (1, "primary", "b")}
+
+
+def test_promoted_secondary_does_not_wait_for_the_former_coordinator():
+    rows = nodes((0, "primary", "c2"), (0, "secondary", "c1"))
+    world = Coordinator([group(0, "c1")], rows).run(1)
+    commands = world.of(RunCitusStatements)
+    assert commands
+    assert not any(isinstance(one.statements[0], CheckOriginal) for one in commands)

@@ -8,6 +8,9 @@ import itertools
 from regnal.actors.citus.actor import CITUS
 from regnal.messages.citus import (
     AddNode,
+    CheckGroup,
+    CheckOriginal,
+    CitusCheck,
     CitusFailed,
     CitusGroupsObserved,
     CitusGroupsUnavailable,
@@ -73,6 +76,12 @@ class Coordinator:
         """The rows in the open transaction, or None if there is none."""
 
         self.local_group = 0
+        self.original = None
+        """The address at which another server runs as the coordinator's primary."""
+
+        self.data_groups = {}
+        """The group to which the data on a host belong, where that is known."""
+
         self.is_authinfo_current, self.password_differs = True, False
         self.is_dcs_down = False
         self.duration = lambda command: LATENCY
@@ -105,10 +114,14 @@ class Coordinator:
         ]
 
     def statements(self):
-        """Return the statements of all commands except recoveries."""
+        """Return the statements of all commands except recoveries, without the checks."""
         lists = (command.statements for command in self.of(RunCitusStatements))
         return [
-            one for each in lists if RecoverTransactions() not in each for one in each
+            one
+            for each in lists
+            if RecoverTransactions() not in each
+            for one in each
+            if not isinstance(one, CitusCheck)
         ]
 
     def set(self, status):
@@ -223,6 +236,12 @@ class Coordinator:
             case UpdateNode(node=node, address=new):
                 index = [row.id for row in rows].index(node.id)
                 rows[index] = rows[index].model_copy(update={"address": new})
+            case CheckGroup(group=number, address=server):
+                if self.data_groups.get(server.host, number) != number:
+                    raise Rejected("the data belong to another group")
+            case CheckOriginal(addresses=servers):
+                if self.original in servers:
+                    raise Rejected("these data are a copy")
             case AddNode(group=number, role=role, address=new):
                 assert task == "maintain"
                 assert ((number, "primary") in {(r.group, r.role) for r in rows}) == (
