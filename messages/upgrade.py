@@ -35,7 +35,9 @@ UpgradeStep: TypeAlias = Literal[
 - `undone`: The old version is authoritative again.
 """
 
-UpgradeTask: TypeAlias = Literal["archive", "statistics", "extensions", "backup"]
+UpgradeTask: TypeAlias = Literal[
+    "archive", "statistics", "extensions", "backup", "packages"
+]
 
 
 class UpgradeTaskResult(Value):
@@ -124,7 +126,7 @@ class UpgradeRecord(Value):
         """Return the tasks that the leader has yet to run, in order."""
         tasks: tuple[UpgradeTask, ...] = ()
         if self.uses_new_version:
-            tasks = ("archive", "statistics", "extensions", "backup")
+            tasks = ("archive", "statistics", "extensions", "backup", "packages")
         elif self.step == "undone":
             tasks = ("archive", "backup")
         ended = [result.task for result in self.results]

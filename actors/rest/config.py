@@ -19,7 +19,11 @@ from regnal.actors.rest.state import ConfigWrite, RestState
 from regnal.actors.rest.status import parse_object
 from regnal.actors.rule_list import RuleResult
 from regnal.actors.shared.pitr import keep_restore_record
-from regnal.actors.shared.upgrade import keep_upgrade_record
+from regnal.actors.shared.upgrade import (
+    keep_upgrade_record,
+    stops_the_leader,
+    upgrade_in,
+)
 from regnal.messages.base import Instant, Message, Seconds
 from regnal.messages.cluster import KeyRefused, KeyUnconfirmed, KeyWritten, Revision
 from regnal.messages.dcs_commands import ReadCluster, WriteConfig
@@ -36,6 +40,11 @@ DEFAULT_WRITE_TIMEOUT = 10.0
 
 MAX_PATCH_RETRIES = 5
 """Number of times that a patch is retried after a concurrent write."""
+
+PAUSE_DURING_UPGRADE = (
+    "An upgrade or its undo is stopping the primary, and a pause would leave it stopped. Wait, or "
+    "cancel the upgrade with `regnalctl upgrade --undo`, or the undo with `--finish`"
+)
 
 
 def patch_the_configuration(
@@ -146,6 +155,8 @@ def replace_the_configuration(
 def _write(
     rest: RestState, write: ConfigWrite, if_revision: Revision | None, now: Instant
 ) -> RuleResult[RestState]:
+    if _pauses_an_upgrade(rest, write):
+        return finish_pending(rest, write.request, 409, PAUSE_DURING_UPGRADE)
     command = WriteConfig(
         document=_compact(json.loads(write.document)),
         if_revision=if_revision,
@@ -153,6 +164,12 @@ def _write(
         request=write.request,
     )
     return RuleResult(rest, (command,), {"if_revision": if_revision})
+
+
+def _pauses_an_upgrade(rest: RestState, write: ConfigWrite) -> bool:
+    stored = parse_object((rest.cluster.config if rest.cluster else None) or "{}")
+    is_new = parse_object(write.document).get("pause") and not stored.get("pause")
+    return bool(is_new) and stops_the_leader(upgrade_in(stored))
 
 
 def _dcs_timeout(rest: RestState) -> Seconds:

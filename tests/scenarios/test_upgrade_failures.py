@@ -132,6 +132,13 @@ def test_undo_and_second_upgrade(tmp_path, repository, old, new, quorum, configu
 
         undone_timeline = scenario.sql(scenario.leader(), TIMELINE)
 
+        installed = site.programs.bin_dir(old)
+        removed = installed.rename(installed.with_name("removed"))
+        refused = scenario.cluster.ctl("upgrade", "--undo", "--force")
+        assert f"{held.name}: PostgreSQL {old} " in refused.stderr
+        assert "nothing was changed" in refused.stderr
+        removed.rename(installed)
+
         plan = scenario.ctl("upgrade", "--undo", "--dry-run")
         assert "will be lost" in plan
         assert "Warning" not in plan

@@ -16,7 +16,11 @@ from regnal.bridges.postgres.pgdata.parameters import NOT_SETTABLE, exclude_name
 from regnal.bridges.postgres.pgdata.volumes import entries, mount_points
 from regnal.bridges.postgres.pgdata.wal import wal_directory
 from regnal.bridges.postgres.process.run import CancelToken
-from regnal.bridges.postgres.process.versions import bin_dir_candidates, for_version
+from regnal.bridges.postgres.process.versions import (
+    bin_dir_candidates,
+    data_version,
+    for_version,
+)
 from regnal.bridges.postgres.replication.lifecycle import REPLAY_STALL_TIMEOUT
 from regnal.bridges.postgres.replication.remote_connections import (
     connect_for_queries,
@@ -26,6 +30,7 @@ from regnal.bridges.postgres.server.archiving import OVERDUE_AGE, find_overdue_w
 from regnal.bridges.postgres.server.connections import SessionFailed, StatementFailed
 from regnal.bridges.postgres.server.recovery_files import AUTO_CONF
 from regnal.bridges.postgres.server.shared_state import LocalServer
+from regnal.bridges.postgres.upgrade.debian import find_uninstall_hazard
 from regnal.bridges.postgres.upgrade.install import read_remote_file
 from regnal.bridges.postgres.upgrade.programs import Programs
 from regnal.bridges.postgres.upgrade.rehearsal import find_missing_software, rehearse
@@ -70,9 +75,12 @@ def check_member(
     server: LocalServer, version: int, leader_url: str | None, cancel: CancelToken
 ) -> UpgradeCheck:
     """Check the upgrade to `version`. `leader_url` is None on the leader, which also
-    rehearses it. Raises Cancelled.
+    rehearses it. Stopped data of that version are checked for an undo. Raises Cancelled.
     """
     options, queries = server.options, LocalQueries(server, cancel)
+    if server.postmaster() is None and data_version(options.data_dir) == version:
+        missing = tuple(_check_installed(options, version))
+        return UpgradeCheck(version=version, problems=missing, notes=(), seconds=None)
     workspace = Workspace(options.data_dir)
     problems: list[str] = []
     notes: list[str] = []
@@ -86,6 +94,8 @@ def check_member(
             _check_parameters(options, queries, version, problems, notes)
             problems += _check_origins(options, queries, source, version)
             notes += _check_huge_pages(queries, version)
+            if hazard := find_uninstall_hazard(options.data_dir, version):
+                notes.append(hazard)
             if leader_url is None:
                 _check_primary(options, queries, source, problems, notes)
             else:
@@ -132,7 +142,12 @@ def _check_programs(
         yield f"it runs PostgreSQL {source.version}; give a higher version"
     elif version < OLDEST_TARGET:
         yield f"the new version must be {OLDEST_TARGET} or later"
-    elif binary_version(for_version(options, version)) // 10000 != version:
+    else:
+        yield from _check_installed(options, version)
+
+
+def _check_installed(options: PostgresOptions, version: int) -> Iterator[str]:
+    if binary_version(for_version(options, version)) // 10000 != version:
         candidates = bin_dir_candidates(options.bin_dir, version)
         if candidates:
             yield f"PostgreSQL {version} is not installed in {candidates[0]}; install it"
@@ -140,8 +155,8 @@ def _check_programs(
             yield (
                 f"PostgreSQL {version} cannot be found, because postgresql.bin_dir has no "
                 f"version number; set it to a directory or link such as "
-                f"/opt/postgresql/{source.version}/bin, provide /opt/postgresql/{version}/bin, "
-                "and reload"
+                f"/opt/postgresql/{data_version(options.data_dir)}/bin, provide "
+                f"/opt/postgresql/{version}/bin, and reload"
             )
 
 

@@ -31,6 +31,10 @@ linked. A session option overrides the settings of databases and roles.
 _STEP_END = re.compile(r"^(?:.*  (?:ok|fatal)|\*failure\*)$", re.MULTILINE)
 """The line with which pg_upgrade ends a step. The message about a failure follows the last."""
 
+_BOILERPLATE = re.compile(
+    r"Failure, exiting|the probable cause of the failure\.|child process exited abnormally.*"
+)
+
 MAX_MESSAGE_LINES = 8
 
 
@@ -88,7 +92,9 @@ def run_pg_upgrade(
             },
         )
     if result.exit_status:
-        lines = list(_describe_failure(result.output, programs.directory, new[1]))
+        lines = dict.fromkeys(
+            _describe_failure(result.output, programs.directory, new[1])
+        )
         error = " ".join(lines) or f"exit status {result.exit_status}"
         raise step_error("pg_upgrade", error, result.output)
 
@@ -97,7 +103,7 @@ def _describe_failure(output: str, directory: Path, new: Path) -> Iterator[str]:
     """Yield pg_upgrade's message, and the details from the files that it refers to. Those
     files are deleted with the failed attempt.
     """
-    message = _STEP_END.split(output)[-1].replace("Failure, exiting", "").splitlines()
+    message = _BOILERPLATE.sub("", _STEP_END.split(output)[-1]).splitlines()
     lines = [line for line in message if line.strip() and str(directory) not in line]
     yield from lines[-MAX_MESSAGE_LINES:]
     for folder in (directory, *new.glob("pg_upgrade_output.d/*")):

@@ -13,6 +13,7 @@ from regnal.bridges.postgres.process.run import CancelToken, find_binary, run_pr
 from regnal.bridges.postgres.process.versions import data_version
 from regnal.bridges.postgres.server.connections import SessionFailed, StatementFailed
 from regnal.bridges.postgres.server.shared_state import LocalServer
+from regnal.bridges.postgres.upgrade.debian import find_uninstall_hazard
 from regnal.bridges.postgres.upgrade.programs import step_error
 from regnal.bridges.postgres.upgrade.source import LocalQueries
 from regnal.bridges.postgres.upgrade.workspace import Workspace
@@ -66,6 +67,7 @@ class UpgradeTasks:
             "statistics": self._analyze,
             "extensions": self._update_extensions,
             "backup": self._take_backup,
+            "packages": self._advise_on_packages,
         }
         try:
             status, detail = tasks[task]()
@@ -99,6 +101,14 @@ class UpgradeTasks:
         return (
             "manual",
             "take a new base backup, because earlier ones end at the upgrade",
+        )
+
+    def _advise_on_packages(self) -> Result:
+        data_dir = self._server.options.data_dir
+        hazard = find_uninstall_hazard(data_dir, data_version(data_dir) or 0)
+        return "manual", hazard or (
+            "keep the old version installed until the upgrade is finished and "
+            "postgresql.bin_dir no longer points to it"
         )
 
     def _run(self, argv: Sequence[str]) -> Result:

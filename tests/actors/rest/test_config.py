@@ -167,6 +167,22 @@ def test_put_preserves_upgrade_section(body: str) -> None:
     assert json.loads(write.document) == {"ttl": 25, "upgrade": {"serial": 3}}
 
 
+@pytest.mark.parametrize("method", [patch, put])
+@pytest.mark.parametrize(
+    ("step", "is_rejected"),
+    [("switching", True), ("undoing", True), ("upgraded", False)],
+)
+def test_pause_is_rejected_while_an_upgrade_stops_the_primary(
+    method, step, is_rejected
+) -> None:
+    record = {"step": step, "began": "2026-12-29T08:00:00+00:00", "by": "dba"}
+    record |= {"leader": "pg1", "old_version": 15, "new_version": 18, "old_system": "1"}
+    seen = cluster_observed("pg1", config=json.dumps({"upgrade": record}))
+    harness = leader(seen=seen).receive(method('{"pause": true}'))
+    assert [one.status for one in harness.of(RequestAnswered)] == [409] * is_rejected
+    assert bool(harness.of(WriteConfig)) != is_rejected
+
+
 def test_put_of_the_same_is_not_written() -> None:
     """Covers requirement REST-16."""
     harness = leader(seen=WITH_CONFIG).receive(put(CONFIG))

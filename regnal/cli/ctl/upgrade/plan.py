@@ -83,7 +83,9 @@ def make_plan(
         "the schema"
     )
     with ThreadPoolExecutor(MAX_PARALLEL_CHECKS) as pool:
-        results = pool.map(lambda one: _check(session, one, version), view.members)
+        results = pool.map(
+            lambda one: check_member(session, one, version), view.members
+        )
         checks = dict(zip((one.name for one in view.members), results, strict=True))
     _reject(_by_text({name: check.problems for name, check in checks.items()}))
     rehearsal = checks[leader.name]
@@ -234,7 +236,8 @@ def print_plan(plan: UpgradePlan) -> None:
     click.echo("\n".join([*lines, *(f"Warning: {note}" for note in plan.notes)]))
 
 
-def _check(session: CtlSession, member: MemberView, version: int) -> UpgradeCheck:
+def check_member(session: CtlSession, member: MemberView, version: int) -> UpgradeCheck:
+    """Ask a member whether it can run `version`. A failure to ask counts as a problem."""
     try:
         response = CtlMemberClient(session).request(
             member, "POST", "upgrade", {"version": version}, timeout=CHECK_TIMEOUT

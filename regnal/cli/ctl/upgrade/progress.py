@@ -6,7 +6,9 @@ from collections.abc import Callable
 import click
 
 from regnal.actors.shared.upgrade import parse_upgrade
+from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.session import ClusterHandle
+from regnal.cli.ctl.settings import ClusterSettings
 from regnal.cli.ctl.times import log_timestamp
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView
@@ -60,11 +62,18 @@ class UpgradeProgress:
             if is_current and leader and leader.role == "primary" and leader.is_running:
                 names.append(leader.name)
                 return None
+            if ClusterSettings.of(view).paused:
+                return f"the cluster is paused; run `{suggested_command('resume')}`"
             name = record.held if record.step == "undoing" else record.leader
             member = leader or view.member(name or "")
-            if member is None:
-                return f"the daemon of {name} is not running"
-            return f"{member.name}: {member.trouble or member.state}"
+            blocker = f"the daemon of {name} is not running"
+            if member is not None:
+                blocker = f"{member.name}: {member.trouble or member.state}"
+            if record.step == "undoing":
+                blocker += (
+                    f" (`{suggested_command('upgrade', '--finish')}` cancels the undo)"
+                )
+            return blocker
 
         record = self._wait("a primary", find_blocker, PRIMARY_TIMEOUT)
         report(f"{names[-1]} runs as the primary on PostgreSQL {record.version}")

@@ -20,6 +20,7 @@ from regnal.cli.ctl.settings import ClusterSettings
 from regnal.cli.ctl.times import local_time
 from regnal.cli.ctl.upgrade.plan import (
     UpgradePlan,
+    check_member,
     choose_held_back,
     make_plan,
     print_plan,
@@ -233,6 +234,13 @@ class UpgradeWorkflow:
             self._find_old_data(view, record).items(),
             key=lambda one: (one[1] or 0, one[0] == record.held),
         )
+        member = view.member(held)
+        if member is not None and _has_primary(view, record):
+            problems = check_member(self.session, member, record.old_version).problems
+            if problems:
+                raise click.ClickException(
+                    f"Cannot undo, and nothing was changed:\n  {held}: {'; '.join(problems)}"
+                )
         click.echo(
             f"{held} will become the leader on PostgreSQL {record.old_version}. All other "
             "members will be cloned from it.\n"
