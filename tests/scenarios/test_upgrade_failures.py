@@ -136,7 +136,7 @@ def test_undo_and_second_upgrade(tmp_path, repository, old, new, quorum, configu
         removed = installed.rename(installed.with_name("removed"))
         refused = scenario.cluster.ctl("upgrade", "--undo", "--force")
         assert f"{held.name}: PostgreSQL {old} " in refused.stderr
-        assert "nothing was changed" in refused.stderr
+        assert "Nothing was changed" in refused.stderr
         removed.rename(installed)
 
         plan = scenario.ctl("upgrade", "--undo", "--dry-run")

@@ -230,17 +230,11 @@ class UpgradeWorkflow:
         """Print what an undo loses, and return the member that would become the leader."""
         if ClusterSettings.of(view).paused:
             raise click.ClickException("The cluster is paused: resume it first")
+        self._check_held_member_can_start(view, record)
         held, position = max(
             self._find_old_data(view, record).items(),
             key=lambda one: (one[1] or 0, one[0] == record.held),
         )
-        member = view.member(held)
-        if member is not None and _has_primary(view, record):
-            problems = check_member(self.session, member, record.old_version).problems
-            if problems:
-                raise click.ClickException(
-                    f"Cannot undo, and nothing was changed:\n  {held}: {'; '.join(problems)}"
-                )
         click.echo(
             f"{held} will become the leader on PostgreSQL {record.old_version}. All other "
             "members will be cloned from it.\n"
@@ -260,6 +254,20 @@ class UpgradeWorkflow:
                 "WAL from before the upgrade"
             )
         return held
+
+    def _check_held_member_can_start(
+        self, view: ClusterView, record: UpgradeRecord
+    ) -> None:
+        """Do not stop a running primary for a member that lacks the old programs."""
+        member = view.member(record.held or "")
+        if member is None or not is_held_back(view, member.name):
+            return
+        if _has_primary(view, record):
+            check = check_member(self.session, member, record.old_version)
+            if check.problems:
+                raise click.ClickException(
+                    f"{member.name}: {'; '.join(check.problems)}. {UNCHANGED}"
+                )
 
     def _find_old_data(
         self, view: ClusterView, record: UpgradeRecord
