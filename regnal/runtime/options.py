@@ -26,6 +26,7 @@ from regnal.bridges.postgres.options import (
     RemoteSource,
     RoleSettings,
 )
+from regnal.bridges.postgres.pgdata.barman_edits import without_partial_wal
 from regnal.bridges.schema.addresses import HostPort, parse_address, parse_addresses
 from regnal.configuration.backups import (
     configured_backup_location,
@@ -137,6 +138,7 @@ def postgres_options(
     accounts = postgresql["authentication"]
     has_wildcard = any(host in ("", "*") for host in hosts)
     is_synchronous = document["synchronous_mode"] != "off"
+    recovery = postgresql.get("recovery_conf", {})
     upgrade = upgrade_in(document)
     backups = configured_backup_location(document) or detect_repository(
         str(postgresql.get("parameters", {}).get("archive_command") or "")
@@ -163,7 +165,7 @@ def postgres_options(
         parameters=postgresql.get("parameters", {}),
         pg_hba=_lines(postgresql.get("pg_hba")),
         pg_ident=_lines(postgresql.get("pg_ident")),
-        recovery_conf=postgresql.get("recovery_conf", {}),
+        recovery_conf=without_partial_wal(recovery) if is_synchronous else recovery,
         custom_conf=postgresql.get("custom_conf"),
         pg_ctl_timeout=postgresql["pg_ctl_timeout"],
         use_pg_rewind=postgresql["use_pg_rewind"],

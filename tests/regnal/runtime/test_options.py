@@ -370,3 +370,23 @@ def test_journal_options_are_passed_on(tmp_path: Path) -> None:
         patience=0.1,
     )
     assert not journal.fsync
+
+
+@pytest.mark.parametrize(
+    ("configured", "used"),
+    [
+        (
+            "barman-wal-restore -P -U b host s %f %p",
+            "barman-wal-restore -U b host s %f %p",
+        ),
+        ("sudo barman get-wal s %f --partial > %p", "sudo barman get-wal s %f > %p"),
+        ("barman get-wal s %f > t && cp -P t %p", None),
+        ("barman-cloud-wal-restore -P profile url s %f %p", None),
+    ],
+)
+def test_synchronous_standby_fetches_no_partial_segment(tmp_path, configured, used):
+    recovery = {"recovery_conf": {"restore_command": configured}}
+    files = source(document(postgresql=recovery), directory=tmp_path)
+    assert postgres_options(files.load()).restore_command == configured
+    synchronous = files.with_dynamic('{"synchronous_mode": true}')
+    assert postgres_options(synchronous).restore_command == (used or configured)
