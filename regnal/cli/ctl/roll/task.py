@@ -24,7 +24,7 @@ _RESTARTS = re.compile(
 )
 _SHUTDOWN = re.compile(r"\bshutdown\b([^;&|]*)")
 _LOCAL_PROGRAM = re.compile(
-    r"(?:(?:ba)?sh -c )?(?:sudo (?:-\S+ )*)?(?:/\S*bin/)?"
+    r"(?:(?:ba)?sh -c (?:(?:(?!ssh ).)*[;&|] *)?)?(?:sudo (?:-[gu] \S+ |-\S+ )*)?(?:/\S*bin/)?"
     r"(?:reboot|shutdown|poweroff|halt|kexec|(?:tel)?init|systemctl)(?: |$)"
 )
 """The start of a command that acts on the host where it runs."""

@@ -144,6 +144,9 @@ def test_mistyped_action_is_not_taken_for_a_cluster(tmp_path: Path) -> None:
         ("systemctl restart regnal", True),
         ("systemctl -H {host} restart regnal", False),
         ("./reboot-member", False),
+        ("sudo -u root reboot", True),
+        ("sh -c apt-get upgrade -y && reboot", True),
+        ("sh -c ssh db1 true; reboot", False),
     ],
 )
 def test_command_that_restarts_only_this_host_is_rejected(
