@@ -226,7 +226,7 @@ class RemoveSecondary(Value):
 
 
 class EndOrphanedTransactions(Value):
-    """Terminate the open transactions that a former primary has left on the workers."""
+    """Terminate the open transactions that a former primary has left on the other nodes."""
 
     action: Literal["end_orphans"] = "end_orphans"
 

@@ -16,6 +16,7 @@ from regnal.actors.citus.outcomes import receive
 from regnal.actors.citus.primaries import (
     HOLD_PRECEDENCE,
     cancel_maintenance,
+    disconnect_canceled_statement,
     disconnect_former_primary,
     drop_obsolete_notices,
     hold_writes,
@@ -163,6 +164,7 @@ def set_timer(state: CitusState, now: Instant) -> Result:
         _next_observation(state),
         duty.announce_at,
         duty.former_primary.disconnect_at if duty.former_primary else None,
+        *(at for at, _ in duty.disconnections),
         *duty.recover_at,
         duty.routine_recovery_at,
         *(failure.retry_at for failure in duty.failures),
@@ -226,6 +228,7 @@ RULES: tuple[Rule[CitusState], ...] = (
     drop_obsolete_notices,
     release_hold,
     cancel_maintenance,
+    disconnect_canceled_statement,
     # The last disconnection precedes any statement for another group.
     disconnect_former_primary,
     switch_primary,

@@ -83,6 +83,8 @@ def maintain_nodes(state: CitusState, now: Instant) -> Result:
     """Add a new group, or correct the secondaries of a group."""
     if state.nodes is None or state.duty.groups_error is not None:
         return None
+    if state.duty.disconnections:
+        return None  # they would interrupt another attempt
     is_ready = find_unready_primary(state.nodes, state.desired) is None
     for group, statement in _pending_statements(state):
         if _may_run(state, group, now) and (

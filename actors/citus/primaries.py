@@ -25,6 +25,7 @@ from regnal.actors.rule_list import RuleResult
 from regnal.actors.shared.citus_notices import LOCK_MARGIN, answer
 from regnal.messages.base import Instant, Message, Seconds
 from regnal.messages.citus import (
+    AddNode,
     CitusNode,
     DisconnectNode,
     NodeAddress,
@@ -44,6 +45,11 @@ REPLACED_PRIMARY_COOLDOWN: Seconds = 0.1
 DISCONNECT_INTERVAL: Seconds = 0.2
 """Interval at which connections to a replaced primary are closed. Clients open new ones until
 its row has been changed.
+"""
+
+CANCEL_DELAYS: tuple[Seconds, ...] = (0.0, 0.2, 0.5, 1.0, 2.0)
+"""Delays after a cancellation at which the connections are closed. The backend opens another one
+to pass the cancellation on.
 """
 
 Result = RuleResult[CitusState] | None
@@ -191,14 +197,36 @@ def _next_hold(state: CitusState) -> ReceivedNotice | None:
 
 
 def cancel_maintenance(state: CitusState, now: Instant) -> Result:
-    """Cancel maintenance when a change of primary waits for the session. Adding a worker can
-    take minutes.
+    """Cancel maintenance when a change of primary waits for the session, or a node that is
+    needed to add one is lost. Adding a worker can take minutes, and blocks DDL meanwhile.
+
+    The backend would keep its locks for as long as it waits for a lost host.
     """
-    if state.running is None or state.running.task != "maintain":
+    running = state.running
+    if running is None or running.task != "maintain":
         return None
-    if _next_hold(state) is None and _find_stale_primary(state, now) is None:
+    added = [one for one in running.statements if isinstance(one, AddNode)]
+    deposed = list(_find_deposed_primaries(state)) if added else []
+    workers = [one for one in added if one.role == "primary"]
+    is_lost = deposed or any(
+        state.desired_for(one.group).leader != one.address for one in workers
+    )
+    is_awaited = _next_hold(state) or _find_stale_primary(state, now)
+    if not is_lost and not is_awaited:
         return None
-    return RuleResult(*close_session(state, now))
+    addresses = (*deposed, *(one.address for one in workers))
+    times = tuple((now + delay, one) for delay in CANCEL_DELAYS for one in addresses)
+    return RuleResult(*close_session(with_duty(state, disconnections=times), now))
+
+
+def disconnect_canceled_statement(state: CitusState, now: Instant) -> Result:
+    """Close the connections for which the backend of a canceled statement may be waiting."""
+    due = dict.fromkeys(one for at, one in state.duty.disconnections if at <= now)
+    if not due:
+        return None
+    later = tuple(one for one in state.duty.disconnections if one[0] > now)
+    commands = tuple(DisconnectNode(address=address) for address in due)
+    return RuleResult(with_duty(state, disconnections=later), commands)
 
 
 def switch_primary(state: CitusState, now: Instant) -> Result:

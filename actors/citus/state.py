@@ -112,6 +112,9 @@ class Duty:
     """The groups whose leader has changed since their primary row was last right."""
 
     former_primary: FormerPrimary | None = None
+    disconnections: tuple[tuple[Instant, NodeAddress], ...] = ()
+    """The times at which to close the connections of a canceled statement, in order."""
+
     hold: Hold | None = None
     recover_at: tuple[Instant, ...] = ()
     """The times at which to resolve the transactions that a change of primary has left."""

@@ -43,25 +43,26 @@ def disconnect_node(data_dir: Path, command: DisconnectNode) -> NodeDisconnected
 
 
 def end_orphaned_transactions(query: Query) -> None:
-    """Terminate the writing sessions on the workers whose client backend is on no primary.
+    """Terminate the writing sessions on all nodes whose client backend is on no primary.
 
     The sessions are listed first, so a backend that is missing afterward has either ended or has
     run on a server that has been replaced. Nothing happens unless every worker responds.
     """
-    writers = _list_on_workers(query, REMOTE_WRITERS)
-    alive = _list_on_workers(query, ORIGINS) if writers else None
+    writers = _list_on_all_nodes(query, REMOTE_WRITERS)
+    alive = _list_on_all_nodes(query, ORIGINS) if writers else None
     if writers is None or alive is None:
         return
-    local = {global_pid for (global_pid,) in query(f"SELECT global_pid {ORIGINS}", ())}
-    if orphans := ", ".join(map(str, sorted(writers - alive - local))):
+    if orphans := ", ".join(map(str, sorted(writers - alive))):
         ending = f"SELECT count(pg_terminate_backend(pid)) {REMOTE_WRITERS} AND global_pid IN ({orphans})"
+        query(ending, ())
         query("SELECT count(*) FROM run_command_on_workers(%s)", [ending])
 
 
-def _list_on_workers(query: Query, backends: str) -> set[int] | None:
-    """Return the `global_pid` of these backends on all workers, or None if a worker failed."""
+def _list_on_all_nodes(query: Query, backends: str) -> set[int] | None:
+    """Return the `global_pid` of these backends on all nodes, or None if a worker failed."""
     listing = f"SELECT string_agg(global_pid::text, ' ') {backends}"
     rows = query("SELECT success, result FROM run_command_on_workers(%s)", [listing])
     if not all(success for success, _ in rows):
         return None
-    return {int(word) for _, result in rows for word in result.split()}
+    results = [result for _, result in rows] + [query(listing, ())[0][0] or ""]
+    return {int(word) for result in results for word in result.split()}

@@ -1,4 +1,4 @@
-"""Shut down the TCP connections that other processes have to one address.
+"""Shut down the TCP connections that other processes have opened.
 
 This needs Linux 5.6 and the permission to trace those processes, which the same user has unless a
 security policy withholds it.
@@ -32,20 +32,31 @@ def shut_down_connections(
     addresses = {ipaddress.ip_address(host.partition("%")[0]) for host in hosts}
     inodes = {
         inode
-        for inode, peer in _read_peers()
+        for inode, _, peer in _read_connections()
         if peer in ((one, port) for one in addresses)
     }
     return sum(_shut_down(pid, inodes) for pid in pids) if inodes else 0
 
 
-def _read_peers() -> Iterator[tuple[int, tuple[IPAddress, int]]]:
-    """Yield the inode and the remote address of each TCP socket. See proc_net(5)."""
+def shut_down_outgoing_connections(pids: Iterable[int], server_port: int) -> int:
+    """Like `shut_down_connections`, for all connections except those accepted on `server_port`."""
+    inodes = {
+        inode
+        for inode, local_port, (_, remote_port) in _read_connections()
+        if remote_port and local_port != server_port
+    }
+    return sum(_shut_down(pid, inodes) for pid in pids)
+
+
+def _read_connections() -> Iterator[tuple[int, int, tuple[IPAddress, int]]]:
+    """Yield the inode, local port and remote address of each TCP socket. See proc_net(5)."""
     for table in TABLES:
         with contextlib.suppress(FileNotFoundError):  # IPv6 may be disabled
             for line in table.read_text().splitlines()[1:]:
                 fields = line.split()
                 address, _, port = fields[2].partition(":")
-                yield int(fields[9]), (_parse_address(address), int(port, 16))
+                peer = _parse_address(address), int(port, 16)
+                yield int(fields[9]), int(fields[1].partition(":")[2], 16), peer
 
 
 def _parse_address(text: str) -> IPAddress:

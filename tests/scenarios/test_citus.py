@@ -142,6 +142,45 @@ def test_row_locks_of_a_lost_coordinator_are_released(cluster, bank):
             bank.wait_for_commits(100)
 
 
+@pytest.mark.slow
+@pytest.mark.usefixtures("regnal_only")
+def test_worker_stops_while_another_group_hangs(cluster):
+    worker, hung = cluster.groups[1], cluster.groups[2]
+    primary, is_waiting = worker.primary(), "wait_event_type = 'Extension'"
+    try:
+        for member in hung.members:
+            hung.freeze(member)
+        # The deadlock detection of the maintenance daemon queries every node.
+        cluster.wait(
+            "a maintenance daemon that waits for the group",
+            lambda: worker.sql(
+                f"SELECT 1 FROM pg_stat_activity WHERE {is_waiting} AND application_name ="
+                " 'Citus Maintenance Daemon' AND xact_start < now() - interval '3 s'"
+            ),
+        )
+        worker.restart()
+        assert "that delayed the shutdown" in primary.log.read_text()
+    finally:
+        for member in hung.members:
+            hung.kill(member)
+        for member in hung.members:
+            hung.start(member)
+
+
+@pytest.mark.usefixtures("regnal_only")
+def test_row_locks_of_a_lost_worker_on_the_coordinator_are_released(cluster):
+    sql, update = cluster.coordinator.sql, "UPDATE rate SET value = value + 1"
+    sql("CREATE TABLE rate AS SELECT 0 AS value")
+    sql("SELECT create_reference_table('rate')")
+    with contextlib.closing(cluster.groups[1].connect()) as connection:
+        connection.cursor().execute(update)
+        with cluster.groups[1].losing_primary():
+            sql(f"SET statement_timeout = '30s'; {update}")
+    assert sql("SELECT value FROM rate") == [(1,)]
+    cluster.wait_until_healthy()
+    sql("DROP TABLE rate")
+
+
 @pytest.mark.usefixtures("regnal_coordinator")
 def test_switchover_works_with_nontransactional_metadata_sync(cluster):
     sql = cluster.coordinator.sql

@@ -30,6 +30,7 @@ from regnal.bridges.postgres.replication.apply_config import (
 )
 from regnal.bridges.postgres.replication.crash_recovery import is_fresh_backup
 from regnal.bridges.postgres.replication.foreign_timeline import choose_target_timeline
+from regnal.bridges.postgres.replication.node_connections import NodeConnections
 from regnal.bridges.postgres.replication.synchronous import (
     hold_commits_in_strict_mode,
     reset_standbys_after_restore,
@@ -427,8 +428,11 @@ def _wait_for_stop(
     control: ControlData | None = None
     kill_at = _kill_time(command)
     interval = MIN_POLL_INTERVAL
+    nodes = NodeConnections(operation.options, postmaster.data_dir, command)
     while not operation.cancel.wait(interval, postmaster.descriptor):
         now = time.monotonic()
+        if control is None:
+            nodes.shut_down_if_overdue()
         if control is None and is_shut_down(postmaster.data_dir):
             control = read_control_data(operation.options)
             if control is not None and control.was_shut_down_cleanly:

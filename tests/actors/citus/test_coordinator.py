@@ -421,3 +421,18 @@ def test_promoted_secondary_does_not_wait_for_the_former_coordinator():
     commands = world.of(RunCitusStatements)
     assert commands
     assert not any(isinstance(one.statements[0], CheckOriginal) for one in commands)
+
+
+@pytest.mark.parametrize(("number", "lost"), [(3, "d1"), (2, "b1")])
+def test_adding_a_worker_is_canceled_when_a_node_is_lost(world, number, lost):
+    world.duration = lambda command: (
+        3600
+        if any(isinstance(one, AddNode) for one in getattr(command, "statements", ()))
+        else LATENCY
+    )
+    world.set(group(3, "d1"))
+    assert world.run(20).state.running is not None
+    assert world.of(DisconnectNode) == []
+    world.set(group(number, None))
+    assert world.run(13).state.running is None
+    assert world.of(DisconnectNode).count(DisconnectNode(address=address(lost))) > 1
