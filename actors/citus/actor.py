@@ -186,8 +186,9 @@ def _next_read(state: CitusState) -> Instant | None:
         or state.reading_since is not None
     ):
         return None
-    if duty.groups_read_at is None or any(one.stage == "new" for one in duty.notices):
+    if state.are_groups_outdated or any(one.stage == "new" for one in duty.notices):
         return 0.0
+    assert duty.groups_read_at is not None
     return duty.groups_read_at + _poll_interval(state)
 
 

@@ -85,6 +85,8 @@ def maintain_nodes(state: CitusState, now: Instant) -> Result:
         return None
     if state.duty.disconnections:
         return None  # they would interrupt another attempt
+    if state.are_groups_outdated:
+        return None
     is_ready = find_unready_primary(state.nodes, state.desired) is None
     for group, statement in _pending_statements(state):
         if _may_run(state, group, now) and (

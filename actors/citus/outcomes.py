@@ -133,6 +133,9 @@ def _with_observation(
     rows = {
         (node.group, node.address) for node in observed.nodes if node.role == "primary"
     }
+    known, ids = state.duty.observed, {node.id for node in observed.nodes}
+    if known is None or any(node.id not in ids for node in known.nodes):
+        state = with_duty(state, rows_removed_at=now)
     return with_duty(
         state,
         new_leaders=tuple(

@@ -95,6 +95,11 @@ class Duty:
     observe_at: Instant | None = None
     """Time of an observation that is needed before the next periodic one, or None."""
 
+    rows_removed_at: Instant = 0.0
+    """The last time at which a row was, or may have been, found missing. Only a later read of the
+    groups shows that its node should be added again.
+    """
+
     observation_error: str | None = None
     out_of_sync_since: Instant | None = None
     failures: tuple[Failure, ...] = ()
@@ -200,6 +205,11 @@ class CitusState(Facts):
             desired_group(status, is_promoted=(status.group, status.leader) in promoted)
             for status in self.duty.groups or ()
         )
+
+    @property
+    def are_groups_outdated(self) -> bool:
+        read_at = self.duty.groups_read_at
+        return read_at is None or read_at < self.duty.rows_removed_at
 
     def build_notice(self, notice_type: NoticeType) -> NotifyCoordinator | None:
         return build_notice(self.settings, notice_type) if self.settings else None

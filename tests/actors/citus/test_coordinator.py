@@ -18,7 +18,8 @@ from regnal.messages.citus import (
     UpdateNode,
     WriteAuthinfo,
 )
-from tests.actors.builders import phase
+from regnal.messages.settings import CitusGroup
+from tests.actors.builders import configured, phase
 from tests.actors.citus.world import (
     HOLD_TIMEOUT,
     LATENCY,
@@ -436,3 +437,11 @@ def test_adding_a_worker_is_canceled_when_a_node_is_lost(world, number, lost):
     world.set(group(number, None))
     assert world.run(13).state.running is None
     assert world.of(DisconnectNode).count(DisconnectNode(address=address(lost))) > 1
+
+
+def test_removed_worker_is_not_added_again_from_an_earlier_read(world):
+    world.run(30).set(group(2, None))
+    world.committed = [row for row in world.committed if row.group != 2]
+    citus = CitusGroup(group=0, database="app")
+    world.receive(configured("c1", citus=citus))  # causes an observation
+    assert {row[0] for row in world.run(30).rows} == {0, 1}
