@@ -98,7 +98,7 @@ SENTENCES = {
     ),
     "COMMITS_WAIT": (
         "commits are blocked because there is no synchronous standby "
-        "(synchronous_mode_strict); start one"
+        "(synchronous_mode_strict); start one, unless one is already starting"
     ),
     "FAILSAFE_GRANT": (
         "{member} may have allowed a primary to continue in failsafe mode, and waits up "

@@ -362,6 +362,9 @@ class MemberStatus(Facts):
         found = self.postgres
         if found is None or not found.is_primary:
             return None
+        upgrade = parse_upgrade(self.cluster.config) if self.cluster else None
+        if upgrade is not None and "archive" in upgrade.pending_tasks:
+            return None  # the archive is being prepared for this version
         if found.unarchived:
             return because("ARCHIVING_FAILS", file=found.unarchived)
         return self.backup_problem

@@ -112,7 +112,8 @@ class PgBackRestRepository:
                 "stanza-create",
             ),
             archive=(*argv, "stanza-upgrade"),
-            backup=(*argv, "--type=full", "backup"),
+            # The retention policy would expire the only backups of the old version.
+            backup=(*argv, "--type=full", "--no-expire-auto", "backup"),
         )
 
     def tool(

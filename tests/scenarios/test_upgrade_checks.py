@@ -100,7 +100,10 @@ def test_standby_without_the_leaders_checksums_is_cloned(tmp_path):
         scenario.sql(scenario.leader(), "VACUUM FREEZE orders")
         output = site.upgrade("--hold-back", other.name)
         site.assert_intact(18, plain)
-        assert f"{plain.name}: it will be cloned, because it lacks the data" in output
+        assert (
+            f"{plain.name}: it will be cloned when it is upgraded, because it lacks the data"
+            in output
+        )
 
 
 def test_states_that_pg_upgrade_or_the_new_version_rejects(tmp_path):
@@ -225,7 +228,10 @@ def test_plan_names_clones_and_lost_slots(tmp_path):
         scenario.sql(delayed, "ALTER SYSTEM SET recovery_min_apply_delay = '1h'")
         scenario.sql(delayed, "SELECT pg_reload_conf()")
         output = site.upgrade("--dry-run", "--hold-back", held.name)
-        assert f"{delayed.name}: it will be cloned, because its WAL replay" in output
+        assert (
+            f"{delayed.name}: it will be cloned when it is upgraded, because its WAL replay"
+            in output
+        )
         assert f"Then cloned: {delayed.name}." in output
         assert "in place" not in output
         assert "Writes pause until a standby has been cloned" in output

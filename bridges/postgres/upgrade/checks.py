@@ -104,7 +104,9 @@ def check_member(
                     options, queries, source, leader_url, notes
                 )
                 if why_clone is not None:
-                    notes.append(f"it will be cloned, because {why_clone}")
+                    notes.append(
+                        f"it will be cloned when it is upgraded, because {why_clone}"
+                    )
         if not problems:
             programs = Programs(options, workspace.check, cancel)
             with _temporary_workspace(workspace):
@@ -334,6 +336,8 @@ def _check_primary(
     if source.version >= SLOTS_SURVIVE_SINCE:
         problems += _check_consumers(queries)
         problems += _check_subscribed_tables(queries)
+    if queries.values("SELECT current_setting('track_commit_timestamp')") == ["on"]:
+        notes.append("the commit timestamps of all existing rows will be lost")
     if queries.values("SELECT 1 FROM pg_largeobject_metadata LIMIT 1"):
         notes.append(
             "large objects lengthen the pause, and are not part of the rehearsal"

@@ -1,6 +1,7 @@
 """Run the tasks that follow an upgrade, each in a thread of its own."""
 
 import logging
+import re
 import shlex
 import threading
 from collections.abc import Callable, Sequence
@@ -150,11 +151,13 @@ class UpgradeTasks:
         updated: set[str] = set()
         errors = []
         for database in queries.databases():
-            for name in queries.values(
-                "SELECT quote_ident(name) FROM pg_available_extensions"
-                " WHERE installed_version <> default_version ORDER BY 1",
+            for name, installed, default in queries.rows(
+                "SELECT quote_ident(name), installed_version, default_version FROM"
+                " pg_available_extensions WHERE installed_version <> default_version ORDER BY 1",
                 database=database,
             ):
+                if _numbers(installed) > _numbers(default):
+                    continue
                 statement = f"ALTER EXTENSION {name} UPDATE"
                 try:
                     queries.rows(
@@ -169,3 +172,9 @@ class UpgradeTasks:
         if updated:
             return "done", f"updated {', '.join(sorted(updated))}"
         return "done", "no extension needs an update"
+
+
+def _numbers(version: str) -> list[int]:
+    return [
+        int(number) for number in re.findall(r"[0-9]+", re.split("[a-z]", version)[0])
+    ]

@@ -258,7 +258,7 @@ def check_member(session: CtlSession, member: MemberView, version: int) -> Upgra
 def _other_replicas(
     session: CtlSession, view: ClusterView, leader: MemberView
 ) -> list[str]:
-    """Return a note on the physical replication clients that are not members."""
+    """Return a note on the replication clients that are not members."""
     try:
         status = CtlMemberClient(session).request(leader, "GET", "patroni").document()
     except MemberUnreachable as error:
@@ -273,7 +273,8 @@ def _other_replicas(
     return [
         (
             f"replication clients that are not members: {', '.join(names)}; a standby cluster or "
-            "another physical replica cannot follow the upgrade, and must be created again"
+            "another physical replica among them cannot follow the upgrade, and must be created "
+            "again; this does not concern logical subscribers"
         )
     ]
 

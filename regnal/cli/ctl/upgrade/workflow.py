@@ -2,7 +2,7 @@
 
 import getpass
 import socket
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from datetime import UTC, datetime
 
 import click
@@ -195,12 +195,18 @@ class UpgradeWorkflow:
         record = UpgradeProgress(self.cluster, record).until_tasks_end()
         click.echo(f"The cluster runs PostgreSQL {record.version}")
         if record.step == "upgraded" and record.held is not None:
-            is_held = is_held_back(self.cluster.read(), record.held)
+            view = self.cluster.read()
+            is_held = is_held_back(view, record.held)
             state = "is held back" if is_held else "no longer has the old data"
             click.echo(
                 f"{record.held} {state}. Once you have tested the application, run "
                 f"`{suggested_command('upgrade', '--finish')}`"
             )
+            with suppress(
+                click.ClickException
+            ):  # it is unreachable, or has been cloned
+                position = self._find_old_data(view, record).get(record.held)
+                _warn_of_missing_wal(record.held, position, record)
         _reject_failed_tasks(record)
 
     def _cancel(self, record: UpgradeRecord) -> None:
@@ -244,15 +250,7 @@ class UpgradeWorkflow:
         leader = view.leader_member
         if leader is not None and _has_primary(view, record):
             click.echo(f"To keep any of them, dump them from {leader.name} first.")
-        if position is None:
-            click.echo(
-                f"Warning: it is unknown whether {held} has all earlier transactions"
-            )
-        elif position < record.end_lsn:
-            click.echo(
-                f"Warning: {held} also lacks the last {record.end_lsn - position} bytes of "
-                "WAL from before the upgrade"
-            )
+        _warn_of_missing_wal(held, position, record)
         return held
 
     def _check_held_member_can_start(
@@ -300,6 +298,20 @@ class UpgradeWorkflow:
                 f"No reachable member has the data of PostgreSQL {record.old_version}: {advice}"
             )
         return found
+
+
+def _warn_of_missing_wal(
+    held: MemberName, position: int | None, record: UpgradeRecord
+) -> None:
+    if position is None:
+        click.echo(
+            f"Warning: it is unknown whether {held} has all earlier transactions"
+        )
+    elif position < record.end_lsn:
+        click.echo(
+            f"Warning: {held} lacks the last {record.end_lsn - position} bytes of WAL from "
+            "before the upgrade, so an undo also loses the transactions in them"
+        )
 
 
 def _is_resumable(record: UpgradeRecord, view: ClusterView, version: int) -> bool:
