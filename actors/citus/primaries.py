@@ -29,6 +29,7 @@ from regnal.messages.citus import (
     CitusNode,
     DisconnectNode,
     NodeAddress,
+    RemoveSecondary,
     RunCitusStatements,
 )
 from regnal.messages.frozen import replace
@@ -198,16 +199,20 @@ def _next_hold(state: CitusState) -> ReceivedNotice | None:
 
 def cancel_maintenance(state: CitusState, now: Instant) -> Result:
     """Cancel maintenance when a change of primary waits for the session, or a node that is
-    needed to add one is lost. Adding a worker can take minutes, and blocks DDL meanwhile.
+    needed to add or remove one is lost. Adding a worker can take minutes, and blocks DDL meanwhile.
 
     The backend would keep its locks for as long as it waits for a lost host.
     """
     running = state.running
     if running is None or running.task != "maintain":
         return None
-    added = [one for one in running.statements if isinstance(one, AddNode)]
-    deposed = list(_find_deposed_primaries(state)) if added else []
-    workers = [one for one in added if one.role == "primary"]
+    changes = [
+        one for one in running.statements if isinstance(one, AddNode | RemoveSecondary)
+    ]
+    deposed = list(_find_deposed_primaries(state)) if changes else []
+    workers = [
+        one for one in changes if isinstance(one, AddNode) and one.role == "primary"
+    ]
     is_lost = deposed or any(
         state.desired_for(one.group).leader != one.address for one in workers
     )
