@@ -78,6 +78,8 @@ def write_bundle(workspace: Workspace, control: ControlData, new_system: str) ->
             old = old_files.get((status.st_dev, status.st_ino))
             if name.startswith("pg_replslot/"):
                 continue  # a standby must not have the primary's slots
+            if name.startswith("pg_wal/archive_status/"):
+                continue  # after its promotion, a standby would archive the file again
             if stat.S_ISDIR(status.st_mode):
                 directories.append(name)
             elif old is None:

@@ -175,6 +175,7 @@ def test_standby_links_its_own_forks_and_segments(tmp_path):
         tmp_path / "primary", **{"base/5/200": "rows", "base/5/200_init": ""}
     )
     run_pg_upgrade(primary, ("base/6/201", "base/5/200"))
+    write(primary.new, {"pg_wal/archive_status/00000002.history.ready": ""})
     own = {"base/5/100.1": "more", "base/5/100_vm": "map", "base/5/1000": "dropped"}
     standby = old_cluster(tmp_path / "standby", **own, **{"base/5/200_init": ""})
     build_standby(primary, standby)
