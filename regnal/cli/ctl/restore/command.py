@@ -6,7 +6,7 @@ from pathlib import Path
 
 import click
 
-from regnal.bridges.backups.recovery_target import RecoveryTarget
+from regnal.bridges.backups.recovery_target import NamedTarget, RecoveryTarget
 from regnal.cli.ctl.backups.choice import BackupChoice, choice_options
 from regnal.cli.ctl.backups.local_member import LocalMember
 from regnal.cli.ctl.backups.owner import (
@@ -25,6 +25,7 @@ from regnal.cli.ctl.restore.disaster import (
 )
 from regnal.cli.ctl.restore.failures import explaining_failure, side_restore_state
 from regnal.cli.ctl.restore.host import RestoreHost
+from regnal.cli.ctl.restore.named_targets import reject_future_xid
 from regnal.cli.ctl.restore.recovery_path import RecoveryRoute
 from regnal.cli.ctl.restore.target import parse_recovery_target, target_before_incident
 from regnal.cli.ctl.restore.workflow import RestoreWorkflow
@@ -173,6 +174,8 @@ def restore_command(
         if beside is not None:
             local = LocalMember(session, cluster_name, choice)
             route = local.choose_route(target)
+            if isinstance(target, NamedTarget) and target.kind == "xid":
+                reject_future_xid(local, route, int(target.value))
             _restore_side_instance(
                 local, Path(beside), route, target, description, dry_run=dry_run
             )

@@ -36,14 +36,7 @@ def reject_unknown_target(
 ) -> None:
     """Raise click.ClickException if the target is known not to exist."""
     if target.kind == "xid":
-        row = local.query_leader(
-            f"SELECT ({CURRENT_TIMELINE_SQL}), txid_snapshot_xmax(txid_current_snapshot())"
-        )
-        if row is not None and row[0] == route.timeline and int(target.value) >= row[1]:
-            raise click.ClickException(
-                f"Transaction {target.value} has not ended or does not exist: the highest "
-                f"completed transaction ID is {row[1] - 1}. Nothing was changed"
-            )
+        reject_future_xid(local, route, int(target.value))
         return
     click.echo(f"Searching the WAL for the restore point {target.value} ...")
     exists = _restore_point_exists(local, route, target.value)
@@ -56,6 +49,23 @@ def reject_unknown_target(
         raise click.ClickException(
             f"There is no restore point {target.value!r} in the WAL since the oldest usable "
             "backup. Nothing was changed. Check the name, which is case-sensitive"
+        )
+
+
+def reject_future_xid(local: LocalMember, route: RecoveryRoute, xid: int) -> None:
+    """Raise click.ClickException if the leader has not completed that transaction. PostgreSQL
+    would ignore the epoch of the ID, and could stop at another transaction.
+    """
+    row = local.query_leader(
+        f"SELECT ({CURRENT_TIMELINE_SQL}), txid_snapshot_xmax(txid_current_snapshot()),"
+        " (pg_control_system()).system_identifier::text"
+    )
+    if row is None or row[0] != route.timeline or not route.backup.is_of(row[2]):
+        return
+    if xid >= row[1]:
+        raise click.ClickException(
+            f"Transaction {xid} has not ended or does not exist: the highest "
+            f"completed transaction ID is {row[1] - 1}. Nothing was changed"
         )
 
 
