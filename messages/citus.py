@@ -205,6 +205,8 @@ class CheckOriginal(Value):
 
     action: Literal["check_original"] = "check_original"
     addresses: tuple[NodeAddress, ...]
+    is_known_copy: bool = False
+    """If True, fail if any server responds at one of the addresses."""
 
 
 class AddNode(Value):
@@ -308,6 +310,8 @@ class CitusFailed(Outcome):
     kind: Literal["citus_failed"] = "citus_failed"
     routine: ClassVar[bool] = True
     error: str
+    is_copy: bool = False
+    """True if the local data were found to be a copy of a running node."""
 
 
 class CloseCitusSession(Command):

@@ -8,6 +8,7 @@ from regnal.actors.rule_list import RuleResult
 from regnal.actors.shared.citus_notices import answer
 from regnal.messages.base import Instant, Message, Seconds
 from regnal.messages.citus import (
+    CheckOriginal,
     CitusCheck,
     CitusFailed,
     CitusGroupsObserved,
@@ -119,10 +120,12 @@ def _receive_outcome(
             return RuleResult(with_duty(state, observed=None, observation_error=error))
         case CitusFailed(error=error):
             assert command is not None
+            if outcome.is_copy and isinstance(command.statements[0], CheckOriginal):
+                state = replace(state, is_copy=True)
             return _record_failure(state, command, error, now)
         case CitusStatementsRun(nodes=nodes):
             assert command is not None
-            return _record_success(state, command, nodes, now)
+            return _record_success(replace(state, is_copy=False), command, nodes, now)
 
 
 def _with_observation(

@@ -59,7 +59,15 @@ def _plan_check_of_origin(state: CitusState) -> tuple[CheckOriginal, ...]:
 
     On a copy of the coordinator, they would roll back the original's prepared transactions, and
     overwrite its workers' metadata. The members of this group need not be asked.
+
+    The original can be without a primary for a while, so a known copy asks all of its nodes.
     """
+    if state.is_copy:
+        members = {address for one in state.desired for address in one.members}
+        foreign = (
+            one.address for one in state.nodes or () if one.address not in members
+        )
+        return (CheckOriginal(addresses=tuple(foreign), is_known_copy=True),)
     own = state.desired_for(COORDINATOR_GROUP)
     listed = [one.address for one in state.nodes or () if one.group == own.group]
     others = tuple(one for one in listed if one not in own.members)

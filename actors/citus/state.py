@@ -153,6 +153,9 @@ class CitusState(Facts):
     reading_since: Instant | None = None
     """Time at which the read of the groups that is in progress began."""
 
+    is_copy: bool = False
+    """True from the discovery that the data are a copy, until no node of the original responds."""
+
     problems: tuple[Reason, ...] = ()
     wake_at: Instant | None = None
 

@@ -6,11 +6,10 @@ later call therefore finds committed transactions without a record, and rolls th
 node. Citus's periodic recovery is turned off for this reason, and this one takes its place.
 """
 
-from collections.abc import Sequence
-
 from regnal.bridges.citus.authinfo import Query
+from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.server.connections import Row, SessionFailed
-from regnal.messages.citus import NodeAddress
+from regnal.messages.citus import CheckOriginal
 
 IDENTITY = """
 SELECT concat_ws(' ', pg_is_in_recovery(), groupid, extract(epoch FROM pg_postmaster_start_time()))
@@ -30,23 +29,48 @@ SELECT DISTINCT datname FROM pg_stat_activity
  WHERE application_name = 'Citus Maintenance Daemon' AND datname <> current_database()"""
 
 
-def recover_transactions(query: Query) -> None:
+class IsCopy(SessionFailed):
+    """The local data are a copy of a node whose cluster is still running."""
+
+    def __init__(self, evidence: str) -> None:
+        super().__init__(
+            f"these data are a copy, and {evidence}; keep this server from reaching the "
+            "original's nodes"
+        )
+
+
+def recover_transactions(query: Query, options: PostgresOptions) -> None:
     """Commit or roll back the prepared transactions that began on this node.
 
     Records are deleted only if each node was the primary of its group throughout. A primary cannot
     become a standby without a restart. The rollback does not undo what was done on the nodes.
+
+    Nothing is done while `pg_dist_node` names another server as the primary of this group.
     """
-    before = _identify_primaries(query)
+    rows = query(PRIMARIES, [IDENTITY])
+    ((own,),) = query(IDENTITY, ())
+    _reject_copy(own, rows)
+    if not _is_listed(own, rows, options):
+        return
+    before = _verified(rows)
     query("BEGIN", ())
     query("SELECT recover_prepared_transactions()", ())
-    is_verified = before is not None and before == _identify_primaries(query)
+    is_verified = before is not None and before == _verified(
+        query(PRIMARIES, [IDENTITY])
+    )
     query("COMMIT" if is_verified else "ROLLBACK", ())
 
 
-def check_original(query: Query, addresses: Sequence[NodeAddress]) -> None:
-    """Raise SessionFailed if another server is the coordinator's primary at one of `addresses`."""
-    hosts, ports = [one.host for one in addresses], [one.port for one in addresses]
-    _reject_copy(query, query(COORDINATORS, [hosts, ports, [IDENTITY] * len(hosts)]))
+def check_original(query: Query, check: CheckOriginal) -> None:
+    """Raise IsCopy if the original responds at one of the addresses."""
+    hosts = [one.host for one in check.addresses]
+    ports = [one.port for one in check.addresses]
+    rows = query(COORDINATORS, [hosts, ports, [IDENTITY] * len(hosts)]) if hosts else []
+    ((own,),) = query(IDENTITY, ())
+    _reject_copy(own, rows)
+    for _, _, host, port, success, result in rows:
+        if check.is_known_copy and success and result != own:
+            raise IsCopy(f"a node of the original ({host}:{port}) responds")
 
 
 def find_other_databases(query: Query) -> list[str]:
@@ -54,26 +78,33 @@ def find_other_databases(query: Query) -> list[str]:
     return [name for (name,) in query(OTHER_DATABASES, ())]
 
 
-def _identify_primaries(query: Query) -> list[Row] | None:
+def _is_listed(own: str, primaries: list[Row], options: PostgresOptions) -> bool:
+    """Return False if the primary row of this server's group is not known to be this server."""
+    address = options.connect_host, options.connect_port
+    return all(
+        result == own or (host, str(port)) == address
+        for group, _, host, port, _, result in primaries
+        if own.startswith(f"f {group} ")
+    )
+
+
+def _verified(primaries: list[Row]) -> list[Row] | None:
     """Return the address and start time of each node, or None unless all are the right ones."""
-    rows = query(PRIMARIES, [IDENTITY])
-    _reject_copy(query, rows)
-    for group, has_metadata, _, _, success, result in rows:
+    for group, has_metadata, _, _, success, result in primaries:
         # Only a node with metadata knows its group.
         if not success or not result.startswith(
             f"f {group} " if has_metadata else "f "
         ):
             return None
-    return rows
+    return primaries
 
 
-def _reject_copy(query: Query, primaries: list[Row]) -> None:
-    """Raise SessionFailed if another server runs as the primary of this server's group.
+def _reject_copy(own: str, primaries: list[Row]) -> None:
+    """Raise IsCopy if another server runs as the primary of this server's group.
 
     A copy of a node, such as a restored backup, would take the prepared transactions of the
     original for its own. It lacks their commit records, and would roll them back.
     """
-    ((own,),) = query(IDENTITY, ())
     for group, _, host, port, success, result in primaries:
         prefix = f"f {group} "
         if (
@@ -81,7 +112,4 @@ def _reject_copy(query: Query, primaries: list[Row]) -> None:
             and result != own
             and all(one.startswith(prefix) for one in (own, result))
         ):
-            raise SessionFailed(
-                f"another server ({host}:{port}) runs as the primary of group {group}, "
-                "so these data are a copy; keep this server from reaching the original's nodes"
-            )
+            raise IsCopy(f"the primary of group {group} runs at {host}:{port}")

@@ -8,7 +8,11 @@ from contextlib import closing
 from typing import Any
 
 from regnal.bridges.citus.authinfo import Query
-from regnal.bridges.citus.recovery import find_other_databases, recover_transactions
+from regnal.bridges.citus.recovery import (
+    IsCopy,
+    find_other_databases,
+    recover_transactions,
+)
 from regnal.bridges.citus.statements import execute, observe, read_nodes
 from regnal.bridges.interface import Clock
 from regnal.bridges.postgres.options import PostgresOptions
@@ -111,7 +115,9 @@ class MetadataSession:
         except (SessionFailed, StatementFailed) as error:
             if self._is_holding or isinstance(command, RunCitusStatements):
                 self.close()
-            return CitusFailed(error=self._describe(error))
+            return CitusFailed(
+                error=self._describe(error), is_copy=isinstance(error, IsCopy)
+            )
         for node in observed.nodes:
             if node.role == "primary":
                 refresh_addresses(node.address.host)  # for `DisconnectNode`
@@ -134,13 +140,14 @@ class MetadataSession:
         if not is_maintenance and not command.continues_hold:
             query("BEGIN", ())
         for statement in command.statements:
-            execute(query, statement, self._options().superuser)
+            execute(query, statement, self._options())
         if RecoverTransactions() in command.statements:
             for database in find_other_databases(query):
                 other = MetadataSession(self._options, database, self._clock)
                 with closing(other):
                     recover_transactions(
-                        other._begin(command.deadline, lock_timeout, cancel)
+                        other._begin(command.deadline, lock_timeout, cancel),
+                        self._options(),
                     )
         nodes = read_nodes(query)
         self._is_holding = command.task == "hold"

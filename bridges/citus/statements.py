@@ -8,7 +8,7 @@ from regnal.bridges.citus.authinfo import (
 )
 from regnal.bridges.citus.former_primaries import end_orphaned_transactions
 from regnal.bridges.citus.recovery import check_original, recover_transactions
-from regnal.bridges.postgres.options import AccountCredentials
+from regnal.bridges.postgres.options import AccountCredentials, PostgresOptions
 from regnal.bridges.postgres.server.connections import SessionFailed
 from regnal.messages.citus import (
     AddNode,
@@ -64,9 +64,7 @@ def observe(query: Query, superuser: AccountCredentials) -> CitusObserved:
     )
 
 
-def execute(
-    query: Query, statement: CitusStatement, superuser: AccountCredentials
-) -> None:
+def execute(query: Query, statement: CitusStatement, options: PostgresOptions) -> None:
     _choose_sync_mode(query, statement)
     match statement:
         case UpdateNode(node=node, address=address, cooldown=cooldown):
@@ -76,8 +74,8 @@ def execute(
             )
         case CheckGroup():
             _check_group(query, statement)
-        case CheckOriginal(addresses=addresses):
-            check_original(query, addresses)
+        case CheckOriginal():
+            check_original(query, statement)
         case AddNode(group=group, address=address, role="primary") if (
             group == COORDINATOR_GROUP
         ):
@@ -100,9 +98,9 @@ def execute(
         case EndOrphanedTransactions():
             end_orphaned_transactions(query)
         case RecoverTransactions():
-            recover_transactions(query)
+            recover_transactions(query, options)
         case WriteAuthinfo():
-            write_authinfo(query, superuser)
+            write_authinfo(query, options.superuser)
 
 
 def _check_group(query: Query, check: CheckGroup) -> None:

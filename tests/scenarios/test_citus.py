@@ -398,7 +398,12 @@ def test_copy_of_the_coordinator_leaves_the_workers_alone(cluster):
             "the rejection",
             lambda: any("data are a copy" in one for one in copy.problems()),
         )
-        assert other.rows() == cluster.rows()
+        rows = other.rows()
+        assert rows == cluster.rows()
+        with cluster.coordinator.losing_primary(hangs=False):
+            pass
+        cluster.wait_until_healthy()
+        assert other.rows() == rows
     finally:
         copy.kill(member)
 

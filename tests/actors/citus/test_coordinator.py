@@ -412,7 +412,9 @@ def test_copy_of_the_coordinator_changes_nothing_while_the_original_runs():
     first = {type(one.statements[0]) for one in world.of(RunCitusStatements)}
     assert first == {CheckOriginal}
     assert any("a copy" in str(one) for one in world.state.problems)
-    world.original = None
+    world.original, world.original_nodes = None, (address("a"),)
+    assert world.run(70).committed == rows
+    world.original_nodes = ()
     assert world.run(20).rows == {(0, "primary", "c1"), (1, "primary", "b")}
 
 

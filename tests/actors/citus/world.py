@@ -79,6 +79,7 @@ class Coordinator:
         self.original = None
         """The address at which another server runs as the coordinator's primary."""
 
+        self.original_nodes = ()
         self.data_groups = {}
         """The group to which the data on a host belong, where that is known."""
 
@@ -206,7 +207,9 @@ class Coordinator:
             )
         except Rejected as rejected:
             self.uncommitted = None
-            outcome = CitusFailed(error=str(rejected))
+            outcome = CitusFailed(
+                error=str(rejected), is_copy="a copy" in str(rejected)
+            )
         self._end(outcome)
 
     def _observe(self):
@@ -240,7 +243,8 @@ class Coordinator:
                 if self.data_groups.get(server.host, number) != number:
                     raise Rejected("the data belong to another group")
             case CheckOriginal(addresses=servers):
-                if self.original in servers:
+                responding = self.original_nodes if statement.is_known_copy else ()
+                if {self.original, *responding} & set(servers):
                     raise Rejected("these data are a copy")
             case AddNode(group=number, role=role, address=new):
                 assert task == "maintain"

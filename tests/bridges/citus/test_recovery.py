@@ -1,5 +1,7 @@
 """A copy of a node leaves the prepared transactions of the original alone."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from regnal.bridges.citus.recovery import IDENTITY, PRIMARIES, recover_transactions
@@ -8,7 +10,7 @@ from regnal.bridges.postgres.server.connections import SessionFailed
 OWN = "f 0 100.5"
 
 
-def recover(statements, success, identity):
+def recover(statements, success, identity, host="c1"):
     """Run the recovery on a coordinator whose own row leads to a server with this identity."""
     responses = {
         IDENTITY: [(OWN,)],
@@ -22,12 +24,12 @@ def recover(statements, success, identity):
         statements.append(statement)
         return responses.get(statement, [])
 
-    recover_transactions(query)
+    recover_transactions(query, SimpleNamespace(connect_host=host, connect_port="5432"))
 
 
 def test_copy_of_a_running_node_resolves_nothing():
     statements = []
-    with pytest.raises(SessionFailed, match=r"another server \(c1:5432\)"):
+    with pytest.raises(SessionFailed, match="the primary of group 0 runs at c1:5432"):
         recover(statements, True, "f 0 80.5")
     assert set(statements) == {IDENTITY, PRIMARIES}
 
@@ -36,11 +38,20 @@ def test_copy_of_a_running_node_resolves_nothing():
     ("success", "identity", "ending"),
     [
         (True, OWN, "COMMIT"),
-        (True, "t 0 80.5", "ROLLBACK"),
         (False, "failed to connect", "ROLLBACK"),
     ],
 )
-def test_recovery_runs_unless_another_primary_responds(success, identity, ending):
+def test_recovery_runs_on_the_listed_primary(success, identity, ending):
     statements = []
     recover(statements, success, identity)
     assert statements[-1] == ending
+
+
+@pytest.mark.parametrize(
+    ("success", "identity"), [(True, "t 0 80.5"), (False, "failed to connect")]
+)
+def test_no_recovery_while_another_server_is_listed_as_the_primary(success, identity):
+    """The original may have changed its primary since the copy was made."""
+    statements = []
+    recover(statements, success, identity, host="copy")
+    assert set(statements) == {IDENTITY, PRIMARIES}
