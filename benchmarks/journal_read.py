@@ -21,7 +21,7 @@ from pathlib import Path
 from regnal.journal.bundle_extract import unpack_bundle
 from regnal.journal.bundle_writer import BundleInput, BundleMetadata, write_bundle
 from regnal.journal.encoding import NO_HASH, encode_line
-from regnal.journal.hlc import format_hlc, parse_hlc
+from regnal.journal.hlc import format_hlc, format_wall_time, parse_hlc
 from regnal.journal.options import JournalOptions
 from regnal.journal.paths import list_segments, segment_path
 from regnal.journal.reader import JournalRecord, JournalWindow, scan
@@ -29,6 +29,7 @@ from regnal.journal.retention import compress
 from regnal.journal.segment_input import segment_start_time
 from regnal.journal.verification import verify
 from regnal.replay.explain.investigation import LATEST, Investigation
+from regnal.replay.explain.recent import investigate_latest
 from regnal.replay.sources.journal_set import open_journals
 
 SAMPLE_JOURNAL = (
@@ -46,6 +47,8 @@ REPETITION_INTERVAL_US = 200_000_000
 """Microseconds between two repetitions. The real journal spans three minutes."""
 
 _PREVIOUS = re.compile(rb'(?<="previous":")[0-9a-f]{32}')
+_BOOT_CLOCK = re.compile(rb'(?<="at":)[0-9.]+')
+_WALL = re.compile(rb'(?<="wall":")[^"]+')
 _HLC = re.compile(rb'(?<="hlc":")[^"]+')
 
 
@@ -64,7 +67,7 @@ def generate_journal(directory: Path, size: int, *, with_starts: bool = False) -
     ]
     limit = JournalOptions().segment_bytes
     number, last_hash, written, file = 0, NO_HASH, 0, None
-    for text in _repeat_bodies(bodies, size):
+    for text in _repeat_bodies(bodies, size, advances_boot_clock=not with_starts):
         is_start = b'"kind":"start"' in text
         if is_start and (file is None or file.tell() > limit):
             if file is not None:
@@ -84,7 +87,9 @@ def generate_journal(directory: Path, size: int, *, with_starts: bool = False) -
     file.close()
 
 
-def _repeat_bodies(bodies: list[bytes], size: int) -> Iterator[bytes]:
+def _repeat_bodies(
+    bodies: list[bytes], size: int, *, advances_boot_clock: bool
+) -> Iterator[bytes]:
     """Yield the record bodies repeatedly, with later timestamps in each repetition."""
     for repetition in range(size):
         for body in bodies:
@@ -94,7 +99,13 @@ def _repeat_bodies(bodies: list[bytes], size: int) -> Iterator[bytes]:
             later = replace(
                 stamp, wall_us=stamp.wall_us + repetition * REPETITION_INTERVAL_US
             )
-            yield body.replace(found[0], format_hlc(later).encode(), 1)
+            text = body.replace(found[0], format_hlc(later).encode(), 1)
+            at = _BOOT_CLOCK.search(text)
+            if advances_boot_clock and at is not None:
+                seconds = float(at[0]) + repetition * REPETITION_INTERVAL_US / 1e6
+                text = text[: at.start()] + b"%.6f" % seconds + text[at.end() :]
+                text = _WALL.sub(format_wall_time(later.wall_us).encode(), text, 1)
+            yield text
 
 
 def run_scan(directory: Path) -> int:
@@ -135,10 +146,10 @@ def run_unpack(directory: Path) -> int:
 
 
 def run_explain(directory: Path) -> int:
-    """Do the work of `regnal explain`: scan the whole journal, then build the report of
-    the latest incident.
-    """
-    found = Investigation({"pg1": directory})
+    """Do the work of `regnal explain`: find the latest incident, and build its report."""
+    found = investigate_latest(
+        [directory], lambda since: Investigation({"pg1": directory}, since=since)
+    )
     assert found.build_report(found.find(LATEST)).verdict
     return 0
 
@@ -168,7 +179,7 @@ description and a function.
 """
 
 
-PARTIAL_READS = ("look", "window")
+PARTIAL_READS = ("look", "window", "explain")
 """The measurements that read only part of the journal."""
 
 

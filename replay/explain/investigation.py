@@ -224,12 +224,20 @@ class Investigation:
 
     def find_notable(self) -> list[DetectedIncident]:
         """Return the incidents among which `latest` chooses, in chronological order."""
+        return (
+            self.find_serious()
+            or [one for one in self.incidents if _is_change(one)]
+            or [one for one in self.incidents if not _is_routine(one)]
+        )
+
+    def find_serious(self) -> list[DetectedIncident]:
+        """Return the outages, second primaries, and degradations since the last change."""
         outages = [
             one for one in self.incidents if one.outage and one.severity == "outage"
         ]
         changes = [one for one in self.incidents if _is_change(one)]
         last_change = changes[-1].started if changes else 0.0
-        serious = [
+        return [
             one
             for one in self.incidents
             if one.severity == "outage"
@@ -240,9 +248,6 @@ class Investigation:
                 and not _is_aftermath(one, outages)
             )
         ]
-        if serious:
-            return serious
-        return changes or [one for one in self.incidents if not _is_routine(one)]
 
     def _summarize(self, incident: DetectedIncident) -> IncidentTold:
         return build_list_entry(

@@ -20,6 +20,7 @@ from regnal.replay.explain.causes import CAUSES
 from regnal.replay.explain.citus_groups import CitusInvestigation
 from regnal.replay.explain.investigation import LATEST, Investigation, NoSuchIncident
 from regnal.replay.explain.journal_generations import CombinedInvestigation
+from regnal.replay.explain.recent import investigate_latest
 from regnal.replay.explain.report import IncidentTold, Story, Trouble
 from regnal.replay.logs.investigation import LogInvestigation
 from regnal.replay.logs.merge_with_journals import merge_log_report
@@ -113,7 +114,10 @@ def explain(
     report of what they show, and the same exit status.
     """
     with show_progress() as progress:
-        investigation, extra_logs = investigate(case, since, until, progress)
+        is_latest = request.incident == LATEST and not request.is_list
+        investigation, extra_logs = investigate(
+            case, since, until, progress, is_latest=is_latest
+        )
     if request.is_list:
         _print_incident_list(investigation, request)
         return
@@ -133,10 +137,16 @@ def explain(
 
 
 def investigate(
-    case: JournalSet, since: str | None, until: str | None, progress: Progress
+    case: JournalSet,
+    since: str | None,
+    until: str | None,
+    progress: Progress,
+    *,
+    is_latest: bool = False,
 ) -> tuple["IncidentSource[Any]", LogInvestigation | None]:
     """Analyze the journals or, if there are none, the logs. The second result holds any
-    logs that were given in addition to journals.
+    logs that were given in addition to journals. With `is_latest`, the first result may lack
+    the incidents before the latest.
     """
     logs = LogInvestigation(
         case.logs,
@@ -146,6 +156,11 @@ def investigate(
     )
     if not case.journals:
         return logs, None
+    if case.group is None and is_latest and not (since or until or case.past):
+        return investigate_latest(
+            [journal.directory for journal in case.journals],
+            lambda start: _investigate_generations(case, start, None, progress)[0],
+        ), logs
     if case.group is None:
         found = _investigate_generations(case, since, until, progress)
         return (found[0] if len(found) == 1 else CombinedInvestigation(*found)), logs
