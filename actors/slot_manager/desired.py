@@ -82,7 +82,6 @@ def is_used_by_citus(manager: SlotManager, slot: SlotView) -> bool:
     return (
         citus is not None
         and manager.is_leader
-        and slot.database == citus.database
         and prefix is not None
         and slot.name.startswith(prefix)
     )

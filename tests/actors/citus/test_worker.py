@@ -102,7 +102,7 @@ def test_members_outside_the_coordinator_group_ignore_notices(citus, responses):
     [
         ("citus_shard_move_slot_5_10_3", "pgoutput", "app", True),
         ("citus_shard_split_slot_5_10_3", "citus", "app", True),
-        ("citus_shard_move_slot_5_10_3", "pgoutput", "other", False),
+        ("citus_shard_move_slot_5_10_3", "pgoutput", "other", True),
         ("subscription", "pgoutput", "app", False),
     ],
 )
