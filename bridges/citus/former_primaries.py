@@ -12,7 +12,7 @@ from regnal.bridges.host.sockets import shut_down_connections
 from regnal.bridges.postgres.process.pid_file import find_postmaster
 from regnal.bridges.postgres.process.processes import child_pids
 from regnal.bridges.postgres.server.resolver import cached_addresses
-from regnal.messages.citus import DisconnectNode, NodeDisconnected
+from regnal.messages.citus import CitusNode, DisconnectNode, NodeDisconnected
 
 ORIGINS = (
     "FROM get_all_active_transactions() WHERE process_id = global_pid % 10000000000"
@@ -27,6 +27,12 @@ WHERE t.worker_query AND t.global_pid <> 0 AND t.transaction_number <> 0 AND a.b
   AND a.datname = current_database()"""
 """The sessions that have written on behalf of such a backend, whose `global_pid` they show."""
 
+SHARD_LOCKS = """
+FROM pg_locks JOIN pg_dist_placement ON shardid = (classid::bigint << 32 | objid::bigint)
+WHERE locktype = 'advisory' AND objsubid = 4 AND granted AND groupid = %s
+  AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"""
+"""The locks on the metadata of a group's shards, which every writer holds. 4 is their class."""
+
 
 def disconnect_node(data_dir: Path, command: DisconnectNode) -> NodeDisconnected:
     """Shut down the local server's connections to a node."""
@@ -40,6 +46,15 @@ def disconnect_node(data_dir: Path, command: DisconnectNode) -> NodeDisconnected
     except OSError as error:
         return NodeDisconnected(address=address, count=0, error=error.strerror)
     return NodeDisconnected(address=address, count=count)
+
+
+def end_blocking_transactions(query: Query, node: CitusNode) -> None:
+    """Terminate the local transactions that have kept a primary's address from being changed.
+
+    Citus does that in a background worker. If none is free, it gives up after the cooldown.
+    """
+    if node.role == "primary":
+        query(f"SELECT count(pg_terminate_backend(pid)) {SHARD_LOCKS}", [node.group])
 
 
 def end_orphaned_transactions(query: Query) -> None:

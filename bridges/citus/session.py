@@ -8,6 +8,7 @@ from contextlib import closing
 from typing import Any
 
 from regnal.bridges.citus.authinfo import Query
+from regnal.bridges.citus.former_primaries import end_blocking_transactions
 from regnal.bridges.citus.recovery import (
     IsCopy,
     find_other_databases,
@@ -37,6 +38,7 @@ from regnal.messages.citus import (
     ObserveCitus,
     RecoverTransactions,
     RunCitusStatements,
+    UpdateNode,
 )
 
 APPLICATION_NAME = "Patroni"
@@ -62,6 +64,7 @@ SETTINGS = {
 }
 """Session settings, each with its value and the first server version that supports it."""
 
+LOCK_NOT_AVAILABLE = "55P03"
 UNDEFINED_TABLE = "42P01"
 UNDEFINED_DATABASE = "3D000"
 
@@ -140,7 +143,14 @@ class MetadataSession:
         if not is_maintenance and not command.continues_hold:
             query("BEGIN", ())
         for statement in command.statements:
-            execute(query, statement, self._options())
+            try:
+                execute(query, statement, self._options())
+            except StatementFailed as error:
+                is_blocked = error.sqlstate == LOCK_NOT_AVAILABLE and not is_maintenance
+                if is_blocked and isinstance(statement, UpdateNode):
+                    query("ROLLBACK", ())
+                    end_blocking_transactions(query, statement.node)
+                raise
         if RecoverTransactions() in command.statements:
             for database in find_other_databases(query):
                 other = MetadataSession(self._options, database, self._clock)

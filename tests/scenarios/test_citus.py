@@ -167,6 +167,28 @@ def test_worker_stops_while_another_group_hangs(cluster):
             hung.start(member)
 
 
+@pytest.mark.slow
+def test_idle_writer_is_terminated_without_a_free_background_worker():
+    def limit_workers(_, document):
+        parameters = document["bootstrap"]["dcs"]["postgresql"]["parameters"]
+        parameters["max_worker_processes"] = (
+            2  # the launcher and the maintenance daemon
+        )
+
+    with running_citus(groups=(0, 1), amend=limit_workers) as cluster:
+        sql = cluster.coordinator.sql
+        sql("CREATE TABLE item (id int)")
+        sql("SELECT create_distributed_table('item', 'id')")
+        worker = cluster.groups[1]
+        address = (1, "primary", worker.standby().host, worker.standby().postgres_port)
+        with contextlib.closing(cluster.coordinator.connect()) as connection:
+            connection.cursor().execute("INSERT INTO item VALUES (1)")
+            with worker.losing_primary(hangs=False):
+                cluster.wait("the new address", lambda: address in cluster.rows())
+        log = cluster.coordinator.primary().log.read_text()
+        assert "could not start background worker" in log
+
+
 @pytest.mark.usefixtures("regnal_only")
 def test_row_locks_of_a_lost_worker_on_the_coordinator_are_released(cluster):
     sql, update = cluster.coordinator.sql, "UPDATE rate SET value = value + 1"
