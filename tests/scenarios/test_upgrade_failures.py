@@ -200,3 +200,32 @@ def test_first_commits_wait_for_an_upgraded_standby(tmp_path, returns):
         assert "commits are blocked until an upgraded standby" in output
         assert (ALONE in output) != returns
         site.assert_intact(18, leader, late)
+
+
+def test_undo_that_cannot_start_leaves_the_new_version_running(tmp_path):
+    """UPG-07."""
+    with upgrade_site(tmp_path, 15, 18) as site:
+        scenario = site.scenario
+        site.upgrade()
+        held = site.held()
+
+        def preload(value):
+            option = f"postgresql.parameters.shared_preload_libraries={value}"
+            scenario.ctl("edit-config", "--force", "-s", option)
+
+        def undo(*arguments):
+            return scenario.cluster.ctl("upgrade", "--undo", "--force", *arguments)
+
+        preload("pg_overexplain")
+        scenario.wait(
+            "the rejection", lambda: "pg_overexplain" in undo("--dry-run").stderr
+        )
+        preload("null")
+        scenario.wait("the plan", lambda: undo("--dry-run").returncode == 0)
+
+        with (held.data / "postgresql.auto.conf").open("a") as file:
+            file.write("hba_file = '/nonexistent'\nssl = on\n")
+        result = undo()
+        assert "Canceling the undo" in result.stdout
+        assert result.returncode == 1
+        site.assert_intact(18, *(one for one in scenario.members if one is not held))

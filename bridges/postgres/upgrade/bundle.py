@@ -11,11 +11,11 @@ import os
 import re
 import stat
 import zlib
+from collections import defaultdict
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import BinaryIO
 
-from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.pgdata.volumes import entries
 from regnal.bridges.postgres.pgdata.wal import SEGMENT, wal_directory
@@ -144,25 +144,29 @@ def needs_clone(why: str) -> OperationError:
 def _link_relations(workspace: Workspace, manifest: Manifest) -> None:
     """Link every fork and segment that the standby has. They can differ from the primary's,
     whose file extensions and free space maps are not WAL-logged.
+
+    Clients are waiting meanwhile, so this uses strings, as `_walk` does.
     """
-    suffixes: dict[Path, list[str]] = {}
-    relations = [
-        (_inside(workspace.new, new), _inside(workspace.data_dir, old))
-        for new, old in manifest.links
-    ]
-    for directory in {old.parent for _, old in relations}:
-        for path in entries(directory):
-            if match := RELATION_FILE.fullmatch(path.name):
-                suffixes.setdefault(directory / match[1], []).append(match[2])
-    for new, old in relations:
-        if path_exists(old.with_name(f"{old.name}_init")):
+    data_dir, suffixes = workspace.data_dir, defaultdict[str, list[str]](list)
+    unlogged = set()
+    for directory in {old.rpartition("/")[0] for _, old in manifest.links}:
+        for name in os.listdir(_inside(data_dir, directory)):  # noqa: PTH208
+            if match := RELATION_FILE.fullmatch(name):
+                suffixes[f"{directory}/{match[1]}"].append(match[2])
+            elif name.endswith("_init"):
+                unlogged.add(f"{directory}/{name.removesuffix('_init')}")
+    for directory in {new.rpartition("/")[0] for new, _ in manifest.links}:
+        _inside(workspace.new, directory)
+    copied, staged = {name for name, _, _ in manifest.files}, str(workspace.new)
+    for new, old in manifest.links:
+        if old in unlogged:
             continue  # a standby has no rows of unlogged tables
-        if "" not in suffixes.get(old, ()):
-            raise needs_clone(f"{old} is missing")
+        if "" not in suffixes[old]:
+            raise needs_clone(f"{data_dir / old} is missing")
         for suffix in suffixes[old]:
-            target = new.with_name(new.name + suffix)
-            target.unlink(missing_ok=True)
-            target.hardlink_to(old.with_name(old.name + suffix))
+            if new + suffix in copied:
+                (workspace.new / f"{new}{suffix}").unlink()
+            os.link(f"{data_dir}/{old}{suffix}", f"{staged}/{new}{suffix}")
 
 
 class _Content:

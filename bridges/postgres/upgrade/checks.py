@@ -33,7 +33,11 @@ from regnal.bridges.postgres.server.shared_state import LocalServer
 from regnal.bridges.postgres.upgrade.debian import find_uninstall_hazard
 from regnal.bridges.postgres.upgrade.install import read_remote_file
 from regnal.bridges.postgres.upgrade.programs import Programs
-from regnal.bridges.postgres.upgrade.rehearsal import find_missing_software, rehearse
+from regnal.bridges.postgres.upgrade.rehearsal import (
+    find_missing_software,
+    rehearse,
+    try_preloaded_libraries,
+)
 from regnal.bridges.postgres.upgrade.source import (
     QUERY_TIMEOUT,
     SLOTS_SURVIVE_SINCE,
@@ -79,7 +83,7 @@ def check_member(
     """
     options, queries = server.options, LocalQueries(server, cancel)
     if server.postmaster() is None and data_version(options.data_dir) == version:
-        missing = tuple(_check_installed(options, version))
+        missing = tuple(map(masked_text, _check_undo(options, version, cancel)))
         return UpgradeCheck(version=version, problems=missing, notes=(), seconds=None)
     workspace = Workspace(options.data_dir)
     problems: list[str] = []
@@ -125,6 +129,21 @@ def check_member(
         seconds=seconds,
         needs_clone=why_clone is not None,
     )
+
+
+def _check_undo(
+    options: PostgresOptions, version: int, cancel: CancelToken
+) -> list[str]:
+    """Return the problems with starting the old version under the current configuration."""
+    if problems := list(_check_installed(options, version)):
+        return problems
+    workspace = Workspace(options.data_dir)
+    try:
+        with _temporary_workspace(workspace):
+            try_preloaded_libraries(Programs(options, workspace.check, cancel), version)
+    except (OperationError, OSError) as error:
+        return [str(error)]
+    return []
 
 
 @contextlib.contextmanager

@@ -51,6 +51,9 @@ def find_missing_software(
     authentication files, and OSError, SessionFailed, StatementFailed and Cancelled.
     """
     extensions, libraries = _software_in_use(queries, source)
+    if "citus" in extensions:
+        yield "the extension citus is in use; pg_upgrade alone would lose its metadata"
+        return
     data_dir = programs.directory / "trial"
     create_cluster(programs, source, version, data_dir)
     rows = queries.rows(
@@ -74,6 +77,24 @@ def find_missing_software(
             except StatementFailed as error:
                 yield f"PostgreSQL {version} cannot load the library {name}: {error}"
     yield from _check_backup_tool(programs, data_dir, version)
+
+
+def try_preloaded_libraries(programs: Programs, version: int) -> None:
+    """Start an empty cluster with the configured `shared_preload_libraries`. Raises
+    OperationError, OSError and Cancelled.
+    """
+    parameters, data_dir = programs.options.parameters, programs.directory / "trial"
+    settings = {
+        name: str(parameters[name])
+        for name in ("dynamic_library_path", "shared_preload_libraries")
+        if parameters.get(name)
+    }
+    if settings:
+        programs.check(
+            version, "initdb", "--no-sync", "--locale=C", f"--pgdata={data_dir}"
+        )
+        with programs.server(version, data_dir, settings):
+            pass
 
 
 def _check_backup_tool(

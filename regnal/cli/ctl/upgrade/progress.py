@@ -52,6 +52,24 @@ class UpgradeProgress:
         timeout = PRIMARY_TIMEOUT + 10 * self._record.expected
         return self._wait("pg_upgrade", find_blocker, timeout)
 
+    def until_held_member_starts(self) -> str | None:
+        """Wait until an undo has taken effect or was canceled. Return the reason instead if the
+        member that was held back fails to start.
+        """
+        failures = []
+
+        def find_blocker(view: ClusterView, record: UpgradeRecord) -> str | None:
+            if record.step != "undoing":
+                return None
+            held = view.member(record.held or "")
+            if held is not None and held.state == "start failed":
+                failures.append(f"{held.name}: {held.trouble or held.state}")
+                return None
+            return _describe_missing_primary(view, record)
+
+        self._wait("a primary", find_blocker, PRIMARY_TIMEOUT)
+        return failures[0] if failures else None
+
     def until_primary(self) -> UpgradeRecord:
         """Wait until a primary runs with the data that the record names."""
         names = []
@@ -62,18 +80,7 @@ class UpgradeProgress:
             if is_current and leader and leader.role == "primary" and leader.is_running:
                 names.append(leader.name)
                 return None
-            if ClusterSettings.of(view).paused:
-                return f"the cluster is paused; run `{suggested_command('resume')}`"
-            name = record.held if record.step == "undoing" else record.leader
-            member = leader or view.member(name or "")
-            blocker = f"the daemon of {name} is not running"
-            if member is not None:
-                blocker = f"{member.name}: {member.trouble or member.state}"
-            if record.step == "undoing":
-                blocker += (
-                    f" (`{suggested_command('upgrade', '--finish')}` cancels the undo)"
-                )
-            return blocker
+            return _describe_missing_primary(view, record)
 
         record = self._wait("a primary", find_blocker, PRIMARY_TIMEOUT)
         report(f"{names[-1]} runs as the primary on PostgreSQL {record.version}")
@@ -173,3 +180,16 @@ class UpgradeProgress:
                 reported = now
                 report(f"Waiting for {goal}: {blocker}")
             time.sleep(POLL_INTERVAL)
+
+
+def _describe_missing_primary(view: ClusterView, record: UpgradeRecord) -> str:
+    if ClusterSettings.of(view).paused:
+        return f"the cluster is paused; run `{suggested_command('resume')}`"
+    name = record.held if record.step == "undoing" else record.leader
+    member = view.leader_member or view.member(name or "")
+    text = f"the daemon of {name} is not running"
+    if member is not None:
+        text = f"{member.name}: {member.trouble or member.state}"
+    if record.step == "undoing":
+        text += f" (`{suggested_command('upgrade', '--finish')}` cancels the undo)"
+    return text

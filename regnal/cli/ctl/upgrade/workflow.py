@@ -134,6 +134,7 @@ class UpgradeWorkflow:
                     f"{held} can no longer take over. {UNCHANGED}: rerun this command"
                 )
             change_record(self.cluster, record, step="undoing", held=held)
+            record = record.changed(step="undoing", held=held)
             report(f"Stopping PostgreSQL {record.new_version} on all members")
         elif self.dry_run:
             click.echo("The undo has already been requested")
@@ -141,6 +142,9 @@ class UpgradeWorkflow:
         else:
             self._retry_failed_tasks(record)
         progress = UpgradeProgress(self.cluster, record)
+        if failure := progress.until_held_member_starts():
+            change_record(self.cluster, record, step="upgraded")
+            report(f"Canceling the undo, because {failure}")
         if progress.until_primary().step != "undone":
             raise click.ClickException("The undo was canceled")
         progress.until_standbys_follow()
