@@ -44,7 +44,7 @@ def set_up_citus(
                     host=options.connect_host.lower(), port=int(options.connect_port)
                 )
                 own_row = AddNode(group=citus.group, address=address, role="primary")
-                execute(query, own_row, options.superuser)
+                execute(query, own_row, options)
     except (SessionFailed, StatementFailed) as error:
         reason = because(
             "CITUS_SETUP_FAILED", database=citus.database, error=str(error)

@@ -28,10 +28,21 @@ WHERE t.worker_query AND t.global_pid <> 0 AND t.transaction_number <> 0 AND a.b
 """The sessions that have written on behalf of such a backend, whose `global_pid` they show."""
 
 SHARD_LOCKS = """
-FROM pg_locks JOIN pg_dist_placement ON shardid = (classid::bigint << 32 | objid::bigint)
-WHERE locktype = 'advisory' AND objsubid = 4 AND granted AND groupid = %s
-  AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"""
-"""The locks on the metadata of a group's shards, which every writer holds. 4 is their class."""
+FROM pg_locks
+WHERE locktype = 'advisory' AND granted
+  AND database = (SELECT oid FROM pg_database WHERE datname = current_database())
+  AND (objsubid, classid::bigint, objid::bigint) IN (
+    SELECT class, first, second
+      FROM (SELECT shardid, colocationid, row_number() OVER (PARTITION BY logicalrelid ORDER BY
+                     CASE partmethod WHEN 'h' THEN shardminvalue::int END) - 1 AS position
+              FROM pg_dist_shard JOIN pg_dist_partition USING (logicalrelid)) AS shard
+      JOIN pg_dist_placement USING (shardid),
+      LATERAL (VALUES (4, shardid >> 32, shardid & 4294967295), (8, position, colocationid))
+        AS tag (class, first, second)
+     WHERE groupid = %s)"""
+"""The locks on the metadata of a group's shards, which every writer holds. Citus identifies a
+shard by its ID (class 4), or by its position in its colocation group (class 8).
+"""
 
 
 def disconnect_node(data_dir: Path, command: DisconnectNode) -> NodeDisconnected:
