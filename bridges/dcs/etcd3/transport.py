@@ -41,6 +41,9 @@ GATEWAY_OFF = (
     "configuration file enable-grpc-gateway: true)"
 )
 
+LOGIN_INTERVAL: Seconds = 1.0
+"""Minimum time between rejected logins, for each of which etcd computes a slow hash."""
+
 
 class LeaseGone(DCSUnavailable):
     """The etcd lease used in a request has expired. Callers that do not handle leases
@@ -88,12 +91,16 @@ class Etcd3Transport:
         """
 
         self._token: str | None = None
+        self._clock = clock
+        self._rejection = (0.0, "")
+        """The time until which a rejected login is not repeated, and its error."""
 
     def configure(self, settings: EtcdSettings) -> None:
         """Apply new settings. If they differ, the next request authenticates again."""
         if settings != self._settings:
             with self._lock:
                 self._settings, self._token = settings, None
+                self._rejection = (0.0, "")
 
     def send_to(self, server: str, path: str, request: Json, timeout: Seconds) -> Json:
         """Send a call to `server`. Raise ServerFailed, DCSDenied, LeaseGone or
@@ -146,12 +153,20 @@ class Etcd3Transport:
             self._call(server, f"{prefix}/kv/txn", {}, timeout)
 
     def _log_in(self, server: str, timeout: Seconds) -> None:
-        prefix = self.api_prefix(server, timeout)
-        request = {"name": self._settings.username, "password": self._settings.password}
+        until, error = self._rejection
+        if self._clock() < until:
+            raise DCSDenied(error)
+        prefix, settings = self.api_prefix(server, timeout), self._settings
+        request = {"name": settings.username, "password": settings.password}
         url = f"{prefix}/auth/authenticate"
         try:
             response = self._post(server, url, request, timeout, None)
             self._token = str(response.get("token", ""))
+        except DCSDenied as denial:
+            with self._lock:
+                if settings == self._settings:
+                    self._rejection = (self._clock() + LOGIN_INTERVAL, str(denial))
+            raise
         except ServerFailed as failure:
             if "authentication is not enabled" not in failure.reason:
                 raise

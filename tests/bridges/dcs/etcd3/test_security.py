@@ -8,6 +8,7 @@ from typing import NamedTuple
 import pytest
 
 from regnal.bridges.dcs.clock import boottime
+from regnal.bridges.dcs.etcd3 import transport
 from regnal.bridges.dcs.interface import (
     DCS,
     DCSDenied,
@@ -291,3 +292,20 @@ def test_renewed_certificate_is_used_for_the_next_connection(
     with BackgroundWatch(dcs) as watching:
         assert dcs.acquire_leader("ours", TTL, deadline_in()).granted
         watching.until(lambda view: view.leader_name == "ours")
+
+
+def test_rejected_login_is_not_repeated_at_once(guarded, scope, monkeypatch) -> None:
+    urls, send = [], transport.send
+
+    def recording(web, method, url, *arguments):
+        urls.append(url)
+        return send(web, method, url, *arguments)
+
+    monkeypatch.setattr(transport, "send", recording)
+    monkeypatch.setattr(transport, "LOGIN_INTERVAL", 60.0)
+    dcs = open_client(guarded, scope, User("member", "wrong"))
+    for _ in range(5):
+        with pytest.raises(DCSDenied, match="invalid user ID or password"):
+            dcs.connect(deadline_in())
+    dcs.close()
+    assert sum(url.endswith("/authenticate") for url in urls) == 1
