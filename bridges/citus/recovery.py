@@ -59,6 +59,7 @@ def recover_transactions(query: Query, options: PostgresOptions) -> None:
         query(PRIMARIES, [IDENTITY])
     )
     query("COMMIT" if is_verified else "ROLLBACK", ())
+    _report_empty_workers(rows)
 
 
 def check_original(query: Query, check: CheckOriginal) -> None:
@@ -86,6 +87,16 @@ def _is_listed(own: str, primaries: list[Row], options: PostgresOptions) -> bool
         for group, _, host, port, _, result in primaries
         if own.startswith(f"f {group} ")
     )
+
+
+def _report_empty_workers(primaries: list[Row]) -> None:
+    """Raise SessionFailed if a worker that has received metadata no longer knows its group."""
+    for group, has_metadata, host, port, success, result in primaries:
+        if group and has_metadata and success and result.startswith("f 0 "):
+            raise SessionFailed(
+                f"{host}:{port} lacks the metadata of group {group}; if that group was created "
+                "anew, its shards are missing too"
+            )
 
 
 def _verified(primaries: list[Row]) -> list[Row] | None:

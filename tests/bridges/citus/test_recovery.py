@@ -10,13 +10,13 @@ from regnal.bridges.postgres.server.connections import SessionFailed
 OWN = "f 0 100.5"
 
 
-def recover(statements, success, identity, host="c1"):
+def recover(statements, success, identity, host="c1", worker="f 1 90.5"):
     """Run the recovery on a coordinator whose own row leads to a server with this identity."""
     responses = {
         IDENTITY: [(OWN,)],
         PRIMARIES: [
             (0, True, "c1", 5432, success, identity),
-            (1, True, "w1", 5432, True, "f 1 90.5"),
+            (1, True, "w1", 5432, True, worker),
         ],
     }
 
@@ -55,3 +55,10 @@ def test_no_recovery_while_another_server_is_listed_as_the_primary(success, iden
     statements = []
     recover(statements, success, identity, host="copy")
     assert set(statements) == {IDENTITY, PRIMARIES}
+
+
+def test_worker_that_was_created_anew_is_reported():
+    statements = []
+    with pytest.raises(SessionFailed, match="w1:5432 lacks the metadata of group 1"):
+        recover(statements, True, OWN, worker="f 0 90.5")
+    assert statements[-1] == "ROLLBACK"
