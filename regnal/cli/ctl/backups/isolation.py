@@ -43,6 +43,10 @@ def isolating_settings(folder: Path, data: Path, postgres: Path) -> dict[str, st
         "lc_messages": "C",
         **REPORT_DAMAGE,
     }
+    if major >= 17:
+        settings["event_triggers"] = (
+            "off"  # A login trigger may write, or act elsewhere.
+        )
     if major >= 13:
         settings["ignore_invalid_pages"] = "off"
     if major >= 12:

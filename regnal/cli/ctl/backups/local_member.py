@@ -350,9 +350,8 @@ class LocalMember:
         return lineage_without_leader(self._view, data, control, restored)
 
     def _lineage(self, timeline: Timeline, source: str) -> Lineage:
-        row = self.query_leader(
-            f"SELECT pg_read_file('pg_wal/{history_name(timeline)}')"
-        )
+        query = f"SELECT pg_read_file('pg_wal/{history_name(timeline)}')"
+        row = self.query_leader(query) if timeline > 1 else None
         if row is None:
             return Lineage(timeline, local_switches(self._own_data, timeline), source)
         return Lineage(timeline, switches_of(parse_history(row[0])), source)
@@ -370,7 +369,8 @@ class LocalMember:
 
     def archived_segment(self, name: str) -> bytes:
         """Return a WAL segment from the archive. Raises BackupToolFailed and OSError."""
-        with tempfile.TemporaryDirectory() as directory:
+        parent = "/tmp" if self._owner else None  # noqa: S108 - root's TMPDIR may be private
+        with tempfile.TemporaryDirectory(dir=parent) as directory:
             if self._owner:
                 shutil.chown(directory, self._owner["user"])
             file = Path(directory, name)

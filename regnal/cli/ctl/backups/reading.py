@@ -29,7 +29,7 @@ LOCKS_PER_CONNECTION = """SELECT count(*) / current_setting('max_connections')::
 """Query for the `max_locks_per_transaction` that locks all relations, and the current one."""
 
 SESSION_OPTIONS = " ".join(
-    f"-c {name}={value}" for name, value in REPORT_DAMAGE.items()
+    f"-c {name}={value}" for name, value in (REPORT_DAMAGE | {"role": "none"}).items()
 )
 """Unlike the server's command line, these override the settings of databases and roles."""
 

@@ -95,7 +95,10 @@ BEFORE_CONSISTENCY = "requested recovery stop point is before consistent recover
 TARGET_REACHED = re.compile(r"^\S+ \S+ \S+ LOG:  recovery stopping ", re.MULTILINE)
 LAST_TRANSACTION = re.compile("last completed transaction was at log time (.+)")
 REDO_DONE = re.compile("redo done at ([0-9A-F]+/[0-9A-F]+)")
-CONNECTION_NOISE = re.compile("not accepting connections|Hot standby mode is disabled")
+MISSING_LIBRARY = re.compile(r'FATAL:  could not access file "([^"]+)"')
+CONNECTION_NOISE = re.compile(
+    "not accepting connections|system is starting up|Hot standby mode is disabled"
+)
 """Log lines caused by this command's own connection attempts. They are omitted from
 error reports.
 """
@@ -106,12 +109,15 @@ PORT = "5432"
 SMALL_MEMORY = {"shared_buffers": "128MB", "huge_pages": "off"}
 """Settings for a server next to the live one, whose memory it must not take."""
 
-INCOMPLETE_DROPS_SQL = """SELECT string_agg(quote_ident(datname), ', ') FROM pg_database
- WHERE coalesce(pg_database_size(oid), 0) = 0"""
+INCOMPLETE_DROPS_SQL = """SELECT string_agg(quote_ident(datname), ', '), bool_or(is_empty)
+  FROM pg_database, LATERAL (SELECT coalesce(pg_database_size(oid), 0) = 0) AS size (is_empty)
+ WHERE is_empty OR datconnlimit = -2"""
+"""DROP DATABASE marks the database as invalid with this limit, and then deletes its files."""
 
 SETTINGS = {
     "listen_addresses": "",
     "archive_mode": "off",
+    "default_transaction_isolation": "read committed",  # A standby rejects serializable.
     "default_transaction_read_only": "on",
     "hot_standby": "off",  # "on" would require the primary's max_connections
     "logging_collector": "off",
@@ -353,7 +359,7 @@ class SideInstance:
             dbname=database,
             # The environment, or a service that it names, is meant for another server.
             hostaddr="",
-            options=options,
+            options=rf"-c default_transaction_isolation=read\ committed {options}",
             target_session_attrs="any",
         )
 
@@ -391,15 +397,19 @@ class SideInstance:
             else:
                 return
 
-    def reject_dropped_databases(self, user: str, remedy: str) -> None:
-        """Raise click.ClickException, which ends with `remedy`, if a database has no files.
+    def reject_dropped_databases(
+        self, user: str, remedy: str, *, is_final: bool = False
+    ) -> None:
+        """Raise click.ClickException, which ends with `remedy`, if a database is partly dropped.
 
-        Recovery stops only at a commit, and DROP DATABASE deletes the files before it commits.
+        Recovery stops only at a commit, and DROP DATABASE acts before it commits. An invalid
+        database may also remain from an interrupted drop before the target. It therefore only
+        causes a warning if `is_final` says that the user could not overrule the error.
         """
         with closing(self.connect(user)) as session, session.cursor() as cursor:
             cursor.execute("SET statement_timeout = 0")
             cursor.execute(INCOMPLETE_DROPS_SQL)
-            ((names,),) = cursor.fetchall()
+            ((names, is_empty),) = cursor.fetchall()
         if names is None:
             return
         last = LAST_TRANSACTION.findall(self._log)
@@ -408,11 +418,19 @@ class SideInstance:
             if last
             else "an earlier time"
         )
-        raise click.ClickException(
-            f"The restored data lack the files of the database {names}: recovery replayed the "
-            "beginning of a DROP DATABASE, because no commit precedes it after the target. "
-            f"Choose {earlier}, or the LSN of the last commit, which pg_waldump shows. {remedy}"
+        finding = (
+            f"The restored data lack the files of the database {names}:"
+            if is_empty
+            else f"The restored database {names} is invalid. Unless it already was at the target,"
         )
+        text = (
+            f"{finding} recovery replayed the beginning of a DROP DATABASE, because no commit "
+            f"precedes it after the target. Choose {earlier}, or the LSN of the last commit, "
+            "which pg_waldump shows"
+        )
+        if is_empty or not is_final:
+            raise click.ClickException(f"{text}. {remedy}")
+        click.echo(f"WARNING: {text}")
 
     def raise_if_exited(self) -> None:
         """Raise UnsuitableBackup or click.ClickException if the server has exited."""
@@ -480,7 +498,13 @@ class SideInstance:
         return shlex.join(["-h", str(self.folder), "-U", user, "-p", PORT])
 
     def describe_exit(self) -> str:
-        return f"PostgreSQL exited before recovery was complete:\n{self._log_tail}"
+        text = f"PostgreSQL exited before recovery was complete:\n{self._log_tail}"
+        if library := MISSING_LIBRARY.search(self._log_tail):
+            text += (
+                f"\nThe backup's own configuration loads the library {library[1]}. Install it on "
+                "this host for the duration of the restore"
+            )
+        return text
 
     @property
     def _log(self) -> str:

@@ -354,7 +354,7 @@ def _recover(
 
     try_backups(tool, route, record.to, attempt, OTHER_TARGET)
     if target is not None:
-        server.reject_dropped_databases(host.local.superuser)
+        server.reject_dropped_databases(host.local.superuser, is_final=True)
     committed = server.committed
     if committed is not None:
         click.echo(

@@ -322,8 +322,10 @@ class RestoredServer:
             self._instance.abort()
             raise
 
-    def reject_dropped_databases(self, user: str) -> None:
-        self._instance.reject_dropped_databases(user, "The restored server is running")
+    def reject_dropped_databases(self, user: str, *, is_final: bool = False) -> None:
+        self._instance.reject_dropped_databases(
+            user, "The restored server is running", is_final=is_final
+        )
 
     def check_volumes(self, tablespaces: Mapping[str, Path]) -> None:
         """Raise click.ClickException if `place_on_volumes` would reject these locations."""

@@ -307,6 +307,18 @@ def test_database_that_was_dropped_after_the_target_is_reported(
         assert query_value(side, "SELECT one FROM kept") == 1
 
 
+@pytest.mark.extended
+def test_database_that_is_marked_as_dropped_is_reported(tmp_path: Path) -> None:
+    with archived_by("commands") as archived:
+        archived.sql("CREATE DATABASE app")
+        archived.sql("UPDATE pg_database SET datconnlimit = -2 WHERE datname = 'app'")
+        xid = archived.sql("SELECT txid_current()")
+        ctl, side = ctl_for(archived, tmp_path), archived.folder / "side"
+        with restored_side_instance(ctl, side, "--to", f"xid:{xid}") as done:
+            assert done.exit_code == 1
+            assert "The restored database app is invalid" in done.output
+
+
 def test_lsn_after_the_end_of_the_wal_does_not_stop_the_cluster(
     archived: ArchivedServer, tmp_path: Path
 ) -> None:
@@ -340,3 +352,16 @@ def test_verification_ignores_the_libpq_environment(
     result = ctl_for(archived, tmp_path)("backup", "--verify")
     assert result.exit_code == 0, result.output
     assert "WARNING" not in result.output
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("scope", ["SYSTEM", "ROLE ALL"])
+def test_cluster_with_serializable_transactions_is_restored(tmp_path, scope):
+    with archived_by("commands") as archived:
+        archived.sql(f"ALTER {scope} SET default_transaction_isolation = serializable")
+        back_up_again(archived, "commands")
+        archived.sql("SELECT pg_create_restore_point('before')")
+        archived.archive_all()
+        with whole_cluster(archived, tmp_path, "name:before") as server:
+            server.recover(above=1)
+            assert (server.data / "postmaster.pid").exists()
