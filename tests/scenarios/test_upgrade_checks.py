@@ -13,7 +13,7 @@ from psycopg2.extras import LogicalReplicationConnection
 
 from tests.scenarios.upgrades import upgrade_site
 from tests.servers.etcd import needs_etcd
-from tests.servers.members import postmaster_pid
+from tests.servers.members import last_record, postmaster_pid
 from tests.servers.postgres import needs_versions
 
 pytestmark = [pytest.mark.server, pytest.mark.slow, needs_etcd, needs_versions(17, 18)]
@@ -312,4 +312,29 @@ def test_login_trigger_does_not_fire_during_pg_upgrade(tmp_path):
         scenario.sql(leader, "ALTER DATABASE postgres SET event_triggers = on")
         site.upgrade("--no-hold-back")
         assert scenario.sql(leader, "SELECT count(*) FROM logins") == [(0,)]
+        site.assert_intact(18)
+
+
+def test_login_trigger_that_writes_does_not_block_the_first_standby(tmp_path):
+    """UPG-11. Its commit would wait for the standby that is logging in."""
+
+    def be_strict(_, document):
+        document["bootstrap"]["dcs"]["synchronous_mode_strict"] = True
+
+    with upgrade_site(tmp_path, 17, 18, modify=be_strict) as site:
+        scenario, leader = site.scenario, site.scenario.leader()
+        scenario.sql(leader, "ALTER ROLE ALL SET work_mem = '5MB'")
+        assert "would lose the setting work_mem=5MB" in rejection(site)
+        scenario.sql(leader, "ALTER ROLE ALL RESET ALL")
+        condition = "NOT pg_is_in_recovery() AND NOT current_setting('transaction_read_only')::bool"
+        scenario.sql(
+            leader,
+            LOGIN_TRIGGER.replace(
+                "current_setting('listen_addresses') = ''", condition
+            ),
+        )
+        scenario.sql(leader, "GRANT INSERT ON logins TO PUBLIC")
+        before = {member: last_record(member) for member in scenario.members}
+        site.upgrade("--no-hold-back")
+        assert not any(site.was_cloned(*one) for one in before.items())
         site.assert_intact(18)

@@ -10,6 +10,7 @@ obtain them.
 from typing import Literal, TypeAlias
 
 from regnal.bridges.postgres.options import AccountCredentials, PostgresOptions
+from regnal.bridges.postgres.pgdata.binary_version import major_version
 from regnal.bridges.postgres.pgdata.connection_string import (
     SECRETS,
     Parameters,
@@ -22,6 +23,8 @@ from regnal.messages.postgres import Upstream
 
 Account: TypeAlias = Literal["superuser", "replication", "rewind"]
 """A section of `postgresql.authentication`."""
+
+LOGIN_TRIGGERS_SINCE = 170000
 
 KEYWORD_MIN_VERSIONS = {
     "gssencmode": 120000,
@@ -152,6 +155,10 @@ def upstream_parameters(
     }
     if has_several_hosts(upstream):
         parameters["target_session_attrs"] = "read-write"
+    if account != "replication" and major_version(options) >= LOGIN_TRIGGERS_SINCE:
+        # A login trigger that writes would wait for the standby that this member is to become.
+        given = parameters.get("options", "")
+        parameters["options"] = f"{given} -c synchronous_commit=local".lstrip()
     return {key: value for key, value in parameters.items() if value}
 
 

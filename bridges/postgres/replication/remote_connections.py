@@ -47,8 +47,10 @@ def connect_upstream(
         credentials_of(options, account),
         libpq_version=libpq_version(),
     )
+    given = (one["options"] for one in (parameters, settings) if "options" in one)
+    joined = {"options": text} if (text := " ".join(given)) else {}
     return connect(
-        parameters | settings,
+        parameters | settings | joined,
         application_name=APPLICATION_NAME,
         timeout=timeout,
         cancel=cancel,

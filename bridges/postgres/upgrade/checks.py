@@ -355,6 +355,14 @@ def _check_primary(
     if source.version >= SLOTS_SURVIVE_SINCE:
         problems += _check_consumers(queries)
         problems += _check_subscribed_tables(queries)
+    for setting in queries.values(
+        "SELECT unnest(setconfig) FROM pg_db_role_setting"
+        " WHERE setdatabase = 0 AND setrole = 0"
+    ):
+        problems.append(
+            f"pg_upgrade would lose the setting {setting} of ALTER ROLE ALL; move it to "
+            "postgresql.parameters, and run `ALTER ROLE ALL RESET ALL`"
+        )
     if queries.values("SELECT current_setting('track_commit_timestamp')") == ["on"]:
         notes.append("the commit timestamps of all existing rows will be lost")
     if queries.values("SELECT 1 FROM pg_largeobject_metadata LIMIT 1"):

@@ -5,12 +5,15 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+from regnal.bridges.postgres.guc.server_check import is_accepted
+from regnal.bridges.postgres.guc.values import as_text
 from regnal.bridges.postgres.pgdata.conninfo import local_dsn
 from regnal.bridges.postgres.process.run import (
     CancelToken,
     clean_environment,
     run_program,
 )
+from regnal.bridges.postgres.process.versions import for_version
 from regnal.bridges.postgres.server.connections import (
     PostgresSession,
     StatementFailed,
@@ -60,7 +63,9 @@ def find_missing_software(
         "SELECT name, setting FROM pg_settings WHERE name IN ('hba_file', 'ident_file')"
     )
     files = {row[0]: row[1] for row in rows}
-    with programs.server(version, data_dir, files):
+    with programs.server(
+        version, data_dir, _new_parameters(programs, queries, version) | files
+    ):
         pass
     with (
         programs.server(version, data_dir) as sockets,
@@ -77,6 +82,20 @@ def find_missing_software(
             except StatementFailed as error:
                 yield f"PostgreSQL {version} cannot load the library {name}: {error}"
     yield from _check_backup_tool(programs, data_dir, version)
+
+
+def _new_parameters(
+    programs: Programs, queries: LocalQueries, version: int
+) -> dict[str, str]:
+    """Return the configured parameters that take effect only with the new version."""
+    known = set(queries.values("SELECT lower(name) FROM pg_settings"))
+    options = for_version(programs.options, version)
+    texts = {name.lower(): as_text(value) for name, value in options.parameters.items()}
+    return {
+        name: text
+        for name, text in texts.items()
+        if text is not None and name not in known and is_accepted(options, name, text)
+    }
 
 
 def try_preloaded_libraries(programs: Programs, version: int) -> None:

@@ -24,6 +24,9 @@ LONG_TIMEOUT: Seconds = 86400.0
 FAILURE_TIMEOUT: Seconds = 60.0
 """Time for which a standby may be absent or report a failure before the wait for it ends."""
 
+UNDO_PATIENCE: Seconds = 20.0
+"""Time within which the member that was held back must acquire the free lease, once it runs."""
+
 FindBlocker = Callable[[ClusterView, UpgradeRecord], str | None]
 
 
@@ -54,16 +57,24 @@ class UpgradeProgress:
 
     def until_held_member_starts(self) -> str | None:
         """Wait until an undo has taken effect or was canceled. Return the reason instead if the
-        member that was held back fails to start.
+        member that was held back fails to start, or runs without becoming the leader.
         """
-        failures = []
+        failures: list[str] = []
+        running_since: dict[str, float] = {}
 
         def find_blocker(view: ClusterView, record: UpgradeRecord) -> str | None:
             if record.step != "undoing":
                 return None
-            held = view.member(record.held or "")
+            held, now = view.member(record.held or ""), time.monotonic()
+            if held is None or not held.is_running or view.leader_name is not None:
+                running_since.clear()
+            elif now > running_since.setdefault(held.name, now) + UNDO_PATIENCE:
+                failures.append(
+                    f"{held.name}: {held.trouble or 'it has not become the leader'}"
+                )
             if held is not None and held.state == "start failed":
                 failures.append(f"{held.name}: {held.trouble or held.state}")
+            if failures:
                 return None
             return _describe_missing_primary(view, record)
 

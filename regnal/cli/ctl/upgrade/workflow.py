@@ -249,7 +249,7 @@ class UpgradeWorkflow:
             f"{held} will become the leader on PostgreSQL {record.old_version}. All other "
             "members will be cloned from it.\n"
             f"Every transaction since {_local(record.stopped_at or record.began)} will be "
-            "lost, and so will all rows of unlogged tables."
+            "lost, including changes of passwords, and so will all rows of unlogged tables."
         )
         leader = view.leader_member
         if leader is not None and _has_primary(view, record):
