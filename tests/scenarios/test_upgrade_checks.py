@@ -338,3 +338,15 @@ def test_login_trigger_that_writes_does_not_block_the_first_standby(tmp_path):
         site.upgrade("--no-hold-back")
         assert not any(site.was_cloned(*one) for one in before.items())
         site.assert_intact(18)
+
+
+def test_archive_command_beside_an_archive_library_is_rejected(tmp_path):
+    def archive_twice(member, document):
+        document["postgresql"]["parameters"] |= {
+            "archive_mode": "on",
+            "archive_command": "true",
+            "archive_library": "basic_archive",
+        }
+
+    with upgrade_site(tmp_path, 15, 18, quorum=False, modify=archive_twice) as site:
+        assert "archives nothing if both" in rejection(site)

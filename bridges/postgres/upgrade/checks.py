@@ -96,6 +96,7 @@ def check_member(
             problems += _check_layout(options, version)
             problems += _check_space(options, queries, source)
             _check_parameters(options, queries, version, problems, notes)
+            problems += _check_archive_library(queries, version)
             problems += _check_origins(options, queries, source, version)
             notes += _check_huge_pages(queries, version)
             if hazard := find_uninstall_hazard(options.data_dir, version):
@@ -264,6 +265,19 @@ def _check_parameters(
             notes.append(f"{text}, so that setting will be dropped")
         else:
             problems.append(f"{text}; remove that line")
+
+
+def _check_archive_library(queries: LocalQueries, version: int) -> Iterator[str]:
+    """Version 15 ignores `archive_command` if a library is set. Later ones archive nothing."""
+    values = queries.values(
+        "SELECT reset_val FROM pg_settings WHERE name IN ('archive_command', 'archive_library')"
+        " AND current_setting('archive_mode') <> 'off'"
+    )
+    if len(values) == 2 and all(values):
+        yield (
+            f"PostgreSQL {version} archives nothing if both archive_command and archive_library "
+            "are set; remove archive_command"
+        )
 
 
 def _check_origins(
