@@ -95,7 +95,7 @@ def _report_empty_workers(primaries: list[Row]) -> None:
         if group and has_metadata and success and result.startswith("f 0 "):
             raise SessionFailed(
                 f"{host}:{port} lacks the metadata of group {group}; if that group was created "
-                "anew, its shards are missing too"
+                "again, its shards are missing too"
             )
 
 

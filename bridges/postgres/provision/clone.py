@@ -447,6 +447,8 @@ def _program_error(program: str, result: ProgramResult) -> OperationError:
         reason = because("COPY_TARGET_FULL", directory=full[1])
     elif f"{program}: error: " in result.output:
         error = _last_error_line(result).partition("error: ")[2]
+        if "COPY stream ended" in error:
+            error += "; the source's server log has the cause"
         reason = because(
             "PROGRAM_SAID", program=program, error=error[:MAX_ERROR_LENGTH]
         )

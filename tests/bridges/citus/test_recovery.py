@@ -57,7 +57,7 @@ def test_no_recovery_while_another_server_is_listed_as_the_primary(success, iden
     assert set(statements) == {IDENTITY, PRIMARIES}
 
 
-def test_worker_that_was_created_anew_is_reported():
+def test_worker_that_was_created_again_is_reported():
     statements = []
     with pytest.raises(SessionFailed, match="w1:5432 lacks the metadata of group 1"):
         recover(statements, True, OWN, worker="f 0 90.5")
