@@ -36,7 +36,7 @@ UpgradeStep: TypeAlias = Literal[
 """
 
 UpgradeTask: TypeAlias = Literal[
-    "archive", "statistics", "extensions", "backup", "packages"
+    "passwords", "archive", "statistics", "extensions", "backup", "packages"
 ]
 
 
@@ -128,7 +128,7 @@ class UpgradeRecord(Value):
         if self.uses_new_version:
             tasks = ("archive", "statistics", "extensions", "backup", "packages")
         elif self.step == "undone":
-            tasks = ("archive", "backup")
+            tasks = ("passwords", "archive", "backup")
         ended = [result.task for result in self.results]
         return tuple(task for task in tasks if task not in ended)
 

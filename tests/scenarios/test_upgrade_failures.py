@@ -1,9 +1,11 @@
 """Upgrades that are rejected, fail or are undone, on real servers."""
 
+import signal
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
 import pytest
+import yaml
 
 from regnal.bridges.postgres.upgrade.workspace import Workspace
 from tests.scenarios.upgrades import upgrade_site
@@ -200,6 +202,25 @@ def test_first_commits_wait_for_an_upgraded_standby(tmp_path, returns):
         assert "commits are blocked until an upgraded standby" in output
         assert (ALONE in output) != returns
         site.assert_intact(18, leader, late)
+
+
+def test_undo_sets_a_changed_replication_password_again(tmp_path):
+    """UPG-07. The other members could not be cloned otherwise."""
+    with upgrade_site(tmp_path, 15, 18, quorum=False) as site:
+        scenario = site.scenario
+        site.upgrade()
+        for member in scenario.members:
+            document = yaml.safe_load(member.configuration.read_text())
+            account = document["postgresql"]["authentication"]["replication"]
+            account["password"] = "rotated"
+            scenario.cluster.configure(member, document)
+            scenario.cluster.signal_daemon(member, signal.SIGHUP)
+        role = account["username"]
+        scenario.sql(scenario.leader(), f"ALTER ROLE {role} PASSWORD 'rotated'")
+        output = scenario.ctl("upgrade", "--undo", "--force")
+        assert f"set the configured password of {role} again" in output
+        site.forget_lost_rows()
+        site.assert_intact(15)
 
 
 def test_undo_that_cannot_start_leaves_the_new_version_running(tmp_path):

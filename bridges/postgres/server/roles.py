@@ -6,6 +6,7 @@ P-PG-02). They do not wait for a synchronous standby, because none exists yet (B
 
 import logging
 from collections.abc import Iterator, Mapping
+from contextlib import closing
 from dataclasses import field
 from typing import Any
 
@@ -24,6 +25,7 @@ from regnal.bridges.postgres.server.connections import (
     connect,
     libpq_version,
 )
+from regnal.bridges.postgres.server.password_secrets import matches_secret
 from regnal.messages.frozen import frozen
 from regnal.messages.reasons import because
 
@@ -133,22 +135,7 @@ def create_accounts(
     )
     if not accounts:
         return
-    settings = no_logging_options(server_version)
-    if requires_scram(options):
-        # Before version 14, the default is an MD5 hash, which SCRAM authentication
-        # cannot use.
-        settings += " -c password_encryption=scram-sha-256"
-    try:
-        session = connect(
-            connect_parameters(
-                options, libpq_version=libpq_version(), settings=settings
-            ),
-            application_name=DAEMON_APPLICATION_NAME,
-            timeout=CONNECT_TIMEOUT,
-            cancel=cancel,
-        )
-    except SessionFailed as error:
-        raise OperationError(because("CONNECTION_FAILED", error=str(error))) from error
+    session = _connect(options, server_version, cancel)
     try:
         for account in accounts:
             _create_or_alter(session, account, cancel)
@@ -158,6 +145,62 @@ def create_accounts(
         ) from None  # the statement contains the password
     finally:
         session.close()
+
+
+def reset_changed_passwords(
+    options: PostgresOptions, server_version: int, cancel: CancelToken
+) -> list[str]:
+    """Give the daemon's roles their configured passwords, and return the roles that had others.
+
+    A matching secret is left alone, because a pooler may have a copy of it. Raises
+    OperationError and Cancelled.
+    """
+    changed, needs_scram = [], requires_scram(options)
+    with closing(_connect(options, server_version, cancel)) as session:
+        for account in (options.superuser, options.replication, options.rewind):
+            name, password = account.username, account.password
+            if not name or not password:
+                continue
+            try:
+                for (secret,) in session.query(
+                    "SELECT rolpassword FROM pg_catalog.pg_authid WHERE rolname = %s",
+                    [name],
+                    timeout=STATEMENT_TIMEOUT,
+                    cancel=cancel,
+                ):
+                    is_usable = not (needs_scram and str(secret).startswith("md5"))
+                    if not (is_usable and matches_secret(name, password, secret)):
+                        _create_or_alter(
+                            session, RoleDefinition(name, (), password), cancel
+                        )
+                        changed.append(name)
+            except (SessionFailed, StatementFailed) as error:
+                raise OperationError(
+                    because("ACCOUNT_FAILED", name=name, error=str(error))
+                ) from None  # the statement contains the password
+    return changed
+
+
+def _connect(
+    options: PostgresOptions, server_version: int, cancel: CancelToken
+) -> PostgresSession:
+    """Open a session in which to set passwords. Raises OperationError and Cancelled."""
+    settings = no_logging_options(server_version)
+    if requires_scram(options):
+        # Before version 14, the default is an MD5 hash, which SCRAM authentication
+        # cannot use.
+        settings += " -c password_encryption=scram-sha-256"
+    try:
+        return connect(
+            connect_parameters(
+                options, libpq_version=libpq_version(), settings=settings
+            ),
+            application_name=DAEMON_APPLICATION_NAME,
+            timeout=CONNECT_TIMEOUT,
+            cancel=cancel,
+        )
+    except SessionFailed as error:
+        raise OperationError(because("CONNECTION_FAILED", error=str(error))) from error
 
 
 def no_logging_options(server_version: int) -> str:

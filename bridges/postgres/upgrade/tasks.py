@@ -9,10 +9,12 @@ from typing import Literal
 
 from regnal.bridges.interface import Emitter
 from regnal.bridges.postgres.errors import Cancelled, OperationError
+from regnal.bridges.postgres.pgdata.binary_version import major_version
 from regnal.bridges.postgres.pgdata.conninfo import local_dsn
 from regnal.bridges.postgres.process.run import CancelToken, find_binary, run_program
 from regnal.bridges.postgres.process.versions import data_version
 from regnal.bridges.postgres.server.connections import SessionFailed, StatementFailed
+from regnal.bridges.postgres.server.roles import reset_changed_passwords
 from regnal.bridges.postgres.server.shared_state import LocalServer
 from regnal.bridges.postgres.upgrade.debian import find_uninstall_hazard
 from regnal.bridges.postgres.upgrade.programs import step_error
@@ -64,6 +66,7 @@ class UpgradeTasks:
             return
         task = envelope.message.task
         tasks: dict[UpgradeTask, Callable[[], Result]] = {
+            "passwords": self._reset_passwords,
             "archive": self._begin_archive,
             "statistics": self._analyze,
             "extensions": self._update_extensions,
@@ -85,6 +88,14 @@ class UpgradeTasks:
             workspace.remove(workspace.bundle)
         except OSError as error:
             logger.warning("Could not delete %s: %s.", workspace.bundle, error)
+
+    def _reset_passwords(self) -> Result:
+        options = self._server.options
+        if names := reset_changed_passwords(
+            options, major_version(options), self._cancel
+        ):
+            return "done", f"set the configured password of {', '.join(names)} again"
+        return "done", "the daemon's roles have the configured passwords"
 
     def _begin_archive(self) -> Result:
         steps = self._server.options.after_upgrade

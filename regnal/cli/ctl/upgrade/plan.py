@@ -227,7 +227,9 @@ def print_plan(plan: UpgradePlan) -> None:
             "until you run --finish."
         )
     else:
-        lines.append("  No standby is held back, so the upgrade cannot be undone.")
+        lines.append(
+            "  No standby is held back, so the upgrade cannot be undone once the new version runs."
+        )
     lines.append("  Connections that do not go through `regnal pooler` are closed.")
     if pause > QUERY_WAIT_TIMEOUT / 2:
         lines.append(

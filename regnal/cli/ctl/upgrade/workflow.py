@@ -246,11 +246,15 @@ class UpgradeWorkflow:
             key=lambda one: (one[1] or 0, one[0] == record.held),
         )
         click.echo(
-            f"{held} will become the leader on PostgreSQL {record.old_version}. All other "
+            f"{held} will become the leader on PostgreSQL {record.old_version}. The upgraded "
             "members will be cloned from it.\n"
             f"Every transaction since {_local(record.stopped_at or record.began)} will be "
             "lost, including changes of passwords, and so will all rows of unlogged tables."
         )
+        if ClusterSettings.of(view).is_strict:
+            click.echo(
+                "Writes wait until a standby has been cloned, because of synchronous_mode_strict."
+            )
         leader = view.leader_member
         if leader is not None and _has_primary(view, record):
             click.echo(f"To keep any of them, dump them from {leader.name} first.")
