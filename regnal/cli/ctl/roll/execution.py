@@ -448,7 +448,8 @@ class RollExecution:
             self._stop(str(error))
         if response.status not in (200, 202):
             self._stop(
-                f"{member.name} responded with HTTP {response.status}: {response.text}"
+                f"{member.name} responded with HTTP {response.status}: {response.text}. "
+                f"`{suggested_command('list')}` shows whether it runs, and its log has the details"
             )
 
     def _fail(self, work: MemberWork, reason: str) -> NoReturn:
