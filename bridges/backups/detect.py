@@ -31,8 +31,8 @@ def detect_repository(archive_command: str) -> BackupRepository | None:
         for index, word in enumerate(command):
             program = word.rpartition("/")[2]
             if program == "pgbackrest" and "archive-push" in command:
-                program_words = command[: index + 1]
-                if "=" in program_words[0]:
+                program_words = list(_without_limits(command[: index + 1]))
+                if program_words and "=" in program_words[0]:
                     program_words = ["env", *program_words]
                 return PgBackRestRepository(
                     (*program_words, *_shared_options(command[index:]))
@@ -40,6 +40,18 @@ def detect_repository(archive_command: str) -> BackupRepository | None:
             if program == "barman-wal-archive":
                 return _parse_barman_wal_archive(command[index + 1 :])
     return None
+
+
+def _without_limits(words: Sequence[str]) -> Iterator[str]:
+    """Yield the words without `timeout` and `flock`, whose limits suit one segment only."""
+    remaining = iter(words)
+    for word in remaining:
+        if word.rpartition("/")[2] not in ("timeout", "flock"):
+            yield word
+            continue
+        while (option := next(remaining, "")).startswith("-"):
+            if option in ("-k", "-w", "-E") or (option == "-s" and "timeout" in word):
+                next(remaining, "")
 
 
 def _shared_options(words: Sequence[str]) -> Iterator[str]:

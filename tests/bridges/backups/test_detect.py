@@ -23,6 +23,10 @@ from regnal.bridges.backups.pgbackrest import PgBackRestRepository
         ),
         ("pgbackrest --stanza=main info", None),
         (
+            "timeout -k 5 60 flock -n /tmp/lock pgbackrest --stanza=main archive-push %p",
+            PgBackRestRepository(("pgbackrest", "--stanza=main")),
+        ),
+        (
             "barman-wal-archive -U me --port 2222 backups main %p",
             BarmanRepository("main", "me@backups", port="2222"),
         ),

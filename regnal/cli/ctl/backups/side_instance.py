@@ -69,7 +69,7 @@ from regnal.cli.ctl.restore.recovery_path import (
     UnsuitableBackup,
     try_backups,
 )
-from regnal.messages.base import LSN, Bytes, Seconds
+from regnal.messages.base import LSN, Bytes, Seconds, Timeline
 
 MARKER_FILE = "restored-by-regnalctl"
 MAXIMUM_SOCKET_DIRECTORY = 90
@@ -189,7 +189,7 @@ class SideInstance:
                 with self.showing_replay(self._last_wal or 0):
                     self.start(**self.replay_settings())
                     self.wait(user, check=self.refuse_if_full)
-                self._check_result(target)
+                self._check_result(target, timeline)
             except BaseException:
                 self.abort()
                 raise
@@ -270,6 +270,19 @@ class SideInstance:
     @property
     def has_reached_target(self) -> bool:
         return TARGET_REACHED.search(self._log) is not None
+
+    @property
+    def segments_without_snapshot(self) -> int | None:
+        """The number of fetched segments while consistent data cannot be opened for queries, or
+        None in any other state.
+
+        A hot standby waits until every transaction with more than 64 subtransactions has ended.
+        """
+        run = self._log.rpartition("LOG:  starting PostgreSQL")[2]
+        is_waiting = (
+            "consistent recovery state reached" in run and "is ready to" not in run
+        )
+        return run.count("restored log file") if is_waiting else None
 
     def fetch_backup(
         self,
@@ -451,7 +464,7 @@ class SideInstance:
                     f"exists, run `{self.remove_command}`. Then restore on another volume or host"
                 )
 
-    def _check_result(self, target: RecoveryTarget) -> None:
+    def _check_result(self, target: RecoveryTarget, timeline: Timeline) -> None:
         """Verify from the log that recovery reached the target. Before version 13,
         PostgreSQL does not treat a missed target as an error.
         """
@@ -467,7 +480,7 @@ class SideInstance:
             until = f": its last transaction committed at {last[-1]}" if last else ""
             raise click.ClickException(
                 f"The archive does not reach that far{until}. To restore all of it, run "
-                f"`{self.remove_command}`, then use --latest"
+                f"`{self.remove_command}`, then use --latest --timeline {timeline}"
             )
 
     def _check_replay_complete(self) -> None:

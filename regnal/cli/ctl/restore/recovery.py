@@ -7,8 +7,9 @@ dropping. Recovery is therefore completed first. The server then restarts as a s
 without an upstream, which cannot accept writes.
 """
 
+import math
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import closing
 from datetime import datetime
 from pathlib import Path
@@ -48,6 +49,9 @@ connections.
 
 WAL_FETCH_TIMEOUT: Seconds = 60.0
 """Maximum time without replay progress. It allows for a brief outage of the archive."""
+
+SNAPSHOT_PATIENCE: Seconds = 15.0
+"""Time without another segment after which a consistent server is not expected to open."""
 
 PROMOTION_ENDS_PAUSE_SINCE = 13
 """First PostgreSQL version that can be promoted while it is paused at the target.
@@ -123,16 +127,19 @@ class RestoreRecovery:
         write_recovery(data, settings)
         (data / "recovery.signal").rename(data / "standby.signal")
 
-    def replay(self, end: LSN) -> RecoveryProgress:
+    def replay(self, end: LSN, *, may_promote: bool = False) -> RecoveryProgress:
         """Replay WAL up to the target or the end of the available WAL, and return the
         state reached.
 
         `end` is an LSN that the WAL is known to reach. Running out of WAL before it is
         an error.
+
+        A server that cannot open as a hot standby promotes itself at the target. At the end of
+        the WAL, it is promoted if `may_promote` is set. The caller must then check the LSN.
         """
         if not self._instance.is_running():
             self._start()
-        self._wait_for_connections()
+        self._wait_for_hot_standby(may_promote=may_promote)
         end = end if self._setting("restore_command") else 0
         progress, since = self.query_progress(), time.monotonic()
         while progress.is_standby and not progress.is_at_target:
@@ -253,12 +260,42 @@ class RestoreRecovery:
                 )
             time.sleep(POLL_INTERVAL)
 
-    def _wait_for_connections(self) -> None:
+    def _wait_for_hot_standby(self, *, may_promote: bool) -> None:
+        """Wait for connections, and act if all WAL is replayed without them becoming possible."""
+        last_count, due = None, math.inf
+
+        def check() -> None:
+            nonlocal last_count, due
+            self.spare_live_volumes()
+            count = self._instance.segments_without_snapshot
+            if count != last_count:
+                last_count = count
+                due = (
+                    math.inf if count is None else time.monotonic() + SNAPSHOT_PATIENCE
+                )
+            if time.monotonic() < due:
+                return
+            if not may_promote:
+                self.stop()
+                raise click.ClickException(
+                    "The restored server cannot open for queries, because a transaction with more "
+                    "than 64 subtransactions has been open since the backup. Rerun this command "
+                    "when that transaction has ended, or choose an older backup or a target time"
+                )
+            due = math.inf
+            if (
+                not self._instance.has_reached_target
+            ):  # otherwise it is promoting itself
+                self._instance.run_pg_ctl("promote", "--no-wait")
+
+        self._wait_for_connections(check)
+
+    def _wait_for_connections(self, check: Callable[[], None] | None = None) -> None:
         """Wait until the server accepts connections, which it does once it has replayed
         the WAL written during the backup.
         """
         self._instance.wait(
-            self._user, REPLAY_PROGRESS_TIMEOUT, self.spare_live_volumes
+            self._user, REPLAY_PROGRESS_TIMEOUT, check or self.spare_live_volumes
         )
         self._instance.raise_if_exited()
 

@@ -268,8 +268,16 @@ class RestoredServer:
         state = self._state
         if "committed" not in state:
             with self._instance.showing_replay(state["needs"].get("lsn", state["end"])):
-                progress = self._recovery.replay(state["end"])
-            if not progress.is_at_target:
+                progress = self._recovery.replay(
+                    state["end"],
+                    may_promote=not self.follows_cluster and not self.data.is_symlink(),
+                )
+            if not progress.is_standby and not self._instance.has_reached_target:
+                with (
+                    self._changing()
+                ):  # A promoted server cannot replay the missing WAL.
+                    self._check_early_promotion(progress, state)
+            elif progress.is_standby and not progress.is_at_target:
                 self._check_missed_target(progress, state)
             timeline = self._recovery.read_control_data(self.data).timeline
             self._instance.archive.reserve_timelines(timeline, above)
@@ -429,6 +437,18 @@ class RestoredServer:
         check = partial(self._recovery.spare_live_volumes, "copying the cluster's WAL")
         copy_wal_for_replay(self._old, self.data, names, check)
 
+    def _check_early_promotion(
+        self, progress: RecoveryProgress, state: dict[str, Any]
+    ) -> None:
+        """Check that a server which never opened as a hot standby has replayed all WAL."""
+        if progress.lsn < state["end"]:
+            self.stop()
+            raise click.ClickException(
+                f"Recovery ended at {format_lsn(progress.lsn)}, before the end of the WAL. Repair "
+                "the archive and rerun this command, which fetches the backup again"
+            )
+        self._check_missed_target(progress, state)
+
     def _check_missed_target(
         self, progress: RecoveryProgress, state: dict[str, Any]
     ) -> None:
@@ -449,7 +469,8 @@ class RestoredServer:
             )
             raise click.ClickException(
                 f"The recovery target ({state['to']}) was not reached: the available WAL ends "
-                f"at {format_lsn(progress.lsn)}{last}. {OTHER_TARGET}"
+                f"at {format_lsn(progress.lsn)}{last}. {OTHER_TARGET}, with --timeline if "
+                "the cluster has left the timeline of the target"
             )
 
     def _end_of_old_data(

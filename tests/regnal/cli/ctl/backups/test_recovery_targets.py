@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import click
+import psycopg2
 import pytest
 
 from regnal.cli.ctl.backups.local_member import LocalMember
@@ -365,3 +366,26 @@ def test_cluster_with_serializable_transactions_is_restored(tmp_path, scope):
         with whole_cluster(archived, tmp_path, "name:before") as server:
             server.recover(above=1)
             assert (server.data / "postmaster.pid").exists()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("target", "rows"), [("name:before", 1), ("now", 2)])
+def test_backup_within_a_transaction_with_many_subtransactions(tmp_path, target, rows):
+    """The restored server never opens as a hot standby."""
+    savepoints = "SAVEPOINT s; INSERT INTO batch VALUES (1);" * 100
+    with (
+        archived_by("commands") as archived,
+        contextlib.closing(
+            psycopg2.connect(host=archived.folder, port=archived.port, user="postgres")
+        ) as job,
+    ):
+        archived.sql("CREATE TABLE batch (one int); CREATE TABLE item (one int)")
+        job.cursor().execute(f"BEGIN; {savepoints}")
+        back_up_again(archived, "commands")
+        archived.sql("INSERT INTO item VALUES (1)")
+        archived.sql("SELECT pg_create_restore_point('before')")
+        archived.sql("INSERT INTO item VALUES (2)")
+        archived.archive_all()
+        with whole_cluster(archived, tmp_path, target) as server:
+            server.recover(above=1)
+            assert query_value(server.folder, "SELECT count(*) FROM item") == rows
