@@ -7,7 +7,7 @@ has a slot for every other member. Unused slots are advanced to their member's L
 
 from regnal.actors.shared.divergence import is_usable_source
 from regnal.actors.shared.slot_names import slot_name
-from regnal.actors.shared.upgrade import is_held_back
+from regnal.actors.shared.upgrade import is_held_back, parse_upgrade
 from regnal.actors.slot_manager.state import AbsentMemberSlot, DesiredSlot, SlotManager
 from regnal.messages.base import LSN, Instant, MemberName
 from regnal.messages.cluster import ClusterView, MemberView
@@ -24,7 +24,10 @@ def compute_desired_slots(
     """
     assert manager.settings is not None
     assert manager.cluster is not None
-    own = slot_name(manager.member)
+    omitted = {slot_name(manager.member)}
+    upgrade = parse_upgrade(manager.cluster.config)
+    if upgrade and upgrade.held and is_held_back(manager.cluster, upgrade.held):
+        omitted.add(slot_name(upgrade.held))  # it would retain all WAL until `--finish`
     desired_slots: dict[str, DesiredSlot] = {}
     for desired in (
         *_desired_permanent_slots(manager),
@@ -33,7 +36,7 @@ def compute_desired_slots(
     ):
         # Skip this member's own slot, comparing slot names, not member names
         # (P-SLOT-23).
-        if desired.name != own:
+        if desired.name not in omitted:
             desired_slots.setdefault(desired.name, desired)
     return tuple(desired_slots[name] for name in sorted(desired_slots))
 
@@ -202,8 +205,6 @@ def _desired_member_slots(manager: SlotManager) -> list[DesiredSlot]:
     for member in manager.cluster.members:
         if member.name == manager.member or member.tags.nostream:
             continue
-        if is_held_back(manager.cluster, member.name):
-            continue  # its slot would retain all WAL until the upgrade is finished
         name = slot_name(member.name)
         if streams_from(member, manager.member, manager.cluster, manager.is_leader):
             desired_slots.append(DesiredSlot(name=name))

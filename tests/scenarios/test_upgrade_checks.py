@@ -350,3 +350,64 @@ def test_archive_command_beside_an_archive_library_is_rejected(tmp_path):
 
     with upgrade_site(tmp_path, 15, 18, quorum=False, modify=archive_twice) as site:
         assert "archives nothing if both" in rejection(site)
+
+
+def test_text_indexes_and_stale_privileges_are_reported(tmp_path):
+    with upgrade_site(tmp_path, 15, 18, quorum=False) as site:
+        scenario, leader = site.scenario, site.scenario.leader()
+        scenario.sql(
+            leader,
+            "CREATE DATABASE app TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'en-US'",
+        )
+        index = "CREATE INDEX words ON note USING gin (to_tsvector('simple', body))"
+        for database in ("app", "postgres"):
+            dsn = scenario.cluster.connection_string_to(leader)
+            with contextlib.closing(psycopg2.connect(dsn, dbname=database)) as session:
+                session.cursor().execute(
+                    f"CREATE TABLE note (body text); {index}; COMMIT"
+                )
+        output = site.upgrade("--dry-run")
+        assert "database app; searches can miss rows until you REINDEX" in output
+        assert output.count("REINDEX") == 1
+        assert "words and recompute" in output
+
+        scenario.sql(
+            leader,
+            "CREATE ROLE former SUPERUSER; SET ROLE former; CREATE EXTENSION pg_stat_statements;"
+            " RESET ROLE; REASSIGN OWNED BY former TO postgres; DROP OWNED BY former;"
+            " DROP ROLE former",
+        )
+        assert "dropped role for the extension pg_stat_statements" in rejection(site)
+
+
+def test_blocking_query_and_permanent_slots_of_members(tmp_path):
+    """UPG-05, UPG-10. The query must not cause a clone, nor the slot retain WAL."""
+
+    def configure(_, document):
+        dynamic = document["bootstrap"]["dcs"]
+        dynamic["slots"] = {f"pg{number}": {"type": "physical"} for number in (1, 2, 3)}
+        dynamic["postgresql"]["parameters"]["max_standby_streaming_delay"] = -1
+
+    with upgrade_site(tmp_path, 15, 17, quorum=False, modify=configure) as site:
+        scenario, leader = site.scenario, site.scenario.leader()
+        busy, held = scenario.replicas()
+        scenario.sql(
+            leader,
+            "CREATE TABLE part (id int) PARTITION BY LIST (id);"
+            " CREATE TABLE rest PARTITION OF part DEFAULT; INSERT INTO part VALUES (1)",
+        )
+        scenario.wait(
+            "the table", lambda: scenario.sql(busy, "SELECT to_regclass('part')")[0][0]
+        )
+        before = last_record(busy)
+        dsn = scenario.cluster.connection_string_to(busy)
+        with contextlib.closing(psycopg2.connect(dsn)) as session:
+            session.cursor().execute("SELECT * FROM part")
+            scenario.sql(leader, "ALTER TABLE part ADD note text")
+            site.upgrade("--hold-back", held.name)
+        assert not site.was_cloned(busy, before)
+        site.assert_intact(17, leader, busy)
+        assert scenario.sql(leader, "SELECT slot_name FROM pg_replication_slots") == [
+            (busy.name,)
+        ]
+        assert scenario.sql(leader, "SELECT 1 FROM pg_stats WHERE tablename = 'part'")

@@ -4,6 +4,7 @@ import logging
 import math
 import shlex
 import time
+from functools import partial
 
 from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.pgdata.binary_version import major_version
@@ -81,6 +82,10 @@ from regnal.messages.postgres import (
     Upstream,
 )
 from regnal.messages.reasons import because
+
+END_TRANSACTIONS_SQL = """SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+ WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()
+   AND xact_start < now() - interval '0.2 s'"""
 
 logger = logging.getLogger("regnal.bridges.postgres.standby.lifecycle")
 
@@ -352,21 +357,24 @@ def _actual_role(operation: OperationContext, requested: Role) -> Role:
 
 
 def _wait_for_replay(operation: OperationContext, lsn: LSN) -> None:
-    """Wait until the standby has replayed `lsn`, or its replay has stopped advancing."""
+    """Wait until the standby has replayed `lsn`, or its replay has stopped advancing.
+
+    Clients are disconnected as soon as replay stalls, because a query may block it. The stop
+    would disconnect them anyway.
+    """
     replayed, deadline = -1, 0.0
     try:
         while replayed < lsn:
-            ((text,),) = operation.sessions.get(operation.cancel).query(
-                "SELECT pg_last_wal_replay_lsn()::text",
-                timeout=5.0,
-                cancel=operation.cancel,
-            )
+            session = operation.sessions.get(operation.cancel)
+            query = partial(session.query, timeout=5.0, cancel=operation.cancel)
+            ((text,),) = query("SELECT pg_last_wal_replay_lsn()::text")
             position = parse_lsn(text or "0/0")
             if position > replayed:
                 replayed, deadline = position, time.monotonic() + REPLAY_STALL_TIMEOUT
             elif time.monotonic() > deadline:
                 return
             else:
+                query(END_TRANSACTIONS_SQL)
                 operation.cancel.wait(LOG_DELAY)
     except (SessionFailed, StatementFailed) as error:
         logger.info("Could not wait for WAL replay before the stop: %s.", error)

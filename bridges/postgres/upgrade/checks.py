@@ -31,6 +31,7 @@ from regnal.bridges.postgres.server.connections import SessionFailed, StatementF
 from regnal.bridges.postgres.server.recovery_files import AUTO_CONF
 from regnal.bridges.postgres.server.shared_state import LocalServer
 from regnal.bridges.postgres.upgrade.debian import find_uninstall_hazard
+from regnal.bridges.postgres.upgrade.indexes import find_outdated_indexes
 from regnal.bridges.postgres.upgrade.install import read_remote_file
 from regnal.bridges.postgres.upgrade.programs import Programs
 from regnal.bridges.postgres.upgrade.rehearsal import (
@@ -99,6 +100,8 @@ def check_member(
             problems += _check_archive_library(queries, version)
             problems += _check_origins(options, queries, source, version)
             notes += _check_huge_pages(queries, version)
+            if leader_url is None:
+                notes += find_outdated_indexes(queries, source.version, version)
             if hazard := find_uninstall_hazard(options.data_dir, version):
                 notes.append(hazard)
             if leader_url is None:
@@ -119,7 +122,8 @@ def check_member(
                 if not problems and leader_url is None:
                     seconds, errors = rehearse(programs, source, version)
                     notes += (
-                        f"the rehearsal lacked an object: {e}" for e in errors[:5]
+                        f"the rehearsal lacked an object, and pg_upgrade may fail on it: {e}"
+                        for e in errors[:5]
                     )
     except (OperationError, SessionFailed, StatementFailed, OSError) as error:
         problems.append(str(error))
@@ -337,6 +341,7 @@ def _check_primary(
         )
     if source.version < NOT_NULL_CONSTRAINTS_SINCE:
         problems += _check_inherited_not_null(queries)
+    problems += _check_initial_privileges(queries)
     problems += _check_archiving(options, queries)
     for name, is_active in queries.rows(
         "SELECT slot_name, active FROM pg_replication_slots"
@@ -401,6 +406,22 @@ def _check_inherited_not_null(queries: LocalQueries) -> Iterator[str]:
             yield (
                 f"a column in the database {database} lacks the NOT NULL of its parent table; "
                 f"run `ALTER TABLE {table} ALTER {column} SET NOT NULL`"
+            )
+
+
+def _check_initial_privileges(queries: LocalQueries) -> Iterator[str]:
+    """Yield a problem for each extension whose recorded privileges name a dropped role."""
+    for database in queries.databases():
+        for name in queries.values(
+            "SELECT DISTINCT quote_ident(extname) FROM pg_init_privs"
+            " JOIN pg_depend ON (classid, objid, deptype) = (classoid, objoid, 'e')"
+            " JOIN pg_extension ON pg_extension.oid = refobjid, aclexplode(initprivs)"
+            " WHERE NOT ARRAY[grantor, grantee] <@ (ARRAY(SELECT oid FROM pg_roles) || 0::oid)",
+            database=database,
+        ):
+            yield (
+                f"pg_init_privs names a dropped role for the extension {name} in the database "
+                f"{database}, on which pg_upgrade fails; drop the extension and create it again"
             )
 
 

@@ -155,6 +155,17 @@ class UpgradeTasks:
         )
         if result.exit_status:
             raise step_error("vacuumdb", result.stderr[-500:])
+        # vacuumdb and autovacuum skip partitioned tables.
+        queries = LocalQueries(self._server, self._cancel)
+        for database in () if has_statistics else queries.databases():
+            for table in queries.values(
+                "SELECT oid::regclass::text FROM pg_class"
+                " WHERE relkind = 'p' AND NOT relispartition",
+                database=database,
+            ):
+                queries.rows(
+                    f"ANALYZE {table}", database=database, timeout=EXTENSION_TIMEOUT
+                )
         return "done", "analyzed all databases"
 
     def _update_extensions(self) -> Result:
