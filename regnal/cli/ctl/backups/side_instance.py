@@ -646,7 +646,11 @@ class SideInstance:
         folder = self.folder
         if workspace_owner(folder) is not None:
             make_directory(folder.parent)
-        folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+        for parent in reversed(folder.parents):
+            if not path_exists(parent):
+                parent.mkdir()
+                parent.chmod(0o755)  # Root's umask could lock the server's user out.
+        folder.mkdir(mode=0o700, exist_ok=True)
         # Create the marker file first, so that an interrupted restore can be removed.
         (folder / MARKER_FILE).touch()
         self.data.mkdir(mode=0o700)

@@ -18,6 +18,7 @@ from regnal.cli.ctl.modes import reject_unused
 from regnal.cli.ctl.poolers import HoldMode, hold_option
 from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.cli.ctl.roll.execution import RollExecution, RollOptions, RollTiming
+from regnal.cli.ctl.roll.plan import standby_limit_changes
 from regnal.cli.ctl.roll.state import FINISHED, MemberWork, Roll, read_roll, write_roll
 from regnal.cli.ctl.roll.task import EXPECTATIONS, MAYBE, RESTART, RollTask
 from regnal.cli.ctl.session import ClusterHandle, CtlSession, pass_session
@@ -229,12 +230,28 @@ def _parse_arguments(
 
 
 def _new_roll(view: ClusterView, task: RollTask, *, pending: bool) -> Roll:
+    if task.action != "reload":
+        _reject_opposite_changes(view)
     skipped = tuple(
         one.name for one in view.members if pending and not one.pending_restart
     )
     started = datetime.now(UTC).isoformat(timespec="seconds")
     by = f"{getpass.getuser()}@{socket.gethostname()}"
     return Roll(task.action, started, by, skipped, pending=pending, skipped=skipped)
+
+
+def _reject_opposite_changes(view: ClusterView) -> None:
+    """A higher limit needs the standbys to restart first, and a lower one the leader."""
+    leader = view.leader_member
+    changes = standby_limit_changes(leader) if leader and len(view.members) > 1 else {}
+    lowered = [name for name, change in changes.items() if change < 0]
+    raised = [name for name, change in changes.items() if change > 0]
+    if lowered and raised:
+        raise click.ClickException(
+            f"The restart lowers {', '.join(lowered)} and raises {', '.join(raised)}, which "
+            "would restart all standbys at once. Nothing was changed. Set one kind of change "
+            "back, roll, and then apply it in a second roll"
+        )
 
 
 def _resumed_roll(

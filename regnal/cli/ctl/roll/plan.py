@@ -79,15 +79,20 @@ def lowers_standby_limit(member: MemberView) -> bool:
     """Return True if the member's pending restart lowers a parameter in
     `NOT_LOWER_ON_STANDBYS`.
     """
+    return any(change < 0 for change in standby_limit_changes(member).values())
+
+
+def standby_limit_changes(member: MemberView) -> dict[str, int]:
+    """Return the amount by which the pending restart changes each such parameter."""
     try:
         changes = json.loads(member.pending_restart_reason or "{}")
-        return any(
-            int(changes[name]["new_value"]) < int(changes[name]["old_value"])
+        return {
+            name: int(changes[name]["new_value"]) - int(changes[name]["old_value"])
             for name in NOT_LOWER_ON_STANDBYS
             if name in changes
-        )
+        }
     except (ValueError, TypeError, KeyError):
-        return False
+        return {}
 
 
 def roll_blocker(view: ClusterView) -> str | None:

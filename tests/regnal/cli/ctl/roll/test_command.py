@@ -250,3 +250,17 @@ def test_lag_is_judged_by_the_current_positions(
     result = ctl("roll", "restart", "--force")
     assert result.exit_code == bool(current), result.output
     assert ("n2 is 64 MB behind" in result.output) == bool(current)
+
+
+def test_restart_that_lowers_one_limit_and_raises_another_is_rejected(
+    tmp_path, members
+):
+    changes = {
+        "max_connections": {"old_value": "100", "new_value": "60"},
+        "max_worker_processes": {"old_value": "8", "new_value": "16"},
+    }
+    leader = {**CAUGHT_UP, "pending_restart": True, "pending_restart_reason": changes}
+    dcs = dcs_with(members, n1=leader, n2=CAUGHT_UP, n3=CAUGHT_UP)
+    result = Ctl(tmp_path, dcs)("roll", "restart", "--force")
+    assert "lowers max_connections and raises max_worker_processes" in result.output
+    assert (result.exit_code, recorded(dcs)) == (1, None)
