@@ -1,6 +1,7 @@
 """The configured replica creation methods and their options."""
 
 import logging
+import os
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, TypeAlias
@@ -16,6 +17,7 @@ from regnal.bridges.postgres.pgdata.tool_options import (
     is_true,
     read_tool_options,
 )
+from regnal.bridges.postgres.pgdata.volumes import VOLUME_ENTRIES, entries
 from regnal.messages.frozen import frozen
 from regnal.messages.postgres import CheckClone, ClonePostgres
 
@@ -86,12 +88,21 @@ def usable_methods(
 
 def _sparing_kept_data(options: PostgresOptions, names: Sequence[str]) -> Sequence[str]:
     """Return only `basebackup`, if it is listed and a custom method could delete the data
-    that a restore has kept. pgBackRest and Barman delete every file that the backup lacks.
+    that a restore has kept, or the contents of a directory such as lost+found. pgBackRest and
+    Barman delete every file that the backup lacks.
     """
     if BASEBACKUP not in names or len(names) == 1:
         return names
     with reporting_errors(options.data_dir):
-        kept = kept_among_live_files(options.data_dir)
+        volume_entries = (options.data_dir / name for name in VOLUME_ENTRIES)
+        kept = [
+            *kept_among_live_files(options.data_dir),
+            *(
+                one
+                for one in volume_entries
+                if os.access(one, os.R_OK | os.W_OK) and entries(one)
+            ),
+        ]
     if not kept:
         return names
     logger.info(

@@ -380,7 +380,9 @@ def test_a_method_may_take_its_own_arguments_only_and_keep_data(
     assert (target / "kept").exists()  # also after the failure
 
 
-@pytest.mark.parametrize("place", ["data directory", "tablespace", "elsewhere"])
+@pytest.mark.parametrize(
+    "place", ["data directory", "tablespace", "lost+found", "elsewhere"]
+)
 def test_custom_method_is_skipped_if_it_could_delete_kept_data(
     sandbox: Path, place: str
 ) -> None:
@@ -391,6 +393,8 @@ def test_custom_method_is_skipped_if_it_could_delete_kept_data(
     name = "pg2.before-20261224T021300"
     home = options.data_dir / WORKSPACE if place == "data directory" else sandbox
     (home / name / "pg_tblspc").mkdir(parents=True)
+    if place == "lost+found":
+        (options.data_dir / place / "#12").mkdir(parents=True)
     if place == "tablespace":
         (home / name / "pg_tblspc" / "1").symlink_to(sandbox / "ts" / WORKSPACE / name)
     source = Upstream(
