@@ -60,6 +60,7 @@ today's date: it reads `5` as the fifth of this month, and `10m` as 00:10.
 """
 
 _DAY_OR_MONTH_FIRST = re.compile(r"(?<![\d:./+-])(\d\d?)[-/.](\d\d?)(?![\d:])")
+_HOUR_WITHOUT_COLON = re.compile(r"\d{4}-\d\d-\d\d[ T]\d\d?[.,-]\d")
 _REGION = re.compile(r"(?<!\S)[A-Z][A-Za-z]+(?:/[A-Z][\w+-]+)+(?!\S)")
 _NAME_AND_OFFSET = re.compile(r"[A-Z]{3,}[+-]\d+")
 _USE_AN_OFFSET = "Give an offset such as +01:00, or a name such as Europe/Berlin"
@@ -118,6 +119,10 @@ def describe_interpretation(text: str, timestamp: datetime) -> str | None:
 
 
 def _parse(text: str, now: datetime, zone: tzinfo | None) -> datetime:
+    if _HOUR_WITHOUT_COLON.search(text):
+        raise AmbiguousTime(
+            f"{text!r} is ambiguous. Separate hours and minutes with a colon"
+        )
     rest = text
     if region := _REGION.search(text):
         zone, rest = _find_region(region[0]), text.replace(region[0], "").strip()

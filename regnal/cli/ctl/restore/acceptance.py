@@ -57,6 +57,8 @@ def accept_restore(
             return
         has_begun = host.directories(record).has_begun
         is_checkable = host.server.is_fetched and not has_begun
+        if is_checkable and record.step == "looking":
+            host.server.refresh_passwords()
         unused = check_archive(host, record.above) if is_checkable else None
         record = _install(host, record, tablespaces, unused)
     elif pending is not None:
@@ -155,6 +157,7 @@ def _print_plan(host: RestoreHost, description: str) -> None:
 def _prepare_swap(host: RestoreHost, tablespaces: Mapping[str, Path]) -> None:
     host.has_acted = True
     click.echo(f"{log_timestamp()} Preparing the swap; the cluster is still running")
+    host.server.refresh_passwords()
     for _ in range(MAXIMUM_ROUNDS):
         started = time.monotonic()
         host.server.catch_up(host.running)

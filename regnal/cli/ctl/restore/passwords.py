@@ -89,6 +89,19 @@ def update_roles(
             )
 
 
+def has_outdated_password(
+    instance: SideInstance, user: str, roles: tuple[RoleDefinition, ...]
+) -> bool:
+    """Return True if a role is missing or has another password than the configured one."""
+    with closing(instance.connect(user)) as session, session.cursor() as cursor:
+        for role in roles:
+            cursor.execute(ROLE_SQL, [role.name])
+            row = cursor.fetchone()
+            if row is None or not has_password(role, row[0]):
+                return True
+    return False
+
+
 def has_password(role: RoleDefinition, secret: str | None) -> bool:
     """Return True if the role needs no password, or if `secret` was derived from it."""
     return role.password is None or matches_secret(role.name, role.password, secret)

@@ -36,7 +36,7 @@ from regnal.cli.ctl.backups.side_instance import (
     SMALL_MEMORY,
     SideInstance,
 )
-from regnal.cli.ctl.restore.passwords import update_roles
+from regnal.cli.ctl.restore.passwords import has_outdated_password, update_roles
 from regnal.cli.ctl.restore.wal import correct_history
 from regnal.messages.base import LSN, Seconds, Timeline, format_lsn
 from regnal.messages.postgres import ControlData
@@ -173,6 +173,17 @@ class RestoreRecovery:
             self.stop()
             data = self._instance.data
             correct_history(data, self.read_control_data(data).timeline)
+
+    def refresh_passwords(self) -> None:
+        """Set the passwords that have been changed in the configuration since the promotion.
+
+        The server is a standby during the inspection, so that takes another promotion.
+        """
+        if self._instance.is_running() and has_outdated_password(
+            self._instance, self._user, self._roles
+        ):
+            timeline = self.read_control_data(self._instance.data).timeline
+            self.start_new_timeline(timeline, 0)
 
     def start_for_inspection(self) -> None:
         """Start the server as a read-only standby for inspection, and wait until it

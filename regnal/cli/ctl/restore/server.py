@@ -350,6 +350,11 @@ class RestoredServer:
         if not self.data.is_symlink():
             self._volumes.place(tablespaces)
 
+    def refresh_passwords(self) -> None:
+        """Apply the present passwords to data that `promote` will not promote again."""
+        if not self.follows_cluster and not self.data.is_symlink():
+            self._recovery.refresh_passwords()
+
     def promote(self, above: Timeline) -> None:
         """Begin a timeline higher than `above`, unless `recover` has done so."""
         if self.data.is_symlink():

@@ -246,6 +246,16 @@ def test_restored_roles_have_the_configured_passwords(
     expired = "SELECT count(*) FROM pg_authid WHERE rolvaliduntil < now()"
     assert query_value(archived.folder / "data.restored", expired) == 0
 
+    accounts["replication"]["password"] = "rotated during the inspection"
+    ctl.configure(document)
+    invocation = Invocation(str(ctl.file), None, False)
+    host = RestoreHost(CtlSession(invocation, lambda _: ctl.store), None)
+    host.server.refresh_passwords()
+    host.server.recover(above=0)
+    query = "SELECT rolpassword FROM pg_authid WHERE rolname = 'replicator'"
+    secret = query_value(archived.folder / "data.restored", query)
+    assert has_password(list(configured_roles(accounts))[1], secret)
+
 
 @pytest.mark.slow
 def test_latest_includes_the_commits_up_to_the_stop(tmp_path: Path) -> None:
