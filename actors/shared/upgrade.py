@@ -160,6 +160,11 @@ def describe_upgrade(cluster: ClusterView) -> str | None:
     if record.step == "undoing":
         return f"{versions}, being undone on {record.held}"
     state = "undone" if record.step == "undone" else "committed"
+    if record.step == "upgraded" and cluster.leader is None:
+        return (
+            f"{versions}, {state}; only upgraded data can lead, so start {record.leader} or "
+            "another upgraded member, or run `regnalctl upgrade --undo`"
+        )
     if record.pending_tasks:
         return (
             f"{versions}, {state}; remaining tasks: {', '.join(record.pending_tasks)}"

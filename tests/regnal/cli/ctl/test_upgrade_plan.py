@@ -7,6 +7,7 @@ from unittest.mock import Mock
 import click
 import pytest
 
+from regnal.actors.shared.upgrade import describe_upgrade
 from regnal.cli.ctl.upgrade import plan
 from regnal.cli.ctl.upgrade.workflow import UpgradeWorkflow
 from regnal.messages.cluster import ClusterView, SyncState
@@ -103,3 +104,13 @@ def test_undo_says_that_unlogged_tables_are_emptied(capsys, monkeypatch) -> None
     handle.read.return_value = cluster("pg2", upgrade=record.model_dump(mode="json"))
     UpgradeWorkflow(session=Mock(), cluster=handle, dry_run=True, force=False).undo()
     assert "all rows of unlogged tables" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize("leader", ["pg1", None])
+def test_list_says_how_to_get_a_leader_after_the_commit(leader) -> None:
+    record = {"step": "upgraded", "began": "2026-12-29T08:00:00+00:00", "by": "dba"}
+    record |= {"leader": "pg1", "old_version": 15, "new_version": 18}
+    record |= {"old_system": "1", "new_system": "2"}
+    config = json.dumps({"upgrade": record})
+    text = describe_upgrade(view("pg2", leader=leader, config=config, initialize="2"))
+    assert ("so start pg1" in text) == (leader is None)
