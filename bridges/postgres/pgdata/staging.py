@@ -33,7 +33,7 @@ from regnal.bridges.postgres.pgdata.volumes import (
 )
 from regnal.bridges.postgres.pgdata.wal import wal_directory
 
-CLUSTER_ENTRY = re.compile(r"base|global|PG_VERSION|pg_(?!log$|stat_tmp$)[a-z_]+")
+CLUSTER_ENTRY = re.compile(r"base|global|PG_VERSION|pg_(?!logs?$|stat_tmp$)[a-z_]+")
 """Entries of a data directory that pg_rewind must see, even if they are links."""
 
 

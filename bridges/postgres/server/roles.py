@@ -71,6 +71,8 @@ class RoleDefinition:
 
     password: str | None = field(repr=False)
     may_rewind: bool = False
+    needs_scram: bool = False
+    """True if an MD5 hash of the password would not let the role log in."""
 
 
 def required_roles(

@@ -256,6 +256,15 @@ class LocalMember:
                 )
             raise
 
+    @property
+    def uses_scram(self) -> bool:
+        """True if a rule in the configuration or in pg_hba.conf has the method scram-sha-256."""
+        lines = [str(one) for one in self._postgresql.get("pg_hba") or ()]
+        file = Path(self._postgresql.get("config_dir") or self.data, "pg_hba.conf")
+        with suppress(OSError):
+            lines += file.read_text(errors="replace").splitlines()
+        return any("scram-sha-256" in line.partition("#")[0] for line in lines)
+
     def side_instance(self, folder: Path) -> SideInstance:
         directory = Path(self._postgresql.get("config_dir") or self.data).absolute()
         name = self._postgresql.get("config_base_name") or "postgresql"

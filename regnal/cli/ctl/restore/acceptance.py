@@ -7,6 +7,7 @@ import time
 from collections.abc import Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
+from datetime import UTC, datetime
 from pathlib import Path
 
 import click
@@ -247,6 +248,7 @@ def _install(
         record = host.update_record(
             record,
             step="accepting",
+            stopped=datetime.now(UTC).isoformat(),
             **_change_of_system(host),
             timeline=server.prepare_for_swap(),
             reached=committed.isoformat() if committed else record.reached,

@@ -50,7 +50,7 @@ class RestoreHost:
             local.data,
             local.bin_dir,
             local.superuser,
-            tuple(configured_roles(local.authentication)),
+            tuple(configured_roles(local.authentication, needs_scram=local.uses_scram)),
         )
         self.running = RunningCluster(local.complete_current_wal)
         self.client = CtlMemberClient(session)

@@ -30,7 +30,9 @@ ROLE_SQL = """SELECT rolpassword, rolvaliduntil < 'infinity', rolvaliduntil < pg
  FROM pg_catalog.pg_authid WHERE rolname = %s"""
 
 
-def configured_roles(authentication: Mapping[str, Any]) -> Iterator[RoleDefinition]:
+def configured_roles(
+    authentication: Mapping[str, Any], *, needs_scram: bool = False
+) -> Iterator[RoleDefinition]:
     """Yield the roles in the section `postgresql.authentication`."""
     for purpose, attributes in ATTRIBUTES.items():
         account = authentication.get(purpose) or {}
@@ -42,6 +44,7 @@ def configured_roles(authentication: Mapping[str, Any]) -> Iterator[RoleDefiniti
                 attributes,
                 str(password) if password else None,
                 may_rewind=purpose == "rewind",
+                needs_scram=needs_scram,
             )
 
 
@@ -103,5 +106,8 @@ def has_outdated_password(
 
 
 def has_password(role: RoleDefinition, secret: str | None) -> bool:
-    """Return True if the role needs no password, or if `secret` was derived from it."""
-    return role.password is None or matches_secret(role.name, role.password, secret)
+    """Return True if the role needs no password, or if it can log in with `secret`."""
+    if role.password is None:
+        return True
+    is_rejected = role.needs_scram and (secret or "").startswith("md5")
+    return not is_rejected and matches_secret(role.name, role.password, secret)

@@ -81,7 +81,7 @@ def find_discarding_restore(
         return None
     found = None
     for one in previous.accepted:
-        if target.at >= _parse_time(one.began):
+        if target.at >= one.old_data_end:
             break
         reached = parse_optional_time(one.reached)
         if reached is not None and target.at > reached:
@@ -124,7 +124,7 @@ def usable_backups(
     for restore in previous.accepted if previous else ():
         if restore == discarding:
             abandoning, returned_to = [], None
-        elif returned_to is None or returned_to > _parse_time(restore.began):
+        elif returned_to is None or returned_to > restore.old_data_end:
             # Otherwise a later restore went back to a time before this one took effect.
             abandoning.append(restore)
             returned_to = parse_optional_time(restore.reached)
@@ -137,8 +137,4 @@ def usable_backups(
 
 def _is_on_abandoned_branch(backup: Backup, restore: RestoreRecord) -> bool:
     reached = parse_optional_time(restore.reached)
-    return reached is not None and reached < backup.ended < _parse_time(restore.began)
-
-
-def _parse_time(text: str) -> datetime:
-    return datetime.fromisoformat(text)
+    return reached is not None and reached < backup.ended < restore.old_data_end

@@ -59,6 +59,9 @@ class RestoreRecord:
     reached: str | None = None
     """The commit time of the last restored transaction, or None if it is not known yet."""
 
+    stopped: str | None = None
+    """A time at which the old data had stopped, or None if it is not recorded."""
+
     system: str | None = None
     """The system identifier of the restored data, or None if it is that of the old data."""
 
@@ -70,6 +73,11 @@ class RestoreRecord:
 
     previous: "RestoreRecord | None" = None
     """The previously accepted restore, or None if there was none."""
+
+    @property
+    def old_data_end(self) -> datetime:
+        """The time up to which the old data were the cluster's."""
+        return datetime.fromisoformat(self.stopped or self.began)
 
     @property
     def is_accepted(self) -> bool:

@@ -98,6 +98,14 @@ def test_time_that_a_change_of_the_database_system_discarded_needs_a_timeline() 
         assert find_discarding_restore(TimeTarget(at(minute)), replacing) is None
 
 
+def test_time_during_the_stop_belongs_to_the_old_data() -> None:
+    began = datetime.fromisoformat(FIRST.began)
+    slow = replace(FIRST, stopped=(began + timedelta(seconds=20)).isoformat())
+    during, after = (began + timedelta(seconds=one) for one in (10, 21))
+    assert find_discarding_restore(TimeTarget(during), slow) == slow
+    assert find_discarding_restore(TimeTarget(after), slow) is None
+
+
 def test_backups_of_a_reinstated_interval_are_used_again() -> None:
     backups = tuple(map(backup, (0, 20, 27, 35, 70, 90)))
 

@@ -1,5 +1,6 @@
 """A restore leaves the cluster running until it is accepted (BACK-12, BACK-14)."""
 
+import hashlib
 import json
 import shutil
 from collections.abc import Iterator
@@ -293,3 +294,11 @@ def test_latest_includes_the_commits_up_to_the_stop(tmp_path: Path) -> None:
             with as_postgres():
                 options = f"-p {archived.port} -k {archived.folder}"
                 archived.control("start", "-l", f"{archived.folder}/log", "-o", options)
+
+
+@pytest.mark.parametrize("needs_scram", [False, True])
+def test_matching_md5_hash_is_replaced_only_if_scram_is_needed(needs_scram):
+    accounts = {"superuser": {"username": "postgres", "password": "same"}}
+    (role,) = configured_roles(accounts, needs_scram=needs_scram)
+    secret = "md5" + hashlib.md5(b"samepostgres", usedforsecurity=False).hexdigest()
+    assert has_password(role, secret) != needs_scram
