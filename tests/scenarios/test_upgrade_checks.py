@@ -340,6 +340,25 @@ def test_login_trigger_that_writes_does_not_block_the_first_standby(tmp_path):
         site.assert_intact(18)
 
 
+def test_certificate_that_would_prevent_a_start_is_rejected(tmp_path):
+    with upgrade_site(tmp_path, 17, 18, quorum=False) as site:
+        standby = site.scenario.replicas()[0]
+        site.scenario.sql(standby, "ALTER SYSTEM SET ssl = on")
+        site.scenario.sql(standby, "SELECT pg_reload_conf()")
+        assert f'could not load server certificate file "{standby.data}' in rejection(
+            site
+        )
+
+        certificate, key = standby.data / "server.crt", standby.data / "server.key"
+        request = ["openssl", "req", "-new", "-x509", "-nodes", "-days", "1", "-subj", "/CN=localhost"]
+        owner = standby.data.stat().st_uid
+        subprocess.run(
+            [*request, "-out", certificate, "-keyout", key], check=True, user=owner
+        )
+        site.upgrade("--no-hold-back")
+        site.assert_intact(18)
+
+
 def test_archive_command_beside_an_archive_library_is_rejected(tmp_path):
     def archive_twice(member, document):
         document["postgresql"]["parameters"] |= {

@@ -38,6 +38,23 @@ from regnal.messages.base import Seconds
 SCHEMA_TIMEOUT: Seconds = 3600.0
 """Timeout for each step whose duration depends on the size of the schema."""
 
+AUTHENTICATION_SETTINGS = (
+    "hba_file",
+    "ident_file",
+    "ssl",
+    "ssl_ca_file",
+    "ssl_cert_file",
+    "ssl_ciphers",
+    "ssl_crl_dir",
+    "ssl_crl_file",
+    "ssl_dh_params_file",
+    "ssl_key_file",
+    "ssl_max_protocol_version",
+    "ssl_min_protocol_version",
+    "ssl_passphrase_command",
+)
+"""Settings whose errors a reload ignores, but which keep a server from starting."""
+
 LIBRARY_SETTINGS = (
     "archive_library",
     "local_preload_libraries",
@@ -59,13 +76,14 @@ def find_missing_software(
         return
     data_dir = programs.directory / "trial"
     create_cluster(programs, source, version, data_dir)
-    rows = queries.rows(
-        "SELECT name, setting FROM pg_settings WHERE name IN ('hba_file', 'ident_file')"
-    )
-    files = {row[0]: row[1] for row in rows}
-    with programs.server(
-        version, data_dir, _new_parameters(programs, queries, version) | files
+    settings = _new_parameters(programs, queries, version)
+    for name, value in queries.rows(
+        "SELECT name, setting FROM pg_settings WHERE name = ANY(%s) AND setting <> ''",
+        [list(AUTHENTICATION_SETTINGS)],
     ):
+        is_path = name.endswith(("_file", "_dir"))
+        settings[name] = str(programs.options.data_dir / value) if is_path else value
+    with programs.server(version, data_dir, settings):
         pass
     with (
         programs.server(version, data_dir) as sockets,

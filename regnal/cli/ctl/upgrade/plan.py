@@ -226,6 +226,10 @@ def print_plan(plan: UpgradePlan) -> None:
             f"  {plan.held} stays stopped on PostgreSQL {plan.old_version} for --undo, "
             "until you run --finish."
         )
+        if plan.is_strict:
+            lines.append(
+                "  Until then, it cannot replace a synchronous standby that fails."
+            )
     else:
         lines.append(
             "  No standby is held back, so the upgrade cannot be undone once the new version runs."
