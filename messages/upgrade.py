@@ -159,6 +159,9 @@ class UpgradeCheck(Value):
     needs_clone: bool = False
     """True if this standby cannot be upgraded in place. A note gives the reason."""
 
+    own_standby_names: str = ""
+    """The leader's `synchronous_standby_names` outside synchronous mode, or an empty string."""
+
 
 class PrepareUpgrade(Command):
     """Create an empty cluster of the new version, while the primary keeps running."""

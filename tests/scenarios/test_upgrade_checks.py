@@ -350,7 +350,17 @@ def test_certificate_that_would_prevent_a_start_is_rejected(tmp_path):
         )
 
         certificate, key = standby.data / "server.crt", standby.data / "server.key"
-        request = ["openssl", "req", "-new", "-x509", "-nodes", "-days", "1", "-subj", "/CN=localhost"]
+        request = [
+            "openssl",
+            "req",
+            "-new",
+            "-x509",
+            "-nodes",
+            "-days",
+            "1",
+            "-subj",
+            "/CN=localhost",
+        ]
         owner = standby.data.stat().st_uid
         subprocess.run(
             [*request, "-out", certificate, "-keyout", key], check=True, user=owner
@@ -369,6 +379,21 @@ def test_archive_command_beside_an_archive_library_is_rejected(tmp_path):
 
     with upgrade_site(tmp_path, 15, 18, quorum=False, modify=archive_twice) as site:
         assert "archives nothing if both" in rejection(site)
+
+
+def test_own_synchronous_standby_is_not_held_back_by_default(tmp_path):
+    with upgrade_site(tmp_path, 15, 18, quorum=False) as site:
+        scenario, leader = site.scenario, site.scenario.leader()
+        needed, spare = scenario.replicas()
+        option = f"postgresql.parameters.synchronous_standby_names={needed.name}"
+        scenario.ctl("edit-config", "--force", "-s", option)
+        show = "SHOW synchronous_standby_names"
+        scenario.wait(
+            "the setting", lambda: scenario.sql(leader, show) == [(needed.name,)]
+        )
+        assert "give --hold-back with a standby that" in rejection(site)
+        assert "commits wait without a limit" in site.upgrade("--hold-back", spare.name)
+        site.assert_intact(18, leader, needed)
 
 
 def test_text_indexes_and_stale_privileges_are_reported(tmp_path):

@@ -89,7 +89,7 @@ def check_member(
     workspace = Workspace(options.data_dir)
     problems: list[str] = []
     notes: list[str] = []
-    source, seconds, why_clone = None, None, None
+    source, seconds, why_clone, names = None, None, None, ""
     try:
         source = read_source(queries)
         problems += _check_programs(options, source, version)
@@ -106,6 +106,8 @@ def check_member(
                 notes.append(hazard)
             if leader_url is None:
                 _check_primary(options, queries, source, problems, notes)
+                if not options.synchronous_mode:
+                    (names,) = queries.values("SHOW synchronous_standby_names")
             else:
                 notes += _check_standby_slots(queries, source)
                 why_clone = _find_reason_to_clone(
@@ -133,6 +135,7 @@ def check_member(
         notes=tuple(map(masked_text, notes)),
         seconds=seconds,
         needs_clone=why_clone is not None,
+        own_standby_names=names,
     )
 
 

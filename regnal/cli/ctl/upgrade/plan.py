@@ -73,7 +73,12 @@ class UpgradePlan:
 
 
 def make_plan(
-    session: CtlSession, view: ClusterView, version: int, held: MemberName | None
+    session: CtlSession,
+    view: ClusterView,
+    version: int,
+    held: MemberName | None,
+    *,
+    is_held_by_default: bool = False,
 ) -> UpgradePlan:
     """Run all checks. Raise click.ClickException with the problems, if there are any."""
     leader = view.leader_member
@@ -92,6 +97,18 @@ def make_plan(
     if rehearsal.version is None or rehearsal.seconds is None:
         raise click.ClickException("The leader has changed: rerun this command")
     notes = _by_text({name: check.notes for name, check in checks.items()})
+    if names := rehearsal.own_standby_names:
+        setting = f"your own synchronous_standby_names is {names!r}"
+        if held is not None and is_held_by_default:
+            choice = "give --hold-back with a standby that commits do not need, or --no-hold-back"
+            _reject([f"{setting}; {choice}"])
+        notes = [
+            *notes,
+            (
+                f"{setting}, so commits wait without a limit until enough of those standbys are "
+                "upgraded or cloned; one that is held back confirms none"
+            ),
+        ]
     others = [one for one in view.members if one.name not in (leader.name, held)]
     in_place = [one for one in others if not checks[one.name].needs_clone]
     return UpgradePlan(

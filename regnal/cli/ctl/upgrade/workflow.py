@@ -66,7 +66,9 @@ class UpgradeWorkflow:
         check_upgrade_may_run(view)
         view = read_fit_cluster(self.cluster)
         held = choose_held_back(view, hold_back) if may_hold else None
-        plan = make_plan(self.session, view, version, held)
+        plan = make_plan(
+            self.session, view, version, held, is_held_by_default=hold_back is None
+        )
         print_plan(plan)
         has_poolers = bool(check_pooler_clients(self.session, view, "try"))
         if self.dry_run:
