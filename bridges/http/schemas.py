@@ -326,6 +326,9 @@ _RESPONSES: Mapping[str, Schema] = {
         notes=_STRINGS,
         seconds=typed("number|null", "The duration of pg_upgrade in the rehearsal."),
         needs_clone=typed("boolean", "Whether the standby would be cloned."),
+        own_standby_names=typed(
+            "string", "The leader's synchronous_standby_names outside synchronous mode."
+        ),
     ),
     "DrainProgress": _object(
         "poolers",

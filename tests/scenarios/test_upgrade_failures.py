@@ -40,6 +40,10 @@ def test_problems_are_found_before_anything_stops(tmp_path):
 
         assert f"not installed in {site.programs.bin_dir(19)}" in rejection("19")
         assert "give a higher version" in rejection("15")
+        link = leader.data / "base" / "pgsql_tmp.link"
+        link.symlink_to(leader.directory)
+        assert f"{link} is a link" in rejection()
+        link.unlink()
         scenario.sql(leader, "CREATE EXTENSION adminpack")
         assert "extension adminpack is not installed for PostgreSQL 18" in rejection()
         scenario.sql(

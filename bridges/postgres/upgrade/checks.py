@@ -46,7 +46,10 @@ from regnal.bridges.postgres.upgrade.source import (
     SourceCluster,
     read_source,
 )
-from regnal.bridges.postgres.upgrade.swap import cluster_entries_of
+from regnal.bridges.postgres.upgrade.swap import (
+    cluster_entries_of,
+    find_nested_locations,
+)
 from regnal.bridges.postgres.upgrade.workspace import (
     Workspace,
     stop_programs,
@@ -192,9 +195,10 @@ def _check_installed(options: PostgresOptions, version: int) -> Iterator[str]:
 def _check_layout(options: PostgresOptions, version: int) -> Iterator[str]:
     """Yield what would prevent the renames and hard links."""
     data_dir, mounted = options.data_dir, mount_points()
-    for path in cluster_entries_of(data_dir):
+    for path in (*cluster_entries_of(data_dir), *entries(data_dir / "base")):
         if path.is_symlink() or path.resolve() in mounted:
             yield f"{path} is a link or a mount point; move it into the data directory"
+    yield from find_nested_locations(data_dir, mounted)
     locations = [data_dir]
     for link in entries(data_dir / "pg_tblspc"):
         if link.is_symlink():

@@ -7,6 +7,7 @@ resumable after a crash at any point.
 
 import logging
 import threading
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from regnal.bridges.host.files import path_exists
@@ -20,6 +21,7 @@ from regnal.bridges.postgres.pgdata.linked_directories import WAL_ENTRY
 from regnal.bridges.postgres.pgdata.staging import CLUSTER_ENTRY, move_entries
 from regnal.bridges.postgres.pgdata.volumes import entries
 from regnal.bridges.postgres.pgdata.wal import wal_directory
+from regnal.bridges.postgres.process.versions import data_version
 from regnal.bridges.postgres.upgrade.workspace import (
     Workspace,
     delete_replaced,
@@ -47,6 +49,25 @@ def cluster_entries_of(data_dir: Path) -> list[Path]:
         for path in entries(data_dir)
         if CLUSTER_ENTRY.fullmatch(path.name) and path != wal_directory(data_dir)
     ]
+
+
+def find_nested_locations(data_dir: Path, mounted: Iterable[Path]) -> Iterator[str]:
+    """Yield a problem for each link target and mount point inside a directory that is replaced,
+    with which it would be deleted. Raises OSError.
+    """
+    tablespaces = entries(data_dir / "pg_tblspc")
+    replaced = [
+        one.resolve()
+        for one in (
+            *cluster_entries_of(data_dir),
+            *data_dir.glob(f"pg_tblspc/*/PG_{data_version(data_dir)}_*"),
+        )
+    ]
+    links = (one for one in (*tablespaces, *entries(data_dir)) if one.is_symlink())
+    for location in dict.fromkeys((*(link.resolve() for link in links), *mounted)):
+        for directory in replaced:
+            if directory in location.parents:
+                yield f"{location} would be deleted with {directory}; move it elsewhere"
 
 
 def install_staged(workspace: Workspace) -> None:

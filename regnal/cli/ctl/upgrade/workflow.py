@@ -356,10 +356,13 @@ def _membership(view: ClusterView) -> tuple[str | None, ...]:
 
 def _reject_failed_tasks(record: UpgradeRecord) -> None:
     failed = [result.task for result in record.results if result.status == "failed"]
+    retry = (
+        ("--to", str(record.new_version)) if record.uses_new_version else ("--undo",)
+    )
     if failed:
         raise click.ClickException(
             f"These tasks failed: {', '.join(failed)}. Perform them by hand, or remove the "
-            "cause and rerun this command"
+            f"cause and run `{suggested_command('upgrade', *retry)}`"
         )
 
 

@@ -219,3 +219,25 @@ def test_programs_are_found_by_the_version_of_the_data(tmp_path, configured, exp
         write(tmp_path / directory, {"pg_controldata": ""})
         (tmp_path / directory / "pg_controldata").chmod(0o755)
     assert versioned_bin_dir(tmp_path / configured, 18) == tmp_path / expected
+
+
+@pytest.mark.parametrize(
+    ("location", "is_rejected"),
+    [
+        ("data/base/nested", True),
+        ("space/PG_15_1/nested", True),
+        ("data/spaces/a", False),
+    ],
+)
+def test_location_inside_a_replaced_directory_is_rejected(
+    tmp_path, location, is_rejected
+):
+    data = old_cluster(tmp_path).data_dir
+    assert not list(swap.find_nested_locations(data, [tmp_path, data]))
+    assert (
+        bool(list(swap.find_nested_locations(data, [tmp_path / location])))
+        == is_rejected
+    )
+    (tmp_path / location).mkdir(parents=True)
+    (data / "pg_tblspc/78").symlink_to(tmp_path / location)
+    assert bool(list(swap.find_nested_locations(data, []))) == is_rejected
