@@ -149,6 +149,14 @@ def create_accounts(
         session.close()
 
 
+def has_password(role: RoleDefinition, secret: str | None) -> bool:
+    """Return True if the role needs no password, or if it can log in with `secret`."""
+    if role.password is None:
+        return True
+    is_rejected = role.needs_scram and (secret or "").startswith("md5")
+    return not is_rejected and matches_secret(role.name, role.password, secret)
+
+
 def reset_changed_passwords(
     options: PostgresOptions, server_version: int, cancel: CancelToken
 ) -> list[str]:
@@ -163,6 +171,7 @@ def reset_changed_passwords(
             name, password = account.username, account.password
             if not name or not password:
                 continue
+            role = RoleDefinition(name, (), password, needs_scram=needs_scram)
             try:
                 for (secret,) in session.query(
                     "SELECT rolpassword FROM pg_catalog.pg_authid WHERE rolname = %s",
@@ -170,11 +179,8 @@ def reset_changed_passwords(
                     timeout=STATEMENT_TIMEOUT,
                     cancel=cancel,
                 ):
-                    is_usable = not (needs_scram and str(secret).startswith("md5"))
-                    if not (is_usable and matches_secret(name, password, secret)):
-                        _create_or_alter(
-                            session, RoleDefinition(name, (), password), cancel
-                        )
+                    if not has_password(role, secret):
+                        _create_or_alter(session, role, cancel)
                         changed.append(name)
             except (SessionFailed, StatementFailed) as error:
                 raise OperationError(

@@ -10,10 +10,10 @@ from typing import Any
 import click
 import psycopg2
 
-from regnal.bridges.postgres.server.password_secrets import matches_secret
 from regnal.bridges.postgres.server.roles import (
     REWIND_FUNCTIONS,
     RoleDefinition,
+    has_password,
     no_logging_options,
     quote_identifier,
     role_statement,
@@ -103,11 +103,3 @@ def has_outdated_password(
             if row is None or not has_password(role, row[0]):
                 return True
     return False
-
-
-def has_password(role: RoleDefinition, secret: str | None) -> bool:
-    """Return True if the role needs no password, or if it can log in with `secret`."""
-    if role.password is None:
-        return True
-    is_rejected = role.needs_scram and (secret or "").startswith("md5")
-    return not is_rejected and matches_secret(role.name, role.password, secret)

@@ -273,9 +273,8 @@ class RestoredServer:
                     may_promote=not self.follows_cluster and not self.data.is_symlink(),
                 )
             if not progress.is_standby and not self._instance.has_reached_target:
-                with (
-                    self._changing()
-                ):  # A promoted server cannot replay the missing WAL.
+                # A promoted server cannot replay the missing WAL.
+                with self._changing():
                     self._check_early_promotion(progress, state)
             elif progress.is_standby and not progress.is_at_target:
                 self._check_missed_target(progress, state)

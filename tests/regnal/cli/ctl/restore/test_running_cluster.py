@@ -13,10 +13,11 @@ import yaml
 
 from regnal.bridges.backups.wal_filter import without_page_headers
 from regnal.bridges.postgres.pgdata.timeline_history import history_name
+from regnal.bridges.postgres.server.roles import has_password
 from regnal.cli.ctl.invocation import Invocation
 from regnal.cli.ctl.restore.acceptance import check_archive
 from regnal.cli.ctl.restore.host import RestoreHost
-from regnal.cli.ctl.restore.passwords import configured_roles, has_password
+from regnal.cli.ctl.restore.passwords import configured_roles
 from regnal.cli.ctl.session import CtlSession
 from tests.bridges.postgres.conftest import as_postgres
 from tests.bridges.postgres.servers import BIN_DIR
