@@ -295,6 +295,10 @@ class RunCitusStatements(Command):
     """For a hold, also the time at which PostgreSQL itself ends the transaction."""
 
     continues_hold: bool = False
+    drain_timeout: Seconds = 0.0
+    """For a hold, the time for which new transactions on all groups may be delayed, so that the
+    running ones end without a deadlock.
+    """
 
     def describe(self) -> str:
         return ", ".join(

@@ -44,6 +44,9 @@ meanwhile. A normal switchover ends within it.
 REPLACED_PRIMARY_COOLDOWN: Seconds = 0.1
 """Cooldown for transactions on a primary that has been replaced, which cannot commit."""
 
+DRAIN_TIMEOUT: Seconds = 0.5
+"""Time that running transactions get before an orderly stop. Clients of all groups wait meanwhile."""
+
 DISCONNECT_INTERVAL: Seconds = 0.2
 """Interval at which connections to a replaced primary are closed. Clients open new ones until
 its row has been changed.
@@ -288,6 +291,7 @@ def hold_writes(state: CitusState, now: Instant) -> Result:
         group=row.group,
         statements=(plan_hold(nodes, row, cooldown),),
         deadline=received.deadline,
+        drain_timeout=DRAIN_TIMEOUT if notice.type == "before_demote" else 0.0,
     )
     state = with_duty(
         state,

@@ -27,6 +27,10 @@ COORDINATORS = """
 SELECT 0, true, node_name, node_port, success, result
   FROM master_run_on_worker(%s::text[], %s::int[], %s::text[], true)"""
 
+SKIP_GROUPS = """
+UPDATE pg_dist_node SET isactive = false WHERE noderole = 'primary' AND groupid = ANY(%s)"""
+"""Statement that hides nodes from the recovery. Its transaction is always rolled back."""
+
 OTHER_DATABASES = """
 SELECT DISTINCT datname FROM pg_stat_activity
  WHERE application_name = 'Citus Maintenance Daemon' AND datname <> current_database()"""
@@ -47,6 +51,10 @@ def recover_transactions(
 ) -> None:
     """Commit or roll back the prepared transactions that began on this node.
 
+    A node is skipped unless it has just responded as the primary of its group. If another group's
+    primary has taken its address, Citus would find no commit records for that server, and would
+    roll back committed transactions.
+
     Records are deleted only if each node was the primary of its group throughout. A primary cannot
     become a standby without a restart. The rollback does not undo what was done on the nodes.
 
@@ -59,12 +67,12 @@ def recover_transactions(
     _reject_copy(own, rows)
     if not is_confirmed and not all(_own_rows(own, rows, options)):
         return
-    before = _verified(rows)
+    unverified = [row[0] for row in rows if not _is_verified(row)]
     query("BEGIN", ())
+    if unverified:
+        query(SKIP_GROUPS, [unverified])
     query("SELECT recover_prepared_transactions()", ())
-    is_verified = before is not None and before == _verified(
-        query(PRIMARIES, [IDENTITY])
-    )
+    is_verified = not unverified and rows == query(PRIMARIES, [IDENTITY])
     # A commit that no standby has confirmed can become a prepared transaction again.
     is_final = is_verified and can_all_nodes_commit(query)
     query("COMMIT" if is_final else "ROLLBACK", ())
@@ -116,15 +124,12 @@ def _report_empty_workers(primaries: list[Row]) -> None:
             )
 
 
-def _verified(primaries: list[Row]) -> list[Row] | None:
-    """Return the address and start time of each node, or None unless all are the right ones."""
-    for group, has_metadata, _, _, success, result in primaries:
-        # Only a node with metadata knows its group.
-        if not success or not result.startswith(
-            f"f {group} " if has_metadata else "f "
-        ):
-            return None
-    return primaries
+def _is_verified(primary: Row) -> bool:
+    """Return True if a primary of the row's group has responded at the row's address."""
+    group, has_metadata, _, _, success, result = primary
+    # A node without metadata reports group 0.
+    groups = (group,) if has_metadata else (group, 0)
+    return bool(success) and any(result.startswith(f"f {one} ") for one in groups)
 
 
 def _reject_copy(own: str, primaries: list[Row]) -> None:

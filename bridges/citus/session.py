@@ -5,6 +5,7 @@ PostgreSQL enforces the deadlines too, so that no lock outlives its deadline if 
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing
+from functools import partial
 from typing import Any
 
 from regnal.bridges.citus.authinfo import Query
@@ -15,6 +16,7 @@ from regnal.bridges.citus.recovery import (
     is_listed_as_primary,
     recover_transactions,
 )
+from regnal.bridges.citus.shard_locks import lock_shards
 from regnal.bridges.citus.statements import execute, observe, read_nodes
 from regnal.bridges.interface import Clock
 from regnal.bridges.postgres.options import PostgresOptions
@@ -50,6 +52,9 @@ SERVER_GRACE: Seconds = 0.5
 
 MAINTENANCE_LOCK_TIMEOUT: Seconds = 1.0
 """Clients queue behind a waiting lock request, so maintenance gives up soon and tries later."""
+
+GATE_CONNECT_TIMEOUT: Seconds = 1.0
+"""Timeout for opening the optional second session of `lock_shards`."""
 
 SETTINGS = {
     "default_transaction_read_only": ("off", 0),
@@ -143,6 +148,15 @@ class MetadataSession:
         query = self._begin(command.deadline, lock_timeout, cancel)
         if not is_maintenance and not command.continues_hold:
             query("BEGIN", ())
+        if command.drain_timeout and command.group is not None:
+            connect_again = partial(
+                connect_to_database,
+                self._options(),
+                self._database,
+                GATE_CONNECT_TIMEOUT,
+                cancel,
+            )
+            lock_shards(query, connect_again, command.group, command.drain_timeout)
         failures: list[str] = []
         for statement in command.statements:
             if isinstance(statement, RecoverTransactions):

@@ -2,8 +2,10 @@
 
 import concurrent.futures
 import contextlib
+import random
 import shutil
 import signal
+import threading
 import time
 
 import psycopg2
@@ -93,6 +95,35 @@ def test_planned_stop_of_a_worker_causes_no_write_error(cluster, bank, action):
     getattr(cluster.groups[1], action)()
     bank.wait_for_commits()
     assert bank.errors_since(since) == []
+
+
+@pytest.mark.usefixtures("regnal_coordinator")
+def test_hold_does_not_deadlock_with_transactions_on_many_shards(cluster):
+    coordinator, stopping = cluster.coordinator, threading.Event()
+    coordinator.sql("CREATE TABLE scattered (id int)")
+    coordinator.sql(
+        "SELECT create_distributed_table('scattered', 'id', shard_count => 32)"
+    )
+
+    def write(seed):
+        generator = random.Random(seed)
+        with contextlib.closing(coordinator.connect()) as connection:
+            while not stopping.is_set():
+                with connection, connection.cursor() as cursor:
+                    for key in generator.sample(range(1000), 6):
+                        cursor.execute("INSERT INTO scattered VALUES (%s)", [key])
+
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        writers = [pool.submit(write, seed) for seed in range(3)]
+        try:
+            for _ in range(3):
+                cluster.groups[1].restart()
+                cluster.wait_until_healthy()
+        finally:
+            stopping.set()
+    assert [writer.exception() for writer in writers] == [None] * 3
+    cluster.wait("current metadata", cluster.is_synchronized)
+    coordinator.sql("DROP TABLE scattered")
 
 
 @pytest.mark.parametrize("action", ["switch_over", "restart"])
@@ -244,11 +275,34 @@ def test_commit_record_is_kept_while_a_standby_has_the_address_of_a_primary(clus
     gid = "citus_0_1_0_0"
     recorded = f"SELECT 1 FROM pg_dist_transaction WHERE gid = '{gid}'"
     coordinator.sql("INSERT INTO pg_dist_transaction VALUES (2, %s)", gid)
+    with recovered_with_wrong_address(cluster, 2, worker.standby()):
+        assert coordinator.sql(recorded)
+    cluster.wait("the deletion of the record", lambda: not coordinator.sql(recorded))
+
+
+@pytest.mark.usefixtures("regnal_coordinator")
+def test_committed_transaction_survives_a_recovery_at_another_groups_address(cluster):
+    """Covers requirement P-CITUS-06. Citus looks for the record under the row's group."""
+    coordinator, worker, gid = cluster.coordinator, cluster.groups[2], "citus_0_2_0_0"
+    coordinator.sql("INSERT INTO pg_dist_transaction VALUES (2, %s)", gid)
+    worker.sql(f"BEGIN; CREATE TABLE committed (); PREPARE TRANSACTION '{gid}'")
+    with recovered_with_wrong_address(cluster, 1, worker.primary()):
+        assert worker.sql("SELECT to_regclass('committed') IS NOT NULL") == [(True,)]
+    worker.sql("DROP TABLE committed")
+
+
+@contextlib.contextmanager
+def recovered_with_wrong_address(cluster, group, member):
+    """Run the coordinator's recovery while the row of a group leads to `member`, and again
+    after the block, when it no longer does.
+    """
+    coordinator = cluster.coordinator
     # Unlike a change of pg_dist_node, this redirection is not corrected by the daemon.
     coordinator.sql(
         "INSERT INTO pg_dist_poolinfo SELECT nodeid, %s FROM pg_dist_node"
-        " WHERE groupid = 2 AND noderole = 'primary'",
-        f"port={worker.standby().postgres_port}",
+        " WHERE groupid = %s AND noderole = 'primary'",
+        f"port={member.postgres_port}",
+        group,
     )
     leader = coordinator.primary()
 
@@ -270,11 +324,10 @@ def test_commit_record_is_kept_while_a_standby_has_the_address_of_a_primary(clus
         before = recoveries()
         request_recovery()
         cluster.wait("a completed recovery", lambda: recoveries() >= before + 2)
-        assert coordinator.sql(recorded)
+        yield
     finally:
         coordinator.sql("DELETE FROM pg_dist_poolinfo")
     request_recovery()
-    cluster.wait("the deletion of the record", lambda: not coordinator.sql(recorded))
 
 
 @pytest.mark.usefixtures("regnal_only")

@@ -4,7 +4,12 @@ from types import SimpleNamespace
 
 import pytest
 
-from regnal.bridges.citus.recovery import IDENTITY, PRIMARIES, recover_transactions
+from regnal.bridges.citus.recovery import (
+    IDENTITY,
+    PRIMARIES,
+    SKIP_GROUPS,
+    recover_transactions,
+)
 from regnal.bridges.postgres.server.connections import SessionFailed
 
 OWN = "f 0 100.5"
@@ -69,8 +74,9 @@ def test_worker_that_was_created_again_is_reported():
 def test_other_database_is_recovered_although_its_row_names_the_former_primary():
     statements = []
     recover(statements, True, "t 0 80.5", host="c2", is_confirmed=True)
-    assert statements[-3:] == [
+    assert statements[-4:] == [
         "BEGIN",
+        SKIP_GROUPS,
         "SELECT recover_prepared_transactions()",
         "ROLLBACK",
     ]
