@@ -269,6 +269,8 @@ SENTENCES = {
     "accepted only one: {error}; raise max_wal_senders or wait for other backups to finish",
     "SOURCE_LACKS_SLOTS": "pg_basebackup needs a replication slot, and all slots on {host} are "
     "in use; drop one, raise max_replication_slots, or add no-slot to postgresql.basebackup",
+    "SOURCE_LACKS_FULL_PAGES": "{host} is a standby, and PostgreSQL takes no base backup of a "
+    "standby while full_page_writes is off; clone from the primary, by removing the tag clonefrom",
     "SOURCE_VERSION_DIFFERS": "{host} runs PostgreSQL {theirs}, but the local programs are "
     "version {ours}; set postgresql.bin_dir to programs of the same major version",
     "SOURCE_OF_OTHER_CLUSTER": "{host} has system identifier {theirs}, but the cluster has "

@@ -10,6 +10,7 @@ from regnal.bridges.postgres.errors import OperationError, ProgramNotStarted
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata import data_directory
 from regnal.bridges.postgres.pgdata.binary_version import binary_version, major_of
+from regnal.bridges.postgres.pgdata.conninfo import Account
 from regnal.bridges.postgres.pgdata.linked_directories import (
     cluster_entries,
     find_other_owner,
@@ -44,6 +45,7 @@ from regnal.bridges.postgres.provision.source_files import (
 from regnal.bridges.postgres.replication.remote_connections import (
     account_for_rewinds,
     connect_for_replication,
+    connect_upstream,
 )
 from regnal.bridges.postgres.server.connections import (
     PostgresSession,
@@ -67,6 +69,11 @@ closed may still be exiting.
 
 CONFIGURATION_LIMIT_EXCEEDED = "53400"
 """The SQLSTATE if all replication slots are in use."""
+
+LACKS_FULL_PAGES = (
+    "SELECT 1 FROM pg_catalog.pg_control_checkpoint()"
+    " WHERE pg_catalog.pg_is_in_recovery() AND NOT full_page_writes"
+)
 
 TLS_FILE_KEYWORDS = ("sslcert", "sslkey", "sslrootcert")
 
@@ -139,6 +146,7 @@ def check_method(
                     )
                 ) from error
     check_source_readable(operation, source, account, CLONE_QUERY)
+    _check_full_page_writes(operation, source, account)
     _check_destinations(operation, source, method)
 
 
@@ -364,6 +372,24 @@ def _check_free_slot(
         if error.sqlstate == CONFIGURATION_LIMIT_EXCEEDED:
             reason = because("SOURCE_LACKS_SLOTS", host=source.host)
             raise OperationError(reason) from error
+
+
+def _check_full_page_writes(
+    operation: OperationContext, source: Upstream, account: Account
+) -> None:
+    """Raise OperationError if the source is a standby that rejects every base backup, because
+    its primary writes no full pages. Nothing is checked if `account` cannot connect.
+    """
+    cancel = operation.cancel
+    with contextlib.suppress(SessionFailed, StatementFailed):
+        session = connect_upstream(
+            operation.options, source, account, {}, cancel=cancel
+        )
+        with contextlib.closing(session):
+            if session.query(LACKS_FULL_PAGES, timeout=QUERY_TIMEOUT, cancel=cancel):
+                raise OperationError(
+                    because("SOURCE_LACKS_FULL_PAGES", host=source.host)
+                )
 
 
 def _source_error(

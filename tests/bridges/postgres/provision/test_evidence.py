@@ -257,6 +257,30 @@ def test_interrupted_rewind_is_broken_only_if_files_changed(
 @pytest.mark.extended
 @needs_every_program
 @pytest.mark.server
+def test_standby_without_full_page_writes_is_no_clone_source(
+    pair: tuple[MemberHarness, MemberHarness], new_member: MemberFactory
+) -> None:
+    """Covers requirement BOOT-29."""
+    primary, standby = pair
+    member, check = new_member.make("pg3"), CheckClone(source=upstream_of(standby))
+    member.do(check, CloneChecked)
+    sql(primary.options, "ALTER SYSTEM SET full_page_writes = off")
+    sql(primary.options, "SELECT pg_reload_conf()")
+
+    def is_off_on_standby(_: object) -> bool:
+        for one in pair:
+            sql(one.options, "CHECKPOINT")
+        query = "SELECT full_page_writes FROM pg_control_checkpoint()"
+        return sql(standby.options, query) == [(False,)]
+
+    standby.observe_until(is_off_on_standby, "replayed the setting")
+    assert rejection_code(member, check) == "SOURCE_LACKS_FULL_PAGES"
+    member.do(CheckClone(source=upstream_of(primary)), CloneChecked)
+
+
+@pytest.mark.extended
+@needs_every_program
+@pytest.mark.server
 def test_clone_check_names_each_obstacle(
     new_member: MemberFactory, sandbox: Path
 ) -> None:
