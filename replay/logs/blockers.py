@@ -8,7 +8,13 @@ from regnal.replay.explain.findings import CauseFinding
 from regnal.replay.logs.context import LogOutageContext
 from regnal.replay.logs.event_text import describe_log_event
 from regnal.replay.logs.gaps import MAX_CYCLE_GAP
-from regnal.replay.logs.kinds import DEMOTION_KINDS, REFUSAL_KINDS, Kinds, LogKind
+from regnal.replay.logs.kinds import (
+    DEMOTION_KINDS,
+    NOT_PROMOTED_KINDS,
+    REFUSAL_KINDS,
+    Kinds,
+    LogKind,
+)
 from regnal.replay.logs.outage_start import TOLERANCE
 from regnal.replay.logs.outages import UNNAMED
 from regnal.replay.logs.timeline import TimedLogEvent
@@ -157,6 +163,13 @@ def _find_slow_promotion(
     began = (promotes[-1] if promotes else events[0]).timestamp
     if after is None and last.kind == "promoting":
         text = f"{last.member} holds the leader key, but its promotion has not finished"
+        if ended := context.log_timeline.first(
+            last.until, context.outage.until, *NOT_PROMOTED_KINDS, member=last.member
+        ):
+            text = (
+                f"the promotion of {last.member} had not finished after {last.until - began:.0f} s, "
+                f"and it no longer held the leader key at {format_clock(ended.timestamp)}"
+            )
         yield _build_blocker("promotion_goes_on", text, last)
     elif after is not None and after.member == last.member:
         seconds = (after.since if after.is_start_exact else last.until) - began

@@ -20,9 +20,9 @@ from regnal.replay.explain.findings import CauseAnalysis
 from regnal.replay.explain.report import Outage
 from regnal.replay.explain.report_builder import describe_source_record
 from regnal.replay.logs.gaps import MAX_CYCLE_GAP
-from regnal.replay.logs.kinds import UNMATCHED_KINDS, Kinds
+from regnal.replay.logs.kinds import NOT_PROMOTED_KINDS, UNMATCHED_KINDS
 from regnal.replay.logs.minor_incidents import NO_INCIDENT
-from regnal.replay.logs.outages import SEARCH_WINDOW, Duration, LogOutage
+from regnal.replay.logs.outages import MAX_LOG_GAP, SEARCH_WINDOW, Duration, LogOutage
 from regnal.replay.logs.timeline import LogTimeline, TimedLogEvent
 
 MAX_QUOTATION = 160
@@ -32,9 +32,6 @@ HANG_CAUSES = ("postgres_frozen", "daemon_stalled", "daemon_frozen")
 
 SELF_EVIDENT = (*REQUESTED_CAUSES, "unknown", "configuration", "bootstrap", "paused")
 """The causes whose description adds nothing to that of their line."""
-
-NOT_PROMOTED_KINDS: Kinds = ("follows", "key_lost", "demotes", "releases", "gives_up")
-"""Messages after which an earlier promotion is no longer in progress."""
 
 
 @dataclass(frozen=True)
@@ -111,7 +108,18 @@ def summarize(incident: LogIncident) -> str:
             parts = [f"{state}: {rest[0]}", *rest[1:], *parts]
         else:
             parts += rest
+        parts += _describe_gap(incident, outage)
     return join_clauses(parts, incident.member)
+
+
+def _describe_gap(incident: LogIncident, outage: LogOutage) -> Iterator[str]:
+    """Yield a reservation if the outage is unfinished only because the logs are interrupted."""
+    later = incident.log_timeline.first(outage.until + MAX_LOG_GAP, inf)
+    if outage.after is None and later is not None and outage.until > 0:
+        yield (
+            f"that was the state at {format_clock(outage.until)}, and the logs resume only at "
+            f"{format_clock(later.timestamp, with_date=True)}"
+        )
 
 
 def is_former_still_primary(incident: LogIncident) -> bool:

@@ -43,6 +43,9 @@ Kinds = tuple[LogKind, ...]
 
 DEMOTION_KINDS: Kinds = ("demotes", "demotes_for_store", "demotes_for_lock")
 
+NOT_PROMOTED_KINDS: Kinds = ("follows", "key_lost", "demotes", "releases", "gives_up")
+"""Messages after which an earlier promotion is no longer in progress."""
+
 DCS_ERROR_KINDS: Kinds = ("store_away", "store_silent", "store_error", "store_rejects")
 
 CRASH_KINDS: Kinds = (

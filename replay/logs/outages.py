@@ -262,7 +262,7 @@ def _split_at_holes(
 
 KEY_HELD_IN_VAIN: Kinds = (
     *("promotes", "promoted_by", "promoting", "promotion_refused"),
-    *("starts_primary", "releases", "raced_in_vain", "not_promoted"),
+    *("starts_primary", "releases", "raced_in_vain", "not_promoted", "gives_up"),
 )
 
 

@@ -128,6 +128,12 @@ EXCERPTS = {
         "promotion_goes_on probable",
         "at least 301.00 s",
     ),
+    "promotion is given up": (
+        f"""0-20 {FOLLOWS}\n30 {PROMOTES}\n31-331 updated leader lock during promote
+        335 removed leader lock because postgres is not running as primary""",
+        "promotion_goes_on probable",
+        "it no longer held the leader key at 10:05:35",
+    ),
     "PostgreSQL outranks Patroni": (
         f"""0-30 {FOLLOWS}
         4 FATAL:  could not receive data from WAL stream: server closed the connection
@@ -446,3 +452,11 @@ def test_form_does_not_change_the_report(name: str, tmp_path: Path) -> None:
 def test_log_with_any_name_is_read_from_a_directory(name: str, tmp_path: Path) -> None:
     (tmp_path / name).write_text(DEMOTION)
     assert len(reports(tmp_path)) == 1
+
+
+def test_state_before_a_gap_is_not_given_as_the_final_one(tmp_path: Path) -> None:
+    script = f"""30 {PROMOTES}\n31-61 updated leader lock during promote
+    1500 PAUSE: removed leader lock because postgres is not running as primary"""
+    first, last = reports(tmp_path, pasted=log(script))
+    assert "that was the state at 10:01:01" in first.verdict.sentence
+    assert "automatic failover was off" in last.verdict.sentence
