@@ -7,12 +7,14 @@ checkpoint has the same tables, and repeats the links with its own files.
 The bundle contains password hashes, so it is read over SQL with the rewind account.
 """
 
+import io
 import os
 import re
 import stat
 import zlib
 from collections import defaultdict
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import BinaryIO
 
@@ -127,23 +129,30 @@ def build_from_bundle(
         _inside(new, f"pg_tblspc/{new_oid}").symlink_to(link.resolve())
     for name in manifest.directories:
         _inside(new, name).mkdir(mode=mode, exist_ok=True)
-    for name, stored, size in manifest.files:
-        with _inside(new, name).open("wb") as file:
-            os.fchmod(file.fileno(), mode & 0o640)
-            content.copy_to(file, stored)
-            file.truncate(size)
+    links = _plan_links(workspace, manifest)
+    # Clients are waiting, so the links are made while the catalogs arrive.
+    with ThreadPoolExecutor(max_workers=1) as pool:
+        linking = pool.submit(_make_links, workspace, links)
+        for name, stored, size in manifest.files:
+            if name in links:
+                content.copy_to(io.BytesIO(), stored)  # the standby has its own
+                continue
+            with _inside(new, name).open("wb") as file:
+                os.fchmod(file.fileno(), mode & 0o640)
+                content.copy_to(file, stored)
+                file.truncate(size)
+        linking.result()
     if content.checksum != manifest.checksum:
         raise needs_clone("the leader's copy of the new catalogs is damaged")
-    _link_relations(workspace, manifest)
 
 
 def needs_clone(why: str) -> OperationError:
     return OperationError(because("UPGRADE_NEEDS_CLONE", why=why))
 
 
-def _link_relations(workspace: Workspace, manifest: Manifest) -> None:
-    """Link every fork and segment that the standby has. They can differ from the primary's,
-    whose file extensions and free space maps are not WAL-logged.
+def _plan_links(workspace: Workspace, manifest: Manifest) -> dict[str, str]:
+    """Return the old path for the new path of every fork and segment that the standby has. They
+    can differ from the primary's, whose file extensions and free space maps are not WAL-logged.
 
     Clients are waiting meanwhile, so this uses strings, as `_walk` does.
     """
@@ -157,16 +166,21 @@ def _link_relations(workspace: Workspace, manifest: Manifest) -> None:
                 unlogged.add(f"{directory}/{name.removesuffix('_init')}")
     for directory in {new.rpartition("/")[0] for new, _ in manifest.links}:
         _inside(workspace.new, directory)
-    copied, staged = {name for name, _, _ in manifest.files}, str(workspace.new)
+    links = {}
     for new, old in manifest.links:
         if old in unlogged:
             continue  # a standby has no rows of unlogged tables
         if "" not in suffixes[old]:
             raise needs_clone(f"{data_dir / old} is missing")
         for suffix in suffixes[old]:
-            if new + suffix in copied:
-                (workspace.new / f"{new}{suffix}").unlink()
-            os.link(f"{data_dir}/{old}{suffix}", f"{staged}/{new}{suffix}")
+            links[new + suffix] = old + suffix
+    return links
+
+
+def _make_links(workspace: Workspace, links: Mapping[str, str]) -> None:
+    data_dir, staged = str(workspace.data_dir), str(workspace.new)
+    for new, old in links.items():
+        os.link(f"{data_dir}/{old}", f"{staged}/{new}")
 
 
 class _Content:

@@ -3,6 +3,7 @@
 import contextlib
 import time
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -102,8 +103,12 @@ def stage(operation: OperationContext, command: StageUpgrade) -> UpgradeStaged:
         timeline = _write_history(workspace, control.timeline, end_lsn, command)
         system = read_system_identifier(workspace.new)
         assert system is not None
-        write_bundle(workspace, control, system)
-        sync_volumes([data_dir, *links(workspace.new)])
+        # Clients are waiting, so the bundle is written during the flush. It need not be durable:
+        # a standby verifies it, and is cloned if a crash has damaged it.
+        with ThreadPoolExecutor(max_workers=1) as pool:
+            saving = pool.submit(write_bundle, workspace, control, system)
+            sync_volumes([data_dir, *links(workspace.new)])
+            saving.result()
         replace_file(workspace.complete_marker, "", OWNER_ONLY)
     return UpgradeStaged(
         system_identifier=system,

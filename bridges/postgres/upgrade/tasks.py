@@ -5,6 +5,7 @@ import logging
 import re
 import shlex
 import threading
+import time
 from collections.abc import Callable, Sequence
 from typing import Literal
 
@@ -34,7 +35,13 @@ from regnal.messages.upgrade import (
 
 TASK_TIMEOUT: Seconds = 7 * 86400.0
 EXTENSION_TIMEOUT: Seconds = 3600.0
+STANDBY_TIMEOUT: Seconds = 5.0
+POLL_INTERVAL: Seconds = 0.5
 KEEPS_STATISTICS_SINCE = 18
+
+COMMITS_WAIT = """
+SELECT current_setting('synchronous_standby_names') <> ''
+   AND NOT EXISTS (SELECT FROM pg_stat_replication WHERE sync_state IN ('sync', 'quorum'))"""
 
 logger = logging.getLogger(__name__)
 
@@ -143,7 +150,17 @@ class UpgradeTasks:
             raise step_error(f"`{shlex.join(argv)}`", result.output[-500:])
         return "done", f"ran `{shlex.join(argv)}`"
 
+    def _yield_to_first_commits(self) -> None:
+        """Wait briefly for a synchronous standby. It would have to receive the WAL of the
+        statistics before it could confirm a client's commit.
+        """
+        queries = LocalQueries(self._server, self._cancel)
+        deadline = time.monotonic() + STANDBY_TIMEOUT
+        while queries.values(COMMITS_WAIT) == [True] and time.monotonic() < deadline:
+            self._cancel.wait(POLL_INTERVAL)
+
     def _analyze(self) -> Result:
+        self._yield_to_first_commits()
         options = self._server.options
         version, password = (
             data_version(options.data_dir) or 0,

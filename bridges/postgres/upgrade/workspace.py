@@ -15,6 +15,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from regnal.bridges.host.files import path_exists
+from regnal.bridges.postgres.pgdata.atomic_write import sync_directory
 from regnal.bridges.postgres.pgdata.linked_directories import PG_CONTROL
 from regnal.bridges.postgres.pgdata.volumes import delete, entries
 from regnal.bridges.postgres.pgdata.wal import wal_directory
@@ -150,7 +151,7 @@ def enable_old_data(data_dir: Path) -> None:
     disabled = control.with_name("pg_control.old")
     if path_exists(disabled) and not path_exists(control):
         disabled.rename(control)
-        sync_volumes([data_dir])
+        sync_directory(control.parent)
 
 
 def stop_programs(directory: Path, data_dirs: Sequence[Path]) -> None:
