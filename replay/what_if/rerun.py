@@ -34,7 +34,6 @@ from regnal.messages.cluster import ClusterObserved
 from regnal.messages.envelope import Envelope, PartName
 from regnal.messages.fencing import ArmGuard
 from regnal.messages.lease import LeaderRenewed
-from regnal.messages.postgres import PostgresObserved
 from regnal.messages.settings import ConfigurationApplied
 from regnal.messages.timers import CancelTimer, SetTimer, TimerFired
 from regnal.replay.evidence.evidence import Timestamp
@@ -46,7 +45,11 @@ from regnal.replay.playback.player import (
     SnapshotRestored,
 )
 from regnal.replay.what_if.assumed_results import AssumedResults, ProbeResponder
-from regnal.replay.what_if.coalesced_periods import CoalescedPeriod, stable_state
+from regnal.replay.what_if.coalesced_periods import (
+    CoalescedPeriod,
+    observations_during,
+    stable_state,
+)
 from regnal.replay.what_if.decisions import (
     is_same_decision,
 )
@@ -70,9 +73,9 @@ RECORD_GAP_MARGIN: Seconds = 5.0
 repetitions were omitted.
 """
 
-MAX_INPUTS_PER_SECOND = 500
-"""More simulated inputs than this within one second mean that the actors repeat a command
-because its assumed result does not satisfy them.
+MAX_MESSAGES_PER_SECOND = 1000
+"""More simulated messages than this within one second mean that the actors repeat a command
+because its result does not satisfy them.
 """
 
 
@@ -144,7 +147,7 @@ class Rerun:
         """
 
         self._revision = external.revision
-        self._input_times: deque[Instant] = deque(maxlen=MAX_INPUTS_PER_SECOND)
+        self._message_times: deque[Instant] = deque(maxlen=MAX_MESSAGES_PER_SECOND)
 
     def process(
         self,
@@ -319,7 +322,7 @@ class Rerun:
             self._is_running = False  # not only repetitions: restart afterward
             return
         if self._is_running:
-            self._observe(state)
+            self._observe(period, state)
         else:
             self._fork_in_coalesced_period(period, player, state, self._last)
         down = self._external.downs.get(self.member)
@@ -363,24 +366,17 @@ class Rerun:
                 member=self.member, valid_until=since + ttl, ttl=ttl
             )
             self._deliver_simulated(ScheduledInput(since, "dcs", renewed, None))
-        self._observe(state)
+        self._observe(period, state)
         fired = TimerFired(name=HEARTBEAT, due_at=since)
         self._deliver_simulated(ScheduledInput(since, "timers", fired, None))
         self._is_reconstructing = False
         self.timers.arm(self._recorded_timers, since)
         self._apply_overrides()
 
-    def _observe(self, state: Election) -> None:
-        """Deliver the PostgreSQL status and the DCS snapshot from the end of the
-        coalesced interval.
-        """
+    def _observe(self, period: CoalescedPeriod, state: Election) -> None:
+        """Deliver what the polls returned during the coalesced interval."""
         timestamp = self.to_timestamp(self._now)
-        observed: list[tuple[PartName, Message]] = []
-        if state.postgres is not None:
-            observed.append(("postgres", PostgresObserved(status=state.postgres)))
-        if state.cluster is not None:
-            observed.append(("dcs", ClusterObserved(view=state.cluster)))
-        for part, then in observed:
+        for part, then in observations_during(period, state):
             self.inputs.track(then, timestamp)
             now = self._external.rewrite_observation(then, self.member, timestamp)
             self._deliver_simulated(ScheduledInput(self._now, part, now, None))
@@ -533,14 +529,6 @@ class Rerun:
         """Deliver a simulated input that is not in the recording."""
         at = max(due.at, self._now)
         self._now = at
-        times = self._input_times
-        times.append(at)
-        if len(times) == times.maxlen and 0 <= at - times[0] < 1:
-            text = "the assumed results of its commands do not lead to a stable state"
-            self._end(
-                DivergencePoint(self.to_timestamp(at), self._record, "acts", None, text)
-            )
-            return
         self.messages.queue.append(
             self.messages.wrap(due.message, at, due.sender, due.cause)
         )
@@ -549,6 +537,7 @@ class Rerun:
     def _drain_queue(self) -> None:
         while self.messages.queue and self.end is None:
             envelope = self.messages.queue.popleft()
+            self._end_if_unstable(envelope.at)
             for name in self._routes[type(envelope.message)]:
                 if name not in self.states or self.end is not None:
                     continue
@@ -560,6 +549,15 @@ class Rerun:
                     StepComparison(name, timestamp, envelope, None, None, step),
                     MatchedMessages(added=_emitted(step)),
                 )
+
+    def _end_if_unstable(self, at: Instant) -> None:
+        times = self._message_times
+        times.append(at)
+        if len(times) == times.maxlen and 0 <= at - times[0] < 1:
+            text = "the assumed results of its commands do not lead to a stable state"
+            self._end(
+                DivergencePoint(self.to_timestamp(at), self._record, "acts", None, text)
+            )
 
     def _compare(self, found: StepComparison, messages: MatchedMessages) -> None:
         if self._is_reconstructing:
