@@ -26,7 +26,7 @@ from regnal.actors.sync_standby_manager.state import (
     member_spelling,
 )
 from regnal.actors.sync_standby_manager.update import FOLLOWER_TIMEOUT, POLL_TIMER
-from regnal.messages.application_name import PLACEHOLDER
+from regnal.messages.application_name import PLACEHOLDER, sender_key
 from regnal.messages.base import Instant, Seconds
 from regnal.messages.cluster import (
     SyncState,
@@ -50,8 +50,10 @@ POLL_INTERVAL: Seconds = 0.5
 FAST_POLL_INTERVAL: Seconds = 0.1
 """The shorter poll interval of a new leader that has no eligible successor yet."""
 
-BLOCKED_COMMITS_POLL_INTERVAL: Seconds = 0.01
-"""Polling interval while the first commits after a promotion wait for a standby."""
+BLOCKED_COMMITS_POLL_INTERVAL: Seconds = 0.1
+"""Polling interval while the first commits after a promotion wait for a standby. The monitor
+reports a standby that starts to stream without being asked.
+"""
 
 FIRST_STANDBYS_PREFERRED_FOR: Seconds = 0.1
 """How long after a promotion other standbys are not named in place of the first standbys."""
@@ -238,8 +240,28 @@ def _value_before_promotion(manager: SyncManager) -> str:
     expects_standbys = manager.is_about_to_lead and (
         manager.holds_commits or bool(manager.expected_followers)
     )
-    must_wait = expects_standbys or manager.is_strict
+    must_wait = expects_standbys or manager.is_strict or _may_succeed_leader(manager)
     return PLACEHOLDER if must_wait else ""
+
+
+def _may_succeed_leader(manager: SyncManager) -> bool:
+    """Return True if an immediate switchover may choose this member, and standbys would follow.
+
+    The value is then set while the leader still runs, which shortens the outage.
+    """
+    request = manager.cluster.failover if manager.cluster else None
+    if request is None or request.scheduled_at or manager.settings is None:
+        return False
+    if request.leader is None or request.leader == manager.member:
+        return False
+    if manager.settings.is_standby_cluster:
+        return False
+    if request.candidate is None and not manager.settings.tags.may_lead:
+        return False
+    is_candidate = request.candidate in (None, manager.member)
+    return is_candidate and any(
+        name != sender_key(request.leader) for name in manager.expected_followers
+    )
 
 
 def look_for_standbys(manager: SyncManager, now: Instant) -> OptionalResult:

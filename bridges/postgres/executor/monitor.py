@@ -17,6 +17,7 @@ from typing import Any
 from regnal.bridges.host.disks import measure_free_space
 from regnal.bridges.interface import Emitter
 from regnal.bridges.postgres.executor.status_change import (
+    blocks_commits,
     has_status_changed,
     is_transitional,
 )
@@ -84,6 +85,11 @@ MIN_POLL_INTERVAL: Seconds = 0.05
 MAX_POLL_INTERVAL: Seconds = 2.0
 """Longest polling interval for a server in a transitional state. The interval grows
 from `MIN_POLL_INTERVAL`.
+"""
+
+MIN_BLOCKED_POLL_INTERVAL: Seconds = 0.01
+"""Shortest polling interval while commits wait for the first standby. The interval is a tenth
+of the time that they have waited, up to `MAX_POLL_INTERVAL`.
 """
 
 ROLES_BY_CONTROL_STATE = {"in production": "primary", "in archive recovery": "standby"}
@@ -169,6 +175,7 @@ class Monitor:
 
     def _run(self) -> None:
         interval: Seconds | None = None
+        blocked_at: float | None = None
         while True:
             request = self._next_request(interval)
             if isinstance(request, _Stop):
@@ -179,7 +186,12 @@ class Monitor:
                 logger.exception("Could not query the PostgreSQL status.")
                 status = self._last
                 self._reset()
-            if is_transitional(status):
+            now = time.monotonic()
+            blocked_at = (blocked_at or now) if blocks_commits(status) else None
+            if blocked_at is not None:
+                interval = max((now - blocked_at) / 10, MIN_BLOCKED_POLL_INTERVAL)
+                interval = min(interval, MAX_POLL_INTERVAL)
+            elif is_transitional(status):
                 interval = min((interval or MIN_POLL_INTERVAL) * 1.5, MAX_POLL_INTERVAL)
             else:
                 interval = None

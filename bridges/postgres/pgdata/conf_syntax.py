@@ -6,6 +6,7 @@ Each line has the form `name = 'value'` (PostgreSQL manual, section 20.1.2).
 
 import re
 from collections.abc import Container, Mapping
+from functools import lru_cache
 
 _LETTER = r"A-Za-z_\x80-\U0010ffff"
 _NAME = rf"[{_LETTER}][{_LETTER}0-9]*(?:\.[{_LETTER}][{_LETTER}0-9]*)?"
@@ -55,7 +56,7 @@ def parse_assignments(text: str) -> dict[str, str]:
     not followed.
     """
     found: dict[str, str] = {}
-    for line in _NO_COMMENT.findall(text):
+    for line in _active_lines(text):
         assignment = _parse_line(line)
         if assignment is not None:
             found[assignment[0]] = assignment[1]
@@ -72,8 +73,14 @@ def included_files(text: str) -> list[str]:
     return _arguments_of(text, ("include", "include_if_exists"))
 
 
+@lru_cache(maxsize=4)
+def _active_lines(text: str) -> tuple[str, ...]:
+    """Return the lines that are not comments. A promotion parses the same files many times."""
+    return tuple(_NO_COMMENT.findall(text))
+
+
 def _arguments_of(text: str, directives: Container[str]) -> list[str]:
-    matches = (_ASSIGNMENT.match(line) for line in _NO_COMMENT.findall(text))
+    matches = (_ASSIGNMENT.match(line) for line in _active_lines(text))
     return [
         _unquote(match["value"])
         for match in matches

@@ -6,7 +6,7 @@ from regnal.actors.sync_standby_manager.actor import SYNC_STANDBY_MANAGER
 from regnal.actors.sync_standby_manager.state import SyncManager
 from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.base import Message
-from regnal.messages.cluster import MemberView
+from regnal.messages.cluster import FailoverRequest, MemberView
 from regnal.messages.lease import LeaderReleased
 from regnal.messages.postgres import ObservePostgres, PostgresPromoted, WalSender
 from regnal.messages.timers import SetTimer, TimerFired
@@ -166,7 +166,7 @@ def test_standbys_are_polled_immediately_after_promotion() -> None:
 def test_the_next_poll_is_scheduled_by_the_result_of_the_previous_one() -> None:
     """Otherwise each answer could supersede the previous one on a busy host."""
     harness = promoted().receive(on_timeline_2(), at=100.5)
-    assert harness.emitted == (SetTimer(name="sync_standby_manager:look", at=100.51),)
+    assert harness.emitted == (SetTimer(name="sync_standby_manager:look", at=100.6),)
 
 
 def test_commits_are_released_if_no_standby_connects() -> None:
@@ -202,3 +202,41 @@ def test_in_strict_mode_held_commits_are_released_after_the_key_has_a_successor(
     )
     assert (writes(harness), sets(harness)) == (("pg2",), None)
     assert sets(harness.receive(written(3))) == "pg2"
+
+
+def asked_for_switchover(members=CLUSTER, **fields):
+    """The standby pg1, which has observed a switchover request while pg9 still leads."""
+    fields = {"leader": "pg9", "candidate": "pg1", "scheduled_at": None} | fields
+    request = FailoverRequest(revision=1, **fields)
+    return start_actor(
+        SYNC_STANDBY_MANAGER,
+        QUORUM,
+        cluster_observed(*members, leader="pg9"),
+        phase("standby"),
+        standby(synchronous_standby_names=""),
+        cluster_observed(*members, leader="pg9", failover=request),
+    )
+
+
+@pytest.mark.parametrize("candidate", ["pg1", None])
+def test_possible_successor_sets_the_placeholder_before_the_leader_stops(candidate):
+    assert sets(asked_for_switchover(candidate=candidate)) == PLACEHOLDER
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [
+        {"candidate": "pg2"},
+        {"scheduled_at": "2030-01-01T00:00:00+00:00"},
+        {"members": ("pg1", FORMER)},
+    ],
+)
+def test_placeholder_is_not_set_for_a_switchover_that_does_not_need_it(fields):
+    assert changes(asked_for_switchover(**fields)) == ()
+
+
+def test_placeholder_is_removed_when_another_member_has_succeeded_the_leader():
+    held = standby(synchronous_standby_names=PLACEHOLDER)
+    harness = asked_for_switchover(candidate=None).receive(in_force(PLACEHOLDER), held)
+    assert changes(harness) == ()
+    assert sets(harness.receive(cluster_observed(*CLUSTER, leader="pg2"))) == ""

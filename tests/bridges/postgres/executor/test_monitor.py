@@ -12,6 +12,7 @@ import time
 import pytest
 
 from regnal.bridges.postgres.server.monitor_query import status_query
+from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.postgres import (
     PostgresObserved,
     PostgresPromoted,
@@ -23,7 +24,9 @@ from regnal.messages.postgres import (
     ReloadPostgres,
     RestartPostgres,
     RunPrePromote,
+    SetSynchronousStandbys,
     StartPostgres,
+    SynchronousStandbysSet,
 )
 from tests.bridges.postgres.recorder import (
     START_PRIMARY,
@@ -573,3 +576,25 @@ def test_a_standby_without_upstream_accepts_connections(
     assert status.timeline == 1
     assert status.replication_state is None  # it has no archive either
     assert status.primary_conninfo_host is None
+
+
+@pytest.mark.server
+def test_first_standby_of_a_primary_with_blocked_commits_is_reported_unasked(
+    primary: MemberHarness, new_member: MemberFactory
+) -> None:
+    standby = new_member.copy(primary, "pg2")
+    block = SetSynchronousStandbys(value=PLACEHOLDER, timeout=10.0)
+    primary.do(block, SynchronousStandbysSet)
+    primary.observe()
+    offset = len(primary.emitter.emitted)
+    standby.do(start_standby(primary), PostgresStarted)
+
+    observed, _ = primary.emitter.wait_for(
+        PostgresObserved,
+        lambda entry: any(
+            sender.state == "streaming" for sender in entry.message.status.senders
+        ),
+        "observation of the standby",
+        offset,
+    )
+    assert observed.status.synchronous_standby_names == PLACEHOLDER
