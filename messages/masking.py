@@ -66,7 +66,7 @@ def masked(value: Any) -> Any:
         return {
             name: MASK
             if (SECRET_NAME.search(name) and inner is not None)
-            or (isinstance(inner, str) and is_secret_name(name))
+            or (type(inner) in (str, int, float) and is_secret_name(name))
             else masked(
                 _without_arguments(name, _SECTION_MASKS.get(name, _unchanged)(inner))
             )
@@ -209,7 +209,8 @@ class SecretMask:
         if value is None:
             return _mask_literal(name, self.mask_text)
         is_string = value.startswith('"')
-        if is_secret_name(name.strip('"')) if is_string else SECRET_NAME.search(name):
+        is_boolean = value in ("true", "false")
+        if SECRET_NAME.search(name) if is_boolean else is_secret_name(name.strip('"')):
             if not _EXISTING_MASK.fullmatch(value.strip('"')):
                 value = f'"{self._mask_for(value)}"'
         elif is_string:

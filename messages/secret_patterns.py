@@ -140,7 +140,7 @@ def may_have_secret(content: bytes) -> bool:
 
 
 def is_secret_name(name: str) -> bool:
-    """Return True if a string under this name is a secret, such as `repo1-cipher-pass`."""
+    """Return True if a string or number under this name is a secret, such as `repo1-cipher-pass`."""
     return bool(SECRET_NAME.search(name) or _SECRET_SUFFIX.search(name))
 
 

@@ -8,7 +8,9 @@ import base64
 import binascii
 import hashlib
 import hmac
+import logging
 from collections.abc import Callable
+from contextvars import ContextVar
 from pathlib import Path
 from typing import NamedTuple
 
@@ -34,6 +36,10 @@ specification.
 
 MAX_QUOTED_LENGTH = 200
 """Maximum number of characters of a response quoted in an error message."""
+
+_is_posting = ContextVar("is_posting", default=False)
+# urllib3 logs the path of each request, which many receivers use as a secret token.
+logging.getLogger("urllib3.connectionpool").addFilter(lambda _: not _is_posting.get())
 
 
 @frozen
@@ -98,6 +104,7 @@ class WebhookSender:
                 f"webhook {options.display_name}: it returned {GONE}, so nothing more is sent "
                 "until the daemon is restarted"
             )
+        posting = _is_posting.set(True)
         try:
             response = self._connections().request(
                 "POST",
@@ -110,6 +117,8 @@ class WebhookSender:
             raise NotSent(
                 f"webhook {options.display_name}: {describe_request_error(error, 'cafile')}"
             ) from error
+        finally:
+            _is_posting.reset(posting)
         if 200 <= response.status < 300:
             return
         excerpt = response.data[:MAX_QUOTED_LENGTH].decode(errors="replace").strip()

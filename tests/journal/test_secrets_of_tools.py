@@ -263,3 +263,14 @@ def test_old_journal_is_displayed_and_served_with_masks(old_journal: Path) -> No
     for output in outputs:
         assert "pgbackrest" in output
         assert CANARY not in output
+
+
+@pytest.mark.parametrize("name", ["repo1-cipher-pass", "repo1-s3-key", "pwd"])
+def test_secret_that_yaml_reads_as_a_number_is_masked(name):
+    document = {"postgresql": {"pgbackrest": {name: 918273645, "process-max": 4}}}
+    for text in (
+        str(masked(document)),
+        SecretMask(b"key").mask_text(json.dumps(document)),
+    ):
+        assert "918273645" not in text
+        assert ": 4" in text

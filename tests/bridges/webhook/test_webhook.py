@@ -144,6 +144,13 @@ def test_connection_error_does_not_reveal_the_url_path() -> None:
     assert "refused" in str(raised.value)
 
 
+def test_debug_log_does_not_reveal_the_url_path(receiver, caplog) -> None:
+    caplog.set_level("DEBUG")
+    post(options(f"{receiver.url}/c4nary"))
+    assert receiver.received
+    assert "c4nary" not in caplog.text
+
+
 def test_unresponsive_receiver_times_out() -> None:
     with socket.create_server(("127.0.0.1", 0)) as silent:
         url = f"http://127.0.0.1:{silent.getsockname()[1]}/"
