@@ -418,6 +418,7 @@ SENTENCES = {
     "UPGRADE_INTERRUPTED": (
         "the leader lost its lease, its daemon was stopped, or the cluster was paused"
     ),
+    "UPGRADE_DIRECTORY_EXISTS": "{directory} exists; delete it if no other cluster uses it",
     "UPGRADE_STEP_FAILED": "{step} failed: {error}",
     "UPGRADE_NEEDS_CLONE": "its data cannot be upgraded in place, because {why}",
     "SLOW_UPGRADE": "the data are being upgraded to a new major version",

@@ -65,18 +65,24 @@ def location_of(link: Path) -> Path:
     return target.parent if target.name == STAGING else target
 
 
+def is_tablespace_directory(name: str, major: int | None) -> bool:
+    """Return True if a server of this major version gives its tablespace directories this name.
+    The catalog version has nine digits, unlike a date in the name of a user's copy.
+    """
+    return re.fullmatch(rf"PG_{major}_\d{{9}}", name) is not None
+
+
 def cluster_entries(location: Path, version: int) -> list[Path]:
     """Return what a server of this major version keeps in a WAL or tablespace directory.
 
     Raises OSError.
     """
-    tablespace = re.compile(rf"PG_{version // 10000}_\d+")
     return [
         path
         for path in entries(location)
         if path.name == STAGING
         or WAL_ENTRY.fullmatch(path.name)
-        or tablespace.fullmatch(path.name)
+        or is_tablespace_directory(path.name, version // 10000)
     ]
 
 

@@ -23,7 +23,7 @@ from regnal.bridges.postgres.pgdata.volumes import entries
 from regnal.bridges.postgres.pgdata.wal import SEGMENT, wal_directory
 from regnal.bridges.postgres.process.versions import data_version
 from regnal.bridges.postgres.upgrade.swap import staged_entries
-from regnal.bridges.postgres.upgrade.workspace import Workspace
+from regnal.bridges.postgres.upgrade.workspace import Workspace, tablespace_directories
 from regnal.messages.base import LSN, Bytes, Timeline, Value
 from regnal.messages.postgres import ControlData
 from regnal.messages.reasons import because
@@ -236,7 +236,7 @@ def _walk(
         status = os.stat(f"{data_dir}/{name}")  # noqa: PTH116
         yield name, status
         if name == "pg_tblspc":
-            found = data_dir.glob(f"pg_tblspc/*/PG_{version}_*")
+            found = tablespace_directories(data_dir, version)
             pending += (str(path.relative_to(data_dir)) for path in found)
         elif stat.S_ISDIR(status.st_mode):
             with os.scandir(data_dir / name) as children:

@@ -57,6 +57,7 @@ from regnal.bridges.postgres.upgrade.workspace import (
 )
 from regnal.messages.masking import masked_text
 from regnal.messages.postgres import SlotView
+from regnal.messages.reasons import because
 from regnal.messages.upgrade import UpgradeCheck
 
 OLDEST_TARGET = 13
@@ -214,7 +215,9 @@ def _check_layout(options: PostgresOptions, version: int) -> Iterator[str]:
         else:
             yield f"{link} is an in-place tablespace, which is not supported"
     for directory in tablespace_directories(data_dir, version):
-        yield f"{directory} exists; delete it if no other cluster uses it"
+        yield str(
+            because("UPGRADE_DIRECTORY_EXISTS", directory=str(directory.resolve()))
+        )
     for location in locations:
         file, link = (location / f"pgsql_tmp.link{number}" for number in (1, 2))
         try:

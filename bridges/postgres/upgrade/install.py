@@ -38,6 +38,7 @@ from regnal.bridges.postgres.upgrade.swap import install_staged
 from regnal.bridges.postgres.upgrade.workspace import (
     BUNDLE,
     Workspace,
+    create_stage,
     discard_staged,
     sync_volumes,
 )
@@ -120,6 +121,7 @@ def _fetch_and_link(
     with contextlib.closing(session):
         version = session.server_version // 10000
         find_binary(for_version(options, version), "postgres")
+        create_stage(workspace, version)
         read = partial(read_remote_file, session, cancel)
         text = b""
         while chunk := read(str(BUNDLE / MANIFEST), len(text), CHUNK_SIZE):
@@ -133,7 +135,6 @@ def _fetch_and_link(
         _check_qualifies(operation, command, manifest)
         if not read(f"pg_wal/{manifest.first_segment}", 0, 1):
             raise needs_clone(f"{source.member} has removed the WAL since the upgrade")
-        workspace.create(workspace.stage)
         build_from_bundle(
             workspace, manifest, version, partial(read, str(BUNDLE / CONTENT))
         )

@@ -34,6 +34,7 @@ from regnal.bridges.postgres.upgrade.programs import Programs, step_error
 from regnal.bridges.postgres.upgrade.source import LocalQueries, read_source
 from regnal.bridges.postgres.upgrade.workspace import (
     Workspace,
+    create_stage,
     discard_staged,
     enable_old_data,
     sync_volumes,
@@ -64,7 +65,7 @@ def prepare(operation: OperationContext, command: PrepareUpgrade) -> UpgradePrep
     with reporting_errors(options.data_dir), _discarding_on_failure(workspace):
         timeline = _unused_timeline(operation, command.above)
         discard_staged(workspace)
-        workspace.create(workspace.stage)
+        create_stage(workspace, version)
         create_cluster(programs, source, version, workspace.new)
         segment = f"{timeline:08X}{1:016X}"
         programs.check(version, "pg_resetwal", "-l", segment, workspace.new)

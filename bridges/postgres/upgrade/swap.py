@@ -28,6 +28,7 @@ from regnal.bridges.postgres.upgrade.workspace import (
     delete_replaced,
     discard_staged,
     stop_programs,
+    tablespace_directories,
 )
 from regnal.messages.base import Seconds
 
@@ -75,7 +76,7 @@ def find_nested_locations(data_dir: Path, mounted: Iterable[Path]) -> Iterator[s
         one.resolve()
         for one in (
             *cluster_entries_of(data_dir),
-            *data_dir.glob(f"pg_tblspc/*/PG_{data_version(data_dir)}_*"),
+            *tablespace_directories(data_dir, data_version(data_dir)),
         )
     ]
     links = (one for one in (*tablespaces, *entries(data_dir)) if one.is_symlink())

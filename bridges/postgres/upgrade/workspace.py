@@ -15,8 +15,12 @@ from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from regnal.bridges.host.files import path_exists
+from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.pgdata.atomic_write import sync_directory
-from regnal.bridges.postgres.pgdata.linked_directories import PG_CONTROL
+from regnal.bridges.postgres.pgdata.linked_directories import (
+    PG_CONTROL,
+    is_tablespace_directory,
+)
 from regnal.bridges.postgres.pgdata.volumes import delete, entries
 from regnal.bridges.postgres.pgdata.wal import wal_directory
 from regnal.bridges.postgres.process.pid_file import find_postmaster
@@ -29,6 +33,7 @@ from regnal.bridges.postgres.process.versions import data_version
 from regnal.bridges.postgres.server.postmaster import find_orphans
 from regnal.messages.base import Seconds
 from regnal.messages.frozen import frozen
+from regnal.messages.reasons import because
 
 ROOT = Path("regnal.upgrade", "pgsql_tmp")
 BUNDLE = ROOT / "bundle"
@@ -99,9 +104,26 @@ class Workspace:
 
 
 def tablespace_directories(data_dir: Path, version: int | None) -> Iterator[Path]:
-    """Yield the directories of `version` in the tablespaces of `data_dir`. Raises OSError."""
+    """Yield the directories of `version` in the tablespaces of `data_dir`, as paths through its
+    links. Raises OSError.
+    """
     for link in entries(data_dir / "pg_tblspc"):
-        yield from sorted(link.resolve().glob(f"PG_{version}_*"))
+        for path in sorted(link.glob("PG_*")):
+            if is_tablespace_directory(path.name, version):
+                yield path
+
+
+def create_stage(workspace: Workspace, version: int) -> None:
+    """Create the directory for an upgrade to `version`. Raises OperationError and OSError.
+
+    While it exists, that version's directories in the tablespaces count as part of the upgrade,
+    so none may exist before.
+    """
+    for directory in tablespace_directories(workspace.data_dir, version):
+        raise OperationError(
+            because("UPGRADE_DIRECTORY_EXISTS", directory=str(directory.resolve()))
+        )
+    workspace.create(workspace.stage)
 
 
 def discard_staged(workspace: Workspace) -> None:

@@ -18,6 +18,7 @@ from regnal.bridges.postgres.upgrade.bundle import (
 )
 from regnal.bridges.postgres.upgrade.workspace import (
     Workspace,
+    create_stage,
     delete_replaced,
     discard_staged,
 )
@@ -61,7 +62,8 @@ def old_cluster(root, **tables):
     data = root / "data"
     write(root / "wal", {OLD_SEGMENT: "old WAL"})
     write(
-        root / "space", {"PG_15_1/5/300": "far rows", "PG_14_1/5/1": "another cluster"}
+        root / "space",
+        {"PG_15_202209061/5/300": "far rows", "PG_14_202209061/5/1": "another cluster"},
     )
     catalogs = {"PG_VERSION": "15\n", "global/pg_control": "old", "base/5/1259": "old"}
     write(data, {**catalogs, **OWN_FILES, "base/5/100": "rows", **tables})
@@ -81,8 +83,8 @@ def run_pg_upgrade(workspace, *links):
     )
     (new / "pg_tblspc").mkdir()
     (new / "pg_tblspc/88").symlink_to((data / "pg_tblspc/77").resolve())
-    (new / "pg_tblspc/88/PG_18_1/6").mkdir(parents=True)
-    far = ("pg_tblspc/88/PG_18_1/6/301", "pg_tblspc/77/PG_15_1/5/300")
+    (new / "pg_tblspc/88/PG_18_202209061/6").mkdir(parents=True)
+    far = ("pg_tblspc/88/PG_18_202209061/6/301", "pg_tblspc/77/PG_15_202209061/5/300")
     for name, old in (("base/6/101", "base/5/100"), far, *links):
         (new / name).hardlink_to(data / old)
     workspace.complete_marker.touch()
@@ -95,8 +97,8 @@ UPGRADED = {
     "base/6/1259": "new",
     "base/6/101": "rows",
     f"pg_wal/{NEW_SEGMENT}": "new WAL",
-    "pg_tblspc/88/PG_18_1/6/301": "far rows",
-    "pg_tblspc/88/PG_14_1/5/1": "another cluster",
+    "pg_tblspc/88/PG_18_202209061/6/301": "far rows",
+    "pg_tblspc/88/PG_14_202209061/5/1": "another cluster",
 }
 
 
@@ -225,7 +227,7 @@ def test_programs_are_found_by_the_version_of_the_data(tmp_path, configured, exp
     ("location", "is_rejected"),
     [
         ("data/base/nested", True),
-        ("space/PG_15_1/nested", True),
+        ("space/PG_15_202209061/nested", True),
         ("data/spaces/a", False),
     ],
 )
@@ -241,3 +243,25 @@ def test_location_inside_a_replaced_directory_is_rejected(
     (tmp_path / location).mkdir(parents=True)
     (data / "pg_tblspc/78").symlink_to(tmp_path / location)
     assert bool(list(swap.find_nested_locations(data, []))) == is_rejected
+
+
+def test_copies_in_a_tablespace_location_survive_the_upgrade(tmp_path):
+    workspace = old_cluster(tmp_path)
+    names = ("PG_15_202209061.bak/5/300", "PG_15_202209061.tar", "PG_15_20261229/5/300")
+    copies = dict.fromkeys(names, "copy")
+    write(tmp_path / "space", copies)
+    run_pg_upgrade(workspace)
+    swap.install_staged(workspace)
+    delete_replaced(workspace)
+    assert copies.items() <= read(tmp_path / "space").items()
+    assert not (tmp_path / "space/PG_15_202209061").exists()
+
+
+def test_tablespace_of_another_cluster_prevents_the_upgrade(tmp_path):
+    workspace = old_cluster(tmp_path)
+    write(tmp_path / "space", {"PG_18_202506291/5/1": "another cluster"})
+    before = read(tmp_path / "space")
+    with pytest.raises(OperationError, match="space/PG_18_202506291 exists"):
+        create_stage(workspace, 18)
+    discard_staged(workspace)
+    assert read(tmp_path / "space") == before

@@ -16,7 +16,7 @@ from regnal.cli.ctl.restore.directories import RestoreDirectories
 FILES = (
     "global/pg_control",
     "pg_wal/000000010000000000000001",
-    "pg_tblspc/1/PG_15_1/table",
+    "pg_tblspc/1/PG_15_202209061/table",
 )
 
 
@@ -131,7 +131,7 @@ def test_tablespace_created_after_the_target_leaves_its_location_empty(
 def test_swap_leaves_files_that_no_link_accounts_for(tmp_path: Path) -> None:
     host = make_host(tmp_path, is_mounted=False)
     archived = tmp_path / "space" / "000000010000000000000001.gz"
-    foreign_tablespace = tmp_path / "wal" / "PG_15_1"
+    foreign_tablespace = tmp_path / "wal" / "PG_15_202209061"
     archived.touch()
     foreign_tablespace.mkdir()
     for action, expected in ((host.swap, "new"), (host.swap_back, "old")):
