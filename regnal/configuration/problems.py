@@ -3,6 +3,7 @@
 from typing import TypeAlias
 
 from regnal.messages.frozen import frozen
+from regnal.messages.masking import masked_text
 
 OptionPath: TypeAlias = tuple[str | int, ...]
 """The path of an option, as section names and list indexes."""
@@ -23,8 +24,10 @@ def format_path(path: OptionPath) -> str:
 
 
 def quote_value(value: object) -> str:
-    """Return a value's `repr`, truncated for use in a message."""
+    """Return a value's `repr`, truncated for use in a message, unless it contains a secret."""
     text = repr(value)
+    if masked_text(text) != text:
+        return "the value"
     if len(text) > _MAXIMUM_VALUE_LENGTH:
         text = text[:_MAXIMUM_VALUE_LENGTH] + "..."
     return text

@@ -13,6 +13,7 @@ from click.testing import CliRunner
 from regnal.bridges.postgres.errors import OperationError
 from regnal.cli.main import regnal
 from regnal.configuration.log_format import LogFormatOptions, make_formatter
+from regnal.configuration.problems import quote_value
 from regnal.journal import encoding
 from regnal.journal.encoding import json_bytes, mask_secrets
 from regnal.journal.http_source import ServedJournal
@@ -274,3 +275,9 @@ def test_secret_that_yaml_reads_as_a_number_is_masked(name):
     ):
         assert "918273645" not in text
         assert ": 4" in text
+
+
+def test_invalid_configuration_value_with_a_password_is_not_quoted():
+    line_read_as_mapping = {f'host all all all ldap ldapbindpasswd="{CANARY}': 'two"'}
+    assert quote_value(line_read_as_mapping) == "the value"
+    assert quote_value({"host": "all"}) == "{'host': 'all'}"
