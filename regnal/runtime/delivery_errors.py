@@ -55,6 +55,8 @@ class DeliveryErrorLog:
         counters.error = reason
 
     def succeed(self, count: int) -> None:
+        if not count:
+            return  # nothing was delivered, so the receiver may still be failing
         if self._counters.error is not None:
             self._logger.info("%s: publishing works again.", self._name)
         self._counters.error = None
