@@ -27,9 +27,32 @@ COORDINATORS = """
 SELECT 0, true, node_name, node_port, success, result
   FROM master_run_on_worker(%s::text[], %s::int[], %s::text[], true)"""
 
+FIND_SHARD = """
+SELECT CASE WHEN EXISTS (SELECT FROM pg_catalog.pg_class WHERE relkind IN ('r', 'p', 'f')
+                            AND relname ~ '_SHARD_ID$') THEN 'present'
+            WHEN EXISTS (SELECT FROM pg_catalog.pg_prepared_xacts) THEN 'unknown'
+            ELSE 'missing' END"""
+"""Remote query for a shard. A prepared transaction may be the one that creates it."""
+
+WITHOUT_SHARDS = """
+SELECT n.groupid, n.nodename, n.nodeport, p.shardid, r.result
+  FROM pg_dist_node AS n,
+       LATERAL (SELECT shardid FROM pg_dist_placement WHERE groupid = n.groupid AND shardstate = 1
+                 ORDER BY placementid LIMIT 1) AS p,
+       master_run_on_worker(ARRAY[n.nodename], ARRAY[n.nodeport],
+                            ARRAY[replace(%s, 'SHARD_ID', p.shardid::text)], false) AS r
+ WHERE n.noderole = 'primary' AND n.isactive AND r.result IS DISTINCT FROM 'present'"""
+"""Query for the primaries that are not known to have the oldest shard of their group. The group
+number proves nothing, because Citus writes it into any server that a row is changed to.
+"""
+
 SKIP_GROUPS = """
-UPDATE pg_dist_node SET isactive = false WHERE noderole = 'primary' AND groupid = ANY(%s)"""
-"""Statement that hides nodes from the recovery. Its transaction is always rolled back."""
+INSERT INTO pg_dist_poolinfo
+SELECT nodeid, 'host=/dev/null' FROM pg_dist_node WHERE noderole = 'primary' AND groupid = ANY(%s)
+    ON CONFLICT (nodeid) DO UPDATE SET poolinfo = excluded.poolinfo"""
+"""Statement that makes the recovery's connections to nodes fail at once. Its transaction is always
+rolled back. A change of `pg_dist_node` would wait while Citus synchronizes a node that hangs.
+"""
 
 OTHER_DATABASES = """
 SELECT DISTINCT datname FROM pg_stat_activity
@@ -55,8 +78,8 @@ def recover_transactions(
     primary has taken its address, Citus would find no commit records for that server, and would
     roll back committed transactions.
 
-    Records are deleted only if each node was the primary of its group throughout. A primary cannot
-    become a standby without a restart. The rollback does not undo what was done on the nodes.
+    Records are deleted only if each node has its group's data, and was its primary throughout. A
+    primary cannot become a standby without a restart. The rollback does not undo what was done on the nodes.
 
     Nothing is done while `pg_dist_node` names another server as the primary of this group,
     unless `is_confirmed` says that the managed database names this one. The rows in other
@@ -72,11 +95,14 @@ def recover_transactions(
     if unverified:
         query(SKIP_GROUPS, [unverified])
     query("SELECT recover_prepared_transactions()", ())
+    doubtful = [] if unverified else query(WITHOUT_SHARDS, [FIND_SHARD])
     is_verified = not unverified and rows == query(PRIMARIES, [IDENTITY])
     # A commit that no standby has confirmed can become a prepared transaction again.
-    is_final = is_verified and can_all_nodes_commit(query)
+    is_final = is_verified and not doubtful and can_all_nodes_commit(query)
     query("COMMIT" if is_final else "ROLLBACK", ())
     _report_empty_workers(rows)
+    if doubtful:
+        _report_missing_shards(query, doubtful)
 
 
 def check_original(query: Query, check: CheckOriginal) -> None:
@@ -121,6 +147,17 @@ def _report_empty_workers(primaries: list[Row]) -> None:
             raise SessionFailed(
                 f"{host}:{port} lacks the metadata of group {group}; if that group was created "
                 "again, its shards are missing too"
+            )
+
+
+def _report_missing_shards(query: Query, doubtful: list[Row]) -> None:
+    """Raise SessionFailed if a shard is still missing, so that it was not just dropped or moved."""
+    for row in query(WITHOUT_SHARDS, [FIND_SHARD]):
+        group, host, port, shard, result = row
+        if result == "missing" and row in doubtful:
+            raise SessionFailed(
+                f"{host}:{port} lacks shard {shard} of group {group}; if that group was created "
+                "again, bring back its original data"
             )
 
 

@@ -291,6 +291,46 @@ def test_committed_transaction_survives_a_recovery_at_another_groups_address(clu
     worker.sql("DROP TABLE committed")
 
 
+@pytest.mark.usefixtures("regnal_coordinator")
+def test_commit_record_is_kept_while_a_worker_lacks_the_shards_of_its_group(cluster):
+    """Covers requirement P-CITUS-06. A group that was bootstrapped again has no shards."""
+    coordinator, worker = cluster.coordinator, cluster.groups[2]
+    coordinator.sql("CREATE TABLE sharded (id int)")
+    coordinator.sql(
+        "SELECT create_distributed_table('sharded', 'id', shard_count => 2)"
+    )
+    ((shard,),) = coordinator.sql(
+        "SELECT shard_name(logicalrelid, shardid) FROM pg_dist_placement"
+        " JOIN pg_dist_shard USING (shardid) WHERE groupid = 2 ORDER BY placementid LIMIT 1"
+    )
+    rename = (
+        "SET citus.enable_manual_changes_to_shards = on; ALTER TABLE {} RENAME TO {}"
+    )
+    recorded = "SELECT 1 FROM pg_dist_transaction WHERE gid = 'citus_0_3_0_0'"
+    worker.sql(rename.format(shard, "hidden"))
+    try:
+        coordinator.sql("INSERT INTO pg_dist_transaction VALUES (2, 'citus_0_3_0_0')")
+        request_recovery(cluster)
+        cluster.wait("the report", lambda: "lacks shard" in str(coordinator.problems()))
+        assert coordinator.sql(recorded)
+    finally:
+        worker.sql(rename.format("hidden", shard))
+    request_recovery(cluster)
+    cluster.wait("the deletion of the record", lambda: not coordinator.sql(recorded))
+    coordinator.sql("DROP TABLE sharded")
+
+
+def request_recovery(cluster):
+    notice = {
+        "type": "after_promote",
+        "group": 1,
+        "leader": cluster.groups[1].primary().name,
+        "timeout": 1,
+        "cooldown": 1,
+    }
+    cluster.coordinator.post(cluster.coordinator.primary(), "citus", notice)
+
+
 @contextlib.contextmanager
 def recovered_with_wrong_address(cluster, group, member):
     """Run the coordinator's recovery while the row of a group leads to `member`, and again
@@ -309,25 +349,14 @@ def recovered_with_wrong_address(cluster, group, member):
     def recoveries():
         return str(journal_messages(leader, "run_citus_statements")).count("'recover'")
 
-    def request_recovery():
-        sender = cluster.groups[1].primary().name
-        notice = {
-            "type": "after_promote",
-            "group": 1,
-            "leader": sender,
-            "timeout": 1,
-            "cooldown": 1,
-        }
-        coordinator.post(leader, "citus", notice)
-
     try:
         before = recoveries()
-        request_recovery()
+        request_recovery(cluster)
         cluster.wait("a completed recovery", lambda: recoveries() >= before + 2)
         yield
     finally:
         coordinator.sql("DELETE FROM pg_dist_poolinfo")
-    request_recovery()
+    request_recovery(cluster)
 
 
 @pytest.mark.usefixtures("regnal_only")
