@@ -52,7 +52,9 @@ def find_commit_waits(
                 min(wait.until, interval.until),
             )
             if interval.member == wait.leader and ended - started >= MIN_REPORTED_WAIT:
-                yield _build_minor_incident(wait, started, ended)
+                last = max(run.last for run in evidence.runs[wait.leader])
+                is_ongoing = not wait.is_for_named_standbys and ended >= last
+                yield _build_minor_incident(wait, started, ended, is_ongoing=is_ongoing)
 
 
 def measure_wait_after_promotion(
@@ -69,7 +71,7 @@ def measure_wait_after_promotion(
 
 
 def _build_minor_incident(
-    wait: _Wait, started: Timestamp, ended: Timestamp
+    wait: _Wait, started: Timestamp, ended: Timestamp, *, is_ongoing: bool
 ) -> MinorIncident:
     leader, names, duration = wait.leader, format_names(wait.standbys), ended - started
     if wait.is_for_named_standbys:
@@ -80,6 +82,11 @@ def _build_minor_incident(
     else:
         lost = f"had lost {names}" if names else "had no standby"
         text = f"{leader} {lost}, and its commits waited {duration:.1f} s for a synchronous standby"
+        if is_ongoing:
+            text = (
+                f"{leader} {lost}; its commits have waited at least {duration:.1f} s for a "
+                "synchronous standby, and are still waiting at the end of its journal"
+            )
     return MinorIncident(
         kind="commits_waited",
         severity="degraded" if wait.is_for_named_standbys else "outage",

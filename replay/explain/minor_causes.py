@@ -191,7 +191,9 @@ def _explain_expired_member(
     if minor_incident.severity == "notice":
         return CauseFinding("leader_shut_down", missing=missing)
     # The member key outlives the member for a while.
-    streams = evidence.keeps_streaming(member, minor_incident.started + RELATED_WINDOW)
+    streams = evidence.keeps_streaming(
+        member, minor_incident.started + RELATED_WINDOW, minor_incident.ended
+    )
     if streams:
         return CauseFinding(
             "daemon_killed",

@@ -54,6 +54,9 @@ class LogClock:
     skew: Seconds = 0.0
     """Seconds by which the member's clock is ahead of the others."""
 
+    disputed_with: MemberName | None = None
+    """The member whose clock may be the wrong one instead, if the logs do not settle that."""
+
     @property
     def ahead(self) -> Seconds:
         """Seconds to subtract from each timestamp."""
@@ -83,9 +86,29 @@ def align_log_clocks(
         by_member.setdefault(source.member, []).extend(
             one._replace(at=one.at - clocks[index].zone) for one in landmarks[index]
         )
-    skews = _find_skews({m: _identify_promotions(v) for m, v in by_member.items()})
+    links = _link_members({m: _identify_promotions(v) for m, v in by_member.items()})
+    conflicts = Counter(one for (one, _), link in links.items() if link.correct(0.0))
+    terms = _find_terms(sources, clocks)
+    # Of two members that disagree, the one that contradicts more members is corrected. In a tie,
+    # the correction with fewer simultaneous leaders is the likelier one.
+    skews = min(
+        (
+            _find_skews(sorted(members, key=conflicts.__getitem__), links)
+            for members in (by_member, reversed(by_member))
+        ),
+        key=lambda skews: _count_overlaps(terms, skews),
+    )
+    disputes = {
+        one: other
+        for (one, other), link in links.items()
+        if link.correct(0.0) and skews[one] and conflicts[one] == conflicts[other]
+    }
     return {
-        (source.member, source.program): replace(clocks[i], skew=skews[source.member])
+        (source.member, source.program): replace(
+            clocks[i],
+            skew=skews[source.member],
+            disputed_with=disputes.get(source.member),
+        )
         for i, source in enumerate(sources)
     }
 
@@ -274,20 +297,54 @@ OffsetEvidenceMap = Mapping[tuple[MemberName, MemberName], OffsetEvidence]
 """Offset evidence for each ordered pair of members whose evidence is consistent."""
 
 
-def _find_skews(
+def _link_members(
     landmarks: Mapping[MemberName, Sequence[Landmark]],
-) -> Mapping[MemberName, Seconds]:
-    """Return each member's skew. Of two members that disagree, the one that contradicts
-    more members is corrected.
-    """
-    links: OffsetEvidenceMap = {
+) -> OffsetEvidenceMap:
+    return {
         (one, other): link
         for one, other in permutations(landmarks, 2)
         if (link := _estimate_offset(landmarks[one], landmarks[other])) is not None
     }
-    conflicts = Counter(one for (one, _), link in links.items() if link.correct(0.0))
+
+
+class _Term(NamedTuple):
+    """A period in which a member logged that it was the leader."""
+
+    member: MemberName
+    since: Seconds
+    until: Seconds
+
+
+def _find_terms(
+    sources: Sequence[LogSource], clocks: Mapping[int, LogClock]
+) -> Sequence[_Term]:
+    terms = [
+        _Term(source.member, seen.at - clocks[i].zone, seen.until - clocks[i].zone)
+        for i, source in enumerate(sources)
+        for log in source.logs
+        for seen in log.occurrences
+        if seen.kind in ("leads", "promotes")
+    ]
+    return sorted(terms, key=lambda term: term.since)[-MAX_LANDMARKS:]
+
+
+def _count_overlaps(terms: Sequence[_Term], skews: Mapping[MemberName, Seconds]) -> int:
+    """Return the number of terms that would begin during a term of another member."""
+    if not any(skews.values()):
+        return 0
+    return sum(
+        one.since <= other.since - skews[other.member] + skews[one.member] < one.until
+        for one, other in permutations(terms, 2)
+        if one.member != other.member
+    )
+
+
+def _find_skews(
+    members: Sequence[MemberName], links: OffsetEvidenceMap
+) -> Mapping[MemberName, Seconds]:
+    """Return each member's skew. Of two members that disagree, the later one is corrected."""
     skews: dict[MemberName, Seconds] = {}
-    for member in sorted(landmarks, key=lambda member: conflicts[member]):
+    for member in members:
         skew = 0.0
         for other, ahead in skews.items():
             if (member, other) in links:

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from functools import cached_property
 from math import inf
 
-from regnal.messages.base import Seconds
+from regnal.messages.base import MemberName, Seconds
 from regnal.messages.frozen import replace
 from regnal.replay.evidence.wall_clock import format_clock
 from regnal.replay.explain.cause_rules import find_root_cause
@@ -13,6 +13,7 @@ from regnal.replay.explain.investigation import LATEST, NoSuchIncident
 from regnal.replay.explain.report import IncidentTold, Story, Trouble
 from regnal.replay.explain.report_builder import build_list_entry
 from regnal.replay.logs.blockers import DECISIVE_BLOCKERS, find_log_blockers
+from regnal.replay.logs.clocks import LogClock
 from regnal.replay.logs.clusters import find_logs_of_other_clusters
 from regnal.replay.logs.context import RESTART_WINDOW, LogOutageContext
 from regnal.replay.logs.gaps import LONG_SILENCE, MAX_CYCLE_GAP
@@ -324,16 +325,17 @@ def _warn_about_assumptions(log_timeline: LogTimeline) -> Iterator[Trouble]:
         )
         text = f"the times of {', '.join(names)} have no unambiguous zone, and {how}"
         yield Trouble(code="ZONE_ASSUMED", text=text)
-    skews = {member: clock.skew for (member, _), clock in log_timeline.clocks.items()}
-    for member, skew in skews.items():
-        if skew:
-            text = (
-                f"the clock of {member} was {abs(skew):.1f} s "
-                f"{'ahead of' if skew > 0 else 'behind'} the others at a promotion, and its "
-                "times were corrected"
-            )
-            yield Trouble(code="CLOCK_SKEW", text=text)
+    for (member, _), clock in log_timeline.clocks.items():
+        if clock.skew:
+            yield Trouble(code="CLOCK_SKEW", text=_describe_skew(member, clock))
     for source in log_timeline.sources:
+        if source.clock_changed_at is not None:
+            text = (
+                f"daylight saving time began or ended at {format_clock(source.clock_changed_at)} "
+                "in logs without a zone: earlier times are shown in the later zone, and differ "
+                "from the logs by an hour"
+            )
+            yield Trouble(code="ZONE_ASSUMED", text=text)
         if source.is_assumed:
             text = f"a log that names no member is assumed to be from {source.member}"
             yield Trouble(code="MEMBER_ASSUMED", text=text)
@@ -353,6 +355,19 @@ def _warn_about_assumptions(log_timeline: LogTimeline) -> Iterator[Trouble]:
                 "or else of the file's date, is assumed"
             )
             yield Trouble(code="YEAR_ASSUMED", text=text)
+
+
+def _describe_skew(member: MemberName, clock: LogClock) -> str:
+    other = clock.disputed_with
+    text = (
+        f"the clock of {member} was {abs(clock.skew):.1f} s "
+        f"{'ahead of' if clock.skew > 0 else 'behind'} "
+        f"{f'that of {other}' if other else 'the others'} at a promotion, and its times were "
+        "corrected"
+    )
+    return (
+        f"{text}, although the clock of {other} may be the wrong one" if other else text
+    )
 
 
 PROGRAMS = {

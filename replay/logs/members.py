@@ -29,6 +29,9 @@ class LogSource:
     is_assumed: bool = False
     """True if the logs were attributed to the member only by elimination."""
 
+    clock_changed_at: Seconds | None = None
+    """The time at which daylight saving time began or ended, if earlier times were converted."""
+
 
 def group_by_source(logs: Iterable[Log]) -> tuple[LogSource, ...]:
     """Group the logs, including rotated files, by member and program."""

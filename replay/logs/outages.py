@@ -223,7 +223,12 @@ def _find_between(
         elif not signs and first.end == "open" and not _is_takeover(first, last):
             continue
         if first is not None:
-            yield _build_outage(log_timeline, first, last, events, signs)
+            outage = _build_outage(log_timeline, first, last, events, signs)
+            if last and not log_timeline.are_clocks_comparable(
+                first.member, last.member
+            ):
+                outage = replace(outage, start=outage.start._replace(accuracy=None))
+            yield outage
 
 
 def _is_restart(

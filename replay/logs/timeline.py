@@ -12,6 +12,7 @@ from regnal.messages.base import MemberName, Seconds
 from regnal.messages.frozen import frozen, replace
 from regnal.replay.evidence.evidence import Timestamp
 from regnal.replay.logs.clocks import LogClock, align_log_clocks
+from regnal.replay.logs.daylight_saving import remove_clock_change
 from regnal.replay.logs.kinds import REFUSAL_KINDS, LogKind
 from regnal.replay.logs.log_events import Log, Occurrence
 from regnal.replay.logs.members import LogSource, group_by_source
@@ -72,6 +73,14 @@ class LogTimeline:
     events: tuple[TimedLogEvent, ...]
     sources: tuple[LogSource, ...]
     clocks: dict[tuple[MemberName, str], LogClock]
+
+    def are_clocks_comparable(self, one: MemberName, other: MemberName) -> bool:
+        """Return False if either clock may be the wrong one of two that disagree."""
+        return not any(
+            len({one, other} & {member, clock.disputed_with}) == 1
+            for (member, _), clock in self.clocks.items()
+            if clock.disputed_with is not None
+        )
 
     @cached_property
     def members(self) -> tuple[MemberName, ...]:
@@ -162,7 +171,8 @@ class LogTimeline:
 
 
 def build_log_timeline(logs: Iterable[Log]) -> LogTimeline:
-    sources = group_by_source(_correct_years(list(logs)))
+    grouped = group_by_source(_correct_years(list(logs)))
+    sources = tuple(map(remove_clock_change, grouped))
     clocks = dict(align_log_clocks(sources))
     events = _deduplicate(
         _build_event(source, clocks[source.member, source.program], log, seen)

@@ -6,7 +6,7 @@ the incident's cause is simulated with the members' changed settings.
 
 import json
 import math
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -43,6 +43,9 @@ MAX_LEAD_TIME: Seconds = 120.0
 
 MAX_FAULT_DURATION: Seconds = 600.0
 """A fault that lasted longer than this is simulated as a permanent one."""
+
+BASELINE_TOLERANCE: Seconds = 10.0
+"""Time by which a recorded outage may exceed the simulated one, whose servers start at once."""
 
 _FAULT_STATES: Mapping[str, tuple[StateVariable, str]] = {
     "kill_host": ("daemon", "absent"),
@@ -90,7 +93,13 @@ def determine_outcome(
         cause = _reproduce_cause(report, evidence)
         leader = _find_leader(report)
         downs = _reproduce_downs(result, report)
-        baseline = _simulate(_describe_cluster(report, leader, before), (cause,))
+        absences = tuple(_reproduce_absences(report, evidence))
+        baseline = _simulate(
+            _describe_cluster(report, leader, before), (*absences, cause)
+        )
+        _check_baseline(report, baseline)
+        assumed = {down.member for down in result.downs}
+        downs += tuple(one for one in absences if assumed.isdisjoint(one.targets))
         spec = _describe_cluster(report, leader, after)
         changed = _simulate(spec, (*downs, cause))
         lasting = None
@@ -178,6 +187,36 @@ def _reproduce_downs(result: WhatIfResult, report: Story) -> tuple[Fault, ...]:
         )
         for down in result.downs
     )
+
+
+def _reproduce_absences(report: Story, evidence: Evidence) -> Iterator[Fault]:
+    """Yield a host loss for each other member whose daemon was not running during the outage."""
+    for member in (one.member for one in report.members if one.member != report.former):
+        for span in evidence.spans_of(member, "daemon"):
+            until = math.inf if span.until is None else span.until
+            if (
+                span.state == "absent"
+                and span.since < report.ended
+                and until > report.began
+            ):
+                at = max(-MAX_LEAD_TIME, span.since - report.began)
+                duration = until - report.began - at
+                is_lasting = duration > MAX_FAULT_DURATION
+                yield build_fault(
+                    "host_lost", member, math.inf if is_lasting else duration, at
+                )
+
+
+def _check_baseline(report: Story, baseline: Sequence[FaultOutcome]) -> None:
+    """Raise CannotSimulate if the real outage was much longer than the simulated one."""
+    outage, longest = report.outage, max(one.outage for one in baseline)
+    if outage is None or outage.certainty == "at_most":
+        return
+    if outage.seconds > longest + BASELINE_TOLERANCE:
+        raise CannotSimulate(
+            f"without any change, the simulated outage lasts only {longest:.1f} s, so the real one "
+            "had causes that cannot be simulated"
+        )
 
 
 def _settings_of(

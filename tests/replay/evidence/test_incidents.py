@@ -119,6 +119,14 @@ def test_commits_that_waited_for_a_standby_are_an_outage() -> None:
     assert text.startswith("pg1 had lost pg2, and its commits waited 30.0 s")
 
 
+def test_commit_wait_that_has_not_ended_is_reported_as_such() -> None:
+    scenario = Scenario("pg1", "pg2", synchronous_mode="on").waits_for("pg1", "pg2")
+    scenario.confirms("pg2", 1000, leader="pg1").waits_for("pg1", PLACEHOLDER, at=50.0)
+    text = only_incident(scenario).minor_incidents[0].text
+    assert "at least" in text
+    assert "still waiting" in text
+
+
 def test_commits_blocked_by_an_unresponsive_standby_name_that_standby() -> None:
     """The standby was checked 8 s after it became unresponsive, and another replaced
     it.

@@ -60,3 +60,66 @@ def test_report_is_independent_of_clock_and_time_zone_offsets(
     assert report.outage.seconds == pytest.approx(21.2, abs=2.5)
     codes = {one.code for one in report.troubles}
     assert (codes & {"ZONE_ASSUMED", "CLOCK_SKEW"}) == ({code} if code else set())
+
+
+def write_switchover(target, start, local_time):
+    """Write the daemon logs of two hours, with a switchover of 1.5 s after 40 minutes."""
+    leads = "no action. I am ({}), the leader with the lock"
+    follows = "no action. I am ({}), a secondary, and following a leader ({})"
+    lines = {
+        "pg1": [
+            *((at, leads.format("pg1")) for at in range(0, 2400, 10)),
+            (2395.2, "switchover: demoting myself"),
+            (2396.5, "Leader key released"),
+            *((at, follows.format("pg1", "pg2")) for at in range(2400, 7200, 10)),
+        ],
+        "pg2": [
+            *((at, follows.format("pg2", "pg1")) for at in range(0, 2400, 10)),
+            (2396.7, "promoted self to leader by acquiring session lock"),
+            *((at, leads.format("pg2")) for at in range(2400, 7200, 10)),
+        ],
+    }
+    for name, found in lines.items():
+        times = (
+            (local_time(start + timedelta(seconds=at)), text) for at, text in found
+        )
+        (target / f"{name}.log").write_text(
+            "".join(
+                f"{time.isoformat(' ', 'milliseconds').replace('.', ',')} INFO: {text}\n"
+                for time, text in times
+            )
+        )
+
+
+@pytest.mark.parametrize(
+    ("change", "hours"),
+    [("2025-10-26 03:00", -1), ("2025-11-02 02:00", -1), ("2025-03-30 02:00", 1)],
+)
+@pytest.mark.parametrize("seconds_before", [600, 2396, 4200])
+def test_daylight_saving_time_causes_no_incident(
+    tmp_path, change, hours, seconds_before
+):
+    change = datetime.fromisoformat(change)
+    write_switchover(
+        tmp_path,
+        change - timedelta(seconds=seconds_before),
+        lambda time: time + timedelta(hours=hours * (time >= change)),
+    )
+    found = investigate(tmp_path)
+    (incident,) = found.incidents
+    report = found.build_report(incident)
+    assert report.outage.seconds == pytest.approx(1.5, abs=0.01)
+    assert any("daylight saving" in one.text for one in report.troubles)
+
+
+@pytest.mark.parametrize("seconds", [-8, -40])
+def test_no_split_brain_or_duration_rests_on_a_guess_about_clocks(tmp_path, seconds):
+    """Only pg3's log contradicts that of the successor, so either clock may be wrong."""
+    write_shifted_logs("host-killed", {"pg2": timedelta(seconds=seconds)}, tmp_path)
+    found = investigate(tmp_path)
+    report = found.build_report(found.find("latest"))
+    assert report.verdict.cause == "host_lost"
+    assert "TWO_PRIMARIES" not in {one.code for one in report.troubles}
+    assert report.outage is None or report.outage.seconds == pytest.approx(
+        21.2, abs=2.5
+    )

@@ -155,3 +155,23 @@ def test_replay_ends_if_an_assumed_result_never_satisfies_the_actors(monkeypatch
         lambda **key: build(**key | {"first_standbys": None}),
     )
     assert "stable state" in replay_demo()
+
+
+@pytest.mark.extended
+def test_standbys_that_were_down_do_not_take_over_in_the_simulation(tmp_path):
+    names = ("pg1", "pg2", "pg3")
+    cluster = RecordedCluster(
+        tmp_path, names, seed=1, synchronous_mode="quorum", takeover_after=2
+    )
+    cluster.start_traffic()
+    cluster.start()
+    cluster.run(15)
+    for name in names:
+        cluster.kill_host(name)
+    cluster.run(20)
+    for name in names:
+        cluster.start(name)
+    cluster.run(40)
+    cluster.close()
+    outcome = outcome_of(tmp_path, "--set", "takeover_after=5")
+    assert outcome["outage"]["shortest"] >= 15
