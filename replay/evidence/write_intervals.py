@@ -175,13 +175,24 @@ class SplitBrain:
 def close_recorded_intervals(
     intervals: Sequence[WriteInterval], evidence: Evidence
 ) -> list[WriteInterval]:
-    """Return the intervals, with each open one that a journal shows ended at its last record."""
-    return [
-        replace(one, until=evidence.runs[one.member][-1].last, end_evidence="observed")
-        if one.end_evidence == "open" and evidence.covers(one.member, one.since)
-        else one
-        for one in intervals
-    ]
+    """Return the intervals, with each one whose end its member's journal lacks cut at the
+    last record, up to which the member is known to have been a primary.
+    """
+    closed = []
+    for one in intervals:
+        is_unrecorded = one.end_evidence in (
+            "open",
+            "last_record",
+            "standbys",
+            "last_beat",
+        )
+        runs = [r for r in evidence.runs.get(one.member, ()) if r.started < one.until]
+        if is_unrecorded and runs and evidence.covers(one.member, one.since):
+            until = min(one.until, runs[-1].last)
+            closed.append(replace(one, until=until, end_evidence="observed"))
+        else:
+            closed.append(one)
+    return closed
 
 
 def find_split_brains(intervals: Sequence[WriteInterval]) -> tuple[SplitBrain, ...]:

@@ -71,6 +71,7 @@ DESCRIPTIONS: Mapping[LogKind, str] = {
     "store_leader": "the DCS elected its own leader",
     "store_slow": "the DCS is slow",
     "stays_primary": "it remains a primary without the leader key, because of the pause",
+    "lacks_standby": "its daemon found no standby in strict synchronous mode",
     "failsafe": "it cannot reach the DCS, and remains the primary in failsafe mode",
     "reacquires": "it found the leader key free and acquired it again",
     "bootstraps": "it creates the cluster",

@@ -29,6 +29,7 @@ from regnal.replay.logs.minor_incidents import (
 from regnal.replay.logs.outages import (
     UNNAMED,
     LogOutage,
+    contradicts_handover,
     find_log_outages,
     may_have_overlapped,
     may_still_be_primary,
@@ -282,10 +283,17 @@ def _warn_about_split_brains(
 ) -> Iterator[Trouble]:
     for outage in outages:
         both = f"{outage.former} and {outage.successor}"
+        if contradicts_handover(log_timeline, outage):
+            text = (
+                f"the clocks of {both} disagree, because {outage.successor} seems to have been "
+                f"promoted before {outage.former} stepped down for it"
+            )
+            yield Trouble(code="CLOCK_SKEW", text=text)
+            continue
         if outage.split_brain_seconds > 0:
             fact = (
                 f"{both} both accepted writes from {format_clock(outage.until)} for "
-                f"{outage.split_brain_seconds:.2f} s"
+                f"{outage.split_brain_seconds:.2f} s, unless their clocks differ by that much"
             )
         elif may_have_overlapped(log_timeline, outage):
             fact = f"{both} may both have accepted writes"

@@ -275,7 +275,7 @@ VAGUE_ERRORS = (
         "a request of {member} to the DCS failed",
     ),
     KnownError(
-        r"canceling (?:the )?wait for synchronous replication|No standbys available",
+        r"canceling (?:the )?wait for synchronous replication",
         ("no_synchronous_standby", "standby_silent"),
         "commits on {member} wait for a synchronous standby",
     ),

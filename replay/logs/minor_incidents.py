@@ -51,6 +51,7 @@ class MinorRule(NamedTuple):
 
 MINOR_RULES = (
     MinorRule(("refused",), "switchover_failed", ("request_refused",)),
+    MinorRule(("lacks_standby",), "commits_waited", ("no_synchronous_standby",)),
     MinorRule(("no_room",), "warning_logged", ("disk_full",)),
     MinorRule(
         ("oom_kill",), "warning_logged", ("backend_oom_killed", "postgres_oom_killed")

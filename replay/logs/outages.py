@@ -224,8 +224,9 @@ def _find_between(
             continue
         if first is not None:
             outage = _build_outage(log_timeline, first, last, events, signs)
-            if last and not log_timeline.are_clocks_comparable(
-                first.member, last.member
+            if contradicts_handover(log_timeline, outage) or (
+                last
+                and not log_timeline.are_clocks_comparable(first.member, last.member)
             ):
                 outage = replace(outage, start=outage.start._replace(accuracy=None))
             yield outage
@@ -443,6 +444,23 @@ def _find_last_period(
         joined.append(Duration(since, until, "at_least"))
     lasting = [one for one in joined if one.seconds >= MAX_REPORT_DELAY]
     return next(reversed(lasting or joined), None)
+
+
+def contradicts_handover(log_timeline: LogTimeline, outage: LogOutage) -> bool:
+    """Return True if the successor seems to have been promoted before a planned demotion, which
+    releases the key only afterward. The two clocks then disagree.
+    """
+    before, after = outage.before, outage.after
+    if after is None or not outage.has_leader_changed or not after.has_own_log:
+        return False
+    demotions = log_timeline.between(
+        max(after.since, before.until - MAX_REPORT_DELAY),
+        before.until + TOLERANCE,
+        *DEMOTION_KINDS,
+        member=before.member,
+    )
+    is_planned = any(one.facts.get("how") == "graceful" for one in demotions)
+    return is_planned and after.is_start_logged and after.since < before.until
 
 
 def may_have_overlapped(log_timeline: LogTimeline, outage: LogOutage) -> bool:

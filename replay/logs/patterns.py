@@ -169,6 +169,7 @@ PATTERNS = (
     _daemon("follows", "no action", rf"{_OWN_NAME}, a secondary"),
     _daemon("turns", "Lock owner: ", rf": (?P<leader>[^\s;]*); +{_OWN_NAME}"),
     _daemon("paused", "PAUSE: "),
+    _daemon("lacks_standby", "No standbys available"),
     _daemon("failsafe", "continue to run as a leader because failsafe mode"),
     _daemon("stays_primary", "continue to run as ", r"as (?:master|primary) "),
     _daemon("reacquires", "acquired session lock as a leader"),

@@ -4,6 +4,7 @@ from regnal.replay.evidence.evidence import Evidence
 from regnal.replay.evidence.terms import find_terms
 from regnal.replay.evidence.write_interval import WriteInterval
 from regnal.replay.evidence.write_intervals import (
+    close_recorded_intervals,
     find_split_brains,
     find_write_intervals,
 )
@@ -171,6 +172,14 @@ def test_split_brain_is_reported_as_an_overlap() -> None:
     )
     assert overlap.members == ("pg1", "pg2")
     assert round(overlap.until - overlap.since, 2) == 2.9
+
+
+def test_split_brain_is_reported_although_the_successor_later_vanishes() -> None:
+    scenario = Scenario("pg1", "pg2", "pg3").leads("pg2", 60.0).exit("pg1", 63.0)
+    scenario.vanish("pg2", 80.0).leads("pg3", 110.0, key_gone=109.9)
+    evidence = scenario.evidence()
+    closed = close_recorded_intervals(writable_intervals(evidence), evidence)
+    assert [one.members for one in find_split_brains(closed)] == [("pg1", "pg2")]
 
 
 def test_consecutive_primaries_do_not_overlap() -> None:

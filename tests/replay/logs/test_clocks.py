@@ -123,3 +123,11 @@ def test_no_split_brain_or_duration_rests_on_a_guess_about_clocks(tmp_path, seco
     assert report.outage is None or report.outage.seconds == pytest.approx(
         21.2, abs=2.5
     )
+
+
+def test_switchover_with_a_clock_offset_is_no_split_brain(tmp_path):
+    write_shifted_logs("switchover", {"pg3": timedelta(seconds=-4)}, tmp_path)
+    found = investigate(tmp_path)
+    report = found.build_report(found.find("latest"))
+    codes = {one.code for one in report.troubles}
+    assert codes & {"TWO_PRIMARIES", "CLOCK_SKEW"} == {"CLOCK_SKEW"}

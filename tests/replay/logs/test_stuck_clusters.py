@@ -5,6 +5,7 @@ from pathlib import Path
 import pytest
 
 from tests.replay.logs.pasted import FOLLOWS, LEADS, OFFLINE, PROMOTES, log, reports
+from tests.replay.logs.real_logs import investigate
 
 FREE = "Lock owner: None; I am fir"
 LOSES_RACE = "following a different leader because i am not the healthiest node"
@@ -306,3 +307,20 @@ def test_overlap_is_not_measured_if_only_the_end_of_a_term_is_logged(
         for one in found
         for warning in one.troubles
     )
+
+
+def test_blocked_commits_outrank_the_shutdown_of_the_standby(tmp_path):
+    (tmp_path / "a.log").write_text(
+        "".join(
+            f"2026-12-24 10:00:{second},100 WARNING: No standbys available!\n"
+            f"2026-12-24 10:00:{second},200 INFO: no action. I am (a), the leader with the lock\n"
+            for second in (10, 20, 30)
+        )
+    )
+    (tmp_path / "b.log").write_text(
+        "2026-12-24 10:00:01,000 INFO: no action. I am (b), a secondary, and following a leader (a)\n"
+        "2026-12-24 10:00:05.000 UTC [7] LOG:  received fast shutdown request\n"
+    )
+    found = investigate(tmp_path)
+    report = found.build_report(found.find("latest"))
+    assert report.verdict.cause == "no_synchronous_standby"
