@@ -419,6 +419,10 @@ SENTENCES = {
         "the leader lost its lease, its daemon was stopped, or the cluster was paused"
     ),
     "UPGRADE_DIRECTORY_EXISTS": "{directory} exists; delete it if no other cluster uses it",
+    "UPGRADE_OLD_DATA_STARTED": (
+        "the old data were started after pg_upgrade, whose result is therefore invalid; copy "
+        "the data directory to save the later commits, and then run `regnalctl upgrade --undo`"
+    ),
     "UPGRADE_STEP_FAILED": "{step} failed: {error}",
     "UPGRADE_NEEDS_CLONE": "its data cannot be upgraded in place, because {why}",
     "SLOW_UPGRADE": "the data are being upgraded to a new major version",

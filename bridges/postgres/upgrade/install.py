@@ -7,7 +7,6 @@ from pydantic import ValidationError
 
 from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.errors import OperationError
-from regnal.bridges.postgres.pgdata.atomic_write import OWNER_ONLY, replace_file
 from regnal.bridges.postgres.pgdata.control_data import read_control_data
 from regnal.bridges.postgres.pgdata.data_directory import reporting_errors
 from regnal.bridges.postgres.pgdata.linked_directories import (
@@ -40,6 +39,8 @@ from regnal.bridges.postgres.upgrade.workspace import (
     Workspace,
     create_stage,
     discard_staged,
+    has_old_server_run,
+    mark_complete,
     sync_volumes,
 )
 from regnal.messages.base import Bytes, Seconds
@@ -63,6 +64,10 @@ def install(operation: OperationContext, command: InstallUpgrade) -> UpgradeInst
     with reporting_errors(options.data_dir):
         if read_system_identifier(options.data_dir) != system:
             is_staged = path_exists(workspace.complete_marker)
+            if is_staged and has_old_server_run(workspace):
+                if command.source is None:
+                    raise OperationError(because("UPGRADE_OLD_DATA_STARTED"))
+                is_staged = False
             if not is_staged or read_system_identifier(workspace.new) != system:
                 _stage_from_leader(operation, command, workspace)
             with operation.server.upgrading():
@@ -139,7 +144,7 @@ def _fetch_and_link(
             workspace, manifest, version, partial(read, str(BUNDLE / CONTENT))
         )
     sync_volumes([options.data_dir, *links(workspace.new)])
-    replace_file(workspace.complete_marker, "", OWNER_ONLY)
+    mark_complete(workspace)
 
 
 def _check_qualifies(

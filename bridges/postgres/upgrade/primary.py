@@ -9,7 +9,7 @@ from pathlib import Path
 
 from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.options import PostgresOptions
-from regnal.bridges.postgres.pgdata.atomic_write import OWNER_ONLY, replace_file
+from regnal.bridges.postgres.pgdata.atomic_write import replace_file
 from regnal.bridges.postgres.pgdata.conf_syntax import format_assignments, quote_value
 from regnal.bridges.postgres.pgdata.config_paths import main_file, read_file
 from regnal.bridges.postgres.pgdata.control_data import read_control_data
@@ -37,6 +37,8 @@ from regnal.bridges.postgres.upgrade.workspace import (
     create_stage,
     discard_staged,
     enable_old_data,
+    mark_complete,
+    prevent_manual_start,
     sync_volumes,
 )
 from regnal.messages.base import LSN, Timeline
@@ -99,6 +101,7 @@ def stage(operation: OperationContext, command: StageUpgrade) -> UpgradeStaged:
             command.timeout,
         )
         took = time.monotonic() - started_at
+        prevent_manual_start(data_dir)
         enable_old_data(data_dir)
         end_lsn = control.checkpoint_end_lsn or control.checkpoint_lsn
         timeline = _write_history(workspace, control.timeline, end_lsn, command)
@@ -110,7 +113,7 @@ def stage(operation: OperationContext, command: StageUpgrade) -> UpgradeStaged:
             saving = pool.submit(write_bundle, workspace, control, system)
             sync_volumes([data_dir, *links(workspace.new)])
             saving.result()
-        replace_file(workspace.complete_marker, "", OWNER_ONLY)
+        mark_complete(workspace)
     return UpgradeStaged(
         system_identifier=system,
         timeline=timeline,

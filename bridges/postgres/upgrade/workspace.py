@@ -7,16 +7,22 @@ its name begins with `pgsql_tmp`.
 
 import contextlib
 import ctypes
+import hashlib
 import logging
 import os
 import signal
+import stat
 import time
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 
 from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.errors import OperationError
-from regnal.bridges.postgres.pgdata.atomic_write import sync_directory
+from regnal.bridges.postgres.pgdata.atomic_write import (
+    OWNER_ONLY,
+    replace_file,
+    sync_directory,
+)
 from regnal.bridges.postgres.pgdata.linked_directories import (
     PG_CONTROL,
     is_tablespace_directory,
@@ -37,6 +43,9 @@ from regnal.messages.reasons import because
 
 ROOT = Path("regnal.upgrade", "pgsql_tmp")
 BUNDLE = ROOT / "bundle"
+
+OPTIONS_FILE = "postmaster.opts"
+"""A file that every postmaster writes before it starts its first child process."""
 
 MARKER_VARIABLE = "UPGRADE_DIRECTORY_OF_REGNAL"
 """The environment variable by which the programs of an upgrade are found after a crash."""
@@ -68,7 +77,9 @@ class Workspace:
 
     @property
     def complete_marker(self) -> Path:
-        """Return the file whose existence shows that `new` is complete and durable."""
+        """Return the file whose existence shows that `new` is complete and durable. It identifies
+        the state of the old data at that time.
+        """
         return self.stage / "complete"
 
     @property
@@ -126,15 +137,47 @@ def create_stage(workspace: Workspace, version: int) -> None:
     workspace.create(workspace.stage)
 
 
+def mark_complete(workspace: Workspace) -> None:
+    """Record that the upgraded data are complete and durable. Raises OSError."""
+    replace_file(workspace.complete_marker, _identify_old_state(workspace), OWNER_ONLY)
+
+
+def has_old_server_run(workspace: Workspace) -> bool:
+    """Return True if the old data were started after `mark_complete`, which has changed the
+    tables of the upgraded data too. Raises OSError.
+    """
+    return workspace.complete_marker.read_text() != _identify_old_state(workspace)
+
+
+def _identify_old_state(workspace: Workspace) -> str:
+    return hashlib.sha256((workspace.data_dir / PG_CONTROL).read_bytes()).hexdigest()
+
+
+def prevent_manual_start(data_dir: Path) -> None:
+    """Make a postmaster exit before it changes any data, until `discard_staged`. Raises OSError.
+
+    pg_upgrade renames pg_control for this purpose, but the daemon must be able to read that file.
+    """
+    (data_dir / OPTIONS_FILE).touch()
+    (data_dir / OPTIONS_FILE).chmod(stat.S_IRUSR)
+
+
+def _allow_start(data_dir: Path) -> None:
+    with contextlib.suppress(FileNotFoundError):
+        if not (data_dir / OPTIONS_FILE).stat().st_mode & stat.S_IWUSR:
+            (data_dir / OPTIONS_FILE).chmod(OWNER_ONLY)
+
+
 def discard_staged(workspace: Workspace) -> None:
     """Delete upgraded data that were not installed, so that the old data can be started.
 
     The two share their table files, so the first start of either invalidates the other.
     Raises OSError.
     """
+    workspace.complete_marker.unlink(missing_ok=True)
+    _allow_start(workspace.data_dir)
     if not path_exists(workspace.stage):
         return
-    workspace.complete_marker.unlink(missing_ok=True)
     _shut_down_old_server(workspace)
     stop_programs(workspace.stage, (workspace.data_dir, workspace.new))
     enable_old_data(workspace.data_dir)
