@@ -502,6 +502,7 @@ SENTENCES = {
     "and DDL and writes to reference tables wait meanwhile; unless a large schema is being "
     "copied, look for waiting sessions on the workers",
     "CITUS_CHANGE_WAITS": "waiting to {what} until group {group} has a primary with current metadata",
+    "CITUS_CHANGE_NEEDS_STANDBY": "waiting to {what} until group {group} has a synchronous standby",
     "CITUS_HOLDING": "writes to group {group} wait for its next primary, for at most {seconds:g} s",
     "CITUS_PRIMARY_READY": "{member} runs as its primary",
     "CITUS_HOLD_EXPIRED": "no primary was reported within {seconds:g} s",

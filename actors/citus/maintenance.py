@@ -13,10 +13,12 @@ from regnal.actors.citus.plan import (
 )
 from regnal.actors.citus.session import run, with_duty
 from regnal.actors.citus.state import CitusState
+from regnal.actors.citus.stuck_primaries import find_stuck_participants
 from regnal.actors.rule_list import RuleResult
 from regnal.messages.base import Instant, Seconds
 from regnal.messages.citus import (
     AddNode,
+    CitusNode,
     CitusStatement,
     EndOrphanedTransactions,
     RecoverTransactions,
@@ -88,13 +90,22 @@ def maintain_nodes(state: CitusState, now: Instant) -> Result:
         return None  # they would interrupt another attempt
     if state.are_groups_outdated:
         return None
-    is_ready = find_unready_primary(state.nodes, state.desired) is None
+    is_ready = find_obstacle(state) is None
     for group, statement in _pending_statements(state):
         if _may_run(state, group, now) and (
             is_ready or isinstance(statement, UpdateNode)
         ):
             return _maintain(state, group, statement, now)
     return None
+
+
+def find_obstacle(state: CitusState) -> CitusNode | None:
+    """Return a primary that prevents adding and removing nodes, or None.
+
+    This includes every primary because of which `cancel_maintenance` would cancel the change.
+    """
+    unready = find_unready_primary(state.nodes or (), state.desired)
+    return unready or next(find_stuck_participants(state), None)
 
 
 def _pending_statements(state: CitusState) -> Iterator[tuple[int, CitusStatement]]:

@@ -3,12 +3,9 @@
 Only one transaction is open at a time, because all of them write the same rows.
 """
 
-from collections.abc import Iterator
-
 from regnal.actors.citus.maintenance import adds_worker
 from regnal.actors.citus.plan import (
     find_conflict,
-    is_secondary_of,
     plan_check,
     plan_hold,
     plan_switch,
@@ -22,6 +19,11 @@ from regnal.actors.citus.session import (
     with_recovery,
 )
 from regnal.actors.citus.state import CitusState, FormerPrimary, Hold, ReceivedNotice
+from regnal.actors.citus.stuck_primaries import (
+    find_stuck_participants,
+    find_stuck_primaries,
+    is_replaced,
+)
 from regnal.actors.rule_list import RuleResult
 from regnal.actors.shared.citus_notices import LOCK_MARGIN, answer
 from regnal.messages.base import Instant, Message, Seconds
@@ -213,7 +215,7 @@ def cancel_maintenance(state: CitusState, now: Instant) -> Result:
     changes = [
         one for one in running.statements if isinstance(one, AddNode | RemoveSecondary)
     ]
-    deposed = list(_find_stuck_primaries(state)) if changes else []
+    deposed = [row.address for row in find_stuck_participants(state)] if changes else []
     workers = [one for one in changes if adds_worker(one)]
     is_lost = deposed or any(
         state.desired_for(one.group).leader != one.address for one in workers
@@ -256,7 +258,7 @@ def switch_primary(state: CitusState, now: Instant) -> Result:
     row, address = stale
     cooldown = state.retry_timeout
     checks = () if address == row.address else plan_check(nodes, row.group, address)
-    if _is_replaced(state, row, address):
+    if is_replaced(state, row, address):
         # The shards of the coordinator's own group are in use on this server.
         cooldown = cooldown if row.group == state.group else REPLACED_PRIMARY_COOLDOWN
         # If the check fails, the primary in the row may be the right one.
@@ -320,35 +322,9 @@ def disconnect_former_primary(state: CitusState, now: Instant) -> Result:
     )
     hold = state.duty.hold
     needs_locks = is_waiting and (hold is None or not hold.is_locked)
-    others = _find_stuck_primaries(state) if needs_locks else ()
+    others = [row.address for row in find_stuck_primaries(state)] if needs_locks else ()
     addresses = dict.fromkeys((former.address, *others))
     return RuleResult(
         with_duty(state, former_primary=again),
         tuple(DisconnectNode(address=address) for address in addresses),
-    )
-
-
-def _find_stuck_primaries(state: CitusState) -> Iterator[NodeAddress]:
-    """Yield the addresses of the primary rows for which a backend may wait indefinitely: the
-    member no longer holds its group's lease, or is a worker that cannot commit.
-    """
-    nodes = state.nodes or ()
-    blocked = {one.group for one in state.duty.groups or () if one.cannot_commit}
-    for desired in state.desired:
-        row = primary_row(nodes, desired.group)
-        if row is None:
-            continue
-        if row.address == desired.leader:
-            if row.group in blocked and row.group != state.group:
-                yield row.address
-        elif state.leader_of(row.group) is None or (
-            desired.leader is not None and _is_replaced(state, row, desired.leader)
-        ):
-            yield row.address
-
-
-def _is_replaced(state: CitusState, row: CitusNode, address: NodeAddress) -> bool:
-    """Return True if `address` is that of another member than the primary in `row`."""
-    return row.group in state.duty.new_leaders or is_secondary_of(
-        state.nodes or (), row.group, address
     )

@@ -2,15 +2,19 @@
 
 from collections.abc import Iterator, Mapping
 
-from regnal.actors.citus.maintenance import ADD_WORKER_TIMEOUT, adds_worker
+from regnal.actors.citus.maintenance import (
+    ADD_WORKER_TIMEOUT,
+    adds_worker,
+    find_obstacle,
+)
 from regnal.actors.citus.plan import (
     DesiredGroup,
     find_conflict,
-    find_unready_primary,
     plan_maintenance,
     primary_row,
 )
 from regnal.actors.citus.state import CitusState
+from regnal.actors.citus.stuck_primaries import cannot_commit
 from regnal.messages.base import Instant, Seconds
 from regnal.messages.citus import CitusNode, UpdateNode
 from regnal.messages.reasons import Reason, because
@@ -123,8 +127,12 @@ def _find_maintenance_problem(
         return (
             because("CITUS_ADDITION_IS_SLOW", what=str(statement)) if is_slow else None
         )
-    unready = find_unready_primary(nodes, state.desired)
+    unready = find_obstacle(state)
     if unready is not None and not isinstance(statement, UpdateNode):
+        if cannot_commit(state, unready.group):
+            return because(
+                "CITUS_CHANGE_NEEDS_STANDBY", what=str(statement), group=unready.group
+            )
         is_down = state.desired_for(unready.group).primary is None
         if is_down or _is_sync_overdue(state, now):
             return because(

@@ -448,3 +448,26 @@ def test_removed_worker_is_not_added_again_from_an_earlier_read(world):
     citus = CitusGroup(group=0, database="app")
     world.receive(configured("c1", citus=citus))  # causes an observation
     assert {row[0] for row in world.run(30).rows} == {0, 1}
+
+
+def test_no_node_is_changed_or_disconnected_while_a_worker_cannot_commit(world):
+    """The change would be canceled, which also closes the clients' connections."""
+    world.run(30).set(group(1, "a1").model_copy(update={"cannot_commit": True}))
+    world.run(60)
+    assert (1, "secondary", "a2") in world.rows
+    assert world.of(DisconnectNode) == []
+    assert world.problems == ["CITUS_CHANGE_NEEDS_STANDBY"]
+    world.set(group(1, "a1"))
+    assert (1, "secondary", "a2") not in world.run(30).rows
+
+
+def test_worker_is_added_while_a_disabled_group_has_no_leader(world):
+    world.duration = lambda command: (
+        25 if AddNode in map(type, getattr(command, "statements", ())) else LATENCY
+    )
+    world.run(30).set(group(2, None))
+    world.committed = [
+        row.model_copy(update={"is_active": row.group != 2}) for row in world.committed
+    ]
+    world.set(group(3, "d1"))
+    assert (3, "primary", "d1") in world.run(120).rows
