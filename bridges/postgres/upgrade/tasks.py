@@ -125,7 +125,7 @@ class UpgradeTasks:
             return self._run(steps.backup)
         return (
             "manual",
-            "take a new base backup, because those of the other version cannot be recovered past this point",
+            "take a new base backup now, because the recovery of any earlier one can end at this point",
         )
 
     def _advise_on_packages(self) -> Result:
