@@ -225,7 +225,8 @@ class RestState(MemberStatus):
         """
         return (
             self.role == "primary"
-            and self.phase not in ("stopping", "stopped", "restarting", "starting")
+            and self.phase
+            not in ("stopping", "stopped", "restarting", "starting", "upgrading")
             and not self.demoting
             and self.clients_miss is None
             and not self.refuses_every_client

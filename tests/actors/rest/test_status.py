@@ -338,6 +338,7 @@ def test_a_leader_is_shown_until_it_must_step_down() -> None:
         ),
         pytest.param(CRASH, id="PostgreSQL crashed"),
         pytest.param(phase("stopping", "primary", "stopping"), id="it stops"),
+        pytest.param(phase("upgrading", "stopped", "stopped"), id="pg_upgrade runs"),
     ],
 )
 def test_the_primary_is_withdrawn_at_once(update: Message) -> None:
