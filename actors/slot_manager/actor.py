@@ -226,14 +226,19 @@ def _may_drop(manager: SlotManager) -> bool:
     """Return True if slots may be dropped (P-SLOT-18).
 
     They may not during a pause, or without a leader, when the member list may be
-    incomplete.
+    incomplete. Nor may they before a promotion: a primary that was restarted as a standby
+    has the only copy of its failover slots.
     """
     if not manager.is_ready or manager.settings is None or manager.cluster is None:
         return False
     if manager.settings.paused:
         return False
-    return (
-        manager.has_lease if manager.is_primary else manager.cluster.leader is not None
+    if manager.is_primary:
+        return manager.has_lease
+    leader = manager.cluster.leader_name
+    is_elected = manager.has_lease or leader == manager.member
+    return leader is not None and (
+        manager.settings.is_standby_cluster or not is_elected
     )
 
 

@@ -216,3 +216,20 @@ def test_synchronized_slots_are_untouched_without_managed_slots(
 ) -> None:
     harness = leader(regnal_member("pg2"), held=(streaming("pg2"),), **settings)
     assert waited_for(harness) == []
+
+
+def test_former_primary_keeps_its_failover_slot_if_it_is_elected_again() -> None:
+    """P-SLOT-15: it restarts as a standby if its lease has expired."""
+
+    def dropped(elected):
+        return start_actor(
+            SLOT_MANAGER,
+            configured(),
+            cluster_observed("pg1", "pg2", leader=None),
+            phase("standby"),
+            standby(slots=(copy(failover=True),), **PG17),
+            cluster_observed("pg1", "pg2", leader=elected),
+        ).of(DropSlot)
+
+    assert dropped("pg1") == ()
+    assert dropped("pg2") == (DropSlot(name="cdc"),)
