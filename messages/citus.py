@@ -235,6 +235,8 @@ class EndOrphanedTransactions(Value):
     """Terminate the open transactions that a former primary has left on the other nodes."""
 
     action: Literal["end_orphans"] = "end_orphans"
+    is_routine: bool = False
+    """True if no primary has just changed. Only transactions of some age are then terminated."""
 
     def __str__(self) -> str:
         return "end orphaned transactions"

@@ -65,8 +65,8 @@ def recover_transactions(state: CitusState, now: Instant) -> Result:
     if state.is_coordinator and duty.groups_read_at is None:
         return None  # the members are needed to tell whether the data are a copy
     orphans = (
-        [EndOrphanedTransactions()]
-        if is_after_change and state.nodes is not None
+        [EndOrphanedTransactions(is_routine=not is_after_change)]
+        if state.nodes is not None
         else []
     )
     command = RunCitusStatements(

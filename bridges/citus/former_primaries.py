@@ -12,6 +12,7 @@ from regnal.bridges.host.sockets import shut_down_connections
 from regnal.bridges.postgres.process.pid_file import find_postmaster
 from regnal.bridges.postgres.process.processes import child_pids
 from regnal.bridges.postgres.server.resolver import cached_addresses
+from regnal.messages.base import Seconds
 from regnal.messages.citus import CitusNode, DisconnectNode, NodeDisconnected
 
 ORIGINS = (
@@ -23,9 +24,18 @@ with its own PID. It begins with the ID of any row of its group, which may have 
 
 REMOTE_WRITERS = """
 FROM get_all_active_transactions() AS t JOIN pg_stat_activity AS a ON a.pid = t.process_id
-WHERE t.worker_query AND t.global_pid <> 0 AND t.transaction_number <> 0 AND a.backend_xid IS NOT NULL
-  AND a.datname = current_database()"""
-"""The sessions that have written on behalf of such a backend, whose `global_pid` they show."""
+WHERE t.worker_query AND t.global_pid <> 0 AND t.transaction_number <> 0 AND a.datname = current_database()
+  AND a.xact_start <= clock_timestamp() - interval '{age} s'
+  AND (a.backend_xid IS NOT NULL
+       OR a.pid IN (SELECT l.pid FROM pg_locks AS l WHERE l.locktype = 'advisory')
+       OR a.pid IN (SELECT unnest(pg_blocking_pids(l.pid)) FROM pg_locks AS l WHERE NOT l.granted))"""
+"""The sessions that write on behalf of such a backend, whose `global_pid` they show, or that block
+another session. A writer can hold or await Citus's advisory locks before it has a transaction ID.
+Other readers are left alone, because their backend may be on a standby.
+"""
+
+ROUTINE_ORPHAN_AGE: Seconds = 30.0
+"""Minimum age of an orphan while no primary has changed. It spares the clients of standbys."""
 
 SHARD_LOCKS = """
 FROM pg_locks
@@ -81,18 +91,19 @@ def end_blocking_transactions(query: Query, node: CitusNode) -> None:
         query(f"SELECT count(pg_terminate_backend(pid)) {SHARD_LOCKS}", [node.group])
 
 
-def end_orphaned_transactions(query: Query) -> None:
+def end_orphaned_transactions(query: Query, min_age: Seconds) -> None:
     """Terminate the writing sessions on all nodes whose client backend is on no primary.
 
     The sessions are listed first, so a backend that is missing afterward has either ended or has
     run on a server that has been replaced. Nothing happens unless every worker responds.
     """
-    writers = _list_on_all_nodes(query, REMOTE_WRITERS)
+    sessions = REMOTE_WRITERS.format(age=min_age)
+    writers = _list_on_all_nodes(query, sessions)
     alive = _list_on_all_nodes(query, ORIGINS) if writers else None
     if writers is None or alive is None:
         return
     if orphans := ", ".join(map(str, sorted(writers - alive))):
-        ending = f"SELECT count(pg_terminate_backend(pid)) {REMOTE_WRITERS} AND global_pid IN ({orphans})"
+        ending = f"SELECT count(pg_terminate_backend(pid)) {sessions} AND global_pid IN ({orphans})"
         query(ending, ())
         query("SELECT count(*) FROM run_command_on_workers(%s)", [ending])
 

@@ -7,6 +7,7 @@ from regnal.bridges.citus.authinfo import (
     write_authinfo,
 )
 from regnal.bridges.citus.former_primaries import (
+    ROUTINE_ORPHAN_AGE,
     cancel_moves_from_former_primaries,
     end_orphaned_transactions,
 )
@@ -104,9 +105,11 @@ def execute(query: Query, statement: CitusStatement, options: PostgresOptions) -
                 "WHERE nodeid = %s AND noderole = 'secondary'",
                 [node.id],
             )
+        case EndOrphanedTransactions(is_routine=True):
+            end_orphaned_transactions(query, ROUTINE_ORPHAN_AGE)
         case EndOrphanedTransactions():
             cancel_moves_from_former_primaries(query)
-            end_orphaned_transactions(query)
+            end_orphaned_transactions(query, 0.0)
         case RecoverTransactions():
             recover_transactions(query, options)
         case WriteAuthinfo():

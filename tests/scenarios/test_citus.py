@@ -189,6 +189,37 @@ def test_row_locks_of_a_lost_coordinator_are_released(cluster, bank):
             bank.wait_for_commits(100)
 
 
+@pytest.mark.usefixtures("regnal_only")
+def test_lost_coordinator_leaves_no_lock_on_a_reference_table(cluster):
+    """Covers requirement P-CITUS-04. The second writer waits before it has a transaction ID."""
+    coordinator, update = cluster.coordinator, "UPDATE rate SET value = 1 WHERE id = %s"
+    coordinator.sql(
+        "CREATE TABLE rate AS SELECT n AS id, 0 AS value FROM generate_series(1, 2) n"
+    )
+    coordinator.sql("SELECT create_reference_table('rate')")
+    waiting = "SELECT 1 FROM pg_locks WHERE locktype = 'advisory' AND NOT granted"
+    with (
+        contextlib.closing(coordinator.connect()) as first,
+        contextlib.closing(coordinator.connect()) as second,
+        concurrent.futures.ThreadPoolExecutor(1) as pool,
+    ):
+        first.cursor().execute(update, [1])
+        pool.submit(second.cursor().execute, update, [2])
+        cluster.wait(
+            "a waiting writer",
+            lambda: any(g.sql(waiting) for g in cluster.groups.values()),
+        )
+        with coordinator.losing_primary():
+            cluster.wait(
+                "an update",
+                lambda: coordinator.sql(
+                    f"SET statement_timeout = '2s'; {update} RETURNING id", 1
+                ),
+            )
+    cluster.wait_until_healthy()
+    coordinator.sql("DROP TABLE rate")
+
+
 @pytest.mark.slow
 @pytest.mark.usefixtures("regnal_only")
 def test_worker_stops_while_another_group_hangs(cluster):

@@ -68,7 +68,8 @@ def test_new_cluster_is_registered_beginning_with_the_coordinator():
 
 def test_correct_table_causes_no_statements(world):
     assert world.run(130).statements() == []
-    assert world.recoveries() == [(RecoverTransactions(),)] * 2
+    routine = EndOrphanedTransactions(is_routine=True), RecoverTransactions()
+    assert world.recoveries() == [routine] * 2
     assert world.problems == []
 
 
