@@ -5,6 +5,7 @@ backend that waits for a lost host does not help, because it then waits for that
 cancel request.
 """
 
+from math import inf
 from pathlib import Path
 
 from regnal.bridges.citus.authinfo import Query
@@ -15,11 +16,17 @@ from regnal.bridges.postgres.server.resolver import cached_addresses
 from regnal.messages.base import Seconds
 from regnal.messages.citus import CitusNode, DisconnectNode, NodeDisconnected
 
-ORIGINS = (
-    "FROM get_all_active_transactions() WHERE process_id = global_pid % 10000000000"
-)
+ORIGINS = """
+FROM get_all_active_transactions() AS t JOIN pg_stat_activity AS a ON a.pid = t.process_id
+WHERE t.process_id = t.global_pid % 10000000000"""
 """The backends in which transactions begin. The `global_pid` by which Citus identifies each ends
 with its own PID. It begins with the ID of any row of its group, which may have been removed since.
+"""
+
+ORIGIN_KEY = "global_pid || ':' || extract(epoch FROM backend_start)"
+WRITER_KEY = "global_pid || ':' || extract(epoch FROM transaction_stamp)"
+"""Both times are from the origin's clock. A backend on a new primary can have the `global_pid` of
+one on the lost primary, but it started after that backend's transaction.
 """
 
 REMOTE_WRITERS = """
@@ -98,12 +105,18 @@ def end_orphaned_transactions(query: Query, min_age: Seconds) -> None:
     run on a server that has been replaced. Nothing happens unless every worker responds.
     """
     sessions = REMOTE_WRITERS.format(age=min_age)
-    writers = _list_on_all_nodes(query, sessions)
-    alive = _list_on_all_nodes(query, ORIGINS) if writers else None
-    if writers is None or alive is None:
+    writers = _list_on_all_nodes(query, WRITER_KEY, sessions)
+    origins = _list_on_all_nodes(query, ORIGIN_KEY, ORIGINS) if writers else None
+    if writers is None or origins is None:
         return
-    if orphans := ", ".join(map(str, sorted(writers - alive))):
-        ending = f"SELECT count(pg_terminate_backend(pid)) {sessions} AND global_pid IN ({orphans})"
+    started_at = dict(map(_parse_key, origins))
+    parsed = {key: _parse_key(key) for key in sorted(writers)}
+    if orphans := ", ".join(
+        f"'{key}'"
+        for key, (origin, at) in parsed.items()
+        if started_at.get(origin, inf) > at
+    ):
+        ending = f"SELECT count(pg_terminate_backend(pid)) {sessions} AND {WRITER_KEY} IN ({orphans})"
         query(ending, ())
         query("SELECT count(*) FROM run_command_on_workers(%s)", [ending])
 
@@ -130,11 +143,16 @@ def cancel_moves_from_former_primaries(query: Query) -> None:
             query(CANCEL_OPERATION, [int(operation)])
 
 
-def _list_on_all_nodes(query: Query, backends: str) -> set[int] | None:
-    """Return the `global_pid` of these backends on all nodes, or None if a worker failed."""
-    listing = f"SELECT string_agg(global_pid::text, ' ') {backends}"
+def _list_on_all_nodes(query: Query, key: str, backends: str) -> set[str] | None:
+    """Return the `key` of these backends on all nodes, or None if a worker failed."""
+    listing = f"SELECT string_agg({key}, ' ') {backends}"
     rows = query("SELECT success, result FROM run_command_on_workers(%s)", [listing])
     if not all(success for success, _ in rows):
         return None
     results = [result for _, result in rows] + [query(listing, ())[0][0] or ""]
-    return {int(word) for result in results for word in result.split()}
+    return {word for result in results for word in result.split()}
+
+
+def _parse_key(key: str) -> tuple[int, float]:
+    global_pid, at = key.split(":")
+    return int(global_pid), float(at)

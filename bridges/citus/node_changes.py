@@ -45,6 +45,11 @@ SELECT coalesce(string_agg(gid, ' '), '') FROM pg_catalog.pg_prepared_xacts
  WHERE database = current_database() AND gid ~ '^citus_0(_[0-9]+)+$'"""
 """Query for the transactions that the coordinator has prepared."""
 
+OPEN_SESSIONS = """
+FROM pg_catalog.pg_stat_activity
+ WHERE datname = current_database() AND application_name ~ '^citus_internal' AND xact_start IS NOT NULL"""
+"""The sessions in which another node has an open transaction."""
+
 PRIMARIES_QUERY = """
 SELECT nodename, nodeport FROM pg_dist_node WHERE noderole = 'primary' AND isactive AND groupid >= %s"""
 
@@ -118,18 +123,20 @@ def _can_commit(query: Query, address: NodeAddress) -> bool:
 
 
 def roll_back_earlier_attempt(query: Query, group: int, address: NodeAddress) -> None:
-    """Roll back what a canceled attempt to add a worker has left prepared on it.
+    """Roll back what a canceled attempt to add a worker, or one by a coordinator that was then
+    lost, has left open or prepared on it.
 
-    Citus's recovery visits only the nodes in `pg_dist_node`, and another attempt would wait
-    for that transaction. The lock shows that the earlier one can no longer commit.
+    The cleanup after a failover visits only the nodes in `pg_dist_node`, and another attempt would
+    wait for that transaction. The lock shows that the earlier one can no longer commit.
     """
-    prepared = _ask(query, address, PREPARED_QUERY).split()
-    if not prepared:
+    is_open = _ask(query, address, f"SELECT count(*) > 0 {OPEN_SESSIONS}") == "t"
+    if not is_open and not _ask(query, address, PREPARED_QUERY):
         return
     query("BEGIN", ())
     query("LOCK pg_catalog.pg_dist_node IN ROW SHARE MODE", ())
     if group not in _known_groups(query):
-        for name in prepared:
+        _ask(query, address, f"SELECT count(pg_terminate_backend(pid)) {OPEN_SESSIONS}")
+        for name in _ask(query, address, PREPARED_QUERY).split():
             _ask(query, address, f"ROLLBACK PREPARED '{name}'")
     query("COMMIT", ())
 
