@@ -18,9 +18,11 @@ from regnal.actors.rest.responses import (
 from regnal.actors.rest.state import ConfigWrite, RestState
 from regnal.actors.rest.status import parse_object
 from regnal.actors.rule_list import RuleResult
-from regnal.actors.shared.pitr import keep_restore_record
+from regnal.actors.shared.saved_configuration import (
+    with_current_records,
+    without_outdated_records,
+)
 from regnal.actors.shared.upgrade import (
-    keep_upgrade_record,
     stops_the_leader,
     upgrade_in,
 )
@@ -80,7 +82,7 @@ def _merge(
             rest, write.request, 503, "There is no config key to change"
         )
     current = parse_object(view.config)
-    desired = merge(current, json.loads(write.patch))
+    desired = merge(current, without_outdated_records(current, json.loads(write.patch)))
     merged = replace(write, document=json.dumps(desired), is_reading=False)
     if _canonical_json(desired) != _canonical_json(current):
         return _write(
@@ -140,7 +142,7 @@ def replace_the_configuration(
     config = rest.cluster.config if rest.cluster is not None else None
     given = json.loads(request_message.document)
     stored = parse_object(config or "{}")
-    desired = keep_upgrade_record(stored, keep_restore_record(stored, given))
+    desired = with_current_records(stored, given)
     if config is not None and _canonical_json(parse_object(config)) == _canonical_json(
         desired
     ):

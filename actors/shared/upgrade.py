@@ -41,18 +41,6 @@ def serialize_upgrade(record: UpgradeRecord) -> dict[str, Any]:
     return record.model_dump(mode="json", exclude_defaults=True)
 
 
-def keep_upgrade_record(
-    current: Mapping[str, Any], replacement: Mapping[str, Any]
-) -> dict[str, Any]:
-    """Return `replacement` with the current upgrade record. A configuration that was saved
-    earlier must not change which data may accept writes.
-    """
-    kept = {key: value for key, value in replacement.items() if key != UPGRADE_KEY}
-    if UPGRADE_KEY in current:
-        kept[UPGRADE_KEY] = current[UPGRADE_KEY]
-    return kept
-
-
 def applies_to(record: UpgradeRecord, cluster: ClusterView) -> bool:
     """Return True if a committed upgrade decides which data belong to the cluster.
 

@@ -6,8 +6,10 @@ import json
 
 import click
 
-from regnal.actors.shared.pitr import keep_restore_record
-from regnal.actors.shared.upgrade import keep_upgrade_record
+from regnal.actors.shared.saved_configuration import (
+    with_current_records,
+    without_outdated_records,
+)
 from regnal.cli.ctl.completion import complete_options, complete_parameters
 from regnal.cli.ctl.config_edit import (
     apply_patch,
@@ -106,10 +108,11 @@ def edit_config_command(
         )
     after = before
     if replace_file is not None:
-        after = keep_restore_record(before, without_nulls(read_document(replace_file)))
-        after = keep_upgrade_record(before, after)
+        after = with_current_records(before, without_nulls(read_document(replace_file)))
     if apply_file is not None:
-        after = apply_patch(after, read_document(apply_file))
+        after = apply_patch(
+            after, without_outdated_records(before, read_document(apply_file))
+        )
     if settings or parameters:
         after = set_values(after, settings, parameters)
     if not (settings or parameters or apply_file or replace_file):
