@@ -631,6 +631,12 @@ def test_worker_is_added_once_it_can_commit_and_after_a_canceled_attempt():
             " PREPARE TRANSACTION 'citus_0_77_77_0'"
         )
         worker.sql("CREATE TABLE country AS SELECT 1 AS id")
+        # A coordinator that is lost during the addition leaves its transaction open.
+        orphan = worker.connect()
+        orphan.cursor().execute(
+            "SET application_name = 'citus_internal gpid=10000000077';"
+            " LOCK pg_dist_node IN ROW EXCLUSIVE MODE; LOCK pg_dist_object IN SHARE MODE"
+        )
         standby = worker.standby()
         assert worker.stop_daemon(standby) == 0
         coordinator.start(daemon)
