@@ -62,6 +62,8 @@ def recover_transactions(state: CitusState, now: Instant) -> Result:
         return None
     if duty.observed is None or not _may_run(state, None, now):
         return None
+    if duty.observed.local_group != state.group:
+        return None  # it would roll back the transactions of the group that the data are from
     if state.is_coordinator and duty.groups_read_at is None:
         return None  # the members are needed to tell whether the data are a copy
     orphans = (

@@ -40,7 +40,9 @@ def _find_local_problems(state: CitusState) -> Iterator[Reason]:
     if duty.observed is None:
         yield because("CITUS_UNREADABLE", error=duty.observation_error)
         return
-    if duty.observed.local_group not in (0, state.group):
+    # A worker that has not been added yet reports the coordinator's group, and has no rows.
+    is_new = duty.observed.local_group == 0 and not duty.observed.nodes
+    if duty.observed.local_group != state.group and not is_new:
         yield because(
             "CITUS_WRONG_GROUP", found=duty.observed.local_group, group=state.group
         )

@@ -472,3 +472,10 @@ def test_worker_is_added_while_a_disabled_group_has_no_leader(world):
     ]
     world.set(group(3, "d1"))
     assert (3, "primary", "d1") in world.run(120).rows
+
+
+def test_data_of_another_group_resolve_no_prepared_transaction(world):
+    """They lack the commit records of that group's primary."""
+    world.local_group = 2
+    before = len(world.run(15).recoveries())
+    assert len(world.run(130).recoveries()) == before

@@ -75,7 +75,7 @@ class Coordinator:
         self.uncommitted = None
         """The rows in the open transaction, or None if there is none."""
 
-        self.local_group = 0
+        self.local_group = own_group
         self.original = None
         """The address at which another server runs as the coordinator's primary."""
 
