@@ -357,6 +357,10 @@ class Election(Facts):
         running = [
             m for m in self.cluster.members if m.name != self.member and m.is_running
         ]
+        record = self.upgrade.record
+        if record is not None and record.step == "upgraded":
+            # Only upgraded data can run on their first timeline or a later one.
+            running = [m for m in running if (m.timeline or 0) >= record.timeline]
         if sync is not None and sync.leader == self.member and sync.quorum > 0:
             voters = sum(1 for member in running if sync.lists(member.name))
             if voters <= sync.quorum:

@@ -151,7 +151,8 @@ def describe_upgrade(cluster: ClusterView) -> str | None:
     if record.step == "upgraded" and cluster.leader is None:
         return (
             f"{versions}, {state}; only upgraded data can lead, so start {record.leader} or "
-            "another upgraded member, or run `regnalctl upgrade --undo`"
+            "another upgraded member, restore a backup of the new version, or run "
+            "`regnalctl upgrade --undo`"
         )
     failed = [one.task for one in record.results if one.status == "failed"]
     if failed and record.is_active:

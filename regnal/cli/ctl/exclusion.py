@@ -57,6 +57,13 @@ def check_roll_may_run(view: ClusterView) -> None:
 
 def check_restore_may_run(view: ClusterView) -> None:
     _reject_during_roll(view)
+    upgrade = parse_upgrade(view.config)
+    if upgrade is not None and upgrade.step == "upgraded" and view.leader is None:
+        raise click.ClickException(
+            f"The upgrade to PostgreSQL {upgrade.new_version} is not finished. If every upgraded "
+            "member is lost, stop the daemons of the others, run "
+            f"`{suggested_command('edit-config', '-s', 'upgrade=null')}`, and rerun this command"
+        )
     _reject_during_upgrade(view)
 
 

@@ -480,3 +480,9 @@ def test_commit_survives_a_dcs_rollback_and_a_daemon_restart(copy: str) -> None:
     started = decide(replace(STOPPED, settings=unknown, cluster=None), saved).state
     step = decide(started, observed(STOPPED, None, leader=None))
     assert step.rule == upgrade.keep_obsolete_data_stopped.__name__
+
+
+def test_member_with_old_data_is_no_candidate_after_the_commit() -> None:
+    """With `primary_start_timeout: 0`, the upgraded leader would give up its lease for it."""
+    assert during(NEW_LEADER, FAILED).has_candidates
+    assert not during(NEW_LEADER, UPGRADED).has_candidates

@@ -19,6 +19,7 @@ from pathlib import Path
 import click
 
 from regnal.actors.shared.pitr import RESTORE_KEY
+from regnal.actors.shared.upgrade import UPGRADE_KEY
 from regnal.bridges.backups.interface import Backup
 from regnal.bridges.backups.recovery_target import RecoveryTarget
 from regnal.bridges.host.files import is_directory, path_exists
@@ -45,7 +46,7 @@ from regnal.configuration.dynamic_cache_file import FILE_NAME, read_cache_file
 from regnal.configuration.problems import ConfigurationError
 from regnal.messages.cluster import ClusterView
 
-NOT_RESTORED = "pause", "roll", "standby_cluster", RESTORE_KEY
+NOT_RESTORED = "pause", "roll", "standby_cluster", RESTORE_KEY, UPGRADE_KEY
 """Entries of a backed-up configuration that describe a state of the lost cluster."""
 
 
