@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator, Sequence
 
+from regnal.actors.citus.maintenance import ADD_WORKER_TIMEOUT, adds_worker
 from regnal.actors.citus.session import advance_notices, end_hold, with_duty
 from regnal.actors.citus.state import CitusState, Failure, ReceivedNotice
 from regnal.actors.rule_list import RuleResult
@@ -31,6 +32,11 @@ from regnal.messages.settings import ConfigurationApplied
 
 RETRY_DELAY: Seconds = 1.0
 """Delay before an urgent action is repeated after a failure."""
+
+ADDITION_BACKOFF = 10
+"""Delay after a failure to add a worker, as a multiple of the attempt's duration. DDL and writes to
+reference tables wait during each attempt.
+"""
 
 MAX_HOLD_ATTEMPTS = 3
 """A hold can collide with the metadata synchronization of Citus, which takes milliseconds."""
@@ -156,6 +162,9 @@ def _record_failure(
     state: CitusState, command: RunCitusStatements, error: str, now: Instant
 ) -> Result:
     delay = state.loop_wait if command.task == "maintain" else RETRY_DELAY
+    if any(map(adds_worker, command.statements)):
+        lasted = now - (command.deadline - ADD_WORKER_TIMEOUT)
+        delay = max(delay, min(ADDITION_BACKOFF * lasted, ADD_WORKER_TIMEOUT))
     failure = Failure(command.group, command.describe(), error, now + delay)
     hold, emitted = state.duty.hold, tuple[Message, ...]()
     if (

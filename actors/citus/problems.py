@@ -126,9 +126,8 @@ def _find_maintenance_problem(
         and adds_worker(statement)
     ):
         is_slow = now >= running.deadline - ADD_WORKER_TIMEOUT + SYNC_PATIENCE
-        return (
-            because("CITUS_ADDITION_IS_SLOW", what=str(statement)) if is_slow else None
-        )
+        if is_slow:
+            return because("CITUS_ADDITION_IS_SLOW", what=str(statement))
     unready = find_obstacle(state)
     if unready is not None and not isinstance(statement, UpdateNode):
         if cannot_commit(state, unready.group):

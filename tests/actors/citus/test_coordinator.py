@@ -479,3 +479,20 @@ def test_data_of_another_group_resolve_no_prepared_transaction(world):
     world.local_group = 2
     before = len(world.run(15).recoveries())
     assert len(world.run(130).recoveries()) == before
+
+
+def test_addition_that_fails_late_is_rarely_repeated_and_always_reported(world):
+    """Writes to reference tables wait during each attempt."""
+
+    def adds(command):
+        return AddNode in map(type, getattr(command, "statements", ()))
+
+    world.duration = lambda command: 8 if adds(command) else LATENCY
+    world.error = lambda command: "a view is in the way" if adds(command) else None
+    world.set(group(3, "d1"))
+    world.run(20)
+    for _ in range(100):
+        assert "a view is in the way" in str(
+            list(map(str, world.run(2).state.problems))
+        )
+    assert sum(map(adds, world.of(RunCitusStatements))) == 3
