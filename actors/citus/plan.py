@@ -137,16 +137,16 @@ def plan_switch(
     occupant = _row_at(nodes, address)
     if occupant is None:
         return (UpdateNode(node=current, address=address, cooldown=cooldown),)
-    if occupant.group == row.group:
-        # A standby has become the primary, and the former primary takes its row.
-        vacated = row.address
-    else:
-        vacated = _temporary_address(nodes, occupant)
     statements = []
     if current.address == row.address:
         # The primary goes first, because only its update terminates blocking sessions.
         statements.append(plan_hold(nodes, row, cooldown))
         current = row.model_copy(update={"address": statements[0].address})
+    if occupant.group == row.group:
+        # A standby has become the primary, and the former primary takes its row.
+        vacated = row.address
+    else:
+        vacated = _temporary_address((*nodes, current), occupant)
     return (
         *statements,
         UpdateNode(node=occupant, address=vacated, cooldown=cooldown),
