@@ -260,6 +260,7 @@ def test_syntax_error_and_objects_in_system_schemas_are_rejected(tmp_path):
         scenario.sql(
             leader, "CREATE TABLE information_schema.mine (id serial PRIMARY KEY)"
         )
+        scenario.sql(leader, "CREATE SCHEMA binary_upgrade CREATE TABLE mine (id int)")
         scenario.sql(leader, "CREATE FUNCTION pg_catalog.one() RETURNS int RETURN 1")
         scenario.sql(
             leader, "CREATE TEXT SEARCH CONFIGURATION pg_catalog.mine (COPY = simple)"
@@ -272,7 +273,8 @@ def test_syntax_error_and_objects_in_system_schemas_are_rejected(tmp_path):
     assert "would lose the table information_schema.mine in" in output
     assert "would lose the function one() in" in output
     assert "would lose the text search configuration mine in" in output
-    assert output.count("would lose") == 4
+    assert "would lose the table binary_upgrade.mine in" in output
+    assert output.count("would lose") == 5
 
 
 def test_large_objects_of_all_databases_are_in_the_estimate(tmp_path):

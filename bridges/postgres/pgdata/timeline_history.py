@@ -8,6 +8,9 @@ from regnal.messages.cluster import HistoryLine
 TIMELINE_LIMIT = 1 << 32
 """Exclusive upper bound of timeline IDs, which are 32-bit numbers starting at 1."""
 
+UPGRADE_REASON = "upgrade to PostgreSQL"
+"""The start of the reason in a history line whose timeline ended with a major version upgrade."""
+
 
 def history_name(timeline: Timeline) -> str:
     """Return the name of a timeline's history file."""

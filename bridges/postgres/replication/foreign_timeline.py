@@ -15,6 +15,7 @@ from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.recovery_settings import TARGET_TIMELINE
 from regnal.bridges.postgres.pgdata.timeline_history import (
+    UPGRADE_REASON,
     find_fork,
     history_name,
     parse_history,
@@ -64,6 +65,10 @@ def choose_target_timeline(
             file = wal_directory(options.data_dir) / history_name(history.timeline)
             target = max(own, history.timeline) if path_exists(file) else own
             return _report(target, latest, "the upstream is not on it")
+    if any(
+        one.timeline >= own and one.reason.startswith(UPGRADE_REASON) for one in lines
+    ):
+        return _report(own, latest, "it belongs to a newer version of PostgreSQL")
     fork = find_fork(own, lines)
     if fork is None or may_have_wal_after(operation, local_end, own, fork):
         return _report(own, latest, "it does not contain all local WAL")

@@ -118,6 +118,14 @@ def estimate_large_objects(queries: LocalQueries, notes: list[str]) -> Seconds:
     return seconds
 
 
+TABLES_WITHOUT_LINK = """
+SELECT pg_describe_object(c.tableoid, c.oid, 0) FROM pg_class AS c JOIN pg_namespace AS n ON n.oid = relnamespace
+ WHERE c.oid >= %s AND relkind IN ('r', 'm') AND nspname IN ('pg_catalog', 'information_schema', 'binary_upgrade')
+   AND NOT (nspname = 'information_schema'
+            AND relname ~ '^sql_(features|implementation_info|languages|packages|parts|sizing(_profiles)?)$')"""
+"""Query for the tables whose files pg_upgrade does not link, even if it restores their definition."""
+
+
 def _check_system_schemas(queries: LocalQueries) -> Iterator[str]:
     """Yield a problem for each object that a user has created in a schema that pg_dump skips.
 
@@ -126,7 +134,8 @@ def _check_system_schemas(queries: LocalQueries) -> Iterator[str]:
     collations that were imported from the operating system, which initdb imports again.
     """
     for database in queries.databases():
-        for (name,) in queries.rows(
+        tables = queries.rows(TABLES_WITHOUT_LINK, [FIRST_USER_OID], database=database)
+        objects = queries.rows(
             "SELECT pg_describe_object(class, o.oid, 0) FROM ("
             " SELECT tableoid, oid, relnamespace FROM pg_class WHERE relkind NOT IN ('i', 'I')"
             " UNION ALL SELECT tableoid, oid, pronamespace FROM pg_proc"
@@ -149,7 +158,8 @@ def _check_system_schemas(queries: LocalQueries) -> Iterator[str]:
             " WHERE classid = class AND objid = o.oid AND deptype IN ('e', 'i', 'a')) LIMIT 5",
             [FIRST_USER_OID, FIRST_USER_OID],
             database=database,
-        ):
+        )
+        for name in dict.fromkeys(name for (name,) in (*tables, *objects)):
             yield (
                 f"pg_upgrade would lose the {name} in the database {database}, because it is in "
                 "a system schema; move it to another schema or drop it"
@@ -167,7 +177,7 @@ def _find_omissions(queries: LocalQueries) -> Iterator[str]:
     for database in queries.databases():
         for name in queries.values(
             "SELECT indexrelid::regclass::text FROM pg_index JOIN pg_class ON oid = indexrelid"
-            " WHERE NOT indisvalid AND relkind = 'i' LIMIT 5",
+            " WHERE NOT indisvalid AND relkind = 'i'",
             database=database,
         ):
             yield f"the invalid index {name} in the database {database} is dropped"

@@ -18,7 +18,11 @@ from regnal.bridges.postgres.pgdata.linked_directories import (
     links,
     read_system_identifier,
 )
-from regnal.bridges.postgres.pgdata.timeline_history import extend_history, history_name
+from regnal.bridges.postgres.pgdata.timeline_history import (
+    UPGRADE_REASON,
+    extend_history,
+    history_name,
+)
 from regnal.bridges.postgres.pgdata.wal import segments_by_timeline, wal_directory
 from regnal.bridges.postgres.process.versions import data_version
 from regnal.bridges.postgres.replication.crash_recovery import check_not_running
@@ -186,7 +190,7 @@ def _write_history(
     if timeline <= old_timeline:
         raise step_error("pg_upgrade", f"it has reset the timeline to {timeline}")
     earlier = read_file(wal_directory(workspace.data_dir) / history_name(old_timeline))
-    reason = f"upgrade to PostgreSQL {command.new_version}"
+    reason = f"{UPGRADE_REASON} {command.new_version}"
     name = history_name(timeline)
     mode = workspace.new.stat().st_mode & 0o640
     replace_file(

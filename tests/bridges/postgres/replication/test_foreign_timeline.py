@@ -191,3 +191,16 @@ def test_standby_without_later_wal_follows_the_archive_without_an_upstream(
     member.do(START_DETACHED, PostgresStarted)
 
     member.observe_until(lambda status: status.timeline == 2, "reached timeline 2")
+
+
+@pytest.mark.extended
+def test_old_data_do_not_continue_the_timeline_of_an_undone_upgrade(
+    primary: MemberHarness, new_member: MemberFactory, archive: Path
+) -> None:
+    member = copy_with_archive(new_member, primary, "pg2", archive)
+    (archive / "00000002.history").write_text("1\t1/0\tupgrade to PostgreSQL 18\n")
+
+    member.do(START_DETACHED, PostgresStarted)
+    promoted = member.do(PROMOTE, PostgresPromoted)
+
+    assert (promoted.timeline, [line.timeline for line in promoted.history]) == (3, [1])
