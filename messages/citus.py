@@ -209,6 +209,9 @@ class CheckOriginal(Value):
 
     action: Literal["check_original"] = "check_original"
     addresses: tuple[NodeAddress, ...]
+    workers: tuple[NodeAddress, ...] = ()
+    """Workers to ask for the address of the coordinator's primary, which is then checked too."""
+
     is_known_copy: bool = False
     """If True, fail if any server responds at one of the addresses."""
 

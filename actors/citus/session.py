@@ -55,9 +55,10 @@ def run(
 
 
 def _plan_check_of_origin(state: CitusState) -> tuple[CheckOriginal, ...]:
-    """Return the check that precedes all statements while the rows do not list this server.
+    """Return the check that precedes all statements while the data may be a copy.
 
-    On a copy of the coordinator, they would roll back the original's prepared transactions, and
+    That is so if the rows do not list this server, or if the DCS has none of their worker groups,
+    as after a change of `scope`. On a copy, the statements would roll back the original's prepared transactions, and
     overwrite its workers' metadata. The members of this group need not be asked.
 
     The original can be without a primary for a while, so a known copy asks all of its nodes.
@@ -71,6 +72,12 @@ def _plan_check_of_origin(state: CitusState) -> tuple[CheckOriginal, ...]:
     own = state.desired_for(COORDINATOR_GROUP)
     listed = [one.address for one in state.nodes or () if one.group == own.group]
     others = tuple(one for one in listed if one not in own.members)
+    workers = [one for one in state.nodes or () if one.group != own.group]
+    if workers and {one.group for one in workers}.isdisjoint(
+        one.group for one in state.desired
+    ):
+        addresses = tuple(one.address for one in workers)
+        return (CheckOriginal(addresses=others, workers=addresses),)
     if own.primary in listed or not others:
         return ()
     return (CheckOriginal(addresses=others),)

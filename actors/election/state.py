@@ -25,7 +25,7 @@ from regnal.actors.shared.last_dcs_state import DCSMemory
 from regnal.actors.shared.lease_margins import step_down_margin
 from regnal.actors.shared.pitr import Restore, parse_restore
 from regnal.actors.shared.standby_clusters import defines_standby_cluster
-from regnal.actors.shared.upgrade import explain_obsolete_data
+from regnal.actors.shared.upgrade import explain_obsolete_data, runs_upgraded_data
 from regnal.messages.base import Instant, MemberName, Timeline
 from regnal.messages.cluster import ClusterView, MemberView, Revision
 from regnal.messages.frozen import frozen
@@ -359,8 +359,7 @@ class Election(Facts):
         ]
         record = self.upgrade.record
         if record is not None and record.step == "upgraded":
-            # Only upgraded data can run on their first timeline or a later one.
-            running = [m for m in running if (m.timeline or 0) >= record.timeline]
+            running = [m for m in running if runs_upgraded_data(m, record)]
         if sync is not None and sync.leader == self.member and sync.quorum > 0:
             voters = sum(1 for member in running if sync.lists(member.name))
             if voters <= sync.quorum:

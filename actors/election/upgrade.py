@@ -98,7 +98,7 @@ def drop_an_expiring_lease_during_an_upgrade(
     return RuleResult(drop_expired_lease(state))
 
 
-@logged_as("waiting for the upgrade to be committed or abandoned")
+@logged_as("waiting for the major version upgrade")
 def wait_for_the_outcome_of_the_upgrade(
     state: Election, now: Instant
 ) -> RuleResult[Election] | None:

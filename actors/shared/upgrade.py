@@ -9,7 +9,7 @@ from pydantic import ValidationError
 
 from regnal.actors.shared.pitr import parse_restore
 from regnal.messages.base import JsonText, MemberName, Seconds
-from regnal.messages.cluster import ClusterView
+from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.postgres import PostgresStatus
 from regnal.messages.reasons import Reason, because
 from regnal.messages.upgrade import UpgradeRecord
@@ -106,14 +106,18 @@ def only_upgrade_record(config: JsonText | None) -> JsonText | None:
 
 
 def is_held_back(cluster: ClusterView, member: MemberName) -> bool:
-    """Return True if the upgrade holds this member back, and it has not been cloned since.
-
-    Only the upgraded data can run on their first timeline or a later one.
-    """
+    """Return True if the upgrade holds this member back, and it has not been cloned since."""
     record, view = parse_upgrade(cluster.config), cluster.member(member)
     if record is None or record.step != "upgraded" or record.held != member:
         return False
-    return view is None or not view.is_running or (view.timeline or 0) < record.timeline
+    return view is None or not runs_upgraded_data(view, record)
+
+
+def runs_upgraded_data(member: MemberView, record: UpgradeRecord) -> bool:
+    """Return True if the member runs on the first timeline of the upgraded data or a later one,
+    which the old data cannot do.
+    """
+    return member.is_running and (member.timeline or 0) >= record.timeline
 
 
 def explain_obsolete_data(

@@ -48,11 +48,8 @@ POLL_INTERVAL: Seconds = 0.5
 """Poll interval while a standby is expected to connect or catch up."""
 
 FAST_POLL_INTERVAL: Seconds = 0.1
-"""The shorter poll interval of a new leader that has no eligible successor yet."""
-
-BLOCKED_COMMITS_POLL_INTERVAL: Seconds = 0.1
-"""Polling interval while the first commits after a promotion wait for a standby. The monitor
-reports a standby that starts to stream without being asked.
+"""The shorter poll interval of a new leader that has no eligible successor yet, or whose first
+commits wait for a standby. The monitor reports a standby that starts to stream without being asked.
 """
 
 FIRST_STANDBYS_PREFERRED_FOR: Seconds = 0.1
@@ -295,7 +292,7 @@ def poll_again_while_commits_wait(manager: SyncManager, now: Instant) -> Optiona
         return None
     if manager.setting is not None:
         return None  # Polls would compete with that change for the session.
-    timer = SetTimer(name=POLL_TIMER, at=now + BLOCKED_COMMITS_POLL_INTERVAL)
+    timer = SetTimer(name=POLL_TIMER, at=now + FAST_POLL_INTERVAL)
     return RuleResult(manager, emitted=(timer,))
 
 

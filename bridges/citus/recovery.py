@@ -9,23 +9,22 @@ node. Citus's periodic recovery is turned off for this reason, and this one take
 from collections.abc import Iterator
 
 from regnal.bridges.citus.authinfo import Query
+from regnal.bridges.citus.copies import (
+    IDENTITY,
+    IsCopy,
+    find_listed_primaries,
+    reject_other_primary,
+)
 from regnal.bridges.citus.node_changes import can_all_nodes_commit
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.server.connections import Row, SessionFailed
-from regnal.messages.citus import CheckOriginal
-
-IDENTITY = """
-SELECT concat_ws(' ', pg_is_in_recovery(), groupid, extract(epoch FROM pg_postmaster_start_time()))
-  FROM pg_catalog.pg_dist_local_group"""
+from regnal.messages.citus import NodeAddress
+from regnal.messages.settings import COORDINATOR_GROUP
 
 PRIMARIES = """
 SELECT n.groupid, n.hasmetadata, n.nodename, n.nodeport, r.success, r.result
   FROM pg_dist_node AS n, master_run_on_worker(ARRAY[n.nodename], ARRAY[n.nodeport], ARRAY[%s], false) AS r
  WHERE n.noderole = 'primary' AND n.isactive ORDER BY n.groupid"""
-
-COORDINATORS = """
-SELECT 0, true, node_name, node_port, success, result
-  FROM master_run_on_worker(%s::text[], %s::int[], %s::text[], true)"""
 
 FIND_SHARD = """
 SELECT CASE WHEN EXISTS (SELECT FROM pg_catalog.pg_class WHERE relkind IN ('r', 'p', 'f')
@@ -59,16 +58,6 @@ SELECT DISTINCT datname FROM pg_stat_activity
  WHERE application_name = 'Citus Maintenance Daemon' AND datname <> current_database()"""
 
 
-class IsCopy(SessionFailed):
-    """The local data are a copy of a node whose cluster is still running."""
-
-    def __init__(self, evidence: str) -> None:
-        super().__init__(
-            f"these data are a copy, and {evidence}; keep this server from reaching the "
-            "original's nodes"
-        )
-
-
 def recover_transactions(
     query: Query, options: PostgresOptions, *, is_confirmed: bool = False
 ) -> None:
@@ -87,7 +76,7 @@ def recover_transactions(
     """
     rows = query(PRIMARIES, [IDENTITY])
     ((own,),) = query(IDENTITY, ())
-    _reject_copy(own, rows)
+    _reject_copy(query, own, rows)
     if not is_confirmed and not all(_own_rows(own, rows, options)):
         return
     unverified = [row[0] for row in rows if not _is_verified(row)]
@@ -105,27 +94,17 @@ def recover_transactions(
         _report_missing_shards(query, doubtful)
 
 
-def check_original(query: Query, check: CheckOriginal) -> None:
-    """Raise IsCopy if the original responds at one of the addresses."""
-    hosts = [one.host for one in check.addresses]
-    ports = [one.port for one in check.addresses]
-    rows = query(COORDINATORS, [hosts, ports, [IDENTITY] * len(hosts)]) if hosts else []
-    ((own,),) = query(IDENTITY, ())
-    _reject_copy(own, rows)
-    for _, _, host, port, success, result in rows:
-        if check.is_known_copy and success and result != own:
-            raise IsCopy(f"a node of the original ({host}:{port}) responds")
-
-
 def find_other_databases(query: Query) -> list[str]:
     """Return the other databases in which Citus would have run its periodic recovery."""
     return [name for (name,) in query(OTHER_DATABASES, ())]
 
 
 def is_listed_as_primary(query: Query, options: PostgresOptions) -> bool:
-    """Return True if `pg_dist_node` names this server as the primary of its group."""
+    """Return True if `pg_dist_node` names this server as the primary of its group. Raises IsCopy."""
     ((own,),) = query(IDENTITY, ())
-    return any(_own_rows(own, query(PRIMARIES, [IDENTITY]), options))
+    rows = query(PRIMARIES, [IDENTITY])
+    _reject_copy(query, own, rows)
+    return any(_own_rows(own, rows, options))
 
 
 def _own_rows(
@@ -169,17 +148,34 @@ def _is_verified(primary: Row) -> bool:
     return bool(success) and any(result.startswith(f"f {one} ") for one in groups)
 
 
-def _reject_copy(own: str, primaries: list[Row]) -> None:
-    """Raise IsCopy if another server runs as the primary of this server's group.
-
-    A copy of a node, such as a restored backup, would take the prepared transactions of the
-    original for its own. It lacks their commit records, and would roll them back.
-    """
+def _reject_copy(query: Query, own: str, primaries: list[Row]) -> None:
+    """Raise IsCopy if another server is the primary of this server's group."""
     for group, _, host, port, success, result in primaries:
-        prefix = f"f {group} "
-        if (
-            success
-            and result != own
-            and all(one.startswith(prefix) for one in (own, result))
-        ):
-            raise IsCopy(f"the primary of group {group} runs at {host}:{port}")
+        if success:
+            reject_other_primary(own, result, group, NodeAddress(host=host, port=port))
+    for group, _, host, port, _, result in primaries:
+        if group != COORDINATOR_GROUP and result == own:
+            _reject_replaced_worker(
+                query, group, NodeAddress(host=host, port=port), primaries
+            )
+
+
+def _reject_replaced_worker(
+    query: Query, group: int, address: NodeAddress, primaries: list[Row]
+) -> None:
+    """Raise IsCopy if the other nodes have replaced this server, whose own rows still name it.
+
+    The coordinator's rows decide. The workers are asked only if it does not respond, because
+    their rows are updated later.
+    """
+    witnesses = {
+        other: NodeAddress(host=host, port=port)
+        for other, has_metadata, host, port, success, result in primaries
+        if success and other != group and result.startswith(f"f {other} ")
+        if has_metadata or other == COORDINATOR_GROUP
+    }
+    coordinator = witnesses.get(COORDINATOR_GROUP)
+    nodes = [coordinator] if coordinator else list(witnesses.values())
+    for node, listed in find_listed_primaries(query, nodes, group).items():
+        if listed != address:
+            raise IsCopy(f"{node} lists {listed} as the primary of group {group}")

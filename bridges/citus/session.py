@@ -9,9 +9,9 @@ from functools import partial
 from typing import Any
 
 from regnal.bridges.citus.authinfo import Query
+from regnal.bridges.citus.copies import IsCopy
 from regnal.bridges.citus.former_primaries import end_blocking_transactions
 from regnal.bridges.citus.recovery import (
-    IsCopy,
     find_other_databases,
     is_listed_as_primary,
     recover_transactions,

@@ -6,6 +6,7 @@ from regnal.bridges.citus.authinfo import (
     password_differs,
     write_authinfo,
 )
+from regnal.bridges.citus.copies import check_original
 from regnal.bridges.citus.former_primaries import (
     ROUTINE_ORPHAN_AGE,
     cancel_moves_from_former_primaries,
@@ -16,7 +17,7 @@ from regnal.bridges.citus.node_changes import (
     check_workers_can_commit,
     roll_back_earlier_attempt,
 )
-from regnal.bridges.citus.recovery import check_original, recover_transactions
+from regnal.bridges.citus.recovery import recover_transactions
 from regnal.bridges.postgres.options import AccountCredentials, PostgresOptions
 from regnal.messages.citus import (
     AddNode,

@@ -16,6 +16,7 @@ from regnal.replay.logs.blockers import DECISIVE_BLOCKERS, find_log_blockers
 from regnal.replay.logs.clocks import LogClock
 from regnal.replay.logs.clusters import find_logs_of_other_clusters
 from regnal.replay.logs.context import RESTART_WINDOW, LogOutageContext
+from regnal.replay.logs.daylight_saving import HOUR
 from regnal.replay.logs.gaps import LONG_SILENCE, MAX_CYCLE_GAP
 from regnal.replay.logs.incident import LogIncident
 from regnal.replay.logs.kinds import DCS_ERROR_KINDS, STANDBY_KINDS
@@ -384,4 +385,3 @@ PROGRAMS = {
     "store": "etcd",
     "system": "host",
 }
-HOUR = 3600.0

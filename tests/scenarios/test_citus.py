@@ -566,6 +566,36 @@ def test_copy_of_the_coordinator_leaves_the_workers_alone(cluster):
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("number", [0, 1])
+def test_former_primary_in_another_scope_leaves_the_cluster_alone(number):
+    """Covers requirement P-CITUS-06."""
+    with running_citus(groups=(0, 1)) as cluster:
+        group, other = cluster.groups[number], cluster.groups[1 - number]
+        member, remaining = group.primary(), group.standby()
+        assert group.stop_daemon(member) == 0
+        group.lost = member
+        cluster.wait("a primary", lambda: group.status(remaining, "primary") == 200)
+        cluster.wait(
+            "the removal of the member",
+            lambda: len(cluster.rows()) == 3 and cluster.is_synchronized(),
+        )
+        # Without its daemon, the group does not resolve the transaction itself.
+        group.ctl("pause", "--wait", "--group", str(number)).check_returncode()
+        assert group.stop_daemon(remaining) == 0
+        gid, nodes = f"citus_{number}_1_0_0", "SELECT * FROM pg_dist_node ORDER BY 1"
+        other.sql(f"BEGIN; PREPARE TRANSACTION '{gid}'")
+        rows = other.sql(nodes)
+        document = yaml.safe_load(member.configuration.read_text())
+        group.configure(member, document | {"scope": "mistyped"})
+        group.start(member)
+        cluster.wait(
+            "the rejection", lambda: "data are a copy" in member.log.read_text()
+        )
+        assert other.sql("SELECT gid FROM pg_prepared_xacts") == [(gid,)]
+        assert other.sql(nodes) == rows
+
+
+@pytest.mark.slow
 def test_empty_coordinator_does_not_add_a_worker_with_shards():
     with running_citus(groups=(0, 1)) as cluster:
         coordinator, worker = cluster.coordinator, cluster.groups[1]

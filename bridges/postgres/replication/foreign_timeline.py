@@ -39,6 +39,8 @@ from regnal.messages.postgres import Upstream
 
 QUERY_TIMEOUT: Seconds = 5.0
 
+TEST_ADVICE = "If a test has created that timeline, disable archiving in such tests"
+
 logger = logging.getLogger(__name__)
 
 
@@ -64,14 +66,14 @@ def choose_target_timeline(
         if history.in_recovery is False or fork is None or history.lsn > fork:
             file = wal_directory(options.data_dir) / history_name(history.timeline)
             target = max(own, history.timeline) if path_exists(file) else own
-            return _report(target, latest, "the upstream is not on it")
+            return _report(target, latest, f"the upstream is not on it. {TEST_ADVICE}")
     if any(
         one.timeline >= own and one.reason.startswith(UPGRADE_REASON) for one in lines
     ):
         return _report(own, latest, "it belongs to a newer version of PostgreSQL")
     fork = find_fork(own, lines)
     if fork is None or may_have_wal_after(operation, local_end, own, fork):
-        return _report(own, latest, "it does not contain all local WAL")
+        return _report(own, latest, f"it does not contain all local WAL. {TEST_ADVICE}")
     return None
 
 
@@ -156,8 +158,7 @@ def _read_history(
 
 def _report(target: Timeline, latest: Timeline, why: str) -> Timeline:
     logger.warning(
-        "Starting PostgreSQL on timeline %d instead of the latest timeline %d, because %s. "
-        "If a test has created that timeline, disable archiving in such tests.",
+        "Starting PostgreSQL on timeline %d instead of the latest timeline %d, because %s.",
         target,
         latest,
         why,

@@ -419,9 +419,18 @@ def test_copy_of_the_coordinator_changes_nothing_while_the_original_runs():
     assert world.run(20).rows == {(0, "primary", "c1"), (1, "primary", "b")}
 
 
+@pytest.mark.parametrize("roles", [("primary", "secondary"), ("secondary", "primary")])
+def test_former_member_in_another_scope_changes_nothing(roles):
+    rows = nodes((0, roles[0], "c1"), (0, roles[1], "gone"), (1, "primary", "a"))
+    world = Coordinator([group(0, "c1")], rows)
+    world.original, world.original_nodes = address("newer"), (address("a"),)
+    assert world.run(70).committed == rows
+    assert any("a copy" in str(one) for one in world.state.problems)
+
+
 def test_promoted_secondary_does_not_wait_for_the_former_coordinator():
-    rows = nodes((0, "primary", "c2"), (0, "secondary", "c1"))
-    world = Coordinator([group(0, "c1")], rows).run(1)
+    rows = nodes((0, "primary", "c2"), (0, "secondary", "c1"), (1, "primary", "a"))
+    world = Coordinator([group(0, "c1"), group(1, "a")], rows).run(1)
     commands = world.of(RunCitusStatements)
     assert commands
     assert not any(isinstance(one.statements[0], CheckOriginal) for one in commands)

@@ -244,7 +244,8 @@ class Coordinator:
                     raise Rejected("the data belong to another group")
             case CheckOriginal(addresses=servers):
                 responding = self.original_nodes if statement.is_known_copy else ()
-                if {self.original, *responding} & set(servers):
+                is_named_by_workers = self.original and statement.workers
+                if is_named_by_workers or {self.original, *responding} & set(servers):
                     raise Rejected("these data are a copy")
             case AddNode(group=number, role=role, address=new):
                 assert task == "maintain"

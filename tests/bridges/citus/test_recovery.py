@@ -1,11 +1,12 @@
 """A copy of a node leaves the prepared transactions of the original alone."""
 
+from contextlib import nullcontext
 from types import SimpleNamespace
 
 import pytest
 
+from regnal.bridges.citus.copies import IDENTITY, REMOTE_QUERIES
 from regnal.bridges.citus.recovery import (
-    IDENTITY,
     PRIMARIES,
     SKIP_GROUPS,
     recover_transactions,
@@ -80,3 +81,39 @@ def test_other_database_is_recovered_although_its_row_names_the_former_primary()
         "SELECT recover_prepared_transactions()",
         "ROLLBACK",
     ]
+
+
+@pytest.mark.parametrize(
+    ("listed", "is_rejected"),
+    [
+        ({"c1": "w1", "w2": "former"}, False),
+        ({"c1": "successor", "w2": "w1"}, True),
+        ({"w2": "successor"}, True),
+        ({"w2": "w1"}, False),
+    ],
+)
+def test_worker_resolves_nothing_if_the_other_nodes_have_replaced_it(
+    listed, is_rejected
+):
+    """`listed` maps each node that responds to the server that it lists for group 1."""
+    own, statements = "f 1 90.5", []
+
+    def query(statement, arguments):
+        statements.append(statement)
+        if statement == REMOTE_QUERIES:
+            return [(host, 5432, f"5432 {listed[host]}") for host in arguments[0]]
+        primaries = [
+            (0, True, "c1", 5432, "c1" in listed, "f 0 80.5"),
+            (1, True, "w1", 5432, True, own),
+            (2, True, "w2", 5432, True, "f 2 70.5"),
+        ]
+        return {IDENTITY: [(own,)], PRIMARIES: primaries}.get(statement, [])
+
+    rejection = pytest.raises(
+        SessionFailed, match="lists successor:5432 as the primary of group 1"
+    )
+    with rejection if is_rejected else nullcontext():
+        recover_transactions(
+            query, SimpleNamespace(connect_host="w1", connect_port="5432")
+        )
+    assert ("BEGIN" not in statements) == is_rejected
