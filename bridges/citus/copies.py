@@ -75,9 +75,13 @@ def find_listed_primaries(
 def _ask_all(
     query: Query, nodes: Sequence[NodeAddress], statement: str
 ) -> dict[NodeAddress, str]:
-    """Run a statement on all nodes in parallel, and return the value of each that returns one."""
+    """Run a statement on all nodes in parallel, and return the value of each that returns a row."""
     if not nodes:
         return {}
     hosts, ports = [one.host for one in nodes], [one.port for one in nodes]
     rows = query(REMOTE_QUERIES, [hosts, ports, [statement] * len(nodes)])
-    return {NodeAddress(host=host, port=port): result for host, port, result in rows}
+    return {
+        NodeAddress(host=host, port=port): result
+        for host, port, result in rows
+        if result
+    }

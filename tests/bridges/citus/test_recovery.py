@@ -90,6 +90,7 @@ def test_other_database_is_recovered_although_its_row_names_the_former_primary()
         ({"c1": "successor", "w2": "w1"}, True),
         ({"w2": "successor"}, True),
         ({"w2": "w1"}, False),
+        ({"c1": None}, False),
     ],
 )
 def test_worker_resolves_nothing_if_the_other_nodes_have_replaced_it(
@@ -101,7 +102,10 @@ def test_worker_resolves_nothing_if_the_other_nodes_have_replaced_it(
     def query(statement, arguments):
         statements.append(statement)
         if statement == REMOTE_QUERIES:
-            return [(host, 5432, f"5432 {listed[host]}") for host in arguments[0]]
+            return [
+                (host, 5432, f"5432 {listed[host]}" if listed[host] else "")
+                for host in arguments[0]
+            ]
         primaries = [
             (0, True, "c1", 5432, "c1" in listed, "f 0 80.5"),
             (1, True, "w1", 5432, True, own),
