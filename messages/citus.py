@@ -326,6 +326,9 @@ class CitusFailed(Outcome):
     is_copy: bool = False
     """True if the local data were found to be a copy of a running node."""
 
+    is_blocked: bool = False
+    """True if all checks had passed, and the change of an address timed out."""
+
 
 class CloseCitusSession(Command):
     """Cancel the command in progress and close the session, which releases its locks."""

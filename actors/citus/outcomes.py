@@ -128,6 +128,13 @@ def _receive_outcome(
             assert command is not None
             if outcome.is_copy and isinstance(command.statements[0], CheckOriginal):
                 state = replace(state, is_copy=True)
+            if (
+                outcome.is_blocked
+                and command.task == "switch"
+                and command.group is not None
+            ):
+                replaced = tuple(sorted({*state.duty.new_leaders, command.group}))
+                state = with_duty(state, new_leaders=replaced)
             return _record_failure(state, command, error, now)
         case CitusStatementsRun(nodes=nodes):
             assert command is not None

@@ -114,7 +114,9 @@ class Duty:
     """The groups and leaders that have sent `after_promote`, until their member keys agree."""
 
     new_leaders: tuple[int, ...] = ()
-    """The groups whose leader has changed since their primary row was last right."""
+    """The groups whose leader has changed since their primary row was last right, or whose new
+    address could not be set because backends still wait for the old one.
+    """
 
     former_primary: FormerPrimary | None = None
     disconnections: tuple[tuple[Instant, NodeAddress], ...] = ()

@@ -37,7 +37,7 @@ def cannot_commit(state: CitusState, group: int) -> bool:
 
 
 def is_replaced(state: CitusState, row: CitusNode, address: NodeAddress) -> bool:
-    """Return True if `address` is that of another member than the primary in `row`."""
+    """Return True if `address` is that of another server than the primary in `row`."""
     return row.group in state.duty.new_leaders or is_secondary_of(
         state.nodes or (), row.group, address
     )

@@ -27,6 +27,7 @@ from regnal.bridges.postgres.server.connections import (
     PostgresSession,
     Row,
     SessionFailed,
+    SessionTimeout,
     StatementFailed,
     connect,
     libpq_version,
@@ -71,8 +72,13 @@ SETTINGS = {
 """Session settings, each with its value and the first server version that supports it."""
 
 LOCK_NOT_AVAILABLE = "55P03"
+QUERY_CANCELED = "57014"
 UNDEFINED_TABLE = "42P01"
 UNDEFINED_DATABASE = "3D000"
+
+
+class _UpdateBlocked(SessionFailed):
+    """An address could not be changed in time, because other sessions have kept their locks."""
 
 
 def connect_to_database(
@@ -125,7 +131,9 @@ class MetadataSession:
             if self._is_holding or isinstance(command, RunCitusStatements):
                 self.close()
             return CitusFailed(
-                error=self._describe(error), is_copy=isinstance(error, IsCopy)
+                error=self._describe(error),
+                is_copy=isinstance(error, IsCopy),
+                is_blocked=isinstance(error, _UpdateBlocked),
             )
         for node in observed.nodes:
             if node.role == "primary":
@@ -165,12 +173,15 @@ class MetadataSession:
                 )
             try:
                 execute(query, statement, self._options())
-            except StatementFailed as error:
-                is_blocked = error.sqlstate == LOCK_NOT_AVAILABLE and not is_maintenance
-                if is_blocked and isinstance(statement, UpdateNode):
+            except (StatementFailed, SessionTimeout) as error:
+                if is_maintenance or not isinstance(statement, UpdateNode):
+                    raise
+                if error.sqlstate == LOCK_NOT_AVAILABLE:
                     query("ROLLBACK", ())
                     end_blocking_transactions(query, statement.node)
-                raise
+                elif error.sqlstate not in (QUERY_CANCELED, None):
+                    raise
+                raise _UpdateBlocked(str(error)) from error
         if failures:
             raise SessionFailed("; ".join(failures))
         nodes = read_nodes(query)

@@ -192,6 +192,22 @@ def test_no_connection_is_closed_while_the_same_member_leads(world):
     assert {one.cooldown for one in switch.statements[1:]} == {10}
 
 
+@pytest.mark.parametrize(
+    ("error", "closed"), [("lock timeout", {"a1"}), ("no route", set())]
+)
+def test_old_address_of_the_same_leader_is_disconnected_only_if_it_blocks_the_change(
+    world, error, closed
+):
+    """The leader's host has vanished, and it has returned elsewhere without a notice."""
+    world.error = lambda command: (
+        error if is_task(command, "switch") and not world.of(DisconnectNode) else None
+    )
+    world.duration = lambda command: 1 if is_task(command, "switch") else LATENCY
+    moved = group_member("a1", "primary", host="elsewhere")
+    world.set(GroupStatus(group=1, leader="a1", members=(moved,)))
+    assert {one.address.host for one in world.run(20).of(DisconnectNode)} == closed
+
+
 def test_new_coordinator_corrects_its_own_row_first():
     rows = nodes((1, "primary", "a2"), (0, "primary", "c2"), (0, "secondary", "c1"))
     world = Coordinator(GROUPS[:2], rows).run(1)

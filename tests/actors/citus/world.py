@@ -208,7 +208,9 @@ class Coordinator:
         except Rejected as rejected:
             self.uncommitted = None
             outcome = CitusFailed(
-                error=str(rejected), is_copy="a copy" in str(rejected)
+                error=str(rejected),
+                is_copy="a copy" in str(rejected),
+                is_blocked="lock timeout" in str(rejected),
             )
         self._end(outcome)
 
