@@ -63,16 +63,18 @@ def take_the_free_lease_in_pause(
 
 
 def _was_replaced(state: Election) -> bool:
-    """Return True if `sync` and `history` show that another member has led since this
-    primary did.
+    """Return True if this primary is on an older timeline, and `sync` or `history` shows that
+    another member has led since.
 
-    With the lease, it would claim `sync`, and the other members would be rewound after the
-    pause. A member that an administrator has promoted or renamed is not on an older timeline.
+    The other members would be rewound to it after the pause. A member that an administrator
+    has promoted is not on an older timeline, and one that has run pg_upgrade led last.
     """
-    if state.cluster is None or state.postgres is None:
+    cluster, postgres = state.cluster, state.postgres
+    if cluster is None or postgres is None or not cluster.history:
         return False
-    is_older = 0 < state.postgres.timeline < state.cluster.timeline
-    return is_older and state.is_excluded_by_sync
+    has_other_led = cluster.history[-1].leader not in (None, state.member)
+    is_older = 0 < postgres.timeline < cluster.timeline
+    return is_older and (has_other_led or state.is_excluded_by_sync)
 
 
 @logged_as("releasing the lease, because PostgreSQL is no longer a primary")

@@ -32,6 +32,11 @@ def member_problem(cluster: ClusterView, member: MemberView) -> str | None:
         return "has no data and waits for a running leader to clone"
     if leader is None:
         return None
+    if member.role == "primary" and member.is_running and member.paused:
+        return (
+            "runs as a second primary; when the pause ends, it is demoted, and loses the "
+            f"transactions that {leader.name} lacks"
+        )
     streams = member.replication_state is not None or member.tags.nostream
     if streams or member.role != "replica" or _has_just_changed(member):
         return None

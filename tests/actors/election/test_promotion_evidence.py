@@ -244,6 +244,22 @@ def test_replaced_primary_does_not_take_the_free_lease_in_a_pause() -> None:
     assert_nothing_happens(replaced=given)
 
 
+def test_replaced_asynchronous_primary_does_not_take_the_free_lease_in_a_pause() -> (
+    None
+):
+    """PAUSE-03. After a manual pg_upgrade, the last leader is on timeline 1 again."""
+    given = with_lease_until(
+        with_postgres(with_settings(LEADER, paused=True), timeline=1), None
+    )
+
+    def last_promoted(member):
+        line = HistoryLine(timeline=1, lsn=100, reason="", leader=member)
+        return with_cluster(given, leader=None, history=(line,))
+
+    assert steps_towards_promotion(last_promoted("pg1")) == [AcquireLeader]
+    assert_nothing_happens(replaced=last_promoted("pg2"))
+
+
 def test_switchover_candidate_without_votes_does_not_block_the_election() -> None:
     """P-QUORUM-03: pg3 can never win, because pg1 is ahead of it."""
     for given in (

@@ -80,6 +80,12 @@ def test_member_problem_is_shown_below_the_table(tmp_path: Path) -> None:
     assert (row["Member"], row["Trouble"]) == (name, reason)
 
 
+def test_second_primary_in_a_pause_is_shown(tmp_path: Path) -> None:
+    second = {"role": "primary", "state": "running", "pause": True}
+    ctl = Ctl(tmp_path, dcs_with({"n1": None, "n2": None}, leader="n2", n1=second))
+    assert " n1: runs as a second primary; when the pause ends" in ctl("list").stdout
+
+
 @pytest.mark.parametrize(("leader", "is_waiting"), [(None, True), ("n2", False)])
 def test_empty_member_is_shown_to_wait_for_a_leader(
     tmp_path: Path, leader: str | None, is_waiting: bool
