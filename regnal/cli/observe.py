@@ -28,7 +28,7 @@ from regnal.runtime.options import observer_journal_directories
 @click.option(
     "--journal",
     type=click.Path(path_type=Path, file_okay=False),
-    help="Journal directory.  [default: next to the data directory]",
+    help="Journal directory.  [default: beside the journal that a daemon would use, normally next to the data directory]",
 )
 @click.option(
     "--listen",

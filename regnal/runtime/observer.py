@@ -84,6 +84,7 @@ class Observer:
         self._config: str | None = None
         """The dynamic configuration that was last read from the DCS."""
 
+        self._directory = directory
         self._identity = identity = settings.identity
         reader = _open_cluster_reader(effective)
         self._view_source: Literal["store", "members"] = (
@@ -146,9 +147,10 @@ class Observer:
         for bridge in self._bridges:
             bridge.start()
         logger.info(
-            "Observing the cluster %s from the host of %s.",
+            "Observing the cluster %s from the host of %s. The journal is in %s.",
             self._identity.cluster,
             name,
+            self._directory,
         )
         while not stopping.wait(1.0):
             pass  # signal handlers run between waits

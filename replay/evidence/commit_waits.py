@@ -15,6 +15,9 @@ from regnal.replay.evidence.minor_incident import MinorIncident, format_names
 from regnal.replay.evidence.terms import LeadershipTerm
 from regnal.replay.evidence.write_intervals import find_write_intervals
 
+OBSERVATION_DELAY: Seconds = 0.5
+"""Time after a promotion within which the daemon first reads `synchronous_standby_names`."""
+
 MIN_REPORTED_WAIT: Seconds = 3.0
 """Minimum commit wait that is reported. A promotion or a standby change causes shorter
 ones.
@@ -65,7 +68,10 @@ def measure_wait_after_promotion(
     """
     until = promoted_at
     for wait in _find_waits_without_standby(evidence):
-        if wait.leader == leader and wait.since <= until < wait.until:
+        if (
+            wait.leader == leader
+            and wait.since - OBSERVATION_DELAY <= until < wait.until
+        ):
             until = wait.until
     return until - promoted_at if promoted_at < until < evidence.end else None
 

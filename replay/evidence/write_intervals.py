@@ -6,13 +6,16 @@ the leader key shows when it was the leader and so may have accepted writes.
 """
 
 from collections.abc import Iterator, Sequence
+from itertools import pairwise
 
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.dcs_changes import LeaderElected
 from regnal.messages.fencing import GuardFenced
 from regnal.messages.frozen import frozen, replace
 from regnal.messages.host import StallNoticed
+from regnal.messages.lease import LeaderAcquired
 from regnal.messages.postgres import PostmasterExited, ReplicationEnded
+from regnal.messages.takeover import TakeoverDue
 from regnal.replay.evidence.evidence import (
     Evidence,
     MemberEvent,
@@ -234,7 +237,7 @@ def _find_primary_intervals(
     """
     last: WriteInterval | None = None
     for span in evidence.spans_of(member, "postgres"):
-        if span.state != "primary":
+        if span.state != "primary" or _is_replaced_primary(evidence, span):
             continue
         interval = _build_interval(evidence, span)
         if last is not None and interval.since <= last.until:
@@ -289,7 +292,11 @@ def _build_interval(evidence: Evidence, span: StateSpan) -> WriteInterval:
     if span.until is not None and (span.until <= run.last or run.run.end == "stopped"):
         return _build_observed_interval(evidence, span, span.until)
     following = evidence.run_after(run)
-    if following is not None and _has_adopted_primary(evidence, following):
+    if (
+        following is not None
+        and has_adopted_primary(evidence, following)
+        and not _was_taken_over(evidence, run, following)
+    ):
         return WriteInterval(span.member, span.since, following.last, "observed")
     until = evidence.end if following is None else following.started
     fenced = _build_fenced_interval(evidence, span, until)
@@ -341,14 +348,40 @@ def _is_still_leader(evidence: Evidence, run: RunSpan) -> bool:
     )
 
 
-def _has_adopted_primary(evidence: Evidence, run: RunSpan) -> bool:
+def has_adopted_primary(evidence: Evidence, run: RunSpan) -> bool:
     """Return True if the first PostgreSQL state that this run recorded is a running
     primary.
     """
-    for span in evidence.spans_of(run.member, "postgres"):
-        if span.since >= run.started and span.state != "unknown":
-            return span.state == "primary"
-    return False
+    first = _find_first_state(evidence, run)
+    return first is not None and first.state == "primary"
+
+
+def _find_first_state(evidence: Evidence, run: RunSpan) -> StateSpan | None:
+    spans = evidence.spans_of(run.member, "postgres")
+    return next(
+        (s for s in spans if s.since >= run.started and s.state != "unknown"), None
+    )
+
+
+def _was_taken_over(evidence: Evidence, run: RunSpan, following: RunSpan) -> bool:
+    """Return True if a standby took over early between two runs of the leader's daemon. A
+    primary that has survived that has no synchronous standby, and acknowledges no commit.
+    """
+    return any(
+        evidence.first(
+            due.timestamp, following.started, LeaderAcquired, member=due.member
+        )
+        for due in evidence.between(run.last, following.started, TakeoverDue)
+    )
+
+
+def _is_replaced_primary(evidence: Evidence, span: StateSpan) -> bool:
+    """Return True if a daemon found this primary running after an early takeover."""
+    return any(
+        _find_first_state(evidence, following) == span
+        and _was_taken_over(evidence, run, following)
+        for run, following in pairwise(evidence.runs.get(span.member, ()))
+    )
 
 
 def _build_fenced_interval(

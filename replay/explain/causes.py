@@ -489,7 +489,7 @@ CAUSES: Mapping[str, CauseDescription] = {
     "unknown": CauseDescription(
         "the journals do not show why {member} stopped accepting writes",
         "no evidence was found",
-        "supply the missing journals",
+        "read the daemon's log of that time, and supply any missing journals",
     ),
 }
 """All causes, keyed by cause code."""

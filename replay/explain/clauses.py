@@ -48,14 +48,14 @@ def describe_successor(
     return f"{successor} took over" + (f" on timeline {timeline}" if timeline else "")
 
 
-def describe_duration(outage: Outage) -> str:
+def describe_duration(outage: Outage, state: str = "writes were unavailable") -> str:
     qualifier = QUALIFIERS[outage.certainty]
     length = f"{outage.seconds:.2f} s"
     if outage.is_approximate:
         length = f"about {outage.seconds:.0f} s"
         if outage.seconds < 1:
             length = "about a second" if qualifier else "about a second or less"
-    return f"writes were unavailable for {qualifier}{length}"
+    return f"{state} for {qualifier}{length}"
 
 
 def describe_caveats(outage: Outage, former: MemberName) -> str:

@@ -18,6 +18,7 @@ from regnal.replay.evidence.decoding import BackendCrashed, SlowRenewal, StepDow
 from regnal.replay.evidence.evidence import MemberEvent, RunSpan
 from regnal.replay.evidence.outages import RELATED_WINDOW
 from regnal.replay.evidence.standbys import PostgresFailure, was_shut_down
+from regnal.replay.evidence.write_intervals import has_adopted_primary
 from regnal.replay.explain import symptoms
 from regnal.replay.explain.cause_rules import SIGKILL
 from regnal.replay.explain.certificates import find_certificate_error
@@ -315,7 +316,8 @@ def find_daemon_restart(context: OutageContext) -> symptoms.DaemonRestart | None
             postgres="fenced", facts=facts, shown_by=(context.fenced,)
         )
     apart = context.writes_ended - run.last
-    if apart > context.settings.get("loop_wait", 10.0) + JOINT_FAILURE_TOLERANCE:
+    is_later = apart > context.settings.get("loop_wait", 10.0) + JOINT_FAILURE_TOLERANCE
+    if is_later or has_adopted_primary(context.evidence, following):
         return symptoms.DaemonRestart(postgres="kept_running", reset=reset, facts=facts)
     facts |= {} if reset else {"apart": apart}
     return symptoms.DaemonRestart(postgres="died", reset=reset, facts=facts)

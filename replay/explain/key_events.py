@@ -97,7 +97,13 @@ def _generate_key_events(
             4, stopped.timestamp, stopped.member, describe_source_record(stopped)
         )
     term = outage.term
-    if term is not None and term.ended is not None and term.ended <= context.end:
+    is_key_shown = outage.before.end_evidence == "key"
+    if (
+        term
+        and term.ended is not None
+        and term.ended <= context.end
+        and not is_key_shown
+    ):
         yield _KeyEvent(5, term.ended, context.member, _END_DESCRIPTIONS["key"])
     acquired = context.evidence.last(
         outage.started, context.end, LeaderAcquired, member=outage.successor

@@ -204,6 +204,9 @@ def detect_restart(context: OutageContext) -> Symptom | None:
         for status in context.evidence.published.get(context.member, ())
     ):
         return symptoms.RestartRequest(is_certain=False)
-    return detect_dcs_outage(context) or symptoms.PostgresAbsence(
+    dcs_outage, term = detect_dcs_outage(context), context.outage.term
+    if dcs_outage or (term and term.ended is not None and term.ended <= context.end):
+        return dcs_outage
+    return symptoms.PostgresAbsence(
         state="down", detail="it was unavailable, and its member remained the leader"
     )

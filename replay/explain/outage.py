@@ -112,13 +112,21 @@ def measure_outage(context: OutageContext) -> Outage:
     crash = context.evidence.first(
         before.until, before.until, BackendCrashed, member=context.member
     )
+    is_polled = crash is not None and certainty == "measured"
+    # Without its journal, another member's promotion is seen late, which weakens a lower bound.
+    successor = context.outage.successor
+    is_end_late = (
+        certainty == "at_least"
+        and successor not in (None, context.member)
+        and context.evidence.run_at(successor or "", context.end) is None
+    )
     return Outage(
         since=since,
         until=until,
         seconds=max(MIN_DURATION, _find_known_end(context, certainty) - since),
         certainty=certainty,
         how=f"from: {start}; to: {end}",
-        is_approximate=is_announced or (crash is not None and certainty == "measured"),
+        is_approximate=is_announced or is_polled or is_end_late,
     )
 
 

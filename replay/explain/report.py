@@ -372,6 +372,10 @@ class CoordinatorReaction(ReportPart):
     """Remarks on missing journals and on clock skew."""
 
 
+SHOWN_AS_WRITTEN = "are shown as written"
+"""The ending of a `ZONE_ASSUMED` warning about times whose zone is unknown."""
+
+
 class Trouble(ReportPart):
     """A warning about the journals or their content, such as damage or clock skew."""
 

@@ -12,6 +12,7 @@ from regnal.replay.evidence.commit_waits import measure_wait_after_promotion
 from regnal.replay.evidence.decoding import BackendCrashed
 from regnal.replay.evidence.evidence import Evidence, Timestamp
 from regnal.replay.evidence.incidents import DetectedIncident
+from regnal.replay.evidence.minor_incident import format_names
 from regnal.replay.evidence.write_interval import WriteInterval
 from regnal.replay.explain.causal_chain import list_member_events
 from regnal.replay.explain.causes import CAUSES, REQUESTED_CAUSES
@@ -117,6 +118,8 @@ def summarize_incident(
     headline = describe_cause(analysis.root, _find_subject(incident, analysis.root))
     if outage is None:
         text = incident.minor_incidents[0].text
+        if incident.kind not in DEFAULT_CAUSES and analysis.root.code == "unknown":
+            return join_clauses((text, "the journals do not show why"), incident.member)
         if incident.kind not in DEFAULT_CAUSES:
             return f"{headline}; {text}"
         return join_clauses((text,), *incident.minor_incidents[0].members)
@@ -135,6 +138,7 @@ def summarize_incident(
             "the other members' journals are needed to show whether one took over"
         )
     else:
+        parts += _describe_restarted_standbys(context)
         parts.append(_describe_takeover(context, analysis))
         more = ", and are still unavailable" if outage.ended is None else ""
         parts.append(
@@ -196,6 +200,24 @@ def _describe_detection(context: OutageContext) -> list[str]:
 
 
 IMMEDIATE: Seconds = 0.05
+
+
+def _describe_restarted_standbys(context: OutageContext) -> list[str]:
+    """Name the other members whose daemons started again during the outage, since they could not
+    take over until then.
+    """
+    names = [
+        member
+        for member in context.others
+        if any(
+            context.writes_ended < run.started <= context.end
+            for run in context.evidence.runs.get(member, ())[1:]
+        )
+    ]
+    if not names or context.outage.is_planned:
+        return []
+    subject = "the daemon of {} was" if len(names) == 1 else "the daemons of {} were"
+    return [f"{subject.format(format_names(names))} down for part of the outage"]
 
 
 def _describe_commit_wait(context: OutageContext) -> list[str]:

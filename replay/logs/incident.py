@@ -122,6 +122,14 @@ def _describe_gap(incident: LogIncident, outage: LogOutage) -> Iterator[str]:
         )
 
 
+def is_change_of_standby_leader(incident: LogIncident) -> bool:
+    """Return True if the successor became a standby leader, which accepts no writes."""
+    last = incident.log_timeline.last(
+        incident.since, incident.until, "promotes", member=incident.successor
+    )
+    return last is not None and "standby leader" in last.text
+
+
 def is_former_still_primary(incident: LogIncident) -> bool:
     recent = incident.log_timeline.between(
         incident.until - MAX_CYCLE_GAP, incident.until
@@ -216,6 +224,8 @@ def _describe_outcome(incident: LogIncident, outage: LogOutage) -> Iterator[str]
         )
     elif duration is not None:
         text = describe_duration(duration)
+        if is_change_of_standby_leader(incident):
+            text = describe_duration(duration, "the standby cluster had no leader")
         if after is None:
             text += f", from {format_clock(duration.since)}, and still were at {format_clock(duration.since + duration.seconds)}"
         yield text + describe_caveats(duration, outage.former)

@@ -10,7 +10,7 @@ from regnal.replay.evidence.wall_clock import format_clock
 from regnal.replay.explain.cause_rules import find_root_cause
 from regnal.replay.explain.findings import CauseAnalysis
 from regnal.replay.explain.investigation import LATEST, NoSuchIncident
-from regnal.replay.explain.report import IncidentTold, Story, Trouble
+from regnal.replay.explain.report import SHOWN_AS_WRITTEN, IncidentTold, Story, Trouble
 from regnal.replay.explain.report_builder import build_list_entry
 from regnal.replay.logs.blockers import DECISIVE_BLOCKERS, find_log_blockers
 from regnal.replay.logs.clocks import LogClock
@@ -330,7 +330,7 @@ def _warn_about_assumptions(log_timeline: LogTimeline) -> Iterator[Trouble]:
         how = (
             f"were read as UTC{zone / HOUR:+g} to match the other logs"
             if zone
-            else "are shown as written"
+            else SHOWN_AS_WRITTEN
         )
         text = f"the times of {', '.join(names)} have no unambiguous zone, and {how}"
         yield Trouble(code="ZONE_ASSUMED", text=text)

@@ -30,6 +30,7 @@ from regnal.replay.explain.timeline import build_writable_bar
 from regnal.replay.logs.event_text import describe_log_event
 from regnal.replay.logs.incident import (
     LogIncident,
+    is_change_of_standby_leader,
     is_former_still_primary,
     measure_log_outage,
     summarize,
@@ -199,6 +200,8 @@ def _split_into_phases(incident: LogIncident) -> tuple[Phase, ...]:
     duration, log_timeline = incident.duration, incident.log_timeline
     if duration is None or duration.accuracy == "at_least":
         return ()
+    if is_change_of_standby_leader(incident):
+        return ()  # the phases end with writes
     started, ended = duration.since, duration.until
     signs = log_timeline.between(started, ended, *DETECTION_KINDS)
     detected, what = ended, "until a log shows that the failure was detected"

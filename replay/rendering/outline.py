@@ -9,6 +9,7 @@ from regnal.messages.base import Seconds, format_lsn
 from regnal.messages.frozen import frozen
 from regnal.replay.evidence.wall_clock import format_clock
 from regnal.replay.explain.report import (
+    SHOWN_AS_WRITTEN,
     Author,
     Candidate,
     Link,
@@ -136,9 +137,13 @@ def heading(report: Story) -> tuple[str, str]:
         or report.outage.is_approximate
     ):
         cluster, length = "Around", ""
+    is_zone_unknown = any(
+        one.text.endswith(SHOWN_AS_WRITTEN) for one in report.troubles
+    )
+    zone = "" if is_zone_unknown else " UTC"
     return (
         f"{report.name}: {_build_title(report)}",
-        f"{cluster} {started} UTC{length}"
+        f"{cluster} {started}{zone}{length}"
         if report.began >= 0
         else "At an unknown time",
     )

@@ -78,6 +78,13 @@ def determine_outcome(
         recorded_certainty=None if outage is None else outage.certainty,
         recorded_loss=None if report.loss is None else report.loss.sentence,
     )
+    if outage is None and report.kind == "commits_waited":
+        waited = round(report.ended - report.began, 1)
+        has_ended = evidence.covers(report.former or "", report.ended + 0.001)
+        certainty = "measured" if has_ended else "at_least"
+        recorded = recorded.model_copy(
+            update={"recorded_outage": waited, "recorded_certainty": certainty}
+        )
     # A parameter can change the outcome without changing any decision.
     parameters = scenario.changes.parameters
     if _recording_applies(result) and not parameters:

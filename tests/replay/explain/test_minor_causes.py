@@ -20,12 +20,15 @@ def test_the_standby_that_was_lost_is_named_and_not_its_leader() -> None:
     assert sentence.startswith("PostgreSQL on pg2, a standby, ")
 
 
+@pytest.mark.parametrize("observed", [78.05, 78.15])
 @pytest.mark.parametrize(("released", "is_told"), [(78.3, False), (82.1, True)])
 def test_commits_held_after_a_promotion_are_in_the_summary(
-    released: float, is_told: bool
+    released: float, is_told: bool, observed: float
 ) -> None:
     scenario = Scenario("pg1", "pg2", "pg3").vanish("pg1", 48.0).streams_end(50.0)
-    scenario.leads("pg2", 78.0, key_gone=77.9).waits_for("pg2", PLACEHOLDER, at=78.05)
+    scenario.leads("pg2", 78.0, key_gone=77.9).waits_for(
+        "pg2", PLACEHOLDER, at=observed
+    )
     scenario.waits_for("pg2", "pg3", at=released)
     evidence, (incident,) = scenario.evidence(), scenario.incidents()
     sentence = summarize_incident(
@@ -33,6 +36,18 @@ def test_commits_held_after_a_promotion_are_in_the_summary(
     )
     assert ("commits then waited" in sentence) == is_told
     assert ("up to 4.00 s" in sentence) == is_told
+
+
+def test_standby_that_was_down_during_the_outage_is_in_the_summary() -> None:
+    scenario = (
+        Scenario("pg1", "pg2", "pg3").vanish("pg1", 48.0).streams_end(50.0, "pg2")
+    )
+    scenario.vanish("pg3", 49.0).start("pg3", 70.0).leads("pg2", 78.0, key_gone=77.9)
+    evidence, (incident,) = scenario.evidence(), scenario.incidents()
+    sentence = summarize_incident(
+        evidence, incident, analyze_incident(evidence, incident)
+    )
+    assert "the daemon of pg3 was down for part of the outage" in sentence
 
 
 @pytest.mark.parametrize(("seconds", "severity"), [(1.5, "notice"), (12.0, "degraded")])

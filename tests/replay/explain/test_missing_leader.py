@@ -179,6 +179,20 @@ def early_takeover(*, silent_at: float, streams_end: float) -> OutageContext:
     return OutageContext(scenario.evidence(), scenario.gap())
 
 
+def test_primary_that_outlives_an_early_takeover_is_no_second_writer() -> None:
+    """Its daemon and guard were killed, and the next daemon finds it running."""
+    scenario = Scenario("pg1", "pg2", "pg3", synchronous_mode="quorum").vanish(
+        "pg1", 48.5
+    )
+    scenario.mark("pg2", 50.5, "leader_fell_silent", leader="pg1", last_beat_at=48.5)
+    scenario.mark("pg2", 50.6, "takeover_due", leader="pg1").leads("pg2", 50.7)
+    scenario.start("pg1", 55.0).lane("pg1", "postgres", 55.2, "primary")
+    scenario.lane("pg1", "postgres", 55.5, "stopped")
+    context = OutageContext(scenario.evidence(), scenario.gap())
+    assert find_root_cause(extract_symptoms(context))[1].code == "daemon_killed"
+    assert measure_outage(context).seconds == pytest.approx(2.3, abs=0.11)
+
+
 def test_streams_that_end_with_the_heartbeats_show_a_lost_host() -> None:
     analysis = early_takeover(silent_at=50.5, streams_end=48.6)
     _, finding = find_root_cause(extract_symptoms(analysis))

@@ -1,5 +1,6 @@
 """A 100 MB log is read in under 20 s, using no more memory than a small one (LOGS-06)."""
 
+import re
 import resource
 import subprocess
 import sys
@@ -8,6 +9,13 @@ from datetime import date, timedelta
 from pathlib import Path
 
 import pytest
+
+WITH_STATUS = """
+import atexit, runpy
+atexit.register(lambda: print(open("/proc/self/status").read()))
+runpy.run_module("regnal", run_name="__main__")
+"""
+"""A program that reports its own peak memory. `ru_maxrss` includes that of other processes."""
 
 SIZE = 100_000_000
 
@@ -42,11 +50,12 @@ def test_large_log_is_read_quickly_and_with_little_memory(
                 log.writelines(output_stream(str(day), hour))
             day += timedelta(days=1)
     before = resource.getrusage(resource.RUSAGE_CHILDREN)
-    subprocess.run(
-        [sys.executable, "-m", "regnal", "explain", str(file)],
+    result = subprocess.run(
+        [sys.executable, "-c", WITH_STATUS, "explain", str(file)],
         capture_output=True,
+        text=True,
         check=False,
     )
     used = resource.getrusage(resource.RUSAGE_CHILDREN)
     assert used.ru_utime - before.ru_utime < 20  # CPU seconds, independent of load
-    assert used.ru_maxrss < 150_000  # KB
+    assert int(re.findall(r"VmHWM:\s*(\d+) kB", result.stdout)[-1]) < 150_000

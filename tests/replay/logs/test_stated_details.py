@@ -4,6 +4,7 @@ from pathlib import Path
 
 import pytest
 
+from regnal.replay.rendering.outline import heading
 from tests.replay.logs.pasted import LEADS, log, reports
 
 REFUSED = 'psycopg2.OperationalError: connection to server on socket "/s" failed: Connection refused'
@@ -96,3 +97,22 @@ def test_lack_of_shared_memory_is_not_a_full_disk(tmp_path: Path) -> None:
     (report,) = reports(tmp_path, ash=log(f"0-20 {LEADS}") + server_log(error))
     assert report.verdict.cause != "disk_full"
     assert "/dev/shm" in report.verdict.remedy
+
+
+def test_standby_leader_is_not_said_to_accept_writes(tmp_path: Path) -> None:
+    (report,) = reports(
+        tmp_path,
+        ash=log("0-20 no action. I am (ash), the standby leader with the lock"),
+        oak=log(
+            "0-50 no action. I am (oak), a secondary, and following a standby leader (ash)\n"
+            "55 promoted self to a standby leader by acquiring session lock\n"
+            "57 no action. I am (oak), the standby leader with the lock"
+        ),
+    )
+    assert "the standby cluster had no leader for at most 37" in report.verdict.sentence
+    assert not report.phases
+
+
+def test_time_without_a_zone_is_not_called_utc(tmp_path: Path) -> None:
+    (report,) = reports(tmp_path, ash=log(f"0 {LEADS}\n4 failed to update leader lock"))
+    assert heading(report)[1].endswith(".000")
