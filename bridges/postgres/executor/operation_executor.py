@@ -27,7 +27,8 @@ from regnal.bridges.postgres.server.operation_context import (
     OperationContext,
 )
 from regnal.bridges.postgres.server.shared_state import LocalServer
-from regnal.messages.base import Message, Outcome
+from regnal.messages.application_name import PLACEHOLDER
+from regnal.messages.base import Message, Outcome, Seconds
 from regnal.messages.envelope import Envelope
 from regnal.messages.frozen import frozen
 from regnal.messages.postgres import (
@@ -47,6 +48,11 @@ from regnal.messages.upgrade import UpgradeCommand
 
 MAX_OUTPUT_LENGTH = 4096
 """Number of trailing characters of a program's output that a failure message includes."""
+
+CLEANUP_DELAY: Seconds = 1.0
+"""Delay of the cleanup after a promotion whose commits wait for a standby. Naming that standby
+rewrites the same files, and would have to wait for the cleanup.
+"""
 
 logger = logging.getLogger("regnal.bridges.postgres.orders.operator")
 
@@ -101,7 +107,7 @@ class OperationExecutor:
         """Callback after each outcome, which triggers a new observation of the server."""
 
         self._inbox: queue.SimpleQueue[
-            _QueuedCommand | _WakeStandby | _Connect | _Stop
+            _QueuedCommand | _WakeStandby | _Connect | _CleanUpAfterPromotion | _Stop
         ] = queue.SimpleQueue()
         self._lock = threading.Lock()
         self._outstanding: list[_QueuedCommand] = []
@@ -198,8 +204,16 @@ class OperationExecutor:
         """Do the follow-up work that must not delay the outcome."""
         if isinstance(command, FollowUpstream | StartPostgres | RestartPostgres):
             self._waker.start()
-        if isinstance(outcomes[0], PostgresPromoted):
+        if not isinstance(outcomes[0], PostgresPromoted):
+            return
+        if self._server.intent.synchronous_standby_names != PLACEHOLDER:
             self._run_background_task(_CleanUpAfterPromotion())
+            return
+        timer = threading.Timer(
+            CLEANUP_DELAY, self._inbox.put, [_CleanUpAfterPromotion()]
+        )
+        timer.daemon = True
+        timer.start()
 
     def _run_background_task(
         self, task: _WakeStandby | _Connect | _CleanUpAfterPromotion

@@ -232,10 +232,16 @@ def _find_rejected(
     managed = MANAGED_PARAMETERS | (
         {"synchronous_standby_names"} if options.synchronous_mode else set()
     )
-    values = parameters.values
-    if server_version >= 120000:  # earlier versions use recovery.conf
-        values = {**values, **settings}
-    return find_rejected_values(options, exclude_names(values, managed))
+    rejected = find_rejected_values(options, exclude_names(parameters.values, managed))
+    if server_version < 120000:  # these versions use recovery.conf
+        return rejected
+    # Results are cached, so with a separate check a promotion starts no program.
+    recovery = exclude_names(settings, managed)
+    return (
+        {**rejected, **find_rejected_values(options, recovery)}
+        if recovery
+        else rejected
+    )
 
 
 def write_files(
