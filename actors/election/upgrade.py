@@ -266,7 +266,11 @@ def _may_replace(state: Election, now: Instant) -> bool:
     reason = state.obsolete_data
     if reason is None or reason.code == "UPGRADE_HELD_BACK" or state.paused:
         return False
-    if state.phase != "stopped" or state.busy is not None or state.shutdown.asked:
+    if (
+        state.phase not in ("stopped", "absent")
+        or state.busy is not None
+        or state.shutdown.asked
+    ):
         return False
     return now >= state.failed.retry_at
 

@@ -136,9 +136,12 @@ def request_the_lease_for_the_undo(
     """Request a manual failover to the member that was held back.
 
     It lacks the commits of the new version, so it cannot win an ordinary election (UPG-07).
+    The request is repeated if the promotion fails after the undo was committed.
     """
     record = state.upgrade.record
-    if record is None or record.step != "undoing" or record.held != state.member:
+    if record is None or record.held != state.member:
+        return None
+    if record.step != "undoing" and not _awaits_first_promotion(state, record):
         return None
     if (
         state.leader is not None
@@ -155,6 +158,17 @@ def request_the_lease_for_the_undo(
         deadline=now + state.settings.retry_timeout,
     )
     return _write(state, command, now)
+
+
+def _awaits_first_promotion(state: Election, record: UpgradeRecord) -> bool:
+    """Return True if the undo is committed, and nothing shows that the old data have had a
+    primary since. A forced failover would otherwise discard that primary's commits.
+    """
+    if not state.last_undone_timeline or record.results or state.cluster is None:
+        return False
+    return not any(
+        one.is_running for one in state.cluster.members if one.name != state.member
+    )
 
 
 @logged_as("committing the undo of the upgrade")

@@ -479,7 +479,8 @@ TRANSITIONS: tuple[Transition, ...] = (
         ("stopped",), UpgradePrimary, "stopped", when=when.has_failed, failed=True
     ),
     Transition(("stopped",), UpgradePrimary, "upgrading", emit=stage_upgrade),
-    Transition(("stopped",), UpgradeMember, "upgrading", emit=install_upgrade),
+    # After an error, the old data may already have been moved out.
+    Transition(("stopped", "absent"), UpgradeMember, "upgrading", emit=install_upgrade),
     Transition(("upgrading",), UpgradeStaged, "stopped", done=True),
     Transition(("upgrading",), UpgradeInstalled, "stopped", done=True),
     Transition(("upgrading",), OperationFailed, "stopped", failed=True),

@@ -26,6 +26,11 @@ FAIL_AFTER_LINKING = """
 case "$*" in */stage/*) echo "the disk is full"; exit 1;; esac
 """
 
+BLOCK_THE_SWAP = """
+"$real" "$@" || exit
+case "$*" in */stage/*) mkdir -m 500 {obstacle}; mkdir {staged}; touch {staged}/file;; esac
+"""
+
 HANG_AFTER_THE_STOP = """
 case "$PWD $*" in */stage*--globals-only*) touch hung; exec sleep 60;; esac
 exec "$real" "$@"
@@ -285,3 +290,42 @@ def test_undo_that_cannot_start_leaves_the_new_version_running(tmp_path):
         assert "Canceling the undo" in result.stdout
         assert result.returncode == 1
         site.assert_intact(18, *(one for one in scenario.members if one is not held))
+
+
+def test_swap_continues_once_its_error_is_corrected(tmp_path):
+    """UPG-04. The swap fails after it has moved pg_control out of the data directory."""
+    with upgrade_site(tmp_path, 15, 18) as site, ThreadPoolExecutor() as pool:
+        scenario, leader = site.scenario, site.scenario.leader()
+        obstacle = leader.data / "pg_wal" / "extra"
+        staged = Workspace(leader.data).new / "pg_wal" / "extra"
+        script = BLOCK_THE_SWAP.format(obstacle=obstacle, staged=staged)
+        with site.programs.replaced(18, "pg_upgrade", script):
+            upgraded = pool.submit(site.upgrade)
+            scenario.wait(
+                "the error", lambda: "Permission denied" in leader.log.read_text()
+            )
+        assert not (leader.data / "global").exists()
+        obstacle.chmod(0o700)
+        upgraded.result()
+        site.assert_intact(
+            18, *(one for one in scenario.members if one is not site.held())
+        )
+        assert "reinitialize this member" not in leader.log.read_text()
+
+
+def test_undo_is_repeated_after_a_failed_promotion(tmp_path):
+    """UPG-07. The first attempt fails after the undo has been committed."""
+    with upgrade_site(tmp_path, 15, 18) as site:
+        site.upgrade()
+        held = site.held()
+        marker = held.data / "failed-once"
+        document = yaml.safe_load(held.configuration.read_text())
+        document["postgresql"]["pre_promote"] = (
+            f"sh -c 'test -e {marker} || ! touch {marker}'"
+        )
+        site.scenario.cluster.configure(held, document)
+        site.scenario.cluster.signal_daemon(held, signal.SIGHUP)
+        site.scenario.ctl("upgrade", "--undo", "--force")
+        assert marker.exists()
+        site.forget_lost_rows()
+        site.assert_intact(15)

@@ -58,6 +58,7 @@ from regnal.bridges.postgres.server.recovery_files import (
     read_recovery_conf,
 )
 from regnal.bridges.postgres.server.shared_state import LocalServer
+from regnal.bridges.postgres.upgrade.swap import identify_half_replaced_data
 from regnal.messages.base import LSN, Command, Seconds, Timeline
 from regnal.messages.envelope import Envelope
 from regnal.messages.frozen import frozen
@@ -444,13 +445,18 @@ class Monitor:
         on_disk: dict[str, Any] = {"end_is_unknown": state == "valid"}
         if control is not None:
             on_disk = self._wal_scanner.unresponsive_fields(self._last)
+        identifier = control.system_identifier if control else None
+        if (
+            state == "invalid"
+        ):  # the identifier makes the election repeat the installation
+            identifier = identify_half_replaced_data(options.data_dir)
         return PostgresStatus(
             process="absent",
             data_directory=state,
             is_half_rewound=is_half_rewound,
             has_diverged=self._has_diverged(),
             server_version=self._last.server_version,
-            system_identifier=control.system_identifier if control else None,
+            system_identifier=identifier,
             timeline=control.timeline if control else 0,
             control=control,
             full_disk=self._full_disk(),

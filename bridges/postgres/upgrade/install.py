@@ -33,7 +33,11 @@ from regnal.bridges.postgres.upgrade.bundle import (
     build_from_bundle,
     needs_clone,
 )
-from regnal.bridges.postgres.upgrade.swap import install_staged
+from regnal.bridges.postgres.upgrade.swap import (
+    install_staged,
+    is_swap_unfinished,
+    resume_swap,
+)
 from regnal.bridges.postgres.upgrade.workspace import (
     BUNDLE,
     Workspace,
@@ -62,6 +66,9 @@ def install(operation: OperationContext, command: InstallUpgrade) -> UpgradeInst
     workspace = Workspace(options.data_dir)
     check_not_running(operation)
     with reporting_errors(options.data_dir):
+        if is_swap_unfinished(workspace):
+            with operation.server.upgrading():
+                resume_swap(workspace)
         if read_system_identifier(options.data_dir) != system:
             is_staged = path_exists(workspace.complete_marker)
             if is_staged and has_old_server_run(workspace):

@@ -2,7 +2,7 @@
 
 Only PostgreSQL's own entries move. The directory itself, the configuration files, logs,
 certificates and the `pg_wal` link or mount point stay in place. Marker files make the swap
-resumable after a crash at any point.
+resumable after a crash or an error at any point.
 """
 
 import logging
@@ -18,7 +18,10 @@ from regnal.bridges.postgres.pgdata.atomic_write import (
     replace_file,
     sync_directory,
 )
-from regnal.bridges.postgres.pgdata.linked_directories import WAL_ENTRY
+from regnal.bridges.postgres.pgdata.linked_directories import (
+    WAL_ENTRY,
+    read_system_identifier,
+)
 from regnal.bridges.postgres.pgdata.staging import CLUSTER_ENTRY, move_entries
 from regnal.bridges.postgres.pgdata.volumes import entries
 from regnal.bridges.postgres.pgdata.wal import wal_directory
@@ -92,8 +95,31 @@ def install_staged(workspace: Workspace) -> None:
     """
     delete_replaced(workspace)
     replace_file(workspace.stage / MOVING_OUT, "", OWNER_ONLY)
+    resume_swap(workspace)
+
+
+def is_swap_unfinished(workspace: Workspace) -> bool:
+    """Return True if a swap has begun, and a crash or an error has kept it from ending."""
+    return any(path_exists(workspace.stage / one) for one in (MOVING_OUT, MOVING_IN))
+
+
+def resume_swap(workspace: Workspace) -> None:
+    """Finish a swap that has begun. Raises OSError."""
     _continue_swap(workspace)
     _delete_replaced_later(workspace)
+
+
+def identify_half_replaced_data(data_dir: Path) -> str | None:
+    """Return the system identifier of the old data if an unfinished swap has moved them out."""
+    workspace = Workspace(data_dir)
+    try:
+        return (
+            read_system_identifier(workspace.old)
+            if is_swap_unfinished(workspace)
+            else None
+        )
+    except OSError:
+        return None
 
 
 def recover_from_interrupted_upgrade(data_dir: Path) -> None:
@@ -107,7 +133,7 @@ def recover_from_interrupted_upgrade(data_dir: Path) -> None:
             return
         stop_programs(workspace.check, entries(workspace.check))
         workspace.remove(workspace.check)
-        if any(path_exists(workspace.stage / one) for one in (MOVING_OUT, MOVING_IN)):
+        if is_swap_unfinished(workspace):
             logger.warning("Finishing the interrupted installation of upgraded data.")
             _continue_swap(workspace)
         elif not path_exists(workspace.complete_marker):

@@ -406,6 +406,19 @@ def test_new_data_are_kept_until_the_undo_is_committed_and_its_primary_runs() ->
     assert isinstance(clone, ReinitializeMember)
 
 
+def test_failover_for_an_undo_is_requested_again_until_the_old_data_have_led() -> None:
+    """UPG-07."""
+    rule = upgrade_record.request_the_lease_for_the_undo
+    record, alone = UNDONE.changed(timeline=2), after_all_stopped(RACER)
+    assert_rule_fires(RuleCase(rule, during(alone, record), (WriteFailover,)))
+    for given in (
+        during(alone, record.changed(results=(ARCHIVED,))),
+        during(with_postgres(alone, timeline=3), record),
+        during(RACER, record),
+    ):
+        assert_rule_does_not_fire(RuleCase(rule, given))
+
+
 def test_old_data_are_not_promoted_before_the_undo_is_committed() -> None:
     """UPG-07: `--finish` can still cancel the undo."""
     step = decide(during(with_cluster(CHOSEN, leader="pg1"), UNDOING))

@@ -204,7 +204,7 @@ class UpgradeProgress:
 def _describe_missing_primary(view: ClusterView, record: UpgradeRecord) -> str:
     if ClusterSettings.of(view).paused:
         return f"the cluster is paused; run `{suggested_command('resume')}`"
-    name = record.held if record.step == "undoing" else record.leader
+    name = record.held if record.step in ("undoing", "undone") else record.leader
     member = view.leader_member or view.member(name or "")
     text = f"the daemon of {name} is not running"
     if member is not None:
