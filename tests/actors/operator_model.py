@@ -335,6 +335,7 @@ class FakeServer:
                 )
             case InstallUpgrade():
                 assert not self.running
+                self.exists = True
                 return UpgradeInstalled(control=control(timeline=2), history=())
         raise AssertionError(command)
 

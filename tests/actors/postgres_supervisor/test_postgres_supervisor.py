@@ -558,6 +558,9 @@ SCENARIOS = {
     "installation of upgraded data": Scenario(
         STOPPED_STANDBY, INSTALL, "install_upgrade", "stopped"
     ),
+    "installation after the old data were moved out": Scenario(
+        INVALID, INSTALL, "install_upgrade", "stopped"
+    ),
 }
 
 

@@ -93,3 +93,28 @@ def test_member_promoted_manually_in_pause_is_rewound_after_resume(
     assert_stable(world)
     assert primary_of(world) == leader
     assert "rewinding" in phases_of(world, standby)
+
+
+def test_replaced_primary_does_not_lead_during_a_pause() -> None:
+    """PAUSE-03: its successor would be rewound to it after the pause."""
+    world = running(use_pg_rewind=True)
+    former = primary_of(world)
+    for name in others(world, former):
+        world.partition(former, name)
+    world.kill_daemon_and_guard(former)
+    run_until(world, lambda: len(world.primaries) == 2, 60, "a failover")
+    (successor,) = world.primaries - {former}
+    world.run(10)
+    world.configure(paused=True)
+    world.run(15)
+    world.kill_postgres(successor)
+    world.run(15)
+    world.heal()
+    world.start(former)
+    world.run(15)
+    assert world.primaries == {former}
+    assert world.dcs.keys.lock is None
+    world.configure(paused=False)
+    world.run(90)
+    assert_stable(world)
+    assert primary_of(world) != former
