@@ -7,7 +7,7 @@ let one with obsolete data become the leader.
 from collections.abc import Mapping
 from typing import Any
 
-from regnal.actors.shared.pitr import ACCEPTED, RESTORE_KEY, keep_restore_record
+from regnal.actors.shared.pitr import RESTORE_KEY, keep_restore_record
 from regnal.actors.shared.upgrade import UPGRADE_KEY, is_earlier, upgrade_in
 
 
@@ -20,13 +20,17 @@ def without_outdated_records(
     if given is not None and stored is not None and not is_earlier(stored, given):
         del result[UPGRADE_KEY]
     restore = patch.get(RESTORE_KEY)
-    if (
-        restore
-        and isinstance(restore, Mapping)
-        and (RESTORE_KEY in current or restore.get("step") != ACCEPTED)
-    ):
+    # The record does not name its cluster, and the configuration may be that of another one.
+    if restore and isinstance(restore, Mapping):
         del result[RESTORE_KEY]
     return result
+
+
+def without_records(configuration: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a configuration for a new cluster, which has had no restore and no upgrade."""
+    return {
+        k: v for k, v in configuration.items() if k not in (RESTORE_KEY, UPGRADE_KEY)
+    }
 
 
 def with_current_records(

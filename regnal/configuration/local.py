@@ -9,6 +9,7 @@ from collections.abc import MutableMapping
 from dataclasses import replace
 from pathlib import Path
 
+from regnal.actors.shared.saved_configuration import without_records
 from regnal.bridges.host.files import path_exists
 from regnal.configuration.coercion import coerce_structure
 from regnal.configuration.cross_validation import (
@@ -140,7 +141,7 @@ class LocalSource:
         return LocalConfiguration(
             document,
             may_bootstrap,
-            json.dumps(tree.get("bootstrap", "dcs") or {}),
+            json.dumps(without_records(tree.get("bootstrap", "dcs") or {})),
             _raw_tags(tree),
             (
                 *sources.warnings,

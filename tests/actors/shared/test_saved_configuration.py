@@ -31,6 +31,7 @@ ACCEPTED = {"step": "accepted", "host": "pg1", "timeline": 5}
         ({"restore": ACCEPTED}, {"restore": ACCEPTED | {"timeline": 2}}),
         ({"restore": ACCEPTED}, {"restore": ACCEPTED | {"step": "restoring"}}),
         ({}, {"restore": ACCEPTED | {"step": "restoring"}}),
+        ({}, {"restore": ACCEPTED}),
     ],
 )
 def test_outdated_record_is_ignored(current, saved):
@@ -45,7 +46,3 @@ def test_records_can_be_removed():
         without_outdated_records({"upgrade": FINISHED, "restore": ACCEPTED}, nulls)
         == nulls
     )
-
-
-def test_accepted_restore_is_put_back_into_a_dcs_that_lost_it():
-    assert with_current_records({}, {"restore": ACCEPTED}) == {"restore": ACCEPTED}

@@ -707,3 +707,11 @@ def test_takeover_is_enabled_only_if_its_preconditions_hold(
         assert reason in (effective.settings.no_takeover or "")
         assert "takeover_after" in text
         assert reason in text
+
+
+def test_new_cluster_does_not_inherit_the_restore_of_a_copied_configuration(
+    tmp_path: Path,
+) -> None:
+    copied = {"ttl": 60, "restore": {"step": "accepted", "host": "pg1", "timeline": 5}}
+    effective = load_config(document(bootstrap={"dcs": copied}), directory=tmp_path)
+    assert json.loads(effective.settings.bootstrap_config) == {"ttl": 60}
