@@ -57,27 +57,26 @@ def run(
 def _plan_check_of_origin(state: CitusState) -> tuple[CheckOriginal, ...]:
     """Return the check that precedes all statements while the data may be a copy.
 
-    That is so if the rows do not list this server, or if the DCS has none of their worker groups,
+    That is so if the rows do not list this server, or if none of their workers is a member in the DCS,
     as after a change of `scope`. On a copy, the statements would roll back the original's prepared transactions, and
     overwrite its workers' metadata. The members of this group need not be asked.
 
     The original can be without a primary for a while, so a known copy asks all of its nodes.
     """
+    members = {address for one in state.desired for address in one.members}
     if state.is_copy:
-        members = {address for one in state.desired for address in one.members}
         foreign = (
             one.address for one in state.nodes or () if one.address not in members
         )
         return (CheckOriginal(addresses=tuple(foreign), is_known_copy=True),)
+    # Other node clusters list the members of copies.
+    rows = [one for one in state.nodes or () if one.cluster == "default"]
     own = state.desired_for(COORDINATOR_GROUP)
-    listed = [one.address for one in state.nodes or () if one.group == own.group]
+    listed = [one.address for one in rows if one.group == own.group]
     others = tuple(one for one in listed if one not in own.members)
-    workers = [one for one in state.nodes or () if one.group != own.group]
-    if workers and {one.group for one in workers}.isdisjoint(
-        one.group for one in state.desired
-    ):
-        addresses = tuple(one.address for one in workers)
-        return (CheckOriginal(addresses=others, workers=addresses),)
+    workers = tuple(one.address for one in rows if one.group != own.group)
+    if workers and members.isdisjoint(workers):
+        return (CheckOriginal(addresses=others, workers=workers),)
     if own.primary in listed or not others:
         return ()
     return (CheckOriginal(addresses=others),)

@@ -39,10 +39,13 @@ def check_original(query: Query, check: CheckOriginal) -> None:
     """Raise IsCopy if the original responds at one of the addresses, or at one that a worker has
     for the coordinator's primary.
     """
-    listed = find_listed_primaries(query, check.workers, COORDINATOR_GROUP)
-    addresses = tuple(dict.fromkeys((*check.addresses, *listed.values())))
     ((own,),) = query(IDENTITY, ())
-    identities = _ask_all(query, addresses, IDENTITY)
+    # All known addresses are asked at once, because each lost host costs a connection timeout.
+    identities = _ask_all(query, (*check.addresses, *check.workers), IDENTITY)
+    workers = [one for one in check.workers if one in identities]
+    listed = find_listed_primaries(query, workers, COORDINATOR_GROUP).values()
+    unasked = [one for one in dict.fromkeys(listed) if one not in check.addresses]
+    identities |= _ask_all(query, unasked, IDENTITY)
     for address, identity in identities.items():
         reject_other_primary(own, identity, COORDINATOR_GROUP, address)
     for address, identity in identities.items():

@@ -70,7 +70,8 @@ def check_group(query: Query, check: CheckGroup) -> None:
     if check.group not in known and _has_unknown_shards(query, address):
         raise SessionFailed(
             f"{address} has Citus tables that this coordinator does not know; bring back the "
-            "coordinator's data, or call citus_add_node() to discard that node's metadata"
+            f"coordinator's data, or call citus_add_node() with groupid => {check.group} to "
+            "discard that node's metadata"
         )
     if check.group not in known and (names := _find_tables_in_the_way(query, address)):
         raise SessionFailed(

@@ -444,6 +444,22 @@ def test_former_member_in_another_scope_changes_nothing(roles):
     assert any("a copy" in str(one) for one in world.state.problems)
 
 
+@pytest.mark.parametrize("is_follower", [False, True])
+def test_copy_with_its_own_workers_asks_those_of_the_original(is_follower):
+    """The original's primary has changed since the copy was made."""
+    rows = nodes(
+        (0, "primary", "gone"),
+        (1, "primary", "a"),
+        (0, "secondary", "c1"),
+        (1, "secondary", "b"),
+    )
+    followers = [one.model_copy(update={"cluster": "dr"}) for one in rows[2:]]
+    rows = rows[:2] + (followers if is_follower else [])
+    world = Coordinator([group(0, "c1"), group(1, "b")], rows)
+    world.original, world.original_nodes = address("newer"), (address("a"),)
+    assert world.run(70).committed == rows
+
+
 def test_promoted_secondary_does_not_wait_for_the_former_coordinator():
     rows = nodes((0, "primary", "c2"), (0, "secondary", "c1"), (1, "primary", "a"))
     world = Coordinator([group(0, "c1"), group(1, "a")], rows).run(1)
