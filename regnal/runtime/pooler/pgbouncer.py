@@ -3,7 +3,8 @@
 PgBouncer treats a server login that it interrupts itself, for `PAUSE` or `RELOAD`, as a
 failed login. It then waits `server_login_retry` (15 s by default) before it connects
 again, and disconnects the clients that send a query in the meantime. The controller
-therefore lets logins finish first, and sets that delay to zero for a short time.
+therefore lets logins finish first, and sets that delay to zero for a short time. It also
+suspends `min_pool_size`, for which PgBouncer would start logins during a pause.
 """
 
 import contextlib
@@ -40,6 +41,8 @@ LOGIN_TIMEOUT: Seconds = 0.25
 
 CHECK_INTERVAL: Seconds = 0.005
 
+MIN_POOL_SIZE = "min_pool_size"
+
 
 @frozen
 class PgBouncerOptions:
@@ -65,8 +68,8 @@ class PgBouncerController:
         self._console = Console(options.console)
         self._keeper = ResumeTimer(options.console)
         self._lock = threading.Lock()
-        self._logged_targets: tuple[DatabaseDefinition, ...] = ()
-        """The database targets that were last logged."""
+        self._loaded_targets: tuple[DatabaseDefinition, ...] = ()
+        """The database targets that were last loaded."""
 
         self._pause_marker = pause_marker_path(options.include)
         self._paused = self._read_pause_marker()
@@ -74,6 +77,9 @@ class PgBouncerController:
         """The configured `server_login_retry`, or None if it is not overridden."""
 
         self._login_retry_overridden_at = 0.0
+        self._without_minimum: tuple[str, ...] = ()
+        """The databases whose `min_pool_size` is overridden with zero."""
+
         self._last_error = ""
         self._update_failure: str | None = None
         """Why the last `set_targets` failed, or None if it succeeded."""
@@ -143,10 +149,10 @@ class PgBouncerController:
                 self._update_failure = f"could not make PgBouncer load {include}"
                 return False
             for one in loaded:
-                if one not in self._logged_targets:
+                if one not in self._loaded_targets:
                     hosts = ",".join(one.hosts)
                     logger.info("%s now points to %s:%d.", one.name, hosts, one.port)
-            self._logged_targets = loaded
+            self._loaded_targets = loaded
             if loaded == targets:
                 self._last_error, self._update_failure = "", None
             else:
@@ -178,7 +184,15 @@ class PgBouncerController:
 
     def _load(self, targets: tuple[DatabaseDefinition, ...]) -> bool:
         """Return True if PgBouncer has loaded the targets. Raises ConsoleFailed and OSError."""
-        version = write_databases(self._options.include, targets)
+        version = write_databases(
+            self._options.include,
+            (
+                replace(one, parameters={**one.parameters, MIN_POOL_SIZE: "0"})
+                if one.name in self._without_minimum
+                else one
+                for one in targets
+            ),
+        )
         if not self._paused:
             self._wait_for_logins()
         # The result of RELOAD proves nothing. PgBouncer 1.18 reports success for an invalid
@@ -194,10 +208,14 @@ class PgBouncerController:
             self._override_login_retry()
 
     def restore_settings(self) -> None:
-        """Restore `server_login_retry` if it has been zero for long enough."""
+        """Restore the overridden settings if the last reload or pause is long enough ago."""
         with self._lock:
             elapsed = time.monotonic() - self._login_retry_overridden_at
-            if elapsed >= IMMEDIATE_RETRY_PERIOD:
+            if elapsed < IMMEDIATE_RETRY_PERIOD:
+                return
+            if self._without_minimum and not self._paused:
+                self._restore_minimum()
+            else:
                 self._restore_login_retry()
 
     def pause(
@@ -213,6 +231,10 @@ class PgBouncerController:
         `limit` extends the time after which the clients are resumed if this agent dies.
         """
         with self._lock:
+            with contextlib.suppress(
+                ConsoleFailed, OSError
+            ):  # Pausing is more important.
+                self._override_minimum(databases)
             deadline = time.monotonic() + timeout
             self._paused = tuple(dict.fromkeys((*self._paused, *databases)))
             try:
@@ -226,7 +248,7 @@ class PgBouncerController:
                     self._wait_for_logins()
                 self._console.pause(databases)
                 # A database that was just pointed elsewhere can still use the server.
-                named = {one.name for one in self._logged_targets} - {WILDCARD}
+                named = {one.name for one in self._loaded_targets} - {WILDCARD}
                 watched = (*databases, *named)
                 _wait_while(
                     lambda: bool(linked_servers(self._console, watched, server)),
@@ -274,6 +296,8 @@ class PgBouncerController:
 
     def close(self) -> None:
         with self._lock:
+            if self._without_minimum:
+                self._restore_minimum()
             self._restore_login_retry()
         self._keeper.close()
         self._console.close()
@@ -293,6 +317,33 @@ class PgBouncerController:
             ),
             time.monotonic() + LOGIN_TIMEOUT,
         )
+
+    def _override_minimum(self, databases: tuple[str, ...]) -> None:
+        """Set `min_pool_size` to zero if any of the databases has one. A setting in their
+        definitions also overrides the global one, and survives a reload.
+        """
+        has_minimum = any(
+            row.get(MIN_POOL_SIZE) not in (None, "0")
+            and (WILDCARD in databases or row["name"] in databases)
+            for row in self._console.show("SHOW DATABASES")
+        )
+        if has_minimum and self._loaded_targets:
+            # The wildcard pauses every database.
+            names = (one.name for one in self._loaded_targets)
+            added = tuple(
+                name for name in names if WILDCARD in databases or name in databases
+            )
+            if not set(added) <= set(self._without_minimum):
+                self._without_minimum += added
+                self._load(self._loaded_targets)
+
+    def _restore_minimum(self) -> None:
+        overridden, self._without_minimum = self._without_minimum, ()
+        try:
+            self._load(self._loaded_targets)
+        except (ConsoleFailed, OSError) as error:
+            self._without_minimum = overridden
+            self._log_error(f"Could not restore {MIN_POOL_SIZE}: {error}")
 
     def _override_login_retry(self) -> None:
         configured = self._console.login_retry()

@@ -161,6 +161,26 @@ def test_wildcard_is_loaded_paused_and_resumed(running: Running) -> None:
             running.console.execute("RESUME")
 
 
+def test_min_pool_size_is_zero_during_a_pause(running: Running, monkeypatch) -> None:
+    """PgBouncer would log in to the stopped primary, and disconnect clients after the pause."""
+    monkeypatch.setattr(pgbouncer, "IMMEDIATE_RETRY_PERIOD", 0.0)
+
+    def minimum():
+        rows = running.console.show("SHOW DATABASES")
+        return next(row["min_pool_size"] for row in rows if row["name"] == "app")
+
+    controller = running.controller
+    assert controller.set_targets([target("app", min_pool_size="3")])
+    controller.pause(("app",), ServerAddress("127.0.0.1", 1), 0.0)
+    assert minimum() == "0"
+    assert controller.set_targets([target("app", min_pool_size="3")])
+    controller.restore_settings()
+    assert minimum() == "0"
+    assert controller.resume()
+    controller.restore_settings()
+    assert minimum() == "3"
+
+
 def test_restarted_agent_resumes_only_what_it_paused(running: Running) -> None:
     running.controller.set_targets(map(target, ("app", "reports", "archive")))
     running.console.execute("PAUSE archive")
