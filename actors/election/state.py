@@ -206,10 +206,11 @@ class Election(Facts):
         be accepted or undone, and the cluster continues with the data that it has.
         """
         stored = self.cluster.config if self.cluster is not None else None
-        if stored is not None:
-            return parse_restore(stored)
-        effective = parse_restore(self.reading.dynamic)
-        return effective if effective is not None and effective.is_accepted else None
+        found = parse_restore(self.reading.dynamic if stored is None else stored)
+        if found is None or (stored is None and not found.is_accepted):
+            return None
+        local = self.postgres.system_identifier if self.postgres else None
+        return found if found.concerns(local) else None
 
     @property
     def obsolete_data(self) -> Reason | None:

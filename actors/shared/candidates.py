@@ -380,6 +380,8 @@ def _verdict(
             left_at=lineage.fork,
         )
     restored = parse_restore(cluster.config)
+    if restored is not None and not restored.concerns(cluster.initialize):
+        restored = None
     oldest = restored.timeline if restored is not None and not allow_asynchronous else 0
     if 0 < (peer.timeline or 0) < oldest:
         # Its data predates the point-in-time recovery of the cluster (BACK-13).

@@ -34,6 +34,17 @@ class Restore(NamedTuple):
     replaced: str | None = None
     """System identifier of the old data, or None if it is that of the restored data."""
 
+    database_system: str | None = None
+    """System identifier of the restored data in any case, or None if it is not recorded."""
+
+    def concerns(self, identifier: str | None) -> bool:
+        """Return False if data with this system identifier were created after the restore, as by
+        pg_upgrade. Their timelines cannot be compared with the record's.
+        """
+        if not self.is_accepted or not identifier or self.database_system is None:
+            return True
+        return identifier in (self.database_system, self.replaced)
+
 
 @lru_cache(maxsize=4)
 def parse_restore(config: JsonText | None) -> Restore | None:
@@ -49,12 +60,14 @@ def parse_restore(config: JsonText | None) -> Restore | None:
         return None
     host, timeline = record.get("host"), record.get("timeline")
     system, replaced = record.get("system"), record.get("replaced")
+    restored = record.get("database_system")
     return Restore(
         host=host if isinstance(host, str) else None,
         is_accepted=record.get("step") == ACCEPTED,
         timeline=timeline if isinstance(timeline, int) else 0,
         system=system if isinstance(system, str) else None,
         replaced=replaced if isinstance(replaced, str) else None,
+        database_system=restored if isinstance(restored, str) else None,
     )
 
 

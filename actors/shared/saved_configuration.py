@@ -21,7 +21,7 @@ def without_outdated_records(
         del result[UPGRADE_KEY]
     restore = patch.get(RESTORE_KEY)
     # The record does not name its cluster, and the configuration may be that of another one.
-    if restore and isinstance(restore, Mapping):
+    if isinstance(restore, Mapping):
         del result[RESTORE_KEY]
     return result
 

@@ -10,6 +10,7 @@ import pytest
 
 from regnal.actors.election import bootstrap, lease, race, replica, startup
 from regnal.actors.election import pitr as rules
+from regnal.actors.election.pitr import reason_to_leave_the_data
 from regnal.actors.election.state import Election
 from regnal.actors.election.substates import DCSRead
 from regnal.messages.candidacy import CandidacyJudged
@@ -174,6 +175,15 @@ def test_reason_is_withdrawn_once_the_restored_data_are_in_place(
     assert CandidacyJudged(reason=None) not in decide(waiting).emitted
     swapped = restored(with_postgres(waiting, timeline=3), ACCEPTED)
     assert CandidacyJudged(reason=None) in decide(swapped).emitted
+
+
+@pytest.mark.parametrize(("system", "is_stopped"), [(OTHER_SYSTEM, True), ("7", False)])
+def test_record_does_not_concern_data_of_a_later_pg_upgrade(
+    system: str, is_stopped: bool
+) -> None:
+    given = with_postgres(OLD, system_identifier=OTHER_SYSTEM)
+    given = restored(given, {**ACCEPTED, "database_system": system})
+    assert (reason_to_leave_the_data(given) is not None) == is_stopped
 
 
 def test_member_that_missed_restore_cannot_win_race() -> None:

@@ -156,7 +156,7 @@ def test_put_preserves_restore_section() -> None:
     (write,) = leader(seen=restored).receive(put('{"ttl": 25}')).of(WriteConfig)
     assert json.loads(write.document) == {"ttl": 25, "restore": {"timeline": 3}}
     (write,) = leader(seen=restored).receive(put('{"restore": {}}')).of(WriteConfig)
-    assert write.document == '{"restore":{}}'
+    assert write.document == '{"restore":{"timeline":3}}'
 
 
 @pytest.mark.parametrize("body", ['{"ttl": 25}', '{"ttl": 25, "upgrade": {}}'])

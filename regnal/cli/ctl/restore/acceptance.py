@@ -250,7 +250,7 @@ def _install(
             record,
             step="accepting",
             stopped=datetime.now(UTC).isoformat(),
-            **_change_of_system(host),
+            **_identify_systems(host),
             timeline=server.prepare_for_swap(),
             reached=committed.isoformat() if committed else record.reached,
         )
@@ -262,10 +262,11 @@ def _install(
     return host.update_record(record, step="accepted")
 
 
-def _change_of_system(host: RestoreHost) -> dict[str, str | None]:
-    """Return the fields of the record that name the database systems, if they differ."""
+def _identify_systems(host: RestoreHost) -> dict[str, str | None]:
+    """Return the fields of the record that name the database systems."""
     old, new = map(read_system_identifier, (host.local.data, host.server.data))
-    return {} if old == new else {"system": new, "replaced": old}
+    change = {} if old == new else {"system": new, "replaced": old}
+    return {"database_system": new, **change}
 
 
 def request_leadership(host: RestoreHost) -> None:

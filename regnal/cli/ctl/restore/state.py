@@ -68,6 +68,9 @@ class RestoreRecord:
     replaced: str | None = None
     """The system identifier of the old data, or None if it is that of the restored data."""
 
+    database_system: str | None = None
+    """The system identifier of the restored data in any case, or None if it is not recorded."""
+
     from_scratch: bool = False
     """True if the host had no data, because all hosts were lost."""
 
