@@ -13,6 +13,7 @@ from regnal.messages.base import (
     Decision,
     Instant,
     LogLine,
+    MemberName,
     RequestId,
     Seconds,
     Timeline,
@@ -190,6 +191,8 @@ class UpgradePrimary(Decision):
     """The time that pg_upgrade took in the rehearsal."""
 
     reason: Reason
+    held: MemberName | None = None
+    """The standby that stays on the old version, or None if there is none."""
 
 
 class UpgradeMember(Decision):

@@ -182,6 +182,9 @@ class PrepareUpgrade(Command):
     above: Timeline
     """The upgraded data must begin on a higher timeline than this one."""
 
+    held: MemberName | None = None
+    """The standby that stays on the old version, or None if there is none."""
+
 
 class StageUpgrade(Command):
     """Run pg_upgrade on the stopped primary. The old data remain in place and usable."""

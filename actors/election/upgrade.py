@@ -56,6 +56,7 @@ def begin_the_upgrade(state: Election, now: Instant) -> RuleResult[Election] | N
                 new_version=record.new_version,
                 above=record.timeline,
                 expected=record.expected,
+                held=record.held,
                 reason=because("UPGRADE", version=record.new_version),
             ),
         ),

@@ -321,7 +321,9 @@ def restart(supervisor: Supervisor) -> Command:
 def prepare_upgrade(supervisor: Supervisor) -> Command:
     intent = supervisor.intent
     assert isinstance(intent, UpgradePrimary)
-    return PrepareUpgrade(new_version=intent.new_version, above=intent.above)
+    return PrepareUpgrade(
+        new_version=intent.new_version, above=intent.above, held=intent.held
+    )
 
 
 def stage_upgrade(supervisor: Supervisor) -> Command:

@@ -198,6 +198,43 @@ def test_unarchived_wal_is_not_deleted(tmp_path):
         assert "is not archived yet" in rejection(site)
 
 
+def test_primary_keeps_running_until_the_archiver_has_caught_up(tmp_path):
+    """UPG-01. The shutdown would wait for the backlog."""
+
+    def archive_slowly(member, document):
+        document["postgresql"]["parameters"] |= {
+            "archive_mode": "on",
+            "archive_command": "while test -f archive-is-slow; do sleep 0.1; done",
+        }
+
+    with (
+        upgrade_site(tmp_path, 17, 18, modify=archive_slowly) as site,
+        ThreadPoolExecutor() as pool,
+    ):
+        scenario, leader = site.scenario, site.scenario.leader()
+        status = leader.data / "pg_wal/archive_status"
+        (leader.data / "archive-is-slow").touch()
+        for _ in range(3):
+            scenario.sql(leader, "SELECT txid_current(), pg_switch_wal()")
+        upgraded = pool.submit(scenario.ctl, "upgrade", "--to", "18", "--force")
+        try:
+            scenario.wait(
+                "the wait",
+                # On a slow host, the files must not become overdue before the checks have run.
+                lambda: (
+                    [one.touch() for one in status.glob("*.ready")]
+                    and "Waiting before the stop" in leader.log.read_text()
+                ),
+            )
+            scenario.wait_for_commits()
+        finally:
+            (leader.data / "archive-is-slow").unlink()
+        assert "WAL files wait to be archived" in upgraded.result()
+        site.assert_intact(
+            18, *(one for one in scenario.members if one is not site.held())
+        )
+
+
 def test_held_back_standby_streams_once_it_is_reinitialized(tmp_path):
     """UPG-07."""
     with upgrade_site(tmp_path, 17, 18, quorum=False) as site:

@@ -124,6 +124,11 @@ def find_overdue_wal_file(
     return min(overdue, default=None)
 
 
+def count_ready_files(options: PostgresOptions) -> int:
+    """Return the number of files that wait to be archived."""
+    return sum(1 for _ in _status_directory(options).glob("*.ready"))
+
+
 def archive_ready_files(options: PostgresOptions, cancel: CancelToken) -> None:
     """Archive the files marked as ready, oldest first, and stop at the first failure.
 

@@ -72,6 +72,11 @@ CATALOG_COPIES = 5
 CATALOG_GROWTH = 2
 """The new catalogs can be larger, because pg_upgrade leaves dead rows in them."""
 
+TRANSACTION_STATUS_SIZE = """
+SELECT coalesce(sum((pg_stat_file(directory || '/' || name, true)).size), 0)::bigint
+  FROM unnest('{pg_xact,pg_multixact/members,pg_multixact/offsets}'::text[]) AS directory,
+       pg_ls_dir(directory) AS name"""
+
 SPARE_SEGMENTS = 32
 """Space for the private servers' WAL and their empty catalogs, in WAL segments."""
 
@@ -245,6 +250,10 @@ def _check_space(
             wal_directory(options.data_dir): 4 * source.segment_size,
         }
     )
+    ((status_size,),) = queries.rows(TRANSACTION_STATUS_SIZE)
+    needs[options.data_dir] += (
+        2 * status_size
+    )  # copied by pg_upgrade, and for the standbys
     for database in queries.databases():
         ((size, tablespace),) = queries.rows(
             "SELECT sum(pg_total_relation_size(oid))::bigint, (SELECT dattablespace::text"

@@ -5,6 +5,7 @@ from collections.abc import Iterator
 
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.server.archiving import OVERDUE_AGE, find_overdue_wal_file
+from regnal.bridges.postgres.upgrade.backlogs import CATCH_UP_TIMEOUT, find_backlogs
 from regnal.bridges.postgres.upgrade.source import (
     FIRST_USER_OID,
     SLOTS_SURVIVE_SINCE,
@@ -56,6 +57,11 @@ def check_leader(
     problems += _check_system_schemas(queries)
     notes += _find_omissions(queries)
     problems += _check_archiving(options, queries)
+    notes += (
+        f"{backlog}; the upgrade waits up to {CATCH_UP_TIMEOUT:.0f} s for that before it stops "
+        "the primary, and is abandoned otherwise"
+        for backlog in find_backlogs(options, queries)
+    )
     for name, is_active in queries.rows(
         "SELECT slot_name, active FROM pg_replication_slots"
         " WHERE slot_type = 'logical' AND NOT temporary ORDER BY 1"

@@ -32,6 +32,7 @@ from regnal.bridges.postgres.server.archiving import (
     is_in_archive,
 )
 from regnal.bridges.postgres.server.operation_context import OperationContext
+from regnal.bridges.postgres.upgrade.backlogs import wait_for_backlogs
 from regnal.bridges.postgres.upgrade.bundle import write_bundle
 from regnal.bridges.postgres.upgrade.pg_upgrade import create_cluster, run_pg_upgrade
 from regnal.bridges.postgres.upgrade.programs import Programs, step_error
@@ -58,7 +59,8 @@ OWNER_FILE = "owner"
 
 
 def prepare(operation: OperationContext, command: PrepareUpgrade) -> UpgradePrepared:
-    """Create the empty new cluster, on a timeline that the old one has not used.
+    """Create the empty new cluster, on a timeline that the old one has not used. Then wait until
+    the primary can be stopped without a long pause.
 
     pg_upgrade never lowers that timeline. History files and WAL in the old archive therefore
     cannot be mistaken for the new cluster's. Raises OperationError, SessionFailed,
@@ -67,7 +69,8 @@ def prepare(operation: OperationContext, command: PrepareUpgrade) -> UpgradePrep
     options, version = operation.options, command.new_version
     workspace = Workspace(options.data_dir)
     programs = Programs(options, workspace.stage, operation.cancel)
-    source = read_source(LocalQueries(operation.server, operation.cancel))
+    queries = LocalQueries(operation.server, operation.cancel)
+    source = read_source(queries)
     with reporting_errors(options.data_dir), _discarding_on_failure(workspace):
         timeline = _unused_timeline(operation, command.above)
         discard_staged(workspace)
@@ -77,6 +80,7 @@ def prepare(operation: OperationContext, command: PrepareUpgrade) -> UpgradePrep
         programs.check(version, "pg_resetwal", "-l", segment, workspace.new)
         (workspace.stage / OWNER_FILE).write_text(source.owner)
         sync_volumes([options.data_dir])
+        wait_for_backlogs(options, queries, command.held)
     return UpgradePrepared()
 
 
