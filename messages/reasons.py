@@ -189,7 +189,7 @@ SENTENCES = {
     "SLOW_CHECKPOINT": "waiting for PostgreSQL to complete a checkpoint",
     "SLOW_STOP": (
         "waiting for PostgreSQL to stop; a shutdown waits for before_stop, a checkpoint, "
-        "archive_command and the standbys"
+        "archive_command and the standbys, and in an upgrade for WAL replay"
     ),
     "SLOW_RESTART": "waiting for PostgreSQL to stop and start again; see the server log",
     "SLOW_CRASH_RECOVERY": "waiting for crash recovery in single-user mode",
@@ -308,7 +308,10 @@ SENTENCES = {
     "or cannot be read; it was left unchanged",
     "BACKUP_LABEL": "the data directory is a backup that has never been started",
     "CHILDREN_LEFT": "child processes of the previous postmaster have not exited",
-    "RELOAD_TIMEOUT": "PostgreSQL did not reload its configuration within {seconds:.0f} s",
+    "RELOAD_TIMEOUT": (
+        "PostgreSQL did not reload its configuration within {seconds:.0f} s; "
+        "check pg_file_settings for an error"
+    ),
     "STANDBY_NAMES_NOT_SET": "could not set synchronous_standby_names: {error}",
     "STANDBY_NAMES_OVERRIDDEN": (
         "ALTER SYSTEM overrides it, which can prevent synchronous commits and automatic "

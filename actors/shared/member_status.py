@@ -194,7 +194,7 @@ class MemberStatus(Facts):
     """The last failure to create a replication slot, or None if there was none."""
 
     refused_names: SynchronousStandbysRefused | None = None
-    """The primary's last failure to set synchronous_standby_names, or None if there is none
+    """The server's last failure to set synchronous_standby_names, or None if there is none
     or the value has taken effect since.
     """
 
@@ -656,7 +656,7 @@ def _update_from_postgres(own: M, message: Message) -> M:
         case SynchronousStandbysSet(value=value):
             changed = _status_with(own, synchronous_standby_names=value)
             return replace(own, postgres=changed, refused_names=None)
-        case SynchronousStandbysRefused() if own.phase == "primary":
+        case SynchronousStandbysRefused() if own.phase in ("primary", "standby"):
             return replace(own, refused_names=message)
         case PostgresPromoted(timeline=timeline):
             return replace(

@@ -251,7 +251,10 @@ def move_aside(options: PostgresOptions) -> None:
                 location.mkdir(mode=0o700, exist_ok=True)
                 replace_link(link, moved / relative_path)
         wal = real / WAL_DIRECTORY
-        cluster_files = [path for path in entries(real) if path.name != FAILED_SUFFIX]
+        # Hidden entries may have existed before, because `is_empty` ignores them.
+        cluster_files = [
+            path for path in entries(real) if not path.name.startswith(".")
+        ]
         if _is_wal_volume(wal):
             _move(wal, cluster_entries(wal, version))
             cluster_files.remove(wal)

@@ -30,6 +30,7 @@ from regnal.bridges.postgres.replication.replay_blockers import (
     ReplayMonitor,
     RestartRequired,
 )
+from regnal.bridges.postgres.replication.synchronous import require_waiting_commits
 from regnal.bridges.postgres.server.connections import (
     PostgresSession,
     SessionFailed,
@@ -121,6 +122,8 @@ def _try_promotion(
     stall_timeout = max(command.timeout, MIN_STALL_TIMEOUT)
     try:
         is_standby = _wait_for_replay(operation, replay, stall_timeout)
+        if is_standby:
+            require_waiting_commits(operation, session)
         with operation.server.config_lock:
             if is_standby:
                 if command.above:

@@ -129,6 +129,32 @@ def hold_commits_in_strict_mode(server: LocalServer, role: Role) -> None:
         _hold_commits(server)
 
 
+def require_waiting_commits(
+    operation: OperationContext, session: PostgresSession
+) -> None:
+    """In strict mode, raise OperationError unless commits will wait after a promotion (SYNC-03).
+
+    The value is normally in effect long before, but a server with an error in its files ignores
+    every reload. Raises SessionFailed, StatementFailed and Cancelled.
+    """
+    if not operation.options.is_strict:
+        return
+    ((names,),) = session.query(
+        "SHOW synchronous_standby_names", timeout=QUERY_TIMEOUT, cancel=operation.cancel
+    )
+    if names:
+        return
+    command = SetSynchronousStandbys(value=PLACEHOLDER, timeout=QUERY_TIMEOUT)
+    try:
+        set_synchronous_standbys(
+            operation.server, lambda: session, command, operation.cancel
+        )
+    except OperationError as error:
+        raise OperationError(
+            because("STANDBY_NAMES_NOT_SET", error=str(error))
+        ) from error
+
+
 def _hold_commits(server: LocalServer) -> None:
     server.update_intent(
         lambda old: dataclasses.replace(old, synchronous_standby_names=PLACEHOLDER)

@@ -210,6 +210,16 @@ def test_linked_data_directory_is_moved_aside_at_its_target(
     assert (tmp_path / "real.failed" / "global" / "pg_control").exists()
 
 
+def test_hidden_files_survive_repeated_failed_bootstraps(
+    options: PostgresOptions,
+) -> None:
+    (create_fake_data(options) / ".ssh").mkdir()
+    move_aside(options)
+    create_fake_data(options)
+    move_aside(options)
+    assert names_in(options.data_dir) == [".failed", ".ssh"]
+
+
 def test_failed_bootstrap_on_a_volume_is_moved_into_a_subdirectory(
     options: PostgresOptions,
 ) -> None:

@@ -16,6 +16,7 @@ import pytest
 from regnal.bridges.postgres.options import RoleSettings
 from regnal.bridges.postgres.pgdata.wal import segment_name
 from regnal.bridges.postgres.process.pid_file import read_pid_file
+from regnal.bridges.postgres.replication import synchronous
 from regnal.bridges.postgres.server import start_progress
 from regnal.bridges.postgres.server.postmaster import find_orphans
 from regnal.messages.availability import StartDelayed
@@ -402,6 +403,28 @@ def test_a_promoted_standby_accepts_writes_on_a_new_timeline(
     sql(standby.options, "CREATE TABLE t ()")
     done = standby.do(CheckpointPostgres(timeout=30.0), CheckpointDone)
     assert done.timeline == 2
+
+
+def test_no_promotion_in_strict_mode_unless_commits_will_wait(
+    pair: tuple[MemberHarness, MemberHarness], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """SYNC-03: a server with a syntax error in its files ignores every reload."""
+    monkeypatch.setattr(synchronous, "QUERY_TIMEOUT", 1.0)
+    standby = pair[1]
+    base = standby.options.data_dir / "postgresql.base.conf"
+    text = base.read_text()
+    base.write_text(text + "work_mem = 4 MB\n")
+    standby.bridge.reconfigure(
+        dataclasses.replace(standby.options, synchronous_mode=True, is_strict=True)
+    )
+
+    failed = standby.do(PROMOTE, OperationFailed)
+
+    assert failed.reason.code == "STANDBY_NAMES_NOT_SET"
+    assert sql(standby.options, "SELECT pg_is_in_recovery()") == [(True,)]
+    base.write_text(text)
+    standby.do(PROMOTE, PostgresPromoted)
+    assert sql(standby.options, "SHOW synchronous_standby_names") != [("",)]
 
 
 @pytest.mark.extended
