@@ -77,6 +77,11 @@ SELECT coalesce(sum((pg_stat_file(directory || '/' || name, true)).size), 0)::bi
   FROM unnest('{pg_xact,pg_multixact/members,pg_multixact/offsets}'::text[]) AS directory,
        pg_ls_dir(directory) AS name"""
 
+TRANSACTION_STATUS_SIZE = """
+SELECT coalesce(sum((pg_stat_file(directory || '/' || name, true)).size), 0)::bigint
+  FROM unnest('{pg_xact,pg_multixact/members,pg_multixact/offsets}'::text[]) AS directory,
+       pg_ls_dir(directory) AS name"""
+
 SPARE_SEGMENTS = 32
 """Space for the private servers' WAL and their empty catalogs, in WAL segments."""
 
@@ -250,6 +255,10 @@ def _check_space(
             wal_directory(options.data_dir): 4 * source.segment_size,
         }
     )
+    ((status_size,),) = queries.rows(TRANSACTION_STATUS_SIZE)
+    needs[options.data_dir] += (
+        2 * status_size
+    )  # copied by pg_upgrade, and for the standbys
     ((status_size,),) = queries.rows(TRANSACTION_STATUS_SIZE)
     needs[options.data_dir] += (
         2 * status_size

@@ -41,7 +41,7 @@ def test_members_read_the_record_written_by_the_command(cluster: ClusterHandle) 
     assert restore is not None
     assert (restore.host, restore.is_accepted) == ("pg1", False)
     write_record(cluster, SECOND, STARTED)
-    assert parse_restore(cluster.read().config) == ("pg1", True, 4, None, None)
+    assert parse_restore(cluster.read().config) == ("pg1", True, 4, None, None, None)
     assert read_record(cluster.read()) == SECOND
     write_record(cluster, None, SECOND)
     assert read_record(cluster.read()) is None
