@@ -18,6 +18,7 @@ from typing import Any, Literal, TypeVar
 
 from regnal.actors.shared.lease import LEASE_MESSAGES, OwnLease, update_lease
 from regnal.actors.shared.postmaster import PostmasterPids, update_postmaster
+from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.base import Instant, MemberName, Message, Seconds
 from regnal.messages.cluster import (
     ClusterObserved,
@@ -43,6 +44,9 @@ from regnal.messages.upgrade import UpgradeInstalled
 S = TypeVar("S")
 
 ServerRole = Literal["primary", "standby", "absent"]
+
+RELEASE_TIME: Seconds = 0.5
+"""Time after a promotion within which a standby normally confirms the first commits."""
 
 
 @frozen
@@ -86,6 +90,19 @@ class Facts:
 
     watchdog_timeout: Seconds | None = None
     """Timeout of the hardware watchdog, or None if no watchdog is active."""
+
+    last_promotion_at: Instant | None = None
+
+    def is_releasing_commits(self, now: Instant) -> bool:
+        """Return True while the first commits after a promotion wait for a standby.
+
+        Every member processes each write to the DCS, which would delay those commits. Writes
+        that they do not need are therefore postponed.
+        """
+        promoted_at, postgres = self.last_promotion_at, self.postgres
+        if promoted_at is None or postgres is None or now >= promoted_at + RELEASE_TIME:
+            return False
+        return postgres.synchronous_standby_names == PLACEHOLDER
 
     @property
     def has_lease(self) -> bool:
@@ -162,6 +179,8 @@ def update_facts(facts: Facts, message: Message, now: Instant) -> Facts:
         case _ if isinstance(message, LEASE_MESSAGES):
             lease = update_lease(facts.lease, message, facts.settings)
             return replace(facts, lease=lease)
+        case PostgresPromoted():
+            return _update_postgres(replace(facts, last_promotion_at=now), message)
         case _:
             return _update_postgres(facts, message)
 

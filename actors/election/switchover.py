@@ -486,6 +486,7 @@ def clear_a_request_that_is_done(
         state.requests.clearing_failover
         or state.phase != state.leader_phase
         or state.busy is not None
+        or state.is_releasing_commits(now)
     ):
         return None
     request = cluster.failover

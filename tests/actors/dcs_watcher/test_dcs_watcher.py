@@ -392,6 +392,22 @@ def test_an_observation_from_before_the_promotion_undoes_nothing() -> None:
     assert _has_fields(shown(harness), role="primary", timeline=3)
 
 
+@pytest.mark.parametrize(("names", "delay"), [("pg3", 0.1), (PLACEHOLDER, 0.6)])
+def test_history_is_postponed_while_the_first_commits_wait(
+    names: str, delay: float
+) -> None:
+    promoted = STANDBY.receive(
+        cluster_observed("pg2", leader="pg2"),
+        acquired(name="pg2"),
+        standby(synchronous_standby_names=PLACEHOLDER),
+        phase("promoting", "standby"),
+        at=110.0,
+    ).receive(PROMOTED, at=110.0)
+    assert promoted.of(WriteHistory) == ()
+    observed = primary(timeline=3, synchronous_standby_names=names)
+    assert promoted.receive(observed, at=110.0 + delay).of(WriteHistory)
+
+
 def test_leaving_synchronous_standby_publishes_nosync() -> None:
     """Covers requirements SYNC-13, P-SYNC-04."""
     given = start_actor(
