@@ -61,6 +61,7 @@ from regnal.messages.postgres import (
     PostgresObserved,
     PostgresStarted,
     PostmasterExited,
+    ShutdownCheckpointed,
 )
 from regnal.messages.probes import FailsafeAnswered
 from regnal.messages.settings import ConfigurationApplied
@@ -375,6 +376,7 @@ WATCHDOG = ActorDefinition(
         WatchdogActivated,
         WatchdogFailed,
         ShutdownRequested,
+        ShutdownCheckpointed,
     ),
     state=Watchdog,
     initial=initial,

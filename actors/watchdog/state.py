@@ -80,6 +80,9 @@ class Watchdog(Facts):
     leaving: bool = False
     """True if PostgreSQL is being demoted, or stopped for the daemon's shutdown."""
 
+    is_checkpointed: bool = False
+    """True if the stop in progress has written the shutdown checkpoint."""
+
     told: Literal["idle", "stands", "failed"] = "idle"
     """The last reported state of fencing: `idle` (not needed), `stands` (armed) or
     `failed`.
@@ -145,16 +148,24 @@ class Watchdog(Facts):
         """Return True if PostgreSQL accepts writes or is about to."""
         if self.wanted_primary or self.phase in _WRITABLE:
             return True
-        return self.runs == "primary" and self.phase not in _SAFE
+        return (
+            self.runs == "primary"
+            and self.phase not in _SAFE
+            and not self._only_archives
+        )
+
+    @property
+    def _only_archives(self) -> bool:
+        """Return True if a former leader's server has ended its WAL, but not its shutdown. A kill
+        would interrupt the archiver, and prevent no write.
+        """
+        return self.is_checkpointed and not self.has_lease
 
     @property
     def is_read_only_or_stopped(self) -> bool:
         """Return True if PostgreSQL is known to be in recovery or stopped."""
-        return (
-            not self.is_writable
-            and self.phase in _SAFE
-            and self.runs in ("standby", "absent")
-        )
+        is_safe = self.phase in _SAFE and self.runs in ("standby", "absent")
+        return not self.is_writable and (is_safe or self._only_archives)
 
     def may_write(self, now: Instant) -> bool:
         """Return True if PostgreSQL accepts writes or may soon, and the cluster is not

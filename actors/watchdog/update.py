@@ -35,6 +35,7 @@ from regnal.messages.operations import (
 )
 from regnal.messages.postgres import (
     PostgresObserved,
+    ShutdownCheckpointed,
 )
 from regnal.messages.probes import FailsafeAnswered
 from regnal.messages.settings import ConfigurationApplied, Settings
@@ -207,6 +208,9 @@ def _apply_intent(watchdog: Watchdog, message: Message) -> Watchdog:
                 wanted_primary=watchdog.wanted_primary and not settled,
                 promotion_expected=watchdog.promotion_expected and phase != "primary",
                 leaving=watchdog.leaving and phase != "standby",
+                is_checkpointed=False,
             )
+        case ShutdownCheckpointed():
+            return replace(watchdog, is_checkpointed=watchdog.phase == "stopping")
         case _:
             return watchdog

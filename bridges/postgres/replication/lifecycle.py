@@ -254,7 +254,7 @@ def _launch(operation: OperationContext, command: StartPostgres) -> PostmasterHa
     if not kill_orphans(operation.options.data_dir):
         raise OperationError(because("CHILDREN_LEFT"))
     if command.role == "standby":
-        _archive_after_crash(operation)
+        _archive_wal_of_former_primary(operation, command)
     else:
         reset_standbys_after_restore(operation)
     hold_commits_in_strict_mode(server, command.role)
@@ -329,14 +329,20 @@ def _archive_differs(operation: OperationContext) -> bool:
     return difference is not None
 
 
-def _archive_after_crash(operation: OperationContext) -> None:
-    """Archive a crashed primary's pending WAL before it starts as a standby. A standby
-    does not archive, and would remove segments that the archive lacks (P-RWD-07).
+def _archive_wal_of_former_primary(
+    operation: OperationContext, command: StartPostgres
+) -> None:
+    """Archive a primary's pending WAL before it starts as a standby. A standby does not
+    archive, and would remove segments that the archive lacks (P-RWD-07).
+
+    Even a clean shutdown can leave some, if it was cut short or `archive_command` failed. Without
+    an upstream, such a server is about to be promoted again, and then archives them itself.
     """
     options = operation.options
     control = read_control_data(options)
-    crashed = control is not None and control.was_crashed_primary
-    if crashed and not is_fresh_backup(options):
+    if control is None or control.was_standby or is_fresh_backup(options):
+        return
+    if control.was_crashed_primary or command.upstream is not None:
         archive_ready_files(options, operation.cancel)
 
 

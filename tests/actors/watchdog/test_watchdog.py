@@ -37,7 +37,11 @@ from regnal.messages.operations import (
     IntentFailed,
     StartAsPrimary,
 )
-from regnal.messages.postgres import PostgresStarted, PostmasterExited
+from regnal.messages.postgres import (
+    PostgresStarted,
+    PostmasterExited,
+    ShutdownCheckpointed,
+)
 from regnal.messages.probes import FailsafeAnswered, FailsafeVote
 from regnal.messages.reasons import because
 from tests.actors.builders import (
@@ -50,6 +54,7 @@ from tests.actors.builders import (
     standby,
     start_actor,
 )
+from tests.actors.operator_model import control
 
 REASON = because("SHUTDOWN")
 CRASH = PostmasterExited(
@@ -157,6 +162,19 @@ def test_a_promotion_that_fails_disarms_when_the_lease_is_given_back() -> None:
     )
     harness = harness.receive(LeaderReleased(member="pg1"))
     assert DisarmGuard() in harness.all_emitted[2:]
+
+
+def test_former_leader_is_not_killed_while_it_archives_after_its_shutdown_checkpoint() -> (
+    None
+):
+    stopping = PRIMARY.receive(phase("stopping", "primary"))
+    checkpointed, released = (
+        ShutdownCheckpointed(control=control()),
+        LeaderReleased(member="pg1"),
+    )
+    assert not stopping.receive(checkpointed).of(DisarmGuard)
+    assert not stopping.receive(released).of(DisarmGuard)
+    assert stopping.receive(checkpointed, released).of(DisarmGuard)
 
 
 def test_a_standby_is_not_killed_for_a_promotion_that_never_came() -> None:

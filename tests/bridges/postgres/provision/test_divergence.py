@@ -922,6 +922,29 @@ def test_wal_that_was_ready_is_archived_before_recovery(
 
 
 @pytest.mark.server
+def test_wal_that_a_clean_shutdown_left_is_archived_before_the_server_follows(
+    new_member: MemberFactory, sandbox: Path
+) -> None:
+    """P-RWD-07: a standby would remove it."""
+    archive = sandbox / "archive"
+    member = new_member.make(
+        parameters={
+            "unix_socket_directories": str(sandbox),
+            "archive_mode": "on",
+            "archive_command": f"test -d {archive} && cp %p {archive}/%f",
+        }
+    )
+    member.do(START_PRIMARY, PostgresStarted)
+    sql(member.options, "CREATE TABLE t ()", "SELECT pg_switch_wal()")
+    member.do(STOP_FAST, PostgresStopped)
+    archive.mkdir()
+
+    member.do(start_standby(new_member.make("pg2")), PostgresStarted)
+
+    assert (archive / "000000010000000000000001").exists()
+
+
+@pytest.mark.server
 def test_crash_recovery_works_despite_a_standby_signal_file(
     new_member: MemberFactory,
 ) -> None:
