@@ -19,7 +19,7 @@ from regnal.bridges.postgres.server.commit_waits import verify_commits_wait
 from regnal.bridges.postgres.server.config_files import written_standby_names
 from regnal.bridges.postgres.server.connections import PostgresSession
 from regnal.bridges.postgres.server.operation_context import OperationContext
-from regnal.bridges.postgres.server.replication_view import SLOTS, WAL_SENDERS
+from regnal.bridges.postgres.server.replication_view import IS_OTHER_CLIENT, WAL_SENDERS
 from regnal.bridges.postgres.server.shared_state import LocalServer, Role, ServerIntent
 from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.base import LSN, Seconds, Timeline
@@ -188,17 +188,16 @@ def senders_agree(value: str, senders: Iterable[tuple[str, int]]) -> bool:
 
 TERMINATE_IMPOSTORS = f"""
 SELECT application_name, pid, client_addr::text, pg_catalog.pg_terminate_backend(pid)
-FROM (SELECT s.*, EXISTS (SELECT FROM {SLOTS} AS slot
-   WHERE active_pid = s.pid AND slot_type = 'logical') AS is_consumer,
-  row_number() OVER (PARTITION BY pg_catalog.lower(application_name), replay_lsn IS NULL
+FROM (SELECT *, row_number() OVER (
+   PARTITION BY pg_catalog.lower(application_name), is_other OR replay_lsn IS NULL
    ORDER BY backend_start DESC, pid) AS age
-  FROM {WAL_SENDERS} AS s
-  WHERE pg_catalog.lower(application_name) = ANY(%s)) AS senders
-WHERE is_consumer OR state = 'streaming' AND flush_lsn IS NOT NULL
- AND (replay_lsn IS NULL OR age > 1)"""  # noqa: S608 - no user input
+  FROM (SELECT sender.*, {IS_OTHER_CLIENT} AS is_other FROM {WAL_SENDERS} AS sender
+   WHERE pg_catalog.lower(application_name) = ANY(%s)) AS named) AS senders
+WHERE is_other AND state IN ('catchup', 'streaming') OR state = 'streaming'
+ AND flush_lsn IS NOT NULL AND (replay_lsn IS NULL OR age > 1)"""  # noqa: S608 - no user input
 """Statement that terminates the clients which must not count as a named standby:
-logical replication clients, WAL-copying clients, and all but the newest connection with
-a name. An older connection is left over from a network failure or belongs to another
+logical replication clients, WAL-copying clients, those that lack the standby's slot, and all
+but the newest of the others. An older connection is left over from a network failure or belongs to another
 server.
 """
 

@@ -14,7 +14,11 @@ from regnal.bridges.postgres.pgdata.connection_string import (
 )
 from regnal.bridges.postgres.pgdata.wal import parse_lsn
 from regnal.bridges.postgres.server.recovery_target import HAS_RECOVERY_TARGET
-from regnal.bridges.postgres.server.replication_view import SLOTS, WAL_SENDERS
+from regnal.bridges.postgres.server.replication_view import (
+    IS_OTHER_CLIENT,
+    SLOTS,
+    WAL_SENDERS,
+)
 from regnal.messages.base import LSN, JsonText
 from regnal.messages.frozen import frozen
 from regnal.messages.postgres import PostgresStatus, SlotView, WalReceiver, WalSender
@@ -28,12 +32,11 @@ SENDERS_QUERY = (
     " pg_get_userbyid(usesysid) AS usename, application_name,"
     " host(client_addr) AS client_addr, state, sync_state, sync_priority,"
     " coalesce(sent_lsn, '0/0') AS sent_lsn, write_lsn, flush_lsn,"
-    f" CASE WHEN NOT EXISTS (SELECT FROM {SLOTS} AS slot"
-    " WHERE active_pid = r.pid AND slot_type = 'logical') THEN replay_lsn END AS replay_lsn"
-    f" FROM {WAL_SENDERS} AS r ORDER BY pid) AS s"
+    f" CASE WHEN NOT {IS_OTHER_CLIENT} THEN replay_lsn END AS replay_lsn"
+    f" FROM {WAL_SENDERS} AS sender ORDER BY pid) AS s"
 )
-"""Query for the WAL senders. `replay_lsn` is omitted for logical replication clients,
-because only a standby replays WAL.
+"""Query for the WAL senders. `replay_lsn` is omitted for clients that only use a standby's
+name, because it identifies the standbys.
 """
 
 REPLAY_WAIT_QUERY = (

@@ -21,3 +21,13 @@ SLOTS = (
 """Subquery for the rows of `pg_replication_slots`. The name of a slot's database comes from the
 session's cache.
 """
+
+IS_OTHER_CLIENT = (
+    f"EXISTS (SELECT FROM {SLOTS} AS slot WHERE CASE slot_type"  # noqa: S608 - no user input
+    " WHEN 'logical' THEN active_pid = sender.pid"
+    " ELSE active_pid IS DISTINCT FROM sender.pid AND slot_name"
+    " = pg_catalog.translate(pg_catalog.lower(sender.application_name), '-.', '__') END)"
+)
+"""Condition that the row `sender` of `WAL_SENDERS` is not the standby whose name it uses. It is
+a logical replication client, or that standby has a slot which the sender does not hold.
+"""

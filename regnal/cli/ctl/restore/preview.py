@@ -21,6 +21,9 @@ STRICT_MODE = (
 )
 
 SUBSCRIPTIONS = "SELECT string_agg(subname, ', ' ORDER BY subname) FROM pg_subscription"
+LOGICAL_SLOTS = """
+SELECT string_agg(slot_name, ', ' ORDER BY slot_name) FROM pg_replication_slots
+ WHERE slot_type = 'logical' AND NOT temporary"""
 
 
 def print_source(
@@ -73,6 +76,12 @@ def print_consequences(
         click.echo(
             f"- the subscriptions {row[0]} will not receive the discarded changes again; "
             "resynchronize them afterward"
+        )
+    row = host.local.query_leader(LOGICAL_SLOTS)
+    if row is not None and row[0]:
+        click.echo(
+            f"- the consumers of the logical slots {row[0]} would skip new changes; stop them "
+            "before the swap, and resynchronize them afterward"
         )
 
 

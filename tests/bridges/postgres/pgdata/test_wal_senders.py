@@ -3,6 +3,7 @@ readers.
 """
 
 import contextlib
+import dataclasses
 import os
 import signal
 import subprocess
@@ -210,3 +211,39 @@ def test_other_client_with_the_name_of_a_synchronous_standby_is_disconnected(
         assert len(senders()) == 2
         primary.do(command, SynchronousStandbysSet)
         primary.wait_until(lambda: senders() == before)
+
+
+def test_standby_without_the_slot_of_its_name_is_not_that_member(
+    new_member: MemberFactory,
+) -> None:
+    """SYNC-17: a member of a standby cluster can have the name of a local one."""
+    primary = new_member.make()
+    primary.do(START_PRIMARY, PostgresStarted)
+    sql(primary.options, "SELECT pg_create_physical_replication_slot('pg_2', true)")
+
+    def follow(directory: str, slot: str | None) -> int:
+        standby = new_member.copy(primary, directory)
+        standby.bridge.reconfigure(dataclasses.replace(standby.options, name="pg-2"))
+        before = {one.pid for one in primary.observe().senders}
+        standby.do(start_standby(primary, slot), PostgresStarted)
+        status = primary.observe_until(
+            lambda now: any(
+                one.flush_lsn and one.state == "streaming"
+                for one in now.senders
+                if one.pid not in before
+            ),
+            "streamed",
+        )
+        return next(one.pid for one in status.senders if one.pid not in before)
+
+    own, other = follow("pg2", "pg_2"), follow("pg3", None)
+    assert [one.pid for one in primary.observe().senders if one.replay_lsn] == [own]
+
+    primary.do(
+        SetSynchronousStandbys(value='"pg-2"', timeout=30.0), SynchronousStandbysSet
+    )
+
+    status = primary.observe_until(
+        lambda now: other not in [one.pid for one in now.senders], "ended"
+    )
+    assert own in [one.pid for one in status.senders]
