@@ -18,8 +18,8 @@ SIDE_INSTANCE = (
 )
 UPGRADE = (
     "Citus must save and restore its metadata around pg_upgrade (citus_prepare_pg_upgrade and "
-    "citus_finish_pg_upgrade), and all groups must change their version together. Pause every "
-    "group, and follow the upgrade procedure in the Citus manual"
+    "citus_finish_pg_upgrade), and all groups must change their version together. Follow the "
+    'section "Upgrading PostgreSQL" in docs/citus.md'
 )
 
 
