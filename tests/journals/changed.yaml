@@ -627,3 +627,13 @@
   records:
     38cfe64/disk_full_data/0002:
       611: release_the_lease_of_a_dead_primary
+
+- why: >-
+    The guard is disarmed as soon as a leader that has written its shutdown checkpoint has given up
+    the lease. It would otherwise kill a server that is still archiving.
+  actor: watchdog
+  records:
+    0.1.0-fencing/pg1:
+      { 534: null, 561: disarm_the_guard+judge_the_fencing }
+    db97242/switchover_rest/0002:
+      { 309: null, 365: disarm_the_guard+judge_the_fencing }

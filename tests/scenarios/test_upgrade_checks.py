@@ -331,6 +331,19 @@ def test_large_objects_of_all_databases_are_in_the_estimate(tmp_path):
         assert "an estimate of 2 s for them" in " ".join(result.stdout.split())
 
 
+def test_large_statistics_are_in_the_estimate(tmp_path):
+    """UPG-01. pg_upgrade 18 carries them over while writes are stopped."""
+    with upgrade_site(tmp_path, 17, 18, quorum=False) as site:
+        site.scenario.sql(
+            site.scenario.leader(),
+            "CREATE TABLE wide AS SELECT (SELECT string_agg(md5(g || '.' || n), '')"
+            " FROM generate_series(1, 30) AS n) AS v FROM generate_series(1, 10000) AS g;"
+            " ALTER TABLE wide ALTER v SET STATISTICS 10000; ANALYZE wide",
+        )
+        plan = site.scenario.ctl("upgrade", "--to", "18", "--dry-run")
+        assert "MB of planner statistics are not part of the rehearsal" in plan
+
+
 def test_plan_names_clones_and_lost_slots(tmp_path):
     """UPG-01, UPG-06. In strict mode, commits wait for the clone of a delayed standby."""
 

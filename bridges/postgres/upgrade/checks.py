@@ -29,6 +29,7 @@ from regnal.bridges.postgres.upgrade.indexes import find_outdated_indexes
 from regnal.bridges.postgres.upgrade.leader_checks import (
     check_leader,
     estimate_large_objects,
+    estimate_statistics,
     read_slots,
 )
 from regnal.bridges.postgres.upgrade.programs import Programs
@@ -71,11 +72,6 @@ CATALOG_COPIES = 5
 
 CATALOG_GROWTH = 2
 """The new catalogs can be larger, because pg_upgrade leaves dead rows in them."""
-
-TRANSACTION_STATUS_SIZE = """
-SELECT coalesce(sum((pg_stat_file(directory || '/' || name, true)).size), 0)::bigint
-  FROM unnest('{pg_xact,pg_multixact/members,pg_multixact/offsets}'::text[]) AS directory,
-       pg_ls_dir(directory) AS name"""
 
 TRANSACTION_STATUS_SIZE = """
 SELECT coalesce(sum((pg_stat_file(directory || '/' || name, true)).size), 0)::bigint
@@ -142,6 +138,7 @@ def check_member(
                 if not problems and leader_url is None:
                     seconds, errors = rehearse(programs, source, version)
                     seconds += estimate_large_objects(queries, notes)
+                    seconds += estimate_statistics(queries, version, notes)
                     notes += (
                         f"the rehearsal lacked an object, and pg_upgrade may fail on it: {e}"
                         for e in errors[:5]
@@ -256,13 +253,8 @@ def _check_space(
         }
     )
     ((status_size,),) = queries.rows(TRANSACTION_STATUS_SIZE)
-    needs[options.data_dir] += (
-        2 * status_size
-    )  # copied by pg_upgrade, and for the standbys
-    ((status_size,),) = queries.rows(TRANSACTION_STATUS_SIZE)
-    needs[options.data_dir] += (
-        2 * status_size
-    )  # copied by pg_upgrade, and for the standbys
+    # pg_upgrade copies these files, and they are copied again for the standbys.
+    needs[options.data_dir] += 2 * status_size
     for database in queries.databases():
         ((size, tablespace),) = queries.rows(
             "SELECT sum(pg_total_relation_size(oid))::bigint, (SELECT dattablespace::text"

@@ -24,6 +24,10 @@ CONFIRM_POLL_INTERVAL: Seconds = 0.25
 LARGE_OBJECT_TIME: Seconds = 0.0001
 """An upgrade from version 15 to 17 took 0.07 ms for each of 50,000 large objects."""
 
+STATISTICS_SURVIVE_SINCE = 18
+STATISTICS_TIME: Seconds = 0.2
+"""Time for each MB of `pg_statistic`. On a busy host, 148 MB lengthened the pause by 26 s."""
+
 
 def check_leader(
     options: PostgresOptions,
@@ -120,6 +124,29 @@ def estimate_large_objects(queries: LocalQueries, notes: list[str]) -> Seconds:
         notes.append(
             f"{count} large objects are not part of the rehearsal; the expected pause includes "
             f"an estimate of {seconds:.0f} s for them"
+        )
+    return seconds
+
+
+def estimate_statistics(
+    queries: LocalQueries, version: int, notes: list[str]
+) -> Seconds:
+    """Return the time for carrying the planner's statistics over, which the rehearsal lacks."""
+    if version < STATISTICS_SURVIVE_SINCE:
+        return 0.0
+    size: int = sum(
+        queries.values(
+            "SELECT coalesce(sum(pg_column_size(s.*)), 0)::bigint FROM pg_statistic AS s"  # noqa: S608 - no user input
+            f" WHERE starelid >= {FIRST_USER_OID}",
+            database=database,
+        )[0]
+        for database in queries.databases()
+    )
+    seconds = size / 2**20 * STATISTICS_TIME
+    if seconds >= 1:
+        notes.append(
+            f"{size >> 20} MB of planner statistics are not part of the rehearsal; the expected "
+            f"pause includes an estimate of {seconds:.0f} s for them"
         )
     return seconds
 

@@ -198,7 +198,7 @@ class UpgradeTasks:
                 queries.rows(
                     f"ANALYZE {table}", database=database, timeout=EXTENSION_TIMEOUT
                 )
-        return "done", "analyzed all databases"
+        return "done", "analyzed all databases, except their foreign tables"
 
     def _update_extensions(self) -> Result:
         queries = LocalQueries(self._server, self._cancel)
