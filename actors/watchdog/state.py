@@ -80,6 +80,9 @@ class Watchdog(Facts):
     leaving: bool = False
     """True if PostgreSQL is being demoted, or stopped for the daemon's shutdown."""
 
+    restarts_primary: bool = False
+    """True while a primary is restarted in place, however long it has no postmaster."""
+
     is_checkpointed: bool = False
     """True if the stop in progress has written the shutdown checkpoint."""
 
@@ -146,7 +149,7 @@ class Watchdog(Facts):
     @property
     def is_writable(self) -> bool:
         """Return True if PostgreSQL accepts writes or is about to."""
-        if self.wanted_primary or self.phase in _WRITABLE:
+        if self.wanted_primary or self.restarts_primary or self.phase in _WRITABLE:
             return True
         return (
             self.runs == "primary"

@@ -209,6 +209,8 @@ def _apply_intent(watchdog: Watchdog, message: Message) -> Watchdog:
                 promotion_expected=watchdog.promotion_expected and phase != "primary",
                 leaving=watchdog.leaving and phase != "standby",
                 is_checkpointed=False,
+                restarts_primary=phase == "restarting"
+                and (message.previous == "primary" or watchdog.restarts_primary),
             )
         case ShutdownCheckpointed():
             return replace(watchdog, is_checkpointed=watchdog.phase == "stopping")

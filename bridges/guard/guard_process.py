@@ -481,6 +481,9 @@ class Guard:
         self._lease_until = 0.0
         self._armed_at = 0.0
         self._postmaster: ProcessHandle | None = None
+        self._exited: ProcessHandle | None = None
+        """The last postmaster that has exited by itself. Its backends can outlive it."""
+
         self._vacant_since: float | None = None
         self._heartbeats: HeartbeatSender | None = None
         self._is_bound = False
@@ -558,9 +561,12 @@ class Guard:
             return
         if now() < self._deadline:
             return
-        if self._find_postmaster(started_by=max(self._deadline, self._armed_at)):
+        started_by = max(self._deadline, self._armed_at)
+        if self._find_postmaster(started_by=started_by):
             self._fence(self._deadline)
-        elif now() < self._deadline + SEARCH_TIMEOUT:
+            return
+        self._fence_orphans(self._deadline, started_by)
+        if now() < self._deadline + SEARCH_TIMEOUT:
             self._alarm.set(now() + POLL_INTERVAL)
         else:
             self._disarm()
@@ -698,7 +704,9 @@ class Guard:
         """
         known = self._postmaster
         if known is not None and known.has_exited():
-            known.close()
+            if self._exited is not None:
+                self._exited.close()
+            self._exited = known
             known = self._postmaster = None
         if known is None or given_pid not in (0, known.pid):
             found = self._identify(given_pid, None)
@@ -768,6 +776,21 @@ class Guard:
         for target in (postmaster, *family):
             target.close()
         self._postmaster = None
+
+    def _fence_orphans(self, deadline: float, started_by: float) -> None:
+        """Kill the backends of a postmaster that has died. A busy one would still commit."""
+        postmaster, self._exited = self._exited, None
+        if postmaster is None:
+            return
+        started_at = now()
+        orphans = list(self._servers(postmaster.executable, started_by))
+        for target in orphans:
+            target.send(signal.SIGKILL)
+        if orphans:
+            remaining = sum(not one.has_exited(SWEEP_TIMEOUT) for one in orphans)
+            self._log_fencing(postmaster.pid, deadline, started_at, remaining)
+        for target in (postmaster, *orphans):
+            target.close()
 
     def _sweep(
         self, postmaster: ProcessHandle, family: list[ProcessHandle], killed_at: float

@@ -177,6 +177,11 @@ def test_former_leader_is_not_killed_while_it_archives_after_its_shutdown_checkp
     assert stopping.receive(checkpointed, released).of(DisarmGuard)
 
 
+def test_deadline_follows_the_lease_during_a_slow_restart() -> None:
+    restarting = PRIMARY.receive(phase("restarting", "primary"), CRASH)
+    assert restarting.receive(renewed(140.0)).of(ArmGuard)
+
+
 def test_a_standby_is_not_killed_for_a_promotion_that_never_came() -> None:
     harness = STANDBY.receive(acquired(130.0)).receive(standby(), at=126.0)
     assert harness.emitted == (DisarmGuard(),)

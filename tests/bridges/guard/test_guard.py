@@ -120,6 +120,20 @@ def test_backends_are_killed_with_their_postmaster(
     process.wait()
 
 
+def test_backends_that_outlive_their_postmaster_are_killed(
+    guard: GuardBridge, data: Path
+) -> None:
+    """A busy backend does not notice the postmaster's death, and would commit later."""
+    process = start_fake_postmaster(data, PARENT)
+    parent = psutil.Process(process.pid)
+    wait_for("backends", lambda: len(parent.children()) == 3)
+    backends = parent.children()
+    arm(guard, 3600)
+    kill_process(process)
+    arm(guard, 0.1, lease=1)
+    assert not psutil.wait_procs(backends, timeout=TIMEOUT)[1]
+
+
 def test_other_processes_in_the_data_directory_survive(
     guard: GuardBridge, data: Path
 ) -> None:
