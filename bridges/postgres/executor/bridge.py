@@ -29,6 +29,7 @@ from regnal.bridges.postgres.server.callbacks import CallbackRunner
 from regnal.bridges.postgres.server.exit_watcher import ExitWatcher
 from regnal.bridges.postgres.server.hang_detector import HangDetector
 from regnal.bridges.postgres.server.login_check import LoginCheck
+from regnal.bridges.postgres.server.lost_lock_file import stop_server_without_lock_file
 from regnal.bridges.postgres.server.postmaster import PostmasterHandle
 from regnal.bridges.postgres.server.shared_state import (
     HoldClients,
@@ -138,6 +139,7 @@ class PostgresBridge:
                 )
             )
         recover_from_interrupted_upgrade(self._server.options.data_dir)
+        stop_server_without_lock_file(self._server.options.data_dir)
         clean_up_interrupted_clone(self._server.options)
         recover_from_interruption(self._server.options)
         self._watcher.start()

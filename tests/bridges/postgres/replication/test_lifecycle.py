@@ -16,8 +16,10 @@ import pytest
 from regnal.bridges.postgres.options import RoleSettings
 from regnal.bridges.postgres.pgdata.wal import segment_name
 from regnal.bridges.postgres.process.pid_file import read_pid_file
+from regnal.bridges.postgres.process.processes import find_postmaster_by_directory
 from regnal.bridges.postgres.replication import synchronous
 from regnal.bridges.postgres.server import start_progress
+from regnal.bridges.postgres.server.lost_lock_file import stop_server_without_lock_file
 from regnal.bridges.postgres.server.postmaster import find_orphans
 from regnal.messages.availability import StartDelayed
 from regnal.messages.postgres import (
@@ -765,3 +767,14 @@ def test_start_timeout_is_reported_and_the_start_continues(
 
     assert failed.reason.code == "START_TIMEOUT"
     member.observe_until(lambda status: status.is_accepting, "accepted connections")
+
+
+def test_server_is_stopped_at_the_daemons_start_only_if_it_lacks_its_lock_file(
+    primary: MemberHarness,
+) -> None:
+    data_dir = primary.options.data_dir
+    stop_server_without_lock_file(data_dir)
+    assert sql(primary.options, "SELECT 1") == [(1,)]
+    (data_dir / "postmaster.pid").unlink()
+    stop_server_without_lock_file(data_dir)
+    assert find_postmaster_by_directory(data_dir) is None
