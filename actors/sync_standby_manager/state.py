@@ -258,6 +258,12 @@ class SyncManager(Facts):
 
     is_upgrade_wait_over: bool = False
 
+    denied_since: tuple[tuple[str, Instant], ...] = ()
+    """For each name under which a server streams, since when its member has denied that."""
+
+    impostors: tuple[str, ...] = ()
+    """The names whose WAL senders are known not to serve those members."""
+
     @property
     def is_primary(self) -> bool:
         """Return True if this member holds the lease and runs a primary that accepts
@@ -417,6 +423,12 @@ class SyncManager(Facts):
         return is_set or self.awaits_upgraded_standby
 
     @property
+    def foreign_senders(self) -> dict[str, int]:
+        """Count the connections that PostgreSQL could mistake for the standby of their name."""
+        counted = count_foreign_senders(self.postgres.senders if self.postgres else ())
+        return counted | {name: counted.get(name, 0) + 1 for name in self.impostors}
+
+    @property
     def holds_commits(self) -> bool:
         """True if no standby can confirm a commit, because none is named yet."""
         return self.value == BLOCK_COMMITS
@@ -455,7 +467,7 @@ class SyncManager(Facts):
             return ()
         timeout = self.settings.retry_timeout if self.settings else inf
         lost = stalled_names(self.silences, timeout)
-        lost |= {one.name for one in self.silences if one.is_lost}
+        lost |= {one.name for one in self.silences if one.is_lost} | {*self.impostors}
         stalled = stalled_names(self.silences, REPLACED_AFTER)
         stalled |= {one.name for one in self.silences if one.is_unheard}
         found = streaming_standbys(
@@ -562,7 +574,7 @@ class SyncManager(Facts):
                 s.key for s in standbys if since is not None and s.flushed >= since
             ),
             reported=tuple(s.key for s in standbys if s.is_reported),
-            foreign_senders=count_foreign_senders(self.postgres.senders),
+            foreign_senders=self.foreign_senders,
         )
 
 

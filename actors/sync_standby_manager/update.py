@@ -7,6 +7,7 @@ from regnal.actors.shared.synchronous_standby_names import (
     StandbyNames,
     parse_standby_names,
 )
+from regnal.actors.sync_standby_manager.impostors import update_impostors
 from regnal.actors.sync_standby_manager.plan import Voters
 from regnal.actors.sync_standby_manager.stalled_standbys import (
     StalledStandby,
@@ -24,7 +25,6 @@ from regnal.actors.sync_standby_manager.upgrade_wait import (
     remember_upgrade,
     update_upgrade_wait,
 )
-from regnal.messages.application_name import count_foreign_senders
 from regnal.messages.base import LSN, Instant, Message, Seconds
 from regnal.messages.cluster import (
     ClusterObserved,
@@ -107,6 +107,7 @@ def update(
             updated = _note_takeover_permission(
                 _apply_snapshot(before.cluster, remember_upgrade(manager, view), now)
             )
+            updated = update_impostors(updated, now)
             if updated.takeover.asked_at is None:
                 return updated
             return replace(
@@ -303,6 +304,7 @@ def _update_from_postgres(
             if now >= updated.followers_until:
                 updated = replace(updated, followers_until=0.0)
             updated = _apply_status(_watch_stalled_standbys(updated), status)
+            updated = update_impostors(updated, now)
             return update_upgrade_wait(_account_for_foreign_senders(updated, now), now)
         case PhaseChanged(phase=phase):
             becomes_primary = phase == "primary" and before.phase != "primary"
@@ -458,9 +460,7 @@ def _account_for_foreign_senders(manager: SyncManager, now: Instant) -> SyncMana
     standby.
     """
     status = manager.postgres
-    if status is None or manager.synchronous.isdisjoint(
-        count_foreign_senders(status.senders)
-    ):
+    if status is None or manager.synchronous.isdisjoint(manager.foreign_senders):
         return manager
     since = manager.since_lsn
     if since is not None and status.write_lsn is not None:

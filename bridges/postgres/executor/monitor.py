@@ -332,7 +332,7 @@ class Monitor:
     def _query(self, session: PostgresSession) -> MonitorResult:
         version = session.server_version
         rows = session.query(
-            status_query(version),
+            status_query(version, uses_slots=self._server.options.use_slots),
             [sorted({*self._server.intent.arguments, *NEEDED_BY_STANDBY})],
             timeout=QUERY_TIMEOUT,
         )

@@ -19,7 +19,7 @@ from regnal.bridges.postgres.server.commit_waits import verify_commits_wait
 from regnal.bridges.postgres.server.config_files import written_standby_names
 from regnal.bridges.postgres.server.connections import PostgresSession
 from regnal.bridges.postgres.server.operation_context import OperationContext
-from regnal.bridges.postgres.server.replication_view import IS_OTHER_CLIENT, WAL_SENDERS
+from regnal.bridges.postgres.server.replication_view import WAL_SENDERS, is_other_client
 from regnal.bridges.postgres.server.shared_state import LocalServer, Role, ServerIntent
 from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.base import LSN, Seconds, Timeline
@@ -66,7 +66,7 @@ def set_synchronous_standbys(
             intent, synchronous_standby_names=command.value, standbys_timeline=timeline
         )
 
-    _terminate_impostors(session, command.value, cancel)
+    _terminate_impostors(session, command.value, server.options.use_slots, cancel)
     if not command.value:
         server.commits_wait = False
     is_written = server.intent.synchronous_standby_names == command.value
@@ -191,7 +191,7 @@ SELECT application_name, pid, client_addr::text, pg_catalog.pg_terminate_backend
 FROM (SELECT *, row_number() OVER (
    PARTITION BY pg_catalog.lower(application_name), is_other OR replay_lsn IS NULL
    ORDER BY backend_start DESC, pid) AS age
-  FROM (SELECT sender.*, {IS_OTHER_CLIENT} AS is_other FROM {WAL_SENDERS} AS sender
+  FROM (SELECT sender.*, {{is_other}} AS is_other FROM {WAL_SENDERS} AS sender
    WHERE pg_catalog.lower(application_name) = ANY(%s)) AS named) AS senders
 WHERE is_other AND state IN ('catchup', 'streaming') OR state = 'streaming'
  AND flush_lsn IS NOT NULL AND (replay_lsn IS NULL OR age > 1)"""  # noqa: S608 - no user input
@@ -203,7 +203,7 @@ server.
 
 
 def _terminate_impostors(
-    session: PostgresSession, value: str, cancel: CancelToken
+    session: PostgresSession, value: str, uses_slots: bool, cancel: CancelToken
 ) -> None:
     """Terminate the replication clients that use a synchronous standby's name but are
     not that standby (SYNC-17).
@@ -211,8 +211,11 @@ def _terminate_impostors(
     names = [name for name in standby_names(value) if name != ANY_STANDBY]
     if not names:
         return
+    statement = TERMINATE_IMPOSTORS.format(
+        is_other=is_other_client(uses_slots=uses_slots)
+    )
     for name, pid, address, _ in session.query(
-        TERMINATE_IMPOSTORS, [names], timeout=QUERY_TIMEOUT, cancel=cancel
+        statement, [names], timeout=QUERY_TIMEOUT, cancel=cancel
     ):
         logger.warning(
             "Terminated a replication client that used the name of synchronous "

@@ -15,9 +15,9 @@ from regnal.bridges.postgres.pgdata.connection_string import (
 from regnal.bridges.postgres.pgdata.wal import parse_lsn
 from regnal.bridges.postgres.server.recovery_target import HAS_RECOVERY_TARGET
 from regnal.bridges.postgres.server.replication_view import (
-    IS_OTHER_CLIENT,
     SLOTS,
     WAL_SENDERS,
+    is_other_client,
 )
 from regnal.messages.base import LSN, JsonText
 from regnal.messages.frozen import frozen
@@ -32,7 +32,7 @@ SENDERS_QUERY = (
     " pg_get_userbyid(usesysid) AS usename, application_name,"
     " host(client_addr) AS client_addr, state, sync_state, sync_priority,"
     " coalesce(sent_lsn, '0/0') AS sent_lsn, write_lsn, flush_lsn,"
-    f" CASE WHEN NOT {IS_OTHER_CLIENT} THEN replay_lsn END AS replay_lsn"
+    " CASE WHEN NOT {is_other} THEN replay_lsn END AS replay_lsn"
     f" FROM {WAL_SENDERS} AS sender ORDER BY pid) AS s"
 )
 """Query for the WAL senders. `replay_lsn` is omitted for clients that only use a standby's
@@ -108,7 +108,7 @@ class MonitorResult:
     """PID of the checkpointer, or None if it is not running or the user may not see it."""
 
 
-def status_query(version: int) -> str:
+def status_query(version: int, *, uses_slots: bool = False) -> str:
     """Return the status query for a server version. Its only parameter is an array with
     the names of the settings to report.
     """
@@ -143,7 +143,7 @@ SELECT json_build_object(
  'has_archive', coalesce(current_setting('restore_command', true) <> '', true),
  'unarchived', ({UNARCHIVED_QUERY}),
  'archiver_is_silent', ({ARCHIVER_IDLE_QUERY}),
- 'senders', ({SENDERS_QUERY}),
+ 'senders', ({SENDERS_QUERY.format(is_other=is_other_client(uses_slots=uses_slots))}),
  'slots', ({_slots_query(version)}),
  'checkpointer_pid', ({CHECKPOINTER_QUERY}),
  'waiting_commits', ({WAITING_COMMITS_QUERY}),

@@ -22,12 +22,23 @@ SLOTS = (
 session's cache.
 """
 
-IS_OTHER_CLIENT = (
-    f"EXISTS (SELECT FROM {SLOTS} AS slot WHERE CASE slot_type"  # noqa: S608 - no user input
-    " WHEN 'logical' THEN active_pid = sender.pid"
-    " ELSE active_pid IS DISTINCT FROM sender.pid AND slot_name"
-    " = pg_catalog.translate(pg_catalog.lower(sender.application_name), '-.', '__') END)"
+SLOT_OF_SENDER = (
+    "(SELECT left(string_agg(CASE WHEN c IN ('-', '.') THEN '_' WHEN c ~ '[[:alnum:]_]' THEN c"
+    " ELSE 'u' || lpad(ascii(c)::text, 4, '0') END, '' ORDER BY n), 63)"
+    " FROM regexp_split_to_table(lower(sender.application_name COLLATE \"C\"), '')"
+    " WITH ORDINALITY AS name (c, n))"
 )
-"""Condition that the row `sender` of `WAL_SENDERS` is not the standby whose name it uses. It is
-a logical replication client, or that standby has a slot which the sender does not hold.
-"""
+"""Subquery for `slot_names.slot_name` of the name that the row `sender` uses."""
+
+
+def is_other_client(*, uses_slots: bool) -> str:
+    """Return the condition that the row `sender` of `WAL_SENDERS` is not the standby whose name it
+    uses. It is a logical replication client, or that standby has a slot which the sender does not
+    hold. Without `use_slots`, such a slot is only a leftover.
+    """
+    return (
+        f"EXISTS (SELECT FROM {SLOTS} AS slot WHERE CASE slot_type"  # noqa: S608 - no user input
+        " WHEN 'logical' THEN active_pid = sender.pid"
+        f" ELSE {uses_slots} AND active_pid IS DISTINCT FROM sender.pid"
+        f" AND slot_name = {SLOT_OF_SENDER} END)"
+    )

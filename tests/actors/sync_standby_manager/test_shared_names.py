@@ -140,3 +140,16 @@ def test_polling_continues_after_sender_is_terminated() -> None:
         assert harness.of(ObservePostgres) == (ObservePostgres(),)
         harness = harness.receive(streams("pg2", value="pg2"))
     assert harness.receive(poll_timer, at=harness.at + 31).emitted == ()
+
+
+@pytest.mark.parametrize(("state", "written_names"), [(None, ()), ("streaming", None)])
+def test_sender_is_not_trusted_if_its_member_says_that_it_does_not_stream(
+    state: str | None, written_names: tuple[str, ...] | None
+) -> None:
+    """SYNC-17: a copy of the standby has taken its slot."""
+    harness = leading("pg2", sync=key("pg2"), value="pg2", settings=STRICT)
+    own = member("pg2", protocol=4, xlog_location=900, replication_state=state)
+    harness = harness.receive(cluster_observed("pg1", own, sync=key("pg2")))
+    assert writes(harness) is None
+    harness = harness.receive(streams("pg2", value="pg2"), at=harness.at + 6)
+    assert writes(harness) == written_names

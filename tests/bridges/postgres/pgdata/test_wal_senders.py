@@ -13,6 +13,7 @@ import psycopg2
 import pytest
 from psycopg2.extras import LogicalReplicationConnection
 
+from regnal.actors.shared.slot_names import slot_name
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.config_paths import main_file
 from regnal.bridges.postgres.process.pid_file import find_postmaster
@@ -217,13 +218,17 @@ def test_standby_without_the_slot_of_its_name_is_not_that_member(
     new_member: MemberFactory,
 ) -> None:
     """SYNC-17: a member of a standby cluster can have the name of a local one."""
-    primary = new_member.make()
+    primary = new_member.make(use_slots=True)
     primary.do(START_PRIMARY, PostgresStarted)
-    sql(primary.options, "SELECT pg_create_physical_replication_slot('pg_2', true)")
+    name = "Pg-2:a"
+    sql(
+        primary.options,
+        f"SELECT pg_create_physical_replication_slot('{slot_name(name)}', true)",
+    )
 
     def follow(directory: str, slot: str | None) -> int:
         standby = new_member.copy(primary, directory)
-        standby.bridge.reconfigure(dataclasses.replace(standby.options, name="pg-2"))
+        standby.bridge.reconfigure(dataclasses.replace(standby.options, name=name))
         before = {one.pid for one in primary.observe().senders}
         standby.do(start_standby(primary, slot), PostgresStarted)
         status = primary.observe_until(
@@ -236,14 +241,19 @@ def test_standby_without_the_slot_of_its_name_is_not_that_member(
         )
         return next(one.pid for one in status.senders if one.pid not in before)
 
-    own, other = follow("pg2", "pg_2"), follow("pg3", None)
+    own, other = follow("pg2", slot_name(name)), follow("pg3", None)
     assert [one.pid for one in primary.observe().senders if one.replay_lsn] == [own]
 
     primary.do(
-        SetSynchronousStandbys(value='"pg-2"', timeout=30.0), SynchronousStandbysSet
+        SetSynchronousStandbys(value=f'"{name}"', timeout=30.0), SynchronousStandbysSet
     )
 
     status = primary.observe_until(
         lambda now: other not in [one.pid for one in now.senders], "ended"
     )
     assert own in [one.pid for one in status.senders]
+    primary.bridge.reconfigure(dataclasses.replace(primary.options, use_slots=False))
+    primary.observe_until(
+        lambda now: len([one for one in now.senders if one.replay_lsn]) == 2,
+        "ignored the slot",
+    )
