@@ -253,6 +253,7 @@ def _install(
             **_identify_systems(host),
             timeline=server.prepare_for_swap(),
             reached=committed.isoformat() if committed else record.reached,
+            backup_ended=server.backup_ended,
         )
     directories.swap()
     if unused == record.timeline + 1:

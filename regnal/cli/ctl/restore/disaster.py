@@ -390,7 +390,7 @@ def _recover(
         )
     # A recovery to the end of the archive abandons no part of the history.
     reached = committed.isoformat() if committed and target is not None else None
-    return host.update_record(record, reached=reached)
+    return host.update_record(record, reached=reached, backup_ended=server.backup_ended)
 
 
 def _install(host: RestoreHost, record: RestoreRecord) -> None:

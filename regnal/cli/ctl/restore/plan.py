@@ -143,4 +143,7 @@ def usable_backups(
 
 def _is_on_abandoned_branch(backup: Backup, restore: RestoreRecord) -> bool:
     reached = parse_optional_time(restore.reached)
-    return reached is not None and reached < backup.ended < restore.old_data_end
+    if reached is None:
+        return False
+    fork = max(reached, parse_optional_time(restore.backup_ended) or reached)
+    return fork < backup.ended < restore.old_data_end

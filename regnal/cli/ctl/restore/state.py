@@ -59,6 +59,11 @@ class RestoreRecord:
     reached: str | None = None
     """The commit time of the last restored transaction, or None if it is not known yet."""
 
+    backup_ended: str | None = None
+    """The end of the backup that was restored, or None if it is not recorded. It is later than
+    `reached` if nothing was committed after the backup.
+    """
+
     stopped: str | None = None
     """A time at which the old data had stopped, or None if it is not recorded."""
 

@@ -174,3 +174,11 @@ def test_restore_blocker_is_reported(
     found = restore_blocker(view(*members, **fields), "pg1")
     assert found is not None
     assert reason in found
+
+
+def test_restored_backup_stays_usable_if_the_last_commit_preceded_its_end() -> None:
+    backups = (backup(20), backup(25))
+    restore = replace(
+        FIRST, reached=at(19).isoformat(), backup_ended=at(20).isoformat()
+    )
+    assert usable_backups(backups, restore, None) == backups[:1]
