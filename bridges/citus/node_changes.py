@@ -31,8 +31,10 @@ SELECT quote_literal(array_agg(logicalrelid::text)) FROM pg_dist_partition"""
 NAMESAKES_QUERY = """
 SELECT left(string_agg(name, ', '), 200) FROM unnest({names}::text[]) AS name, to_regclass(name) AS own
  WHERE own NOT IN (SELECT logicalrelid FROM pg_catalog.pg_dist_partition)
-   AND (pg_relation_size(own) > 0 OR EXISTS (
-        SELECT FROM pg_partition_tree(own) WHERE pg_relation_size(relid) > 0))"""
+   AND EXISTS (
+       WITH RECURSIVE tree (relid) AS (
+         SELECT own::oid UNION SELECT inhrelid FROM pg_catalog.pg_inherits JOIN tree ON inhparent = relid)
+       SELECT FROM tree WHERE pg_relation_size(relid) > 0)"""
 
 CAN_COMMIT_QUERY = r"""
 SELECT names = '' OR current_setting('synchronous_commit') IN ('off', 'local')

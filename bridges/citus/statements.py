@@ -19,6 +19,7 @@ from regnal.bridges.citus.node_changes import (
 )
 from regnal.bridges.citus.recovery import recover_transactions
 from regnal.bridges.postgres.options import AccountCredentials, PostgresOptions
+from regnal.bridges.postgres.server.connections import SessionFailed
 from regnal.messages.citus import (
     AddNode,
     CheckGroup,
@@ -61,9 +62,17 @@ def read_nodes(query: Query) -> tuple[CitusNode, ...]:
 
 
 def observe(query: Query, superuser: AccountCredentials) -> CitusObserved:
+    local_group = query("SELECT groupid FROM pg_dist_local_group", ())
+    if (
+        not local_group
+    ):  # Any row that the daemon wrote now would make that function fail.
+        raise SessionFailed(
+            "the metadata are empty; after pg_upgrade, call citus_finish_pg_upgrade(), "
+            "on the workers first"
+        )
     return CitusObserved(
         nodes=read_nodes(query),
-        local_group=query("SELECT groupid FROM pg_dist_local_group", ())[0][0],
+        local_group=local_group[0][0],
         is_authinfo_current=is_authinfo_current(query, superuser),
         password_differs=password_differs(query, superuser),
     )

@@ -660,7 +660,10 @@ def test_worker_is_added_once_it_can_commit_and_after_a_canceled_attempt():
             "BEGIN; UPDATE pg_dist_local_group SET groupid = 1;"
             " PREPARE TRANSACTION 'citus_0_77_77_0'"
         )
-        worker.sql("CREATE TABLE country AS SELECT 1 AS id")
+        worker.sql(
+            "CREATE TABLE country (id int); CREATE TABLE child () INHERITS (country);"
+            " INSERT INTO child VALUES (1)"
+        )
         # A coordinator that is lost during the addition leaves its transaction open.
         orphan = worker.connect()
         orphan.cursor().execute(
