@@ -55,6 +55,11 @@ def check_leader(
             "template0 allows connections; run `ALTER DATABASE template0 "
             "ALLOW_CONNECTIONS false`"
         )
+    if "template1" not in queries.values("SELECT datname FROM pg_database"):
+        problems.append(
+            "pg_upgrade needs template1; run `CREATE DATABASE template1 TEMPLATE template0 "
+            "IS_TEMPLATE true`"
+        )
     if source.version < NOT_NULL_CONSTRAINTS_SINCE:
         problems += _check_inherited_not_null(queries)
     problems += _check_initial_privileges(queries)

@@ -54,6 +54,10 @@ class UpgradeWorkflow:
     ) -> None:
         view = self.cluster.read()
         previous = parse_upgrade(view.config)
+        if previous is not None and previous.step == "failed":
+            click.echo(
+                f"The upgrade of {_local(previous.began)} was abandoned: {previous.error}"
+            )
         if previous is not None and _is_resumable(previous, view, version):
             click.echo(
                 f"{previous.by} started the upgrade to PostgreSQL {version} at "
@@ -212,7 +216,7 @@ class UpgradeWorkflow:
         if _has_logical_slots(view):
             click.echo(
                 "The standbys copy the logical slots again. Avoid a switchover until "
-                f"`{suggested_command('list')}` shows no slot at risk"
+                f"`{suggested_command('list')}` no longer says that a slot would not survive"
             )
         if record.step == "upgraded" and record.held is not None:
             is_held = is_held_back(view, record.held)
