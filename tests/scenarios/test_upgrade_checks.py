@@ -249,7 +249,7 @@ def test_held_back_standby_streams_once_it_is_reinitialized(tmp_path):
         assert "has been cloned since the upgrade" in result.stderr
 
 
-def test_library_that_awaits_a_restart_is_tried(tmp_path):
+def test_library_that_awaits_a_restart_is_rejected(tmp_path):
     """UPG-01. The upgrade would be the restart that loads it."""
     with upgrade_site(tmp_path, 17, 18, quorum=False) as site:
         scenario, leader = site.scenario, site.scenario.leader()
@@ -259,7 +259,9 @@ def test_library_that_awaits_a_restart_is_tried(tmp_path):
             leader,
             f"ALTER SYSTEM SET shared_preload_libraries = '{directory}/auto_explain'",
         )
-        assert "a trial start of PostgreSQL 18" in rejection(site)
+        assert "(shared_preload_libraries): setting could not be applied" in rejection(
+            site
+        )
         assert postmaster_pid(leader) == pid
 
 
