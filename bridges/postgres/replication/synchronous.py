@@ -186,20 +186,25 @@ def senders_agree(value: str, senders: Iterable[tuple[str, int]]) -> bool:
     )
 
 
-TERMINATE_IMPOSTORS = f"""
+def _terminate_impostors_statement(*, uses_slots: bool) -> str:
+    """Return the statement that terminates the clients which must not count as a named standby:
+    logical replication clients, WAL-copying clients, those that lack the standby's slot, and all
+    but the newest of the others. An older connection is left over from a network failure or
+    belongs to another server.
+    """
+    return f"""
 SELECT application_name, pid, client_addr::text, pg_catalog.pg_terminate_backend(pid)
 FROM (SELECT *, row_number() OVER (
    PARTITION BY pg_catalog.lower(application_name), is_other OR replay_lsn IS NULL
    ORDER BY backend_start DESC, pid) AS age
-  FROM (SELECT sender.*, {{is_other}} AS is_other FROM {WAL_SENDERS} AS sender
+  FROM (SELECT sender.*, {is_other_client(uses_slots=uses_slots)} AS is_other FROM {WAL_SENDERS} AS sender
    WHERE pg_catalog.lower(application_name) = ANY(%s)) AS named) AS senders
 WHERE is_other AND state IN ('catchup', 'streaming') OR state = 'streaming'
  AND flush_lsn IS NOT NULL AND (replay_lsn IS NULL OR age > 1)"""  # noqa: S608 - no user input
-"""Statement that terminates the clients which must not count as a named standby:
-logical replication clients, WAL-copying clients, those that lack the standby's slot, and all
-but the newest of the others. An older connection is left over from a network failure or belongs to another
-server.
-"""
+
+
+TERMINATE_IMPOSTORS = _terminate_impostors_statement(uses_slots=True)
+"""The variant of that statement which uses the most catalog entries."""
 
 
 def _terminate_impostors(
@@ -211,9 +216,7 @@ def _terminate_impostors(
     names = [name for name in standby_names(value) if name != ANY_STANDBY]
     if not names:
         return
-    statement = TERMINATE_IMPOSTORS.format(
-        is_other=is_other_client(uses_slots=uses_slots)
-    )
+    statement = _terminate_impostors_statement(uses_slots=uses_slots)
     for name, pid, address, _ in session.query(
         statement, [names], timeout=QUERY_TIMEOUT, cancel=cancel
     ):

@@ -27,17 +27,23 @@ TIMESTAMP_FORMAT = "'YYYY-MM-DD HH24:MI:SS.US\"+00:00\"'"
 """Format in which timestamps such as `postmaster_start_time` are published, in UTC."""
 
 
-SENDERS_QUERY = (
-    "SELECT json_agg(s) FROM (SELECT pid,"  # noqa: S608 - no user input
-    " pg_get_userbyid(usesysid) AS usename, application_name,"
-    " host(client_addr) AS client_addr, state, sync_state, sync_priority,"
-    " coalesce(sent_lsn, '0/0') AS sent_lsn, write_lsn, flush_lsn,"
-    " CASE WHEN NOT {is_other} THEN replay_lsn END AS replay_lsn"
-    f" FROM {WAL_SENDERS} AS sender ORDER BY pid) AS s"
-)
-"""Query for the WAL senders. `replay_lsn` is omitted for clients that only use a standby's
-name, because it identifies the standbys.
-"""
+def _senders_query(*, uses_slots: bool) -> str:
+    """Return the query for the WAL senders. `replay_lsn` is omitted for clients that only use a
+    standby's name, because it identifies the standbys.
+    """
+    return (
+        "SELECT json_agg(s) FROM (SELECT pid,"  # noqa: S608 - no user input
+        " pg_get_userbyid(usesysid) AS usename, application_name,"
+        " host(client_addr) AS client_addr, state, sync_state, sync_priority,"
+        " coalesce(sent_lsn, '0/0') AS sent_lsn, write_lsn, flush_lsn,"
+        f" CASE WHEN NOT {is_other_client(uses_slots=uses_slots)}"
+        " THEN replay_lsn END AS replay_lsn"
+        f" FROM {WAL_SENDERS} AS sender ORDER BY pid) AS s"
+    )
+
+
+SENDERS_QUERY = _senders_query(uses_slots=False)
+SENDERS_WITH_SLOTS_QUERY = _senders_query(uses_slots=True)
 
 REPLAY_WAIT_QUERY = (
     "SELECT wait_event FROM pg_stat_get_activity(NULL) WHERE backend_type = 'startup'"
@@ -143,7 +149,7 @@ SELECT json_build_object(
  'has_archive', coalesce(current_setting('restore_command', true) <> '', true),
  'unarchived', ({UNARCHIVED_QUERY}),
  'archiver_is_silent', ({ARCHIVER_IDLE_QUERY}),
- 'senders', ({SENDERS_QUERY.format(is_other=is_other_client(uses_slots=uses_slots))}),
+ 'senders', ({SENDERS_WITH_SLOTS_QUERY if uses_slots else SENDERS_QUERY}),
  'slots', ({_slots_query(version)}),
  'checkpointer_pid', ({CHECKPOINTER_QUERY}),
  'waiting_commits', ({WAITING_COMMITS_QUERY}),

@@ -76,7 +76,6 @@ def test_primary_replaces_its_synchronous_standby_while_pg_database_is_locked(
         primary.do(replace_it, SynchronousStandbysSet)
 
 
-@pytest.mark.extended
 def test_standby_is_monitored_and_promoted_while_logins_wait_for_a_replayed_lock(
     pair: tuple[MemberHarness, MemberHarness],
     new_member: MemberFactory,
