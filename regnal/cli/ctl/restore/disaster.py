@@ -363,7 +363,7 @@ def _recover(
 
     def attempt(chosen: RecoveryRoute) -> None:
         end = route_wal(host.local, chosen).end
-        if chosen is not route or not server.can_resume(record.to, end):
+        if chosen is not route or not server.can_resume(record.to, chosen, end):
             backed_up = tool.tablespaces(chosen.backup)
             locations = {
                 oid: one.resolve()

@@ -151,11 +151,17 @@ class RestoredServer:
     def unplaced_tablespaces(self) -> list[str]:
         return self._volumes.unplaced_tablespaces()
 
-    def can_resume(self, description: str, archive_end: LSN) -> bool:
-        """Return True if the fetched data are for this target. Data that were recovered to the
-        end of the archive are not, once that end has moved.
+    def can_resume(
+        self, description: str, route: RecoveryRoute, archive_end: LSN
+    ) -> bool:
+        """Return True if the fetched data are for this target, and from the route's backup. Data
+        that were recovered to the end of the archive are not, once that end has moved.
+
+        The name of a restore point can mean another point after a later backup.
         """
         if self.fetched_target != description:
+            return False
+        if self.backup_ended != route.backup.ended.isoformat():
             return False
         state = self._state
         return not state["needs"].get("warning") or archive_end <= state["end"]

@@ -146,7 +146,9 @@ class RestoreWorkflow:
         def attempt(chosen: RecoveryRoute) -> None:
             nonlocal progress
             end = route_wal(self._local, chosen).end
-            if chosen is not route or not self._server.can_resume(description, end):
+            if chosen is not route or not self._server.can_resume(
+                description, chosen, end
+            ):
                 progress = self._prepare(progress, is_distributed=self._is_distributed)
                 click.echo(
                     f"{log_timestamp()} Restoring the backup {chosen.backup.label}"
