@@ -664,23 +664,20 @@ def test_a_server_that_starts_is_compared_by_its_control_file(
 ) -> None:
     """P-RWD-11: the server rejects connections. P-RWD-13: the comparison is logged."""
     primary, standby = pair
+    # The control file lags behind the received WAL, because this record changes no page.
+    ((end,),) = sql(
+        primary.options, "SELECT pg_logical_emit_message(true, 'x', 'x') - '0/0'"
+    )
+    standby.observe_until(lambda status: (status.received_lsn or 0) >= end, "received")
     file = standby.options.data_dir / "postmaster.pid"
     file.write_text(file.read_text().replace("ready   ", "starting"))
     caplog.set_level(logging.INFO)
-    sessions = sql(standby.options, DAEMON_SESSIONS)
 
     checked = standby.do(check_command(primary), DivergenceChecked)
 
     assert checked.verdict == "can_follow"
-    # The periodic check of the WAL receiver can run at any time.
-    queries = sql(standby.options, DAEMON_SESSIONS)
-    assert {row for row in queries if "'connecting'" not in row[0]} <= set(sessions)
+    assert checked.local_lsn < end
     assert f"Compared timeline histories: {checked.explanation}." in caplog.text
-
-
-DAEMON_SESSIONS = (
-    "SELECT query FROM pg_stat_activity WHERE application_name = 'Patroni' ORDER BY 1"
-)
 
 
 @pytest.mark.extended
@@ -897,21 +894,29 @@ def test_verdict_is_unknown_if_the_upstream_is_unreachable(
     assert "upstream" in checked.explanation
 
 
-@pytest.mark.server
-def test_wal_that_was_ready_is_archived_before_recovery(
-    new_member: MemberFactory, sandbox: Path
-) -> None:
-    """P-RWD-07, PG-25: the server itself could not archive the segment."""
-    archive = sandbox / "archive"
+def primary_with_unarchived_wal(
+    new_member: MemberFactory, archive: Path
+) -> MemberHarness:
+    """Start a primary with one complete segment, which it cannot archive until `archive` exists."""
     member = new_member.make(
         parameters={
-            "unix_socket_directories": str(sandbox),
+            "unix_socket_directories": str(archive.parent),
             "archive_mode": "on",
             "archive_command": f"test -d {archive} && cp %p {archive}/%f",
         }
     )
     member.do(START_PRIMARY, PostgresStarted)
     sql(member.options, "CREATE TABLE t ()", "SELECT pg_switch_wal()")
+    return member
+
+
+@pytest.mark.server
+def test_wal_that_was_ready_is_archived_before_recovery(
+    new_member: MemberFactory, sandbox: Path
+) -> None:
+    """P-RWD-07, PG-25: the server itself could not archive the segment."""
+    archive = sandbox / "archive"
+    member = primary_with_unarchived_wal(new_member, archive)
     os.kill(member.postmaster_pid(), signal.SIGKILL)
     member.observe_until(lambda status: status.process == "absent", "ended")
     archive.mkdir()
@@ -927,15 +932,7 @@ def test_wal_that_a_clean_shutdown_left_is_archived_before_the_server_follows(
 ) -> None:
     """P-RWD-07: a standby would remove it."""
     archive = sandbox / "archive"
-    member = new_member.make(
-        parameters={
-            "unix_socket_directories": str(sandbox),
-            "archive_mode": "on",
-            "archive_command": f"test -d {archive} && cp %p {archive}/%f",
-        }
-    )
-    member.do(START_PRIMARY, PostgresStarted)
-    sql(member.options, "CREATE TABLE t ()", "SELECT pg_switch_wal()")
+    member = primary_with_unarchived_wal(new_member, archive)
     member.do(STOP_FAST, PostgresStopped)
     archive.mkdir()
 
