@@ -14,6 +14,7 @@ from regnal.actors.rest.state import (
     RestState,
 )
 from regnal.actors.rule_list import RuleResult
+from regnal.actors.shared.upgrade import UPGRADE_IN_PROGRESS, is_switching
 from regnal.messages.base import Message, RequestId
 from regnal.messages.frozen import replace
 from regnal.messages.operations import (
@@ -56,6 +57,8 @@ def reinitialize_on_request(
         return respond(
             rest, request_message.request, 503, "I am the leader, can not reinitialize"
         )
+    if is_switching(rest.cluster):
+        return respond(rest, request_message.request, 503, UPGRADE_IN_PROGRESS)
     action = action_in_progress(rest)
     if action is not None and not request_message.force:
         return respond(

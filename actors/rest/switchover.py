@@ -17,6 +17,7 @@ from regnal.actors.rest.schedule import BadSchedule, parse_schedule
 from regnal.actors.rest.state import LeaderChange, PendingSwitchoverCancel, RestState
 from regnal.actors.rule_list import RuleResult
 from regnal.actors.shared.sites import best_at_site, describe_missing_candidate
+from regnal.actors.shared.upgrade import UPGRADE_IN_PROGRESS, is_switching
 from regnal.messages.base import MemberName, Message, Seconds
 from regnal.messages.candidacy import SwitchoverRefused
 from regnal.messages.cluster import (
@@ -163,6 +164,8 @@ def _check_leader_and_candidate(
 def _check_against_cluster(
     rest: RestState, view: ClusterView, leader_change: LeaderChange
 ) -> str | None:
+    if is_switching(view):
+        return UPGRADE_IN_PROGRESS
     if (
         leader_change.action == "switchover"
         and leader_change.leader != view.leader_name

@@ -16,6 +16,10 @@ from regnal.messages.upgrade import UpgradeRecord
 
 UPGRADE_KEY = "upgrade"
 
+UPGRADE_IN_PROGRESS = (
+    "upgrade already in progress; wait, or cancel it with `regnalctl upgrade --undo`"
+)
+
 
 @lru_cache(maxsize=4)
 def parse_upgrade(config: JsonText | None) -> UpgradeRecord | None:
@@ -60,6 +64,13 @@ def applies_to(record: UpgradeRecord, cluster: ClusterView) -> bool:
 def stops_the_leader(record: UpgradeRecord | None) -> bool:
     """Return True while the leader is expected to stop for an upgrade or its undo."""
     return record is not None and record.step in ("switching", "undoing")
+
+
+def is_switching(cluster: ClusterView | None) -> bool:
+    """Return True if the leader is performing an upgrade that it has not yet committed."""
+    if cluster is None or (record := parse_upgrade(cluster.config)) is None:
+        return False
+    return record.step == "switching" and cluster.leader_name == record.leader
 
 
 def standby_wait(

@@ -5,6 +5,7 @@ missing replication, or a leader that is down.
 import time
 
 from regnal.actors.shared.stale_status import is_stale
+from regnal.actors.shared.upgrade import is_switching
 from regnal.bridges.error_text import without_errno
 from regnal.journal.hlc import parse_hlc
 from regnal.messages.base import Seconds
@@ -24,6 +25,8 @@ def member_problem(cluster: ClusterView, member: MemberView) -> str | None:
     if member.trouble is not None:
         return without_errno(member.trouble)
     if leader == member:
+        if is_switching(cluster):
+            return None
         return _describe_stopped_leader(member) or _describe_lone_leader(
             cluster, member
         )

@@ -28,6 +28,9 @@ FAILURE_TIMEOUT: Seconds = 60.0
 UNDO_PATIENCE: Seconds = 20.0
 """Time within which the member that was held back must acquire the free lease, once it runs."""
 
+SETTLE_TIMEOUT: Seconds = 15.0
+"""Time that the leader gets to make a standby synchronous once all of them stream."""
+
 FindBlocker = Callable[[ClusterView, UpgradeRecord], str | None]
 
 
@@ -109,9 +112,10 @@ class UpgradeProgress:
         reported: str | None = None
         waiting: set[str] = set()
         failing_since: dict[str, float] = {}
+        settled_at = time.monotonic() + SETTLE_TIMEOUT
 
         def find_blocker(view: ClusterView, record: UpgradeRecord) -> str | None:
-            nonlocal reported
+            nonlocal reported, settled_at
             blocker, now, leader = None, time.monotonic(), view.leader_member
             if leader is not None and leader.trouble != reported:
                 reported = leader.trouble
@@ -144,6 +148,10 @@ class UpgradeProgress:
                         f"The primary runs PostgreSQL {record.version}, but {blocker}. Repair "
                         "or reinitialize that member, then rerun this command"
                     )
+            if blocker is not None:
+                settled_at = now + SETTLE_TIMEOUT
+            elif now < settled_at and ClusterSettings.of(view).synchronous_mode:
+                return reported
             return blocker
 
         return self._wait("the standbys", find_blocker, LONG_TIMEOUT)

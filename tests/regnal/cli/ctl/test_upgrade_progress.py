@@ -1,12 +1,15 @@
-"""`upgrade --undo` does not wait for a member that cannot take over (UPG-07)."""
+"""What `regnalctl` waits for and reports during an upgrade or its undo (UPG-07)."""
 
+import json
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from regnal.cli.ctl.invocation import Invocation
 from regnal.cli.ctl.session import CtlSession
 from regnal.cli.ctl.upgrade import progress
+from tests.actors.builders import member, view
 from tests.regnal.cli.ctl.runs import CONFIG, Ctl, dcs_with
 from tests.regnal.cli.ctl.test_upgrade_plan import UPGRADED
 
@@ -24,3 +27,29 @@ def test_wait_ends_if_the_held_member_has_no_key(
     cluster = CtlSession(invocation, lambda _: dcs).cluster(None)
     waiting = progress.UpgradeProgress(cluster, record)
     assert waiting.until_held_member_starts() == "n2: its daemon is not running"
+
+
+def test_end_of_the_leaders_problem_is_reported_after_the_standbys_follow(
+    capsys,
+) -> None:
+    record = UPGRADED.changed(held=None)
+    config = json.dumps(
+        {"synchronous_mode": True, "upgrade": record.model_dump(mode="json")}
+    )
+    standby = member("pg2", timeline=2, replication_state="streaming")
+    cluster = Mock()
+    cluster.read.side_effect = [
+        view(member("pg1", timeline=2, trouble=trouble), standby, config=config)
+        for trouble in ("commits are blocked", None)
+    ]
+    progress.UpgradeProgress(cluster, record).until_standbys_follow()
+    assert capsys.readouterr().out.endswith("pg1: that problem has ended\n")
+
+
+def test_leader_that_stops_for_the_upgrade_is_not_listed_as_faulty(tmp_path) -> None:
+    record = UPGRADED.changed(step="switching", leader="n1")
+    config = {**CONFIG, "upgrade": record.model_dump(mode="json")}
+    dcs = dcs_with({"n1": None}, config=config, n1={"state": "stopped"})
+    output = Ctl(tmp_path, dcs)("list").stdout
+    assert "being performed by n1" in output
+    assert "holds the leader key" not in output
