@@ -266,9 +266,8 @@ class MemberStatus(Facts):
         if (mismatch := self._restore_mismatch) is not None:
             return str(mismatch)
         if (obsolete := self.obsolete_data) is not None:
-            return str(
-                self.failure or obsolete
-            )  # the replacement of the data may have failed
+            # The replacement of the data may have failed.
+            return str(self.failure or obsolete)
         # A command in a stable phase, such as a checkpoint, delays nothing.
         if self.slow_operation is not None and self.phase not in _STABLE:
             return str(self.delay or self.slow_operation)

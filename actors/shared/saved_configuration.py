@@ -19,9 +19,8 @@ def without_outdated_records(
     given, stored = upgrade_in(patch), upgrade_in(current)
     if given is not None and stored is not None and not is_earlier(stored, given):
         del result[UPGRADE_KEY]
-    restore = patch.get(RESTORE_KEY)
-    # The record does not name its cluster, and the configuration may be that of another one.
-    if isinstance(restore, Mapping):
+    # Only `regnalctl restore` writes that record, and it does not send a patch.
+    if isinstance(patch.get(RESTORE_KEY), Mapping):
         del result[RESTORE_KEY]
     return result
 

@@ -4,6 +4,10 @@ import logging
 import time
 from collections.abc import Iterator
 
+from regnal.actors.shared.synchronous_standby_names import (
+    ANY_STANDBY,
+    parse_standby_names,
+)
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.server.archiving import count_ready_files
 from regnal.bridges.postgres.upgrade.programs import step_error
@@ -17,11 +21,7 @@ MAX_LAG: Seconds = 2.0
 NEGLIGIBLE_LAG: Bytes = 1 << 17
 POLL_INTERVAL: Seconds = 0.1
 
-REQUIRED_STANDBYS = r"""
-SELECT CASE names WHEN '' THEN 0
-       ELSE coalesce(substring(names FROM '(?i)^\s*(?:any|first)?\s*(\d+)\s*\(')::int, 1) END,
-       pg_current_wal_flush_lsn()::text
-  FROM current_setting('synchronous_standby_names') AS names"""
+CURRENT_STATE = "SELECT current_setting('synchronous_standby_names'), pg_current_wal_flush_lsn()::text"
 
 UNSENT = """
 SELECT application_name, pg_wal_lsn_diff(%s::pg_lsn, sent_lsn)::bigint FROM pg_stat_replication
@@ -80,7 +80,8 @@ def _find_standby_backlogs(queries: LocalQueries, held: MemberName | None) -> li
     The shutdown waits until all WAL has been sent. A standby replays it before it is upgraded,
     and synchronous commits wait for that.
     """
-    ((required, lsn),) = queries.rows(REQUIRED_STANDBYS)
+    ((names, lsn),) = queries.rows(CURRENT_STATE)
+    required = (parse_standby_names(names) or ANY_STANDBY).count
     deadline = time.monotonic() + MAX_LAG
     while True:
         found = [
