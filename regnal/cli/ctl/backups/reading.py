@@ -19,9 +19,10 @@ marks an interrupted DROP DATABASE.
 
 NOT_DUMPED = """SELECT oid::regclass::text FROM pg_class
  WHERE relkind = 'm' AND relispopulated OR relkind = 'r' AND oid IN
-  (SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND deptype = 'e')"""
-"""Query for the materialized views and the tables of extensions, whose rows pg_dump
-does not read.
+  (SELECT objid FROM pg_depend WHERE classid = 'pg_class'::regclass AND deptype = 'e'
+   UNION SELECT attrelid FROM pg_attribute a WHERE atthasdef AND to_jsonb(a) ->> 'attgenerated' = 's')"""
+"""Query for the materialized views and the tables of extensions, whose rows pg_dump does not
+read, and for the tables with stored generated columns, which it omits.
 """
 
 LOCKS_PER_CONNECTION = """SELECT count(*) / current_setting('max_connections')::int + 1,

@@ -103,3 +103,21 @@ def test_verify_reports_damage_that_pg_dump_would_miss(
         done = ctl_for(archived, tmp_path)("backup", "--verify")
     assert done.exit_code == 1
     assert "invalid page" in done.output + capfd.readouterr().err
+
+
+@pytest.mark.slow
+def test_verify_reads_stored_generated_columns(tmp_path: Path) -> None:
+    with archived_by("commands") as archived:
+        archived.sql(
+            "CREATE TABLE damaged (n int, long text GENERATED ALWAYS AS (repeat('x', n)) STORED)"
+        )
+        archived.sql("ALTER TABLE damaged ALTER long SET STORAGE EXTERNAL")
+        archived.sql("INSERT INTO damaged VALUES (5000)")
+        file = archived.sql(
+            "SELECT pg_relation_filepath(reltoastrelid) FROM pg_class WHERE relname = 'damaged'"
+        )
+        back_up_again(archived, "commands")
+        (archived.folder / "base" / "1" / file).write_bytes(b"\xff" * 8192)
+        done = ctl_for(archived, tmp_path)("backup", "--verify")
+    assert done.exit_code == 1
+    assert "invalid page" in done.output
