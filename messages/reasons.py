@@ -180,6 +180,10 @@ SENTENCES = {
         "which is not in pg_wal; if neither the leader nor the archive has it, "
         "reinitialize this member"
     ),
+    "WAL_UNREADABLE": (
+        "could not read the WAL in {directory}: {error}; check that its volume is mounted "
+        "and accessible"
+    ),
     "SLOW_PRE_PROMOTE": (
         "the promotion waits for the pre_promote script, which has no timeout"
     ),

@@ -266,7 +266,8 @@ def _execute(
         return _failure(command, because("CONNECTION_FAILED", error=str(error)))
     except Exception as error:  # the thread must survive any error
         logger.exception("A PostgreSQL command failed unexpectedly.")
-        return _failure(command, because("INTERNAL_ERROR", error=repr(error)))
+        text = f"{type(error).__name__}: {error}"
+        return _failure(command, because("INTERNAL_ERROR", error=text))
 
 
 def _failure(

@@ -10,9 +10,11 @@ not installed, the last segment is parsed in Python.
 
 import contextlib
 import logging
+import os
 import re
 from pathlib import Path
 
+from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.errors import MissingBinary, OperationError
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.control_data import read_control_data
@@ -38,6 +40,8 @@ from regnal.bridges.postgres.process.run import (
 from regnal.bridges.postgres.replication.lost_commits import reports_no_valid_record
 from regnal.messages.base import LSN, Bytes, Seconds, Timeline
 from regnal.messages.frozen import frozen
+from regnal.messages.postgres import ControlData
+from regnal.messages.reasons import because
 
 WALDUMP_TIMEOUT: Seconds = 60.0
 """Timeout for pg_waldump, which usually reads two segments in a tenth of a second."""
@@ -72,18 +76,47 @@ def find_wal_end(options: PostgresOptions, cancel: CancelToken) -> WalEnd | None
     control = read_control_data(options)
     if control is None:
         return None
+    try:
+        require_wal_directory(options.data_dir)
+        return _find_end(options, control, cancel)
+    except (OperationError, OSError) as error:
+        logger.info("Could not find the end of the WAL on disk: %s", error)
+        return None
+
+
+def require_wal_directory(data_dir: Path) -> None:
+    """Raise OperationError if pg_wal cannot be listed, as when its volume is not mounted."""
+    wal = wal_directory(data_dir)
+    try:
+        next(wal.iterdir(), None)
+    except OSError as error:
+        raise _unreadable(wal, error.strerror or str(error)) from error
+
+
+def _unreadable(wal: Path, error: str) -> OperationError:
+    return OperationError(
+        because("WAL_UNREADABLE", directory=os.path.realpath(wal), error=error)
+    )
+
+
+def _find_end(
+    options: PostgresOptions, control: ControlData, cancel: CancelToken
+) -> WalEnd | None:
+    """Raises OperationError and OSError. WAL that cannot be read may hold confirmed commits, so
+    the end of the rest is no substitute.
+    """
     wal, since = wal_directory(options.data_dir), control.checkpoint_lsn
     size = _file_size(wal)
-    if size is None:
+    ranges = _find_segment_ranges(wal, control.timeline, since, size) if size else ()
+    if size is None or not ranges:
+        if not path_exists(options.data_dir / "backup_label"):
+            raise _unreadable(wal, "the file with the last checkpoint is missing")
         # A clone that has no WAL yet is at the position of its checkpoint.
         return WalEnd(control.timeline, since)
-    ranges = _find_segment_ranges(wal, control.timeline, since, size)
     for segment_range in reversed(ranges):
         end = _find_end_in_range(options, segment_range, since, size, cancel)
         if end is not None:
             return WalEnd(segment_range.timeline, end)
-    if not ranges:
-        return WalEnd(control.timeline, since)
     logger.info("The end of the WAL on disk is not known yet.")
     return None
 
@@ -162,9 +195,12 @@ def _timelines_after(wal: Path, timeline: Timeline) -> list[tuple[Timeline, LSN]
 
 def _starts_at(file: Path, start: LSN) -> bool:
     """Return True if the segment was written for the LSN `start`. A recycled segment
-    still has its old page addresses.
+    still has its old page addresses. Raises OSError if the file exists but cannot be read.
     """
     page = read_first_page(file)
+    if page is None:
+        with contextlib.suppress(FileNotFoundError), file.open("rb") as opened:
+            opened.read(1)
     return page is not None and page.start_lsn == start
 
 
@@ -176,7 +212,7 @@ def _find_end_in_range(
     cancel: CancelToken,
 ) -> LSN | None:
     """Return the end LSN of the last complete record in the range, or None if there is
-    none or it cannot be determined.
+    none.
     """
     earliest = max(since, segment_range.first)
     start = max(earliest, segment_range.end - 2 * size)
@@ -209,15 +245,12 @@ def _scan_to_end(
         )
     except MissingBinary:
         return _read_without_pg_waldump(wal, segment_range, start, size, cancel)
-    except OperationError as error:
-        logger.info("Could not find the end of the WAL on disk: %s", error)
-        return None
     if result.exit_status == 0:
         return segment_range.end  # valid to the last byte, where another record starts
     last = LAST_RECORD.search(result.stderr)
     if last is None:
         if not reports_no_valid_record(result.stderr):
-            logger.info("pg_waldump reported: %s", result.stderr.strip())
+            raise _unreadable(wal, result.stderr.strip())
         return None
     record = next(
         read_complete_records(wal, segment_range.timeline, parse_lsn(last[1])), None

@@ -19,7 +19,7 @@ from regnal.bridges.postgres.pgdata.divergence_marker import (
     write_divergence_marker,
 )
 from regnal.bridges.postgres.pgdata.timeline_history import find_fork
-from regnal.bridges.postgres.pgdata.wal_end import find_wal_end
+from regnal.bridges.postgres.pgdata.wal_end import find_wal_end, require_wal_directory
 from regnal.bridges.postgres.provision.archive_comparison import (
     is_continued_in_archive,
 )
@@ -91,6 +91,7 @@ class ForkNotReplayed(HistoryNotVerified):
 def check_divergence(
     operation: OperationContext, command: CheckDivergence
 ) -> DivergenceChecked:
+    require_wal_directory(operation.options.data_dir)
     # Read the local position first, so that a valid upstream, read later, cannot appear
     # to be behind.
     local_end = find_local_wal_end(operation)

@@ -89,6 +89,28 @@ def test_wal_ends_at_the_shutdown_checkpoint_after_a_clean_stop(
     assert end_of(primary) == WalEnd(1, control.checkpoint_end_lsn)
 
 
+@pytest.mark.parametrize("fault", ["no directory", "empty mount point", "segment"])
+def test_end_of_wal_that_cannot_be_read_is_unknown(
+    primary: MemberHarness, fault: str
+) -> None:
+    """The position of the last checkpoint would let a standby with fewer commits be elected."""
+    ((first,),) = sql(primary.options, "SELECT pg_walfile_name(pg_switch_wal())")
+    sql(primary.options, "CREATE TABLE t ()")
+    ((last,),) = sql(primary.options, "SELECT pg_walfile_name(pg_current_wal_lsn())")
+    primary.do(STOP_NOW, PostgresStopped)
+    wal = wal_directory(primary.options.data_dir)
+    assert first != last
+    assert end_of(primary) is not None
+    if fault == "segment":
+        (wal / last).unlink()
+        (wal / last).mkdir()  # Even root cannot read this.
+    else:
+        wal.rename(wal.with_name("unmounted"))
+    if fault == "empty mount point":
+        wal.mkdir()
+    assert end_of(primary) is None
+
+
 def test_end_of_wal_is_found_beside_preallocated_segments(
     primary: MemberHarness,
 ) -> None:
