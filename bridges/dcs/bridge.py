@@ -75,7 +75,7 @@ class DcsBridge:
         self._emitter = emitter
         self._clock = clock
         self._on_request_failed: Callable[[], None] = lambda: None
-        self._on_view: Callable[[ClusterView], None] = lambda view: None
+        self._view_observers: list[Callable[[ClusterView], None]] = []
         self._admit: Callable[[ClusterView], bool] | None = None
         self._admitting = threading.Lock()
         self._stopping = threading.Event()
@@ -104,10 +104,10 @@ class DcsBridge:
         self._on_request_failed = callback
 
     def on_view(self, observe: Callable[[ClusterView], None]) -> None:
-        """Set a non-blocking callback for each snapshot from the watch. Call this
+        """Add a non-blocking callback for each snapshot from the watch. Call this
         before `start`.
         """
-        self._on_view = observe
+        self._view_observers.append(observe)
 
     def hold_until(self, admit: Callable[[ClusterView], bool]) -> None:
         """Emit no snapshot and write no key until `admit` has returned True for a snapshot.
@@ -178,7 +178,8 @@ class DcsBridge:
 
     def _on_watched_view(self, view: ClusterView) -> None:
         if self._is_admitted(view):
-            self._on_view(view)
+            for observe in self._view_observers:
+                observe(view)
             self._views.accept(view)
 
     def _serve_lease_commands(self) -> None:

@@ -81,6 +81,7 @@ from regnal.runtime.lazy_imports import (
     create_publishers,
 )
 from regnal.runtime.malloc_tuning import release_startup_memory
+from regnal.runtime.namesakes import NamesakeDetector, describe_name_conflict
 from regnal.runtime.open_dcs import open_dcs
 from regnal.runtime.options import (
     CurrentConfiguration,
@@ -191,6 +192,8 @@ class Daemon:
             is_needed=self._settings.takeover_after is not None,
         )
         self._dcs.on_view(self._key_sharing.observe)
+        self._namesakes = NamesakeDetector(self._settings, self._process.abort)
+        self._dcs.on_view(self._namesakes.observe)
         self._backups = BackupsBridge(
             backup_monitoring_options(effective), self._bus.emitter("backups")
         )
@@ -305,10 +308,7 @@ class Daemon:
             return None
         if not is_alive(existing.api_url, self._client):
             return None
-        return (
-            f"name: a member {existing.name!r} of the cluster {self._settings.scope!r} "
-            f"is already running at {existing.api_url}; give each member a unique name"
-        )
+        return describe_name_conflict(existing, self._settings.scope)
 
     def _emit_daemon_started(self) -> None:
         stamper = self._journal.stamper
@@ -345,6 +345,7 @@ class Daemon:
         self._client = client = ctl_options(effective)
         self._http.reconfigure(rest_options(effective), client)
         self._explainer.reconfigure(effective.settings.api_url, client)
+        self._namesakes.reconfigure(effective.settings.api_url)
         self._read_timeout.retry_timeout = effective.settings.retry_timeout
         if isinstance(self._dcs_client, ReconfigurableDCS):
             try:

@@ -1,5 +1,7 @@
-"""A second daemon with the leader's name that cannot reach the DCS at first (P-ELEC-14)."""
+"""A second daemon with a member's name that the check at startup misses (P-ELEC-14)."""
 
+import os
+import signal
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -7,11 +9,46 @@ import yaml
 
 from tests.scenarios.test_failover import run_as_owner
 from tests.servers.etcd import EtcdCluster, needs_etcd
-from tests.servers.members import ExternalDCS, running_cluster
+from tests.servers.members import ExternalDCS, member_pids, running_cluster
 from tests.servers.ports import free_port
 from tests.servers.tcp_proxy import TcpProxy
 
 pytestmark = [pytest.mark.server, pytest.mark.slow, needs_etcd]
+
+
+def write_twin(member, **sections):
+    """Write the member's configuration with other addresses and directories. The twin cannot
+    clone, and its URL sorts first.
+    """
+    document = yaml.safe_load(member.configuration.read_text()) | sections
+    document["postgresql"] |= {
+        "data_dir": str(member.directory / "twin" / "data"),
+        "create_replica_methods": ["fails"],
+        "fails": {"command": "false"},
+    }
+    document["journal"]["dir"] = str(member.directory / "twin" / "journal")
+    document["log"] = {"dir": str(member.directory)}
+    for section in ("postgresql", "restapi"):
+        address = f"127.0.0.10:{free_port()}"
+        document[section] |= {"listen": address, "connect_address": address}
+    file = member.directory / "twin.yml"
+    file.write_text(yaml.safe_dump(document))
+    return file
+
+
+def log_of_twin(member):
+    return (member.directory / "patroni.log").read_text()
+
+
+def wait_for_start_of_twin(cluster, member):
+    """The journal gets its first message after the check at startup."""
+    journal = member.directory / "twin" / "journal"
+    cluster.wait(
+        "the twin's start",
+        lambda: any(
+            b"daemon_started" in one.read_bytes() for one in journal.glob("*.jsonl")
+        ),
+    )
 
 
 def test_name_is_checked_when_the_dcs_becomes_reachable(tmp_path):
@@ -24,34 +61,39 @@ def test_name_is_checked_when_the_dcs_becomes_reachable(tmp_path):
         ThreadPoolExecutor() as pool,
     ):
         leader = cluster.leader()
-        document = yaml.safe_load(leader.configuration.read_text())
-        document["etcd3"] = {"hosts": [proxy.host], "use_proxies": True}
-        document["postgresql"]["data_dir"] = str(leader.directory / "twin" / "data")
-        document["journal"]["dir"] = str(leader.directory / "twin" / "journal")
-        document["log"] = {"dir": str(leader.directory)}
-        for section in ("postgresql", "restapi"):
-            address = f"127.0.0.1:{free_port()}"
-            document[section] |= {"listen": address, "connect_address": address}
-        twin, log = leader.directory / "twin.yml", leader.directory / "patroni.log"
-        twin.write_text(yaml.safe_dump(document))
+        twin = write_twin(leader, etcd3={"hosts": [proxy.host], "use_proxies": True})
         published = cluster.cluster.get(leader, "cluster")["members"]
 
         proxy.pause()
         second = pool.submit(run_as_owner, leader, "run", str(twin))
-        # The journal gets its first message after the check at startup.
-        journal = leader.directory / "twin" / "journal"
-        cluster.wait(
-            "the twin's start",
-            lambda: any(
-                b"daemon_started" in one.read_bytes() for one in journal.glob("*.jsonl")
-            ),
-        )
+        wait_for_start_of_twin(cluster, leader)
         proxy.resume()
 
         assert second.result().returncode == 1
-        assert "give each member a unique name" in log.read_text()
+        assert "give each member a unique name" in log_of_twin(leader)
         members = cluster.cluster.get(leader, "cluster")["members"]
         assert [one["api_url"] for one in members] == [
             one["api_url"] for one in published
         ]
         assert cluster.leader() is leader
+
+
+def test_one_of_two_running_daemons_with_the_same_name_exits(tmp_path):
+    with (
+        EtcdCluster(tmp_path, size=1) as etcd,
+        running_cluster(
+            ExternalDCS("etcd3", lambda _: {"hosts": etcd.hosts}, etcd.servers)
+        ) as cluster,
+        ThreadPoolExecutor() as pool,
+    ):
+        standby = cluster.replicas()[0]
+        for pid in member_pids(standby):
+            os.kill(pid, signal.SIGSTOP)
+        second = pool.submit(run_as_owner, standby, "run", str(write_twin(standby)))
+        wait_for_start_of_twin(cluster, standby)
+        cluster.resume_all()
+
+        assert second.result().returncode == 1
+        assert "give each member a unique name" in log_of_twin(standby)
+        assert cluster.cluster.is_running(standby)
+        cluster.wait_until_healthy()
