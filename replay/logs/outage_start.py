@@ -36,6 +36,7 @@ END_DESCRIPTIONS = {
     "silent": "its last sign of life (writes may have continued for a while)",
     "open": "its last sign of life (writes may have continued for a while)",
 }
+GRACEFUL_TEXT = "the daemon began the demotion (writes continue during its checkpoint)"
 LAST_COMMIT_TEXT = "the last commit that its successor has"
 UNKNOWN_TEXT = "no log shows when writes stopped"
 STREAM_LOSS_TEXT = "its standbys lost their streams"
@@ -274,6 +275,8 @@ def estimate_for_isolated_primary(pair: IntervalPair) -> WritesEnd | None:
 def estimate_from_own_log(pair: IntervalPair) -> WritesEnd | None:
     if pair.before.end not in LOGGED_ENDS:
         return None
+    if pair.before.is_end_early:
+        return WritesEnd(pair.before.until, GRACEFUL_TEXT, "at_most")
     accuracy: Accuracy = "measured" if pair.before.is_end_exact else "at_least"
     return WritesEnd(pair.before.until, END_DESCRIPTIONS[pair.before.end], accuracy)
 

@@ -368,7 +368,7 @@ def _build_outage(
     periods = [
         (max(sign.timestamp, alive), min(until, sign.until))
         for sign in signs
-        if sign.until > alive + TOLERANCE
+        if sign.until > alive + TOLERANCE and not _may_be_in_checkpoint(before, sign)
     ]
     if periods and start.accuracy in ("measured", "at_least"):
         periods.append((start.at, start.at))
@@ -377,6 +377,12 @@ def _build_outage(
     return LogOutage(
         before, after, start, until, _find_last_period(periods, coverage), is_continuous
     )
+
+
+def _may_be_in_checkpoint(before: LogWriteInterval, sign: TimedLogEvent) -> bool:
+    """Return True if the line shows only that a graceful demotion has not finished."""
+    holds_key = sign.kind == "turns" and sign.leader == before.member
+    return before.is_end_early and (holds_key or sign.kind == "demoting")
 
 
 def _may_have_restarted(

@@ -72,6 +72,9 @@ class LogWriteInterval:
     is_end_exact: bool = True
     """False if the line at `until` is only a consequence of an earlier crash."""
 
+    is_end_early: bool = False
+    """True if the line at `until` precedes a checkpoint, during which clients can write."""
+
     not_before: Timestamp = -inf
     """The last line that shows an earlier term or a free leader key before `since`."""
 
@@ -140,6 +143,8 @@ MAX_DOWNTIME: Seconds = 3600.0
 
 SLOW_PROMOTION: Seconds = 5.0
 """A promotion that is still reported as running after this time has not been immediate."""
+
+SLOW_DEMOTION: Seconds = 3.0
 
 SAME_CYCLE: Seconds = 2.0
 """Lines this close together belong to one HA cycle."""
@@ -318,15 +323,39 @@ class _IntervalTracker:
                 | "hands_over"
                 | "key_lost"
             ):
-                return None if self._ahead(at, "stop_asked") else "demoted"
+                return None if self._is_stopped_later(event) else "demoted"
             case "postgres_silent":
                 return None if self._next_state(at) else "silent"
             case kind if kind in CRASH_KINDS:
                 return "crashed"
-            case "demoting" if self._ahead(at, "stop_asked"):
+            case "demoting" if self._is_stopped_later(event):
                 return None
             case kind:
                 return "silent" if kind in NOT_WRITABLE_KINDS else None
+
+    def _precedes_long_checkpoint(self, event: TimedLogEvent) -> bool:
+        """Return True if the event begins a graceful demotion that is not immediate."""
+        is_graceful = event.kind == "hands_over" or (
+            event.kind == "demotes" and event.facts["how"] == "graceful"
+        )
+        return is_graceful and any(
+            one.until - event.timestamp > SLOW_DEMOTION
+            for one in self._ahead(event.timestamp, "demoting", "releases")
+        )
+
+    def _is_stopped_later(self, demotion: TimedLogEvent) -> bool:
+        """Return True if the server log has the shutdown request of this demotion."""
+        following = self._next_state(demotion.timestamp)
+        return bool(self._ahead(demotion.timestamp, "stop_asked")) or (
+            following is not None
+            and following.kind == "stop_asked"
+            and any(
+                one.kind == "demoting"
+                and one.timestamp - MAX_STOP_DELAY <= following.timestamp
+                and following.timestamp - MAX_STOP_DELAY <= one.until
+                for one in self._events
+            )
+        )
 
     def _is_paused(self, at: Timestamp) -> bool:
         """Return True if an HA cycle at about that time was paused. The daemon then does
@@ -411,6 +440,7 @@ class _IntervalTracker:
             last = at if end != "silent" else min(self._last_activity, at)
             current.until, current.end = max(current.since, last), end
             current.is_end_exact = event.kind not in AFTER_CRASH
+            current.is_end_early = self._precedes_long_checkpoint(event)
         elif at - self._ended_at > SAME_DEMOTION and self._promotion is None:
             role = self._find_role(event)
             if role is None:
@@ -425,6 +455,7 @@ class _IntervalTracker:
                     is_implied=True,
                     is_role_known=role == "primary",
                     is_end_exact=event.kind not in (*AFTER_CRASH, "postmaster_gone"),
+                    is_end_early=self._precedes_long_checkpoint(event),
                 )
             )
         elif event.kind not in STANDBY_KINDS and self._promotion is not None:

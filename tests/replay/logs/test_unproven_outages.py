@@ -129,3 +129,34 @@ def test_figures_repeat_the_reservations_of_the_verdict(
     assert caveat in row.partition("\n")[0]
     figures = render_html(report).partition('class="figures"')[2]
     assert caveat in figures.partition("</dl>")[0]
+
+
+SLOW_SWITCHOVER = f"""
+    0-40 {LEADS}
+    42.2 switchover: demoting myself
+    42.21 Demoting self (graceful)
+    50-130 Lock owner: ash; I am ash
+    50.1-131 updated leader lock during switchover: demote
+"""
+SUCCESSOR = f"0-130 {FOLLOWS}\n133.2 {PROMOTES}"
+SHUTDOWN_REQUEST = (
+    "2025-03-04 10:02:12.100 UTC [7] LOG:  received fast shutdown request"
+)
+
+
+@pytest.mark.parametrize(
+    ("server_line", "certainty", "seconds"),
+    [(SHUTDOWN_REQUEST, "measured", 1.1), ("", "at_most", 90.99)],
+)
+def test_checkpoint_before_a_switchover_is_not_stated_as_an_outage(
+    server_line: str, certainty: str, seconds: float, tmp_path: Path
+) -> None:
+    ash = log(f"{SLOW_SWITCHOVER}\n{server_line}\n133 Leader key released")
+    (report,) = reports(tmp_path, ash=ash, birch=log(SUCCESSOR))
+    assert report.outage.certainty == certainty
+    assert report.outage.seconds == pytest.approx(seconds, abs=0.01)
+
+
+def test_switchover_that_is_still_in_its_checkpoint_has_no_duration(tmp_path) -> None:
+    (report,) = reports(tmp_path, ash=log(SLOW_SWITCHOVER))
+    assert report.outage is None
