@@ -36,6 +36,8 @@ _STEP_END = re.compile(r"^(?:.*  (?:ok|fatal)|\*failure\*)$", re.MULTILINE)
 
 _BOILERPLATE = re.compile(
     r"Failure, exiting|the probable cause of the failure\.|child process exited abnormally.*"
+    r"|^Checking .*",
+    re.MULTILINE,
 )
 
 MAX_MESSAGE_LINES = 8

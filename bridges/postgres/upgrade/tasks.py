@@ -222,7 +222,10 @@ class UpgradeTasks:
                 else:
                     updated.add(name)
         if errors:
-            return "failed", "; ".join(errors[:3])
+            return (
+                "failed",
+                f"{'; '.join(errors[:3])}; PostgreSQL's log has the details",
+            )
         if updated:
             return "done", f"updated {', '.join(sorted(updated))}"
         return "done", "no extension needs an update"

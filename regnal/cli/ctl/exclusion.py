@@ -42,6 +42,12 @@ def _reject_during_restore(view: ClusterView) -> None:
 def _reject_during_upgrade(view: ClusterView) -> None:
     """Raise click.ClickException if an upgrade is neither finished nor undone."""
     upgrade = parse_upgrade(view.config)
+    if upgrade is not None and upgrade.step == "switching":
+        raise click.ClickException(
+            f"The upgrade to PostgreSQL {upgrade.new_version} is not finished. Follow it with "
+            f"`{suggested_command('upgrade', '--to', str(upgrade.new_version))}`, or cancel it with "
+            f"`{suggested_command('upgrade', '--undo')}`"
+        )
     if upgrade is not None and upgrade.is_active:
         raise click.ClickException(
             f"The upgrade to PostgreSQL {upgrade.new_version} is not finished. Run "

@@ -118,6 +118,12 @@ class LocalMember:
         )
         self._has_tried_leader = False
         view = cluster.read()
+        if self._scope != self.own_scope and not (view.initialize or view.members):
+            click.echo(
+                f"WARNING: the DCS has no cluster named {self._scope}. If that word belongs to "
+                "a time, put the whole time in quotes",
+                err=True,
+            )
         self.restore_record = read_record(view)
         """The record of the latest cluster-wide restore, or None if there is none."""
 

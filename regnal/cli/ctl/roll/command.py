@@ -224,6 +224,8 @@ def _parse_arguments(
         action = (
             arguments.pop() if arguments and arguments[-1] in ACTIONS else "by hand"
         )
+    if len(arguments) > 1 and command:
+        raise click.UsageError(f"Give either {arguments[-1]!r} or a command, not both")
     if len(arguments) > 1:
         raise click.UsageError(f"{arguments[-1]!r} is neither restart nor reload")
     return (arguments[0] if arguments else None), action

@@ -156,8 +156,11 @@ class UpgradeProgress:
 
         return self._wait("the standbys", find_blocker, LONG_TIMEOUT)
 
-    def until_tasks_end(self) -> UpgradeRecord:
-        """Wait for the leader's tasks, and print the result of each."""
+    def until_tasks_end(self, earlier: UpgradeRecord | None) -> UpgradeRecord:
+        """Wait for the leader's tasks, and print the result of each. `earlier` is the record as
+        this command found it.
+        """
+        known = earlier.results if earlier is not None else ()
         printed: set[str] = set()
 
         def find_blocker(view: ClusterView, record: UpgradeRecord) -> str | None:
@@ -165,9 +168,11 @@ class UpgradeProgress:
                 if result.task not in printed:
                     printed.add(result.task)
                     label = {"done": "", "manual": " (to do)", "failed": " failed"}
-                    report(
-                        f"{result.task.capitalize()}{label[result.status]}: {result.detail}"
-                    )
+                    text = f"{result.task.capitalize()}{label[result.status]}: {result.detail}"
+                    if result in known and result.status != "failed":
+                        click.echo(f"Earlier result: {text}")
+                    else:
+                        report(text)
             if not record.pending_tasks:
                 return None
             if view.leader_name is None:

@@ -70,7 +70,7 @@ class UpgradeWorkflow:
                 )
             else:
                 self._retry_failed_tasks(previous)
-                self._wait_for_tasks(self._wait_for_members(previous))
+                self._wait_for_tasks(self._wait_for_members(previous), earlier=previous)
             return
         check_upgrade_may_run(view)
         view = read_fit_cluster(self.cluster)
@@ -122,7 +122,7 @@ class UpgradeWorkflow:
             change_record(self.cluster, record, step="upgraded")
         else:
             change_record(self.cluster, record, held=None)
-        self._wait_for_tasks(self._wait_for_members(record))
+        self._wait_for_tasks(self._wait_for_members(record), earlier=record)
 
     def undo(self) -> None:
         view = self.cluster.read()
@@ -162,7 +162,7 @@ class UpgradeWorkflow:
         if progress.until_primary().step != "undone":
             raise click.ClickException("The undo was canceled")
         progress.until_standbys_follow()
-        _reject_failed_tasks(progress.until_tasks_end())
+        _reject_failed_tasks(progress.until_tasks_end(record))
         click.echo(f"The cluster runs PostgreSQL {record.old_version} again")
 
     def _start(
@@ -209,8 +209,10 @@ class UpgradeWorkflow:
             change_record(self.cluster, record, step="finished")
         return record
 
-    def _wait_for_tasks(self, record: UpgradeRecord) -> None:
-        record = UpgradeProgress(self.cluster, record).until_tasks_end()
+    def _wait_for_tasks(
+        self, record: UpgradeRecord, earlier: UpgradeRecord | None = None
+    ) -> None:
+        record = UpgradeProgress(self.cluster, record).until_tasks_end(earlier)
         click.echo(f"The cluster runs PostgreSQL {record.version}")
         view = self.cluster.read()
         if _has_logical_slots(view):
@@ -401,8 +403,8 @@ def _reject_failed_tasks(record: UpgradeRecord) -> None:
     )
     if failed:
         raise click.ClickException(
-            f"These tasks failed: {', '.join(failed)}. Perform them by hand, or remove the "
-            f"cause and run `{suggested_command('upgrade', *retry)}`"
+            f"The cluster is running, but these tasks failed: {', '.join(failed)}. Perform them by "
+            f"hand, or remove the cause and run `{suggested_command('upgrade', *retry)}`"
         )
 
 
