@@ -110,7 +110,9 @@ def _verify(local: LocalMember, label: str | None) -> None:
     started = time.monotonic()
     server = local.side_instance(verification_directory(local.data))
     # The tool may have expired the WAL that follows an older backup.
-    last_wal = None if label is None else route_wal(local, route).last_before_gap
+    last_wal = None
+    if label is not None:
+        last_wal = route_wal(local, route, uses_local_wal=False).last_before_gap
     if last_wal is not None:
         click.echo(
             f"The WAL after {last_wal} is not in the archive, so the test ends there"

@@ -12,6 +12,7 @@ from regnal.bridges.backups.wal_gaps import (
     infer_segment_size,
     segment_start,
     segments_along,
+    sort_segments,
     usable_along,
 )
 from regnal.bridges.host.files import is_directory
@@ -51,9 +52,13 @@ class RouteWal(NamedTuple):
     """The last segment before the first gap, or None if there is no gap."""
 
 
-def route_wal(local: LocalMember, route: RecoveryRoute) -> RouteWal:
-    """Assess the archived and the local WAL of a restore. Raises BackupToolFailed."""
+def route_wal(
+    local: LocalMember, route: RecoveryRoute, *, uses_local_wal: bool = True
+) -> RouteWal:
+    """Assess the WAL of a restore. Raises BackupToolFailed."""
     backup, tool, lineage = route.backup, local.tool, route.lineage
+    # Barman lists new files only once a minute, and pg_wal may no longer have them.
+    tool.archive_received_wal()
     archived = tool.wal_since(backup)
     if archived is None:
         return RouteWal(
@@ -62,7 +67,7 @@ def route_wal(local: LocalMember, route: RecoveryRoute) -> RouteWal:
     if lineage is not None:
         lineage = with_archived_history(lineage, tool, backup)
     size = infer_segment_size(backup, tool.details(backup))
-    has_own_wal = backup.is_of(local.system_identifier)
+    has_own_wal = uses_local_wal and backup.is_of(local.system_identifier)
     available = available_segments(archived, local.data) if has_own_wal else archived
     names = segments_along(available, lineage, size)
     gap = gap_after(backup, names, size)
@@ -73,9 +78,14 @@ def route_wal(local: LocalMember, route: RecoveryRoute) -> RouteWal:
     # After a segment switch, replay is at the start of the next segment without having read it.
     end = 0 if last is None else segment_start(last, size) + 1
     if gap is not None:
-        return RouteWal(
+        text = (
             f"WAL IS MISSING between {gap.before} and {gap.after}: nothing later can be "
-            "restored from this backup",
+            "restored from this backup"
+        )
+        if has_own_wal and all(name[8:] <= gap.before[8:] for name in archived):
+            text += ", unless those files are still on their way to the archive"
+        return RouteWal(
+            text,
             end,
             gap.is_within(backup),
             gap.before,
@@ -112,7 +122,17 @@ def assess_coverage(local: LocalMember, backups: Sequence[Backup]) -> Coverage:
     located = [one for one in usable if one.first_segment] or usable
     archived = local.tool.wal_since(located[0]) if located else ()
     coverage = describe_coverage(located, archived, lineage, size)
-    return coverage._replace(notes={**notes, **coverage.notes})
+    summary = coverage.summary
+    if archived and coverage.notes:
+        available = sort_segments(available_segments(archived, local.data))
+        with_local = describe_coverage(located, available, lineage, size)
+        if len(with_local.notes) < len(coverage.notes):
+            advice = (
+                f"{wal} still has missing WAL files, until a checkpoint removes them. Archive them "
+                "by hand. Until then, only a restore of the whole cluster on this host can use them"
+            )
+            summary += (advice,)
+    return coverage._replace(notes={**notes, **coverage.notes}, summary=summary)
 
 
 def describe_coverage(

@@ -176,17 +176,12 @@ def available_segments(archived: Sequence[str], old: Path) -> set[str]:
     """Return the names of the WAL segments that a restore can use, starting at the
     first one in `archived`.
 
-    These are the archived segments, and the segments in the old data directory that are
-    unarchived or newer than the last one listed. An archive can list new segments late:
-    Barman updates its list once a minute.
+    These are the archived segments and those in the old data directory, whatever their status
+    files say. A standby marks a segment as archived even if its primary was lost before it could
+    archive it.
     """
-    wal = wal_directory(old)
-    waiting = set(unarchived_segments(wal))
-    positions = [name[8:] for name in archived]
-    first, last = min(positions, default=""), max(positions, default="")
-    local = (
-        name for name in _valid_segments(wal) if name in waiting or name[8:] > last
-    )
+    first = min((name[8:] for name in archived), default="")
+    local = _valid_segments(wal_directory(old))
     return {*archived, *(name for name in local if name[8:] >= first)}
 
 

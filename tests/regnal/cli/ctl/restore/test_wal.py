@@ -16,10 +16,10 @@ from regnal.cli.ctl.restore.wal import (
 )
 
 
-def test_old_data_directory_supplies_wal_not_yet_listed_in_the_archive(
+def test_old_data_directory_supplies_the_wal_that_the_archive_lacks(
     tmp_path: Path,
 ) -> None:
-    """A gap in the archive remains: segment 2 was archived but has since been removed."""
+    """Segment 2 was received from a primary that was lost before it could archive it."""
     status = tmp_path / "pg_wal" / "archive_status"
     status.mkdir(parents=True)
     for number in range(6):
@@ -28,7 +28,7 @@ def test_old_data_directory_supplies_wal_not_yet_listed_in_the_archive(
         if number < 5:
             (status / f"{name(number)}.done").touch()
     found = available_segments((name(1), name(3)), tmp_path)
-    assert found == {name(1), name(3), name(4), name(5)}
+    assert found == {name(number) for number in range(1, 6)}
 
 
 def test_segments_that_only_a_standby_has_are_copied(tmp_path: Path) -> None:
