@@ -726,7 +726,9 @@ class Guard:
         it is unreadable.
         """
         try:
-            with open(os.path.join(self._directory, "postmaster.pid")) as file:
+            with open(
+                os.path.join(self._configured_directory, "postmaster.pid")
+            ) as file:
                 lines = file.read().split("\n")
             # A single-user server has a negative PID. It has no clients and is not
             # fenced.
@@ -740,7 +742,7 @@ class Guard:
 
         The postmaster's working directory is always the data directory. In addition,
         its executable's name must contain "postgres", or its start time must match
-        `written`.
+        `written`. The latter is sufficient if the directory cannot be read.
         """
         if pid <= 0:
             return None
@@ -751,10 +753,24 @@ class Guard:
         started_at = time.time() - (now() - target.started_at)
         is_named = "postgres" in os.path.basename(target.executable)
         is_dated = written is not None and abs(started_at - written) <= START_TOLERANCE
-        if target.directory == self._directory and (is_named or is_dated):
+        if not target.directory:
+            # The kernel hides both links of a program that has file capabilities.
+            if is_dated and not target.has_exited():
+                return target
+        elif (is_named or is_dated) and self._is_in_data_directory(target):
+            self._directory = target.directory
             return target
         target.close()
         return None
+
+    def _is_in_data_directory(self, target: ProcessHandle) -> bool:
+        """The directory can have another path by now, as after a move to another volume."""
+        try:
+            return target.directory == self._directory or os.path.samefile(
+                f"/proc/{target.pid}/cwd", self._configured_directory
+            )
+        except OSError:
+            return False
 
     def _fence(self, deadline: float) -> None:
         postmaster = self._postmaster

@@ -95,6 +95,32 @@ def test_an_armed_guard_kills_postgres_at_the_deadline(
     assert process.wait() in (-signal.SIGQUIT, -signal.SIGKILL)
 
 
+def test_postmaster_is_killed_after_its_directory_was_moved_and_linked(
+    guard: GuardBridge, data: Path
+) -> None:
+    arm(guard, HOUR)
+    data.symlink_to(data.rename(data.with_name("volume")))
+    process = start_fake_postmaster(data)
+    arm(guard, 0.1, lease=1)
+    assert exits(process)
+    process.wait()
+
+
+@pytest.mark.parametrize(("age", "is_killed"), [(0, True), (60, False)])
+def test_postmaster_with_file_capabilities_is_identified_by_its_start_time(
+    data: Path, monkeypatch: pytest.MonkeyPatch, age: int, is_killed: bool
+) -> None:
+    monkeypatch.setattr(guard_process, "_link", lambda pid, name: "")
+    process = start_fake_postmaster(data)
+    started = int(time.time()) - age
+    (data / "postmaster.pid").write_text(f"{process.pid}\n{data}\n{started}\n")
+    guard = Guard(str(data), str(data.parent / "guard.jsonl"))
+    guard.execute(f"arm {boot_clock()} {boot_clock()} {process.pid}".encode())
+    guard.check_deadlines()
+    assert exits_within(process, 0) == is_killed
+    kill_process(process)
+
+
 def test_expired_lease_causes_an_immediate_kill(guard: GuardBridge, data: Path) -> None:
     """The host was suspended, so another member may already be the leader."""
     process = start_fake_postmaster(data)
