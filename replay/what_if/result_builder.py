@@ -1,10 +1,11 @@
 """Build the result of a what-if analysis from a completed run."""
 
+from contextlib import suppress
 from typing import Any
 
 from regnal.actors.step import Step
+from regnal.configuration.problems import ConfigurationError
 from regnal.messages.base import kind_of
-from regnal.messages.settings import Settings
 from regnal.replay.evidence.incidents import DetectedIncident
 from regnal.replay.playback.diff import as_json
 from regnal.replay.what_if.consequences import derive_consequences
@@ -36,7 +37,7 @@ def build_result(
 ) -> WhatIfResult:
     """Return the result of a what-if analysis. Call this after `runner.run()`."""
     members = tuple(
-        _build_member_result(name, rerun)
+        _build_member_result(runner, name, rerun)
         for name, rerun in sorted(runner.reruns.items())
     )
     differences = sorted(
@@ -75,11 +76,11 @@ def build_result(
     )
 
 
-def _build_member_result(name: str, rerun: Rerun) -> MemberResult:
+def _build_member_result(runner: WhatIfRunner, name: str, rerun: Rerun) -> MemberResult:
     assert rerun.end is not None
     return MemberResult(
         member=name,
-        settings=_diff_settings(rerun.inputs.recorded_settings, rerun.inputs.settings),
+        settings=_diff_settings(runner, name),
         steps=rerun.differences.steps,
         differences=tuple(
             _build_difference(name, one) for one in rerun.differences.found
@@ -88,16 +89,18 @@ def _build_member_result(name: str, rerun: Rerun) -> MemberResult:
     )
 
 
-def _diff_settings(
-    then: Settings | None, now: Settings | None
-) -> dict[str, tuple[Any, Any]]:
-    if then is None or now is None:
-        return {}
-    return {
-        field: (as_json(value), as_json(getattr(now, field)))
-        for field, value in then
-        if value != getattr(now, field)
-    }
+def _diff_settings(runner: WhatIfRunner, name: str) -> dict[str, tuple[Any, Any]]:
+    """Return the settings that differ at any time in the window, even after the rerun's end."""
+    found: dict[str, tuple[Any, Any]] = {}
+    for recorded in runner.prescans[name].configurations:
+        with suppress(ConfigurationError):  # The rerun reports this.
+            now = runner.scenario.changes.apply(name, recorded)[0].settings
+            found |= {
+                field: (as_json(value), as_json(getattr(now, field)))
+                for field, value in recorded.settings
+                if value != getattr(now, field)
+            }
+    return found
 
 
 def _build_difference(member: str, found: StepComparison) -> DecisionDifference:

@@ -69,6 +69,9 @@ class Prescan:
     within it. None if the journal contains no configuration.
     """
 
+    configurations: list[ConfigurationApplied] = field(default_factory=list)
+    """Every configuration that is in effect at some time in the window."""
+
     lease_request: Envelope[Message] | None = None
     """The most recent command to acquire or renew the leader lease."""
 
@@ -108,7 +111,9 @@ def prescan_journal(
 
 def _record(prescan: Prescan, envelope: Envelope[Message], *, is_early: bool) -> None:
     match envelope.message:
-        case ConfigurationApplied():
+        case ConfigurationApplied() as applied:
+            earlier = [] if is_early else prescan.configurations
+            prescan.configurations = [*earlier, applied]
             if is_early or prescan.configuration is None:
                 prescan.configuration = envelope
         case TimerFired(name=name, due_at=due_at):

@@ -164,7 +164,7 @@ function showIncidents({ incidents, incidents_unknown: unknown }) {
     }
     return line;
   });
-  if (unknown || !lines.length) lines.push(createElement("li", unknown ?? "No incidents are recorded.", "muted"));
+  if (unknown || !lines.length) lines.push(createElement("li", unknown ?? (BASE ? "No incidents are recorded." : "This member has recorded no incidents; the others may have."), "muted"));
   setChildren(list, lines);
 }
 

@@ -8,7 +8,7 @@ import pytest
 
 from regnal.journal.reader import scan
 from regnal.replay.explain.investigation import Investigation
-from regnal.replay.what_if.overrides import ConfigOverrides
+from regnal.replay.what_if.overrides import ConfigOverrides, parse_override
 from regnal.replay.what_if.result import WhatIfResult
 from regnal.replay.what_if.runner import WhatIfRunner, WhatIfScenario
 from tests.replay.what_if.analysis import (
@@ -62,6 +62,23 @@ def test_unchanged_value_changes_no_decision(
     assert not result.consequences
     assert sum(member.steps for member in result.members) > 500
     assert set(end_reasons(result).values()) == {"recording"}
+
+
+def test_setting_that_differs_only_after_the_end_of_the_rerun_is_a_change(
+    takeover: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    run = WhatIfRunner.run
+
+    def run_and_add_a_configuration(runner: WhatIfRunner) -> None:
+        run(runner)
+        known = runner.prescans["pg1"].configurations
+        later = ConfigOverrides((parse_override("ttl=40"),))
+        known.append(later.apply("pg1", known[-1])[0])
+
+    monkeypatch.setattr(WhatIfRunner, "run", run_and_add_a_configuration)
+    result = run_what_if(takeover, "ttl=30")
+    assert result.verdict != "unchanged"
+    assert result.members[0].settings["ttl"] == (40, 30)
 
 
 def test_a_shorter_ttl_brings_an_earlier_takeover(takeover: Path) -> None:
