@@ -59,6 +59,16 @@ def links(data_dir: Path) -> Iterator[Path]:
             yield path
 
 
+def link_target(link: Path) -> Path:
+    """Return the absolute target of a link, without following links in it. Raises OSError.
+
+    That path is the location of a tablespace. Other members are cloned to the same path, which
+    may lead to another volume on each host.
+    """
+    target = link.readlink()
+    return target if target.is_absolute() else link.resolve()
+
+
 def location_of(link: Path) -> Path:
     """Return the directory that a link leads to, disregarding a staging directory."""
     target = link.resolve()

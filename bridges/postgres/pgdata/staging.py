@@ -21,6 +21,7 @@ from regnal.bridges.postgres.pgdata.linked_directories import (
     STAGING,
     WAL_ENTRY,
     cluster_entries,
+    link_target,
     links,
     location_of,
 )
@@ -141,7 +142,7 @@ def stage_cluster(data_dir: Path, version: int, unmoved: Iterable[Path]) -> Path
         location = link.resolve()
         if location in shared or has_volume_entries(location):
             (location / STAGING).mkdir(mode=0o700, exist_ok=True)
-            replace_link(link, location / STAGING)
+            replace_link(link, link_target(link) / STAGING)
             _move_into_staging(location, cluster_entries(location, version))
     return staged
 
@@ -166,7 +167,8 @@ def unstage(data_dir: Path) -> None:
                 ):
                     delete(path)
             move_entries(location / STAGING, location)
-            replace_link(link, location)
+            target = link_target(link)
+            replace_link(link, target.parent if target.name == STAGING else location)
     if wal_directory(staged).is_symlink() and path_exists(wal_directory(data_dir)):
         # Both lead to the same directory, unless pg_wal was an empty placeholder.
         if wal_directory(staged).samefile(wal_directory(data_dir)):

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import BinaryIO
 
 from regnal.bridges.postgres.errors import OperationError
+from regnal.bridges.postgres.pgdata.linked_directories import link_target
 from regnal.bridges.postgres.pgdata.volumes import entries
 from regnal.bridges.postgres.pgdata.wal import SEGMENT, wal_directory
 from regnal.bridges.postgres.process.versions import data_version
@@ -126,7 +127,7 @@ def build_from_bundle(
     content = _Content(read)
     for new_oid, old_oid in manifest.tablespaces:
         link = _inside(data_dir, f"pg_tblspc/{old_oid}")
-        _inside(new, f"pg_tblspc/{new_oid}").symlink_to(link.resolve())
+        _inside(new, f"pg_tblspc/{new_oid}").symlink_to(link_target(link))
     for name in manifest.directories:
         _inside(new, name).mkdir(mode=mode, exist_ok=True)
     links = _plan_links(workspace, manifest)

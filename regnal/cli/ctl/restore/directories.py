@@ -25,6 +25,7 @@ from regnal.bridges.postgres.pgdata.kept_data import WORKSPACE
 from regnal.bridges.postgres.pgdata.linked_directories import (
     WAL_ENTRY,
     cluster_entries,
+    link_target,
     links,
 )
 from regnal.bridges.postgres.pgdata.replication_fence import SUFFIX as PROMISE_PREFIX
@@ -184,6 +185,7 @@ class RestoreDirectories:
         restored pg_wal if it must stay behind, because a volume is mounted in its place.
         """
         mounted_wal = None
+        targets = {link.resolve(): link_target(link) for link in links(self.data)}
         for link in links(self.restored):
             staged = link.resolve()
             location = workspace_owner(staged)
@@ -193,7 +195,9 @@ class RestoreDirectories:
             if location == wal_directory(self.data.resolve()):
                 mounted_wal = link
             else:
-                plan.redirections.append((link, staged, location))
+                plan.redirections.append(
+                    (link, staged, targets.get(location, location))
+                )
         return mounted_wal
 
     def _move_back(self, plan: SwapPlan) -> None:

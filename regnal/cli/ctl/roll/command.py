@@ -331,6 +331,8 @@ def _print_plan(
         )
     if any(step.kind == "switchover" for step in remaining):
         _print_expected_pause(session, view)
+        if view.failover is not None and view.failover.scheduled_at is not None:
+            click.echo("Warning: the roll's switchover cancels the scheduled one")
     if reason is not None:
         click.echo(f"The roll waits until this is resolved: {reason}")
 

@@ -171,6 +171,18 @@ def build_standby(primary, standby, damage=lambda content: content):
     )
 
 
+def test_standby_keeps_a_tablespace_location_that_is_a_link(tmp_path):
+    primary, standby = (old_cluster(tmp_path / name) for name in ("primary", "standby"))
+    run_pg_upgrade(primary)
+    (link,) = standby.data_dir.glob("pg_tblspc/*")
+    location = tmp_path / "location"
+    location.symlink_to(link.resolve())
+    link.unlink()
+    link.symlink_to(location)
+    build_standby(primary, standby)
+    assert [one.readlink() for one in standby.new.glob("pg_tblspc/*")] == [location]
+
+
 def test_standby_links_its_own_forks_and_segments(tmp_path):
     """UPG-05. It has no rows of the unlogged table 200."""
     primary = old_cluster(

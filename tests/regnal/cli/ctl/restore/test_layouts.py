@@ -155,3 +155,13 @@ def test_swap_of_release_38cfe64_is_resumed(
     getattr(host, resumed)()
     expected = "new" if resumed == "swap" else "old"
     assert [one.name for one in host.data.iterdir()] == [expected]
+
+
+def test_swap_keeps_a_tablespace_location_that_is_a_link(tmp_path: Path) -> None:
+    """The standbys are cloned to the same location."""
+    host, location = make_host(tmp_path, is_mounted=False), tmp_path / "location"
+    location.symlink_to(tmp_path / "space")
+    module.replace_link(host.data / "pg_tblspc" / "1", location)
+    host.swap()
+    assert contents(host.data) == {"new"}
+    assert (host.data / "pg_tblspc" / "1").readlink() == location
