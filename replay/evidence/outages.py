@@ -5,7 +5,7 @@ from itertools import pairwise
 
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.daemon import ShutdownRequested
-from regnal.messages.frozen import frozen
+from regnal.messages.frozen import frozen, replace
 from regnal.messages.host import StallNoticed
 from regnal.messages.lease import LeaderAcquired, LeaseRefused, LeaseUnconfirmed
 from regnal.messages.operations import DemotePostgres
@@ -133,7 +133,7 @@ def find_outages(
     evidence: Evidence, terms: Sequence[LeadershipTerm]
 ) -> Iterator[WriteOutage]:
     """Yield the write outages in chronological order."""
-    intervals = tuple(_skip_nested(find_write_intervals(evidence, terms)))
+    intervals = _skip_nested(find_write_intervals(evidence, terms), terms)
     for before, after in pairwise([*intervals, None]):
         assert before is not None
         if after is None and before.end_evidence == "open":
@@ -141,17 +141,24 @@ def find_outages(
         yield _build_outage(evidence, terms, before, after)
 
 
-def _skip_nested(intervals: Sequence[WriteInterval]) -> Iterator[WriteInterval]:
-    """Skip the writable intervals that lie entirely within an earlier one.
+def _skip_nested(
+    intervals: Sequence[WriteInterval], terms: Sequence[LeadershipTerm]
+) -> list[WriteInterval]:
+    """Skip the writable intervals that lie entirely within an earlier one, and so neither start
+    nor end an outage.
 
-    Such an overlap occurs if a former leader keeps accepting writes next to its
-    successor, for example without a guard. It neither starts nor ends an outage.
+    The interval of a successor is kept, and ends that of the former leader. The latter can
+    keep accepting writes next to it, for example without a guard.
     """
-    until: Timestamp = 0.0
+    kept: list[WriteInterval] = []
     for interval in intervals:
-        if interval.until > until:
-            yield interval
-            until = interval.until
+        if kept and interval.until <= kept[-1].until:
+            own, former = _find_term(terms, interval), _find_term(terms, kept[-1])
+            if own is None or former is None or own.started <= former.started:
+                continue
+            kept[-1] = replace(kept[-1], until=interval.since)
+        kept.append(interval)
+    return kept
 
 
 def _build_outage(

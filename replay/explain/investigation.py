@@ -6,7 +6,7 @@ around the selected incident.
 """
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
 from typing import TypeVar
@@ -83,6 +83,10 @@ def select_latest(notable: Sequence[Notable], selector: str, gaps: str = "") -> 
     if steps >= len(notable):
         raise NoSuchIncident(f"there are only {len(notable)} notable incidents", "them")
     return notable[-1 - steps]
+
+
+HANDOVER_OVERLAP: Seconds = 2.0
+"""Time that a journal may take to show that a former leader has stopped."""
 
 
 class Investigation:
@@ -296,6 +300,27 @@ class Investigation:
                 return done.content.by
         return None
 
+    def _warn_of_unfenced_primaries(self) -> Iterator[Trouble]:
+        """Yield a warning for each former leader whose journal ends while it accepts writes."""
+        closed = close_recorded_intervals(self.intervals, self.evidence)
+        for one, known in zip(self.intervals, closed, strict=True):
+            is_open = one.end_evidence == "open" and known is not one
+            leader = self.terms[-1] if self.terms else None
+            if (
+                is_open
+                and leader is not None
+                and leader.holder != one.member
+                and known.until > leader.started + HANDOVER_OVERLAP
+            ):
+                yield Trouble(
+                    code="TWO_PRIMARIES",
+                    text=(
+                        f"{one.member} still ran as a primary at {format_clock(known.until)}, when "
+                        f"its journal ends, although {leader.holder} was the leader: stop "
+                        f"PostgreSQL on {one.member}"
+                    ),
+                )
+
     def _collect_warnings(self, histories: Iterable[MemberHistory]) -> list[Trouble]:
         found = [
             Trouble(code="DAMAGED", text=f"{history.member}: {text}")
@@ -315,6 +340,7 @@ class Investigation:
                 close_recorded_intervals(self.intervals, self.evidence)
             )
         ]
+        found += self._warn_of_unfenced_primaries()
         found += [
             Trouble(
                 code="EQUAL_TIMELINES",

@@ -160,3 +160,13 @@ def test_split_brain_is_reported_while_the_successor_is_still_the_primary() -> N
 def test_observer_does_not_take_an_expired_key_for_a_deleted_one() -> None:
     """The daemon was stopped during a pause."""
     assert "was deleted" not in explained("pair/split_brain", "-i", "reign-9")
+
+
+def test_failover_from_a_primary_that_keeps_running_is_reported_with_a_warning() -> (
+    None
+):
+    """The daemon of b was killed, and the recording ends while a and b accept writes."""
+    output = explained("unfenced_primary")
+    assert "the leader changed (b, then a)" in output
+    assert "b and a both accepted writes" in output
+    assert "although a was the leader: stop PostgreSQL on b" in output
