@@ -294,6 +294,10 @@ SENTENCES = {
     "DIRECTORY_OF_OTHER_CLUSTER": "{directory} belongs to {owner}; give this member its own "
     "directory (see tablespace-mapping and waldir in postgresql.basebackup)",
     "DIRECTORY_MISSING": "{directory} is missing or empty; check that its volume is mounted",
+    "WAL_VOLUME_MISSING": (
+        "the WAL directory {directory} is missing or empty, and may have confirmed commits; "
+        "mount its volume. If the volume is lost, mount a new one and reinitialize this member"
+    ),
     "TABLESPACE_MISSING": (
         "the tablespace in {directory} is missing or empty, and WAL replay without it "
         "would lose changes to its tables; mount its volume. If the volume is lost, "

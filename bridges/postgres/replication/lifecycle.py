@@ -6,7 +6,9 @@ import shlex
 import time
 from functools import partial
 
+from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.errors import OperationError
+from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.binary_version import major_version
 from regnal.bridges.postgres.pgdata.clone_mark import reject_partial_clone
 from regnal.bridges.postgres.pgdata.control_data import (
@@ -14,13 +16,14 @@ from regnal.bridges.postgres.pgdata.control_data import (
     read_control_data,
 )
 from regnal.bridges.postgres.pgdata.data_directory import reporting_errors
+from regnal.bridges.postgres.pgdata.linked_directories import cluster_entries
 from regnal.bridges.postgres.pgdata.missing_tablespaces import (
     reject_missing_tablespaces,
 )
 from regnal.bridges.postgres.pgdata.recovery_settings import RELOADABLE_ARCHIVE_SINCE
 from regnal.bridges.postgres.pgdata.restore_marker import consume_restore_marker
 from regnal.bridges.postgres.pgdata.rewind_marker import reject_interrupted_rewind
-from regnal.bridges.postgres.pgdata.wal import parse_lsn
+from regnal.bridges.postgres.pgdata.wal import parse_lsn, wal_directory
 from regnal.bridges.postgres.process.output_log import OutputLog
 from regnal.bridges.postgres.process.run import run_program
 from regnal.bridges.postgres.provision.archive_comparison import compare_with_archive
@@ -244,12 +247,29 @@ def _wait_for_start(
     return PostgresStarted(role=role, postmaster_pid=postmaster.pid)
 
 
+def _reject_missing_wal_directory(options: PostgresOptions) -> None:
+    """Raise OperationError if pg_wal is missing or empty, unless the data are a backup.
+
+    A standby would fill the empty mount point from the archive, and could then be promoted without
+    the commits that it has confirmed.
+    """
+    data_dir = options.data_dir
+    with reporting_errors(data_dir):
+        wal = wal_directory(data_dir)
+        is_backup = path_exists(data_dir / "backup_label")
+        if not is_backup and not cluster_entries(wal, major_version(options)):
+            raise OperationError(
+                because("WAL_VOLUME_MISSING", directory=str(wal.resolve()))
+            )
+
+
 def _launch(operation: OperationContext, command: StartPostgres) -> PostmasterHandle:
     server = operation.server
     with reporting_errors(operation.options.data_dir):
         discard_staged(Workspace(operation.options.data_dir))
     reject_interrupted_rewind(operation.options)
     reject_partial_clone(operation.options)
+    _reject_missing_wal_directory(operation.options)
     reject_missing_tablespaces(operation.options, as_primary=command.role == "primary")
     if not kill_orphans(operation.options.data_dir):
         raise OperationError(because("CHILDREN_LEFT"))

@@ -1,4 +1,4 @@
-"""A start while the volume of a tablespace is not mounted."""
+"""A start while the volume of a tablespace or of the WAL is not mounted."""
 
 import dataclasses
 import os
@@ -41,6 +41,19 @@ def unmount(location: Path) -> Path:
     volume = location.rename(location.with_name("volume"))
     location.mkdir(mode=0o700)
     return volume
+
+
+def test_server_is_not_started_without_its_wal_volume(primary: MemberHarness) -> None:
+    primary.do(STOP_FAST, PostgresStopped)
+    wal = primary.options.data_dir / "pg_wal"
+    volume = unmount(wal)
+
+    assert (
+        primary.do(START_STANDBY, OperationFailed).reason.code == "WAL_VOLUME_MISSING"
+    )
+
+    volume.replace(wal)  # This fails unless the mount point is still empty.
+    primary.do(START_STANDBY, PostgresStarted)
 
 
 def test_wal_is_not_replayed_without_a_tablespace(
