@@ -43,6 +43,11 @@ SELECT nodeid, groupid, nodename, nodeport, noderole::text, nodecluster::text, i
 
 SYNC_MODE = "citus.metadata_sync_mode"
 
+RESERVE_GROUP_NUMBERS = """
+SELECT setval('pg_catalog.pg_dist_groupid_seq', max(groupid)) FROM pg_catalog.pg_dist_node
+HAVING max(groupid) >= (SELECT last_value FROM pg_catalog.pg_dist_groupid_seq)"""
+"""Statement that keeps Citus from giving the number of a group to a node that is added by hand."""
+
 
 def read_nodes(query: Query) -> tuple[CitusNode, ...]:
     return tuple(
@@ -107,6 +112,7 @@ def execute(query: Query, statement: CitusStatement, options: PostgresOptions) -
                 "SELECT citus_add_node(%s, %s, %s, %s, 'default')",
                 [address.host, address.port, group, role],
             )
+            query(RESERVE_GROUP_NUMBERS, ())
         case RemoveSecondary(node=node):
             check_workers_can_commit(query)
             # The address may have become that of a primary since the rows were read.
