@@ -115,7 +115,7 @@ def _age_note(member: MemberView) -> str:
     return (
         ""
         if age is None
-        else f" (written {age:.0f} s ago; the member may have run longer)"
+        else f" (written {age:.0f} s ago, but the member may have run longer)"
     )
 
 

@@ -67,6 +67,12 @@ def _toggle(
             f"({response.text})"
         )
         return
+    if not should_pause and view.leader is None:
+        click.echo(
+            "Warning: the cluster has no leader. If a primary runs without its daemon, start that "
+            "daemon now, or another member may be promoted",
+            err=True,
+        )
     if wait:
         click.echo(
             f"'{verb}' request sent, waiting until it is recognized by all nodes"

@@ -63,6 +63,8 @@ class UpgradeWorkflow:
                 f"{previous.by} started the upgrade to PostgreSQL {version} at "
                 f"{_local(previous.began)}"
             )
+            if hold_back is not None or not may_hold:
+                click.echo("--hold-back and --no-hold-back have no effect any more")
             if self.dry_run:
                 click.echo(
                     f"Its step is `{previous.step}`. Without --dry-run, this command retries "
@@ -122,7 +124,13 @@ class UpgradeWorkflow:
             change_record(self.cluster, record, step="upgraded")
         else:
             change_record(self.cluster, record, held=None)
-        self._wait_for_tasks(self._wait_for_members(record), earlier=record)
+        finished = self._wait_for_members(record)
+        if record.held is not None and self.cluster.read().member(record.held) is None:
+            click.echo(
+                f"Warning: the daemon of {record.held} is not running. That member is upgraded or "
+                "cloned when it returns"
+            )
+        self._wait_for_tasks(finished, earlier=record)
 
     def undo(self) -> None:
         view = self.cluster.read()
@@ -133,8 +141,8 @@ class UpgradeWorkflow:
         record = _committed_record(view)
         if record.step == "finished":
             raise click.ClickException(
-                f"The upgrade is finished, and no member has data of PostgreSQL "
-                f"{record.old_version} any more; only a backup has them"
+                "The upgrade is finished, and can no longer be undone. To return to PostgreSQL "
+                f"{record.old_version}, restore a backup"
             )
         if record.step == "upgraded":
             held = self._print_undo_plan(view, record)

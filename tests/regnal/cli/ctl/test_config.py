@@ -421,3 +421,12 @@ def test_a_cluster_is_removed(
 
     assert result.exit_code == 0
     assert dcs.value("config") is None
+
+
+def test_resume_warns_if_there_is_no_leader(
+    tmp_path: Path, members: dict[str, FakeMember]
+) -> None:
+    dcs = dcs_with(members, leader=None, config={"pause": True})
+    result = Ctl(tmp_path, dcs)("resume")
+    assert result.exit_code == 0
+    assert result.stderr.startswith("Warning: the cluster has no leader.")
