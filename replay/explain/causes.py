@@ -384,6 +384,12 @@ CAUSES: Mapping[str, CauseDescription] = {
         "check in the PostgreSQL log of {member} why it stopped, and whether its "
         "recovery advances or waits for WAL",
     ),
+    "recovery_goes_on": CauseDescription(
+        "{member} was still in crash recovery",
+        "Patroni's log shows the recovery, during which the member does not compete for the leader key",
+        "wait until the recovery on {member} has replayed all WAL since the last checkpoint, "
+        "or start another member",
+    ),
     "shutdown_goes_on": CauseDescription(
         "PostgreSQL on {member} took long to shut down",
         "Patroni's log shows that it renewed the leader key during the demotion",

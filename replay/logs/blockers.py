@@ -1,6 +1,6 @@
 """Determine from logs what prevented or delayed the end of an outage."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from regnal.messages.base import MemberName, Seconds
 from regnal.replay.evidence.wall_clock import format_clock
@@ -26,6 +26,7 @@ DECISIVE_BLOCKERS = (
     "bootstrap",
     "dcs_write_rejected",
     "start_failed",
+    "recovery_goes_on",
     "no_eligible_candidate",
 )
 """The blockers that matter more to the administrator than what started the outage."""
@@ -147,6 +148,17 @@ def _find_obstacles(context: LogOutageContext) -> Iterator[CauseFinding]:
         elif member != context.former and (event := last.get("start_failed")):
             text = f"{member} could not start PostgreSQL"
             yield _build_blocker("start_failed", text, event)
+        elif (event := last.get("crash_recovery")) and _waits_for(event, last):
+            text = f"{member} was still in crash recovery"
+            yield _build_blocker("recovery_goes_on", text, event)
+
+
+def _waits_for(recovery: TimedLogEvent, last: Mapping[LogKind, TimedLogEvent]) -> bool:
+    """Return True if a member does not compete, and has not started PostgreSQL since its
+    crash recovery. `last` has its last line of each kind.
+    """
+    start = last.get("postmaster")
+    return "unhealthy" in last and (start is None or start.timestamp < recovery.until)
 
 
 RUNNING_KINDS: Kinds = ("promotes", "follows", "ready_to_read", "streams")

@@ -172,10 +172,20 @@ MINOR_RULES = (
 """The rules, the most significant first."""
 
 
+RESTARTING = "and restarting in progress"
+"""Text of a restart of a standby that nobody has requested, which disconnects its clients."""
+
 LAST_RESORT_RULES = (
     MinorRule(("bootstrapping",), "bootstrap_unfinished", ("bootstrap",)),
     MinorRule(("paused",), "paused", ("paused",)),
     MinorRule(("watchdog_fired",), "warning_logged", ("watchdog",)),
+    MinorRule(
+        ("in_transition",),
+        "warning_logged",
+        ("unknown",),
+        RESTARTING,
+        headline="the daemon restarted PostgreSQL on {member} to change its replication settings",
+    ),
     MinorRule(("store_slow",), "warning_logged", ("dcs_slow",)),
     MinorRule(
         ("key_missing",),
@@ -283,9 +293,8 @@ def _list_trouble(log_timeline: LogTimeline) -> Iterator[TimedLogEvent]:
     }
     for event in log_timeline.events:
         is_over = event.until <= healthy_at.get(event.member, -inf)
-        if event.kind not in ROUTINE_KINDS and not (
-            event.kind in TEMPORARY_KINDS and is_over
-        ):
+        is_temporary = event.kind in TEMPORARY_KINDS and RESTARTING not in event.text
+        if event.kind not in ROUTINE_KINDS and not (is_temporary and is_over):
             yield event
 
 

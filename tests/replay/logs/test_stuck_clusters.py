@@ -74,6 +74,14 @@ EXCERPTS = {
         "its daemon is busy",
         "may still be in recovery",
     ),
+    "member is still in crash recovery": (
+        f"""0 {FREE}
+        0.1 not healthy enough for leader race
+        0.2 doing crash recovery in a single user mode in progress""",
+        "recovery_goes_on",
+        "fir was still in crash recovery",
+        "wait until the recovery",
+    ),
     "no member has data": (
         f"0-30 {FREE}\n0.1-31 waiting for leader to bootstrap",
         "no_eligible_candidate",

@@ -160,3 +160,9 @@ def test_checkpoint_before_a_switchover_is_not_stated_as_an_outage(
 def test_switchover_that_is_still_in_its_checkpoint_has_no_duration(tmp_path) -> None:
     (report,) = reports(tmp_path, ash=log(SLOW_SWITCHOVER))
     assert report.outage is None
+
+
+def test_unrequested_restart_of_a_standby_is_not_a_healthy_log(tmp_path: Path) -> None:
+    script = f"0-20 {FOLLOWS}\n12 changing primary_conninfo and restarting in progress"
+    (report,) = reports(tmp_path, fir=log(script))
+    assert "restarted PostgreSQL on fir" in report.verdict.sentence
