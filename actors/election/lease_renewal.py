@@ -229,7 +229,7 @@ def next_wakeup_time(state: Election, now: Instant) -> Instant | None:
         if state.settings.failsafe_mode:
             instants.append(step_down_at - 2 * FAILSAFE_TIMEOUT)
     if state.starting_since is not None and state.settings is not None:
-        instants.append(state.starting_since + state.settings.primary_start_timeout)
+        instants.append(state.starting_since + state.primary_start_timeout)
     if state.leaving.released_at is not None:
         instants.append(state.leaving.released_at + RELEASE_GRACE)
     if state.policy.hold is not None:

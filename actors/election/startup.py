@@ -49,9 +49,8 @@ def _has_start_timed_out(state: Election, now: Instant) -> bool:
     """Return True once `primary_start_timeout` has passed, which is at once if it is 0
     (ELEC-11).
     """
-    assert state.settings is not None
     elapsed = 0.0 if state.starting_since is None else now - state.starting_since
-    return elapsed >= state.settings.primary_start_timeout
+    return elapsed >= state.primary_start_timeout
 
 
 @logged_as("waiting until no standby may take over before restarting postgres")

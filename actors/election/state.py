@@ -26,7 +26,7 @@ from regnal.actors.shared.lease_margins import step_down_margin
 from regnal.actors.shared.pitr import Restore, parse_restore
 from regnal.actors.shared.standby_clusters import defines_standby_cluster
 from regnal.actors.shared.upgrade import explain_obsolete_data, runs_upgraded_data
-from regnal.messages.base import Instant, MemberName, Timeline
+from regnal.messages.base import Instant, MemberName, Seconds, Timeline
 from regnal.messages.cluster import ClusterView, MemberView, Revision
 from regnal.messages.frozen import frozen
 from regnal.messages.operations import Phase
@@ -65,6 +65,9 @@ STANDBY_START_INTENTS = ("follow_leader", "clone_member", "reinitialize_member")
 """Kinds of the intents that start PostgreSQL as a standby."""
 
 WRITABLE_PHASES: tuple[Phase, ...] = ("primary", "promoting", "checkpointing")
+
+START_AFTER_UPGRADE: Seconds = 60.0
+"""Minimum time that the primary gets to start after an upgrade has stopped it."""
 
 
 @frozen
@@ -338,6 +341,15 @@ class Election(Facts):
             self.policy.crashed_at is not None
             and now < self.policy.crashed_at + CRASH_COUNT_TIMEOUT
         )
+
+    @property
+    def primary_start_timeout(self) -> Seconds:
+        """Return the time that the primary gets to start. A short configured one is meant for
+        crashes, and must not turn an abandoned upgrade into a failover.
+        """
+        assert self.settings is not None
+        least = START_AFTER_UPGRADE if self.upgrade.has_stopped_primary else 0.0
+        return max(self.settings.primary_start_timeout, least)
 
     @property
     def has_candidates(self) -> bool:

@@ -532,6 +532,9 @@ class UpgradeState:
     staged: UpgradeStaged | None = None
     """The result of pg_upgrade, for as long as the old data remain untouched."""
 
+    has_stopped_primary: bool = False
+    """True from the upgrade's stop of the primary until PostgreSQL runs again."""
+
     needs_clone: bool = False
     """True if the obsolete data cannot be upgraded in place."""
 

@@ -29,8 +29,8 @@ def update_upgrade(before: Election, state: Election, message: Message) -> Elect
             upgrade = _with_saved_record(state, parse_upgrade(view.config))
         case UpgradeStaged():
             upgrade = replace(upgrade, staged=message)
-        case PhaseChanged(phase=phase) if upgrade.staged and phase != "stopped":
-            upgrade = replace(upgrade, staged=None)
+        case PhaseChanged():
+            upgrade = _with_phase(upgrade, message)
         case IntentFailed(intent="upgrade_member", reason=reason):
             needs_clone = reason.code == "UPGRADE_NEEDS_CLONE"
             upgrade = replace(upgrade, needs_clone=needs_clone)
@@ -43,6 +43,18 @@ def update_upgrade(before: Election, state: Election, message: Message) -> Elect
             upgrade = replace(upgrade, running_task=None, result=kept)
             upgrade = _with_record(upgrade, upgrade.record)
     return state if upgrade is state.upgrade else replace(state, upgrade=upgrade)
+
+
+def _with_phase(upgrade: UpgradeState, changed: PhaseChanged) -> UpgradeState:
+    if upgrade.staged and changed.phase != "stopped":
+        upgrade = replace(upgrade, staged=None)
+    if changed.phase in ("primary", "standby"):
+        is_stopped = False
+    else:
+        is_stopped = upgrade.has_stopped_primary or changed.intent == "upgrade_primary"
+    if is_stopped == upgrade.has_stopped_primary:
+        return upgrade
+    return replace(upgrade, has_stopped_primary=is_stopped)
 
 
 def _with_saved_record(state: Election, saved: UpgradeRecord | None) -> UpgradeState:

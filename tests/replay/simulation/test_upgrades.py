@@ -77,6 +77,16 @@ def test_primary_continues_alone_if_no_standby_returns() -> None:
     assert 30 < max(one.duration for one in result.outages) < 45
 
 
+def test_canceled_upgrade_causes_no_failover_if_primary_start_timeout_is_zero() -> None:
+    """UPG-03. A failover would empty the unlogged tables."""
+    faults = [
+        parse_fault(one) for one in ("31 upgrade 1", "31:stage_upgrade undo_upgrade")
+    ]
+    settings = SHORT | {"primary_start_timeout": 0}
+    result = simulate(RunSpec(NAMES, 1, sort_faults(faults), settings))
+    assert (result.reason, result.promotions) == ("", 0)
+
+
 REGRESSIONS = {
     "the leader loses the DCS at the commit": (
         "31 upgrade 1; 31:write_config cut_from_store @sender 60"
