@@ -723,7 +723,7 @@ def test_worker_with_a_wrong_group_number_changes_no_row(cluster):
     group.start(standby)
 
 
-def test_new_worker_is_added_and_takes_shards(cluster, bank):
+def test_new_worker_is_added_and_takes_shards(cluster, bank, patroni_groups):
     """Covers requirement P-CITUS-02. This is the last test, because the group stays."""
     cluster.add_group(3, size=1)
     cluster.wait_until_healthy()
@@ -731,3 +731,7 @@ def test_new_worker_is_added_and_takes_shards(cluster, bank):
         "SELECT rebalance_table_shards(shard_transfer_mode => 'block_writes')"
     )
     assert cluster.coordinator.sql("SELECT 1 FROM pg_dist_placement WHERE groupid = 3")
+    if 0 not in patroni_groups:
+        assert cluster.coordinator.sql("SELECT nextval('pg_dist_groupid_seq')") == [
+            (4,)
+        ]

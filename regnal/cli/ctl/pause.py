@@ -6,6 +6,7 @@ from typing import Literal
 
 import click
 
+from regnal.cli.ctl.invocation import print_hint
 from regnal.cli.ctl.member_selection import cluster_argument, group_option
 from regnal.cli.ctl.rest import CtlMemberClient, report_rejection
 from regnal.cli.ctl.session import ClusterHandle, CtlSession, pass_session
@@ -79,6 +80,10 @@ def _toggle(
         )
         _wait(cluster, view, should_pause)
     click.echo(f"Success: cluster management is {verb}d")
+    if group is None and cluster.group is not None:
+        print_hint(
+            f"Hint: this applies only to Citus group {cluster.group}; see --group."
+        )
 
 
 def patch_config(
