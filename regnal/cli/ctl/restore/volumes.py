@@ -119,8 +119,8 @@ class RestoredVolumes:
         for path, location in self._pending(given):
             if location is None:
                 raise click.ClickException(
-                    f"The restored data have the tablespace with the OID {path.name}, which the "
-                    f"cluster no longer has. Give its location with --tablespace {path.name}=DIR"
+                    f"The restored data have the tablespace with the OID {path.name}, for which this "
+                    f"host has no location. Add --tablespace {path.name}=DIR to the command"
                 )
             if location in taken:
                 problem = "is the location of other restored files"
