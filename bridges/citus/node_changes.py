@@ -5,6 +5,7 @@ Such a change locks `pg_dist_node`, so DDL and writes to reference tables wait w
 
 from regnal.bridges.citus.authinfo import Query
 from regnal.bridges.postgres.server.connections import SessionFailed
+from regnal.bridges.postgres.server.replication_view import REQUIRED_STANDBY_COUNT
 from regnal.messages.citus import CheckGroup, NodeAddress
 from regnal.messages.settings import COORDINATOR_GROUP
 
@@ -36,11 +37,9 @@ SELECT left(string_agg(name, ', '), 200) FROM unnest({names}::text[]) AS name, t
          SELECT own::oid UNION SELECT inhrelid FROM pg_catalog.pg_inherits JOIN tree ON inhparent = relid)
        SELECT FROM tree WHERE pg_relation_size(relid) > 0)"""
 
-CAN_COMMIT_QUERY = r"""
-SELECT names = '' OR current_setting('synchronous_commit') IN ('off', 'local')
-    OR coalesce(substring(names FROM '(?i)^\s*(?:any|first)?\s*(\d+)\s*\(')::int, 1) <= (
-       SELECT count(*) FROM pg_catalog.pg_stat_replication WHERE sync_state IN ('sync', 'quorum'))
-  FROM pg_catalog.current_setting('synchronous_standby_names') AS names"""
+CAN_COMMIT_QUERY = f"""
+SELECT current_setting('synchronous_commit') IN ('off', 'local') OR {REQUIRED_STANDBY_COUNT} <= (
+       SELECT count(*) FROM pg_catalog.pg_stat_replication WHERE sync_state IN ('sync', 'quorum'))"""  # noqa: S608 - no user input
 
 PREPARED_QUERY = """
 SELECT coalesce(string_agg(gid, ' '), '') FROM pg_catalog.pg_prepared_xacts

@@ -173,7 +173,7 @@ MINOR_RULES = (
 
 
 RESTARTING = "and restarting in progress"
-"""Text of a restart of a standby that nobody has requested, which disconnects its clients."""
+"""Text of an unrequested restart of a standby, which disconnects its clients."""
 
 LAST_RESORT_RULES = (
     MinorRule(("bootstrapping",), "bootstrap_unfinished", ("bootstrap",)),

@@ -22,6 +22,11 @@ SLOTS = (
 session's cache.
 """
 
+REQUIRED_STANDBY_COUNT = r"""(SELECT CASE names WHEN '' THEN 0
+ ELSE coalesce(substring(names FROM '(?i)^\s*(?:any|first)?\s*(\d+)\s*\(')::int, 1) END
+ FROM pg_catalog.current_setting('synchronous_standby_names') AS names)"""
+"""Subquery for the number of standbys that must confirm a synchronous commit."""
+
 SLOT_OF_SENDER = (
     "(SELECT left(string_agg(CASE WHEN c IN ('-', '.') THEN '_' WHEN c ~ '[[:alnum:]_]' THEN c"
     " ELSE 'u' || lpad(ascii(c)::text, 4, '0') END, '' ORDER BY n), 63)"

@@ -4,12 +4,9 @@ import logging
 import time
 from collections.abc import Iterator
 
-from regnal.actors.shared.synchronous_standby_names import (
-    ANY_STANDBY,
-    parse_standby_names,
-)
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.server.archiving import count_ready_files
+from regnal.bridges.postgres.server.replication_view import REQUIRED_STANDBY_COUNT
 from regnal.bridges.postgres.upgrade.programs import step_error
 from regnal.bridges.postgres.upgrade.source import LocalQueries
 from regnal.messages.base import Bytes, MemberName, Seconds
@@ -21,7 +18,7 @@ MAX_LAG: Seconds = 2.0
 NEGLIGIBLE_LAG: Bytes = 1 << 17
 POLL_INTERVAL: Seconds = 0.1
 
-CURRENT_STATE = "SELECT current_setting('synchronous_standby_names'), pg_current_wal_flush_lsn()::text"
+REQUIRED_STANDBYS = f"SELECT {REQUIRED_STANDBY_COUNT}, pg_current_wal_flush_lsn()::text"
 
 UNSENT = """
 SELECT application_name, pg_wal_lsn_diff(%s::pg_lsn, sent_lsn)::bigint FROM pg_stat_replication
@@ -80,8 +77,7 @@ def _find_standby_backlogs(queries: LocalQueries, held: MemberName | None) -> li
     The shutdown waits until all WAL has been sent. A standby replays it before it is upgraded,
     and synchronous commits wait for that.
     """
-    ((names, lsn),) = queries.rows(CURRENT_STATE)
-    required = (parse_standby_names(names) or ANY_STANDBY).count
+    ((required, lsn),) = queries.rows(REQUIRED_STANDBYS)
     deadline = time.monotonic() + MAX_LAG
     while True:
         found = [

@@ -27,9 +27,7 @@ def test_required_standbys_must_catch_up(
     monkeypatch.setattr(backlogs, "MAX_LAG", -1.0)
     monkeypatch.setattr(backlogs, "CATCH_UP_TIMEOUT", -1.0)
     responses = {
-        backlogs.CURRENT_STATE: [
-            (f"ANY {required} (a, b)" if required else "", "0/9000000")
-        ],
+        backlogs.REQUIRED_STANDBYS: [(required, "0/9000000")],
         backlogs.UNSENT: [],
         backlogs.STANDBYS: list(zip("bc", lags, strict=False)),
     }
@@ -47,7 +45,7 @@ def test_unsent_wal_is_a_backlog_in_asynchronous_mode(tmp_path, monkeypatch):
     """UPG-01: the shutdown waits for every WAL sender."""
     monkeypatch.setattr(backlogs, "MAX_LAG", -1.0)
     responses = {
-        backlogs.CURRENT_STATE: [("", "0/9000000")],
+        backlogs.REQUIRED_STANDBYS: [(0, "0/9000000")],
         backlogs.UNSENT: [("b", 0), ("c", 107 * MB)],
         backlogs.STANDBYS: [("b", 0), ("c", 107 * MB)],
     }
