@@ -62,7 +62,11 @@ today's date: it reads `5` as the fifth of this month, and `10m` as 00:10.
 _DAY_OR_MONTH_FIRST = re.compile(r"(?<![\d:./+-])(\d\d?)[-/.](\d\d?)(?![\d:])")
 _SHORT_YEAR = re.compile(r"(?<![\d:./+-])(?:1[3-9]|[23]\d)-\d\d?-\d\d(?![\d:])")
 """A date that could begin with the year or with the day."""
-_HOUR_WITHOUT_COLON = re.compile(r"\d{4}-\d\d-\d\d[ T]\d\d?[.,-]\d")
+_HOUR_WITHOUT_COLON = re.compile(
+    r"\d{4}-\d\d-\d\d(?:[ T]\d\d?[.,-]\d|[^ T\d]\d\d?[.,-]\d)"
+)
+_MISTYPED_SECONDS = re.compile(r"(?<![\d:])\d\d?:\d\d[.,]\d|:\d\d +\d\d?:\d\d")
+"""A fraction that follows the minutes, or a second time of day."""
 _REGION = re.compile(r"(?<!\S)[A-Z][A-Za-z]+(?:/[A-Z][\w+-]+)+(?!\S)")
 _NAME_AND_OFFSET = re.compile(
     r"(?:[A-Z]{3,}|(?i:\b(?:UTC?|GMT) *|(?<![a-z])Z *))[+-] *\d+"
@@ -126,6 +130,10 @@ def _parse(text: str, now: datetime, zone: tzinfo | None) -> datetime:
     if _HOUR_WITHOUT_COLON.search(text):
         raise AmbiguousTime(
             f"{text!r} is ambiguous. Separate hours and minutes with a colon"
+        )
+    if _MISTYPED_SECONDS.search(text):
+        raise AmbiguousTime(
+            f"{text!r} is ambiguous. Write one time, as HOUR:MINUTE:SECOND"
         )
     rest = text
     if region := _REGION.search(text):
