@@ -104,6 +104,7 @@ def test_canceled_upgrade_keeps_unlogged_rows(tmp_path):
     with upgrade_site(tmp_path, 15, 18) as site, ThreadPoolExecutor() as threads:
         scenario, leader = site.scenario, site.scenario.leader()
         scenario.sql(leader, "CREATE UNLOGGED TABLE scratch AS SELECT 42 AS answer")
+        scenario.ctl("edit-config", "--force", "-s", "primary_start_timeout=0")
         with site.programs.replaced(18, "pg_dumpall", HANG_AFTER_THE_STOP):
             upgrade = threads.submit(
                 scenario.cluster.ctl, "upgrade", "--to=18", "--force"

@@ -118,11 +118,15 @@ class UpgradeProgress:
             nonlocal reported, settled_at
             blocker, now, leader = None, time.monotonic(), view.leader_member
             if leader is not None and leader.trouble != reported:
-                reported = leader.trouble
-                text = reported or "that problem has ended"
+                if _concerns_commits(reported) and not _concerns_commits(
+                    leader.trouble
+                ):
+                    report(f"{leader.name}: commits are confirmed as usual again")
+                reported = text = leader.trouble
                 if reported == str(because("COMMITS_WAIT")):
                     text = "commits are blocked until a standby runs this version and is synchronous"
-                report(f"{leader.name}: {text}")
+                if text is not None:
+                    report(f"{leader.name}: {text}")
             for member in view.members:
                 is_held = record.step == "upgraded" and member.name == record.held
                 if member.name == view.leader_name or is_held:
@@ -150,7 +154,7 @@ class UpgradeProgress:
                     )
             if blocker is not None:
                 settled_at = now + SETTLE_TIMEOUT
-            elif now < settled_at and ClusterSettings.of(view).synchronous_mode:
+            elif now < settled_at and _concerns_commits(reported):
                 return reported
             return blocker
 
@@ -187,6 +191,16 @@ class UpgradeProgress:
     def _wait(
         self, goal: str, find_blocker: FindBlocker, timeout: Seconds
     ) -> UpgradeRecord:
+        try:
+            return self._poll(goal, find_blocker, timeout)
+        except KeyboardInterrupt:
+            raise click.ClickException(
+                "Interrupted, but the daemons continue. Rerun this command to follow them"
+            ) from None
+
+    def _poll(
+        self, goal: str, find_blocker: FindBlocker, timeout: Seconds
+    ) -> UpgradeRecord:
         started = reported = time.monotonic()
         while True:
             try:
@@ -212,6 +226,11 @@ class UpgradeProgress:
                 reported = now
                 report(f"Waiting for {goal}: {blocker}")
             time.sleep(POLL_INTERVAL)
+
+
+def _concerns_commits(trouble: str | None) -> bool:
+    """Return True if the leader reports that its commits are blocked or not replicated."""
+    return trouble is not None and trouble.startswith("commits are ")
 
 
 def _describe_missing_primary(view: ClusterView, record: UpgradeRecord) -> str:

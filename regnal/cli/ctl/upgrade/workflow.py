@@ -281,13 +281,13 @@ class UpgradeWorkflow:
             "lost, including changes of passwords, and so will all rows of unlogged tables. "
             "Subscriptions and the consumers of logical slots must be resynchronized."
         )
+        leader = view.leader_member
+        if leader is not None and _has_primary(view, record):
+            click.echo(f"To keep any of them, dump them from {leader.name} first.")
         if ClusterSettings.of(view).is_strict:
             click.echo(
                 "Writes wait until a standby has been cloned, because of synchronous_mode_strict."
             )
-        leader = view.leader_member
-        if leader is not None and _has_primary(view, record):
-            click.echo(f"To keep any of them, dump them from {leader.name} first.")
         _warn_of_missing_wal(held, position, record)
         return held
 

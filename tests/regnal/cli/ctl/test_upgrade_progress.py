@@ -4,11 +4,13 @@ import json
 from pathlib import Path
 from unittest.mock import Mock
 
+import click
 import pytest
 
 from regnal.cli.ctl.invocation import Invocation
 from regnal.cli.ctl.session import CtlSession
 from regnal.cli.ctl.upgrade import progress
+from regnal.messages.reasons import because
 from tests.actors.builders import member, view
 from tests.regnal.cli.ctl.runs import CONFIG, Ctl, dcs_with
 from tests.regnal.cli.ctl.test_upgrade_plan import UPGRADED
@@ -40,10 +42,10 @@ def test_end_of_the_leaders_problem_is_reported_after_the_standbys_follow(
     cluster = Mock()
     cluster.read.side_effect = [
         view(member("pg1", timeline=2, trouble=trouble), standby, config=config)
-        for trouble in ("commits are blocked", None)
+        for trouble in (str(because("UPGRADE_COMMITS_ALONE")), "there is no backup")
     ]
     progress.UpgradeProgress(cluster, record).until_standbys_follow()
-    assert capsys.readouterr().out.endswith("pg1: that problem has ended\n")
+    assert "pg1: commits are confirmed as usual again" in capsys.readouterr().out
 
 
 def test_leader_that_stops_for_the_upgrade_is_not_listed_as_faulty(tmp_path) -> None:
@@ -53,3 +55,9 @@ def test_leader_that_stops_for_the_upgrade_is_not_listed_as_faulty(tmp_path) -> 
     output = Ctl(tmp_path, dcs)("list").stdout
     assert "being performed by n1" in output
     assert "holds the leader key" not in output
+
+
+def test_interrupted_wait_says_that_the_upgrade_continues() -> None:
+    cluster = Mock(**{"read.side_effect": KeyboardInterrupt})
+    with pytest.raises(click.ClickException, match="the daemons continue"):
+        progress.UpgradeProgress(cluster, UPGRADED).until_decided()
