@@ -186,7 +186,8 @@ def test_undo_and_second_upgrade(tmp_path, repository, old, new, quorum, configu
         assert "will be lost" in plan
         assert "Warning" not in plan
         assert site.record()["step"] == "upgraded"
-        scenario.ctl("upgrade", "--undo", "--force")
+        assert "Earlier result" not in scenario.ctl("upgrade", "--undo", "--force")
+        assert "Earlier result: Backup" in scenario.ctl("upgrade", "--undo", "--force")
         assert scenario.leader() is held
         assert scenario.sql(held, TIMELINE) > undone_timeline
         assert scenario.sql(held, "SELECT to_regclass('after_upgrade')") == [(None,)]

@@ -170,7 +170,9 @@ class UpgradeWorkflow:
         if progress.until_primary().step != "undone":
             raise click.ClickException("The undo was canceled")
         progress.until_standbys_follow()
-        _reject_failed_tasks(progress.until_tasks_end(record))
+        # Until the undo has taken effect, the record has the results of the upgrade.
+        earlier = record if record.step == "undone" else None
+        _reject_failed_tasks(progress.until_tasks_end(earlier))
         click.echo(f"The cluster runs PostgreSQL {record.old_version} again")
 
     def _start(
