@@ -660,3 +660,19 @@ def test_space_in_the_tablespace_of_a_database_is_checked(tmp_path):
             "the members to leave", lambda: scenario.ctl("list").count("Replica") == 0
         )
         assert f"{volume} has " in rejection(site)
+
+
+@needs_versions(13, 15)
+def test_template1_with_another_encoding_is_rejected_before_version_16(tmp_path):
+    """UPG-01. A dump does not create template1, so the rehearsal has the default one."""
+    with upgrade_site(tmp_path, 13, 15, quorum=False) as site:
+        scenario, leader = site.scenario, site.scenario.leader()
+        for statement in (
+            "ALTER DATABASE template1 IS_TEMPLATE false",
+            "DROP DATABASE template1",
+            "CREATE DATABASE template1 TEMPLATE template0 ENCODING LATIN1 LOCALE 'C' IS_TEMPLATE true",
+        ):
+            scenario.sql(leader, statement)
+        result = scenario.cluster.ctl("upgrade", "--to", "15", "--force")
+        assert "template1 has another encoding or locale" in result.stderr
+        assert site.record() == {}

@@ -27,6 +27,7 @@ from regnal.bridges.postgres.server.shared_state import LocalServer
 from regnal.bridges.postgres.upgrade.debian import find_uninstall_hazard
 from regnal.bridges.postgres.upgrade.indexes import find_outdated_indexes
 from regnal.bridges.postgres.upgrade.leader_checks import (
+    check_initial_databases,
     check_leader,
     estimate_large_objects,
     estimate_statistics,
@@ -114,6 +115,7 @@ def check_member(
             if hazard := find_uninstall_hazard(options.data_dir, version):
                 notes.append(hazard)
             if leader_url is None:
+                problems += check_initial_databases(queries, version)
                 check_leader(options, queries, source, problems, notes)
                 slots = read_slots(queries)
                 if not options.has_logical_slots:

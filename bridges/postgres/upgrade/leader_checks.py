@@ -15,6 +15,7 @@ from regnal.bridges.postgres.upgrade.source import (
 from regnal.messages.base import Seconds
 from regnal.messages.postgres import SlotView
 
+LOCALE_IS_COPIED_SINCE = 16
 NOT_NULL_CONSTRAINTS_SINCE = 18
 
 CONFIRM_TIMEOUT: Seconds = 30.0
@@ -27,6 +28,24 @@ LARGE_OBJECT_TIME: Seconds = 0.0001
 STATISTICS_SURVIVE_SINCE = 18
 STATISTICS_TIME: Seconds = 0.2
 """Time for each MB of `pg_statistic`. On a busy host, 148 MB lengthened the pause by 26 s."""
+
+
+def check_initial_databases(queries: LocalQueries, version: int) -> list[str]:
+    """Before version 16, pg_upgrade requires the databases that initdb creates to have the same
+    encoding and locale in both clusters. The rehearsal has those of template0.
+    """
+    if version >= LOCALE_IS_COPIED_SINCE:
+        return []
+    return [
+        f"the database {name} has another encoding or locale than template0; create it again "
+        f"from template0, or upgrade to version {LOCALE_IS_COPIED_SINCE} or later"
+        for name in queries.values(
+            "SELECT d.datname FROM pg_database AS d, pg_database AS t"
+            " WHERE d.datname IN ('template1', 'postgres') AND t.datname = 'template0'"
+            " AND (d.encoding, lower(replace(d.datcollate || ' ' || d.datctype, '-', '')))"
+            "  <> (t.encoding, lower(replace(t.datcollate || ' ' || t.datctype, '-', ''))) ORDER BY 1"
+        )
+    ]
 
 
 def check_leader(
