@@ -114,6 +114,8 @@ error reports.
 PORT = "5432"
 """The port number, which only determines the socket's file name."""
 
+ASSUMED_PREPARED_LIMIT = 1000
+
 SMALL_MEMORY = {"shared_buffers": "128MB", "huge_pages": "off"}
 """Settings for a server next to the live one, whose memory it must not take."""
 
@@ -267,11 +269,15 @@ class SideInstance:
         """Return the overrides for `start` that suit a server next to the live one.
 
         Replay needs room for the prepared transactions, whose limit may have been raised since
-        the backup.
+        the backup. On a host without data, the later limit is unknown, so a generous one applies.
         """
         name = "max_prepared_transactions"
         restored, live = (
-            int(read_control_fields(self._bin_dir, one).get(NEEDED_BY_STANDBY[name], 0))
+            int(
+                read_control_fields(self._bin_dir, one).get(
+                    NEEDED_BY_STANDBY[name], ASSUMED_PREPARED_LIMIT
+                )
+            )
             for one in (self.data, self.live.data)
         )
         return SMALL_MEMORY | ({name: str(live)} if live > restored else {})

@@ -295,7 +295,7 @@ def _await_cluster(
         host.server.remove()
     leader = host.waits.until_primary("a primary with the accepted data")
     click.echo(
-        f"{log_timestamp()} {leader} is the leader, and the cluster went back to {record.to}"
+        f"{log_timestamp()} {leader} is the leader, with the data restored to {record.to}"
     )
     settings = ClusterSettings.of(host.cluster.read())
     if settings.synchronous_mode and settings.is_strict:

@@ -33,7 +33,8 @@ from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.cli.ctl.times import NOW
 
 TABLESPACE_USE = (
-    "--tablespace can be given only with --accept, or on a host without data"
+    "--tablespace can be given only with --accept, or on a host without data. If the "
+    "restore has finished, start the daemon"
 )
 
 

@@ -48,6 +48,11 @@ def restore_blocker(view: ClusterView, member: MemberName) -> str | None:
             if local is None
             else "its tags make it ineligible"
         )
+        if local is None and view.initialize is None:
+            reason += (
+                ". The DCS has no cluster: to rebuild it on a new host, leave the daemon stopped, "
+                "move the contents of the data directory away, and rerun this command"
+            )
         return f"{member} must become the leader with the restored data, but {reason}"
     if view.leader_name not in (None, member):
         return (

@@ -20,6 +20,7 @@ import psycopg2
 
 from regnal.bridges.backups.recovery_target import write_recovery
 from regnal.bridges.host.files import path_exists
+from regnal.bridges.postgres.pgdata.atomic_write import replace_file
 from regnal.bridges.postgres.pgdata.conf_syntax import parse_assignments
 from regnal.bridges.postgres.pgdata.config_paths import read_file
 from regnal.bridges.postgres.pgdata.control_data import parse_control_data
@@ -71,6 +72,8 @@ PROGRESS_SQL = """SELECT pg_is_in_recovery(), pg_last_wal_replay_lsn()::text,
  (SELECT wait_event FROM pg_stat_activity WHERE backend_type = 'startup')"""
 
 SETTINGS_SQL = "SELECT json_object_agg(name, setting) FROM pg_settings"
+
+LAST_COMMIT_FILE = "last-commit"
 
 WAL_WAIT_EVENTS = (
     "RecoveryRetrieveRetryInterval",
@@ -214,6 +217,7 @@ class RestoreRecovery:
             (is_standby, lsn, committed, is_at_target, wait_event) = self._query(
                 PROGRESS_SQL
             )
+        committed = self._latest_commit(committed)
         if is_at_target and not self._instance.has_reached_target:
             # PostgreSQL also pauses when the WAL needs higher settings than it has.
             (settings,) = self._query(SETTINGS_SQL)
@@ -230,6 +234,18 @@ class RestoreRecovery:
         return RecoveryProgress(
             is_standby, parse_lsn(lsn or "0/0"), committed, is_at_target, wait_event
         )
+
+    def _latest_commit(self, reported: datetime | None) -> datetime | None:
+        """Save the time of the last replayed commit, which the server forgets when it is
+        restarted. Return the saved time if it reports none.
+        """
+        file = self._instance.folder / LAST_COMMIT_FILE
+        saved = read_file(file)
+        if reported is None:
+            return datetime.fromisoformat(saved) if saved else None
+        if reported.isoformat() != saved:
+            replace_file(file, reported.isoformat(), 0o644)
+        return reported
 
     def read_control_data(self, data: Path) -> ControlData:
         read_control_data = parse_control_data(

@@ -6,6 +6,7 @@ import subprocess
 from dataclasses import asdict
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import click
 import pytest
@@ -14,7 +15,7 @@ import yaml
 from regnal.bridges.backups.recovery_target import TimeTarget
 from regnal.cli.ctl.backups.local_member import LocalMember
 from regnal.cli.ctl.invocation import Invocation
-from regnal.cli.ctl.restore import recovery
+from regnal.cli.ctl.restore import disaster, recovery
 from regnal.cli.ctl.restore.server import RestoredServer
 from regnal.cli.ctl.session import CtlSession
 from tests.bridges.postgres.conftest import as_postgres
@@ -323,3 +324,23 @@ def test_recovery_replays_all_archived_wal(
             assert query_value(restored, "SELECT sum(one) FROM kept") == 15
         finally:
             ctl("restore", "--undo")
+
+
+@pytest.mark.slow
+def test_time_of_the_last_commit_survives_a_restart_during_recovery(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The raised setting makes the server restart from a checkpoint after that commit."""
+    monkeypatch.setattr(disaster, "_install", Mock(side_effect=click.Abort))
+    with archived_by("pgbackrest") as server:
+        ctl = replacement_of(server, tmp_path, server.folder / "new")
+        server.sql("INSERT INTO kept VALUES (2)")
+        server.sql("ALTER SYSTEM SET max_connections = 150")
+        with as_postgres():
+            server.control("restart", "-l", f"{server.folder}/log")
+        server.archive_all()
+        try:
+            output = ctl("restore", "--latest", "--force").output
+        finally:
+            ctl("restore", "--undo")
+    assert "The last restored transaction was committed at" in output
