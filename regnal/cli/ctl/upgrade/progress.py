@@ -152,10 +152,18 @@ class UpgradeProgress:
                         f"The primary runs PostgreSQL {record.version}, but {blocker}. Repair "
                         "or reinitialize that member, then rerun this command"
                     )
+            for name in sorted(waiting - {member.name for member in view.members}):
+                waiting.discard(name)
+                report(
+                    f"Warning: the daemon of {name} is not running. That member is upgraded or "
+                    "cloned when it returns"
+                )
             if blocker is not None:
                 settled_at = now + SETTLE_TIMEOUT
             elif now < settled_at and _concerns_commits(reported):
                 return reported
+            elif reported == str(because("COMMITS_WAIT")):
+                raise click.ClickException(_describe_blocked_commits(record))
             return blocker
 
         return self._wait("the standbys", find_blocker, LONG_TIMEOUT)
@@ -231,6 +239,17 @@ class UpgradeProgress:
 def _concerns_commits(trouble: str | None) -> bool:
     """Return True if the leader reports that its commits are blocked or not replicated."""
     return trouble is not None and trouble.startswith("commits are ")
+
+
+def _describe_blocked_commits(record: UpgradeRecord) -> str:
+    text = (
+        f"The primary runs PostgreSQL {record.version}, but its commits are blocked, because "
+        "synchronous_mode_strict is set and no standby is synchronous. Start a standby, and rerun "
+        "this command"
+    )
+    if record.step == "upgraded" and record.held is not None:
+        text += f", or upgrade {record.held} with `{suggested_command('upgrade', '--finish')}`"
+    return text
 
 
 def _describe_missing_primary(view: ClusterView, record: UpgradeRecord) -> str:

@@ -124,13 +124,12 @@ class UpgradeWorkflow:
             change_record(self.cluster, record, step="upgraded")
         else:
             change_record(self.cluster, record, held=None)
-        finished = self._wait_for_members(record)
-        if record.held is not None and self.cluster.read().member(record.held) is None:
+        if record.held is not None and view.member(record.held) is None:
             click.echo(
                 f"Warning: the daemon of {record.held} is not running. That member is upgraded or "
                 "cloned when it returns"
             )
-        self._wait_for_tasks(finished, earlier=record)
+        self._wait_for_tasks(self._wait_for_members(record), earlier=record)
 
     def undo(self) -> None:
         view = self.cluster.read()

@@ -61,3 +61,21 @@ def test_interrupted_wait_says_that_the_upgrade_continues() -> None:
     cluster = Mock(**{"read.side_effect": KeyboardInterrupt})
     with pytest.raises(click.ClickException, match="the daemons continue"):
         progress.UpgradeProgress(cluster, UPGRADED).until_decided()
+
+
+def test_wait_fails_if_commits_stay_blocked_after_a_standby_has_vanished(
+    monkeypatch: pytest.MonkeyPatch, capsys
+) -> None:
+    monkeypatch.setattr(progress, "SETTLE_TIMEOUT", 0.0)
+    config = json.dumps({"upgrade": UPGRADED.model_dump(mode="json")})
+    leader = member("pg1", timeline=2, trouble=str(because("COMMITS_WAIT")))
+    cluster = Mock()
+    cluster.read.side_effect = [
+        view(leader, member("pg3", timeline=1), config=config),
+        view(leader, config=config),
+    ]
+    with pytest.raises(
+        click.ClickException, match=r"commits are blocked.* upgrade pg2"
+    ):
+        progress.UpgradeProgress(cluster, UPGRADED).until_standbys_follow()
+    assert "the daemon of pg3 is not running" in capsys.readouterr().out
