@@ -22,6 +22,7 @@ COMMAND_TIMEOUT: Seconds = 2.0
 MIN_PAUSE_WAIT: Seconds = 0.05
 """Wait for the response to `PAUSE`, after which the command is left to take effect."""
 
+ALREADY_PAUSED = "already suspended/paused"
 NOT_AN_ADMIN = "admin access needed"
 """The error in a session of one of the `stats_users`. Only a new login can get more rights."""
 
@@ -103,8 +104,27 @@ class Console:
                     for cursor in pausing:
                         _wait(cursor.connection, until)
             except psycopg2.Error as error:
-                if "already suspended/paused" not in str(error):
+                if ALREADY_PAUSED not in str(error):
                     raise _console_error(error) from error
+
+    def pause_all(self) -> bool:
+        """Pause all of PgBouncer without waiting. Return False if it was paused already.
+
+        Raises ConsoleFailed.
+        """
+        until = time.monotonic() + COMMAND_TIMEOUT
+        with contextlib.closing(_connect(self._dsn, until)) as session:
+            try:
+                cursor = session.cursor()
+                cursor.execute("PAUSE")
+                # PgBouncer has one thread, so it has read that command once it answers this one.
+                self.execute("SHOW VERSION")
+                session.poll()
+            except psycopg2.Error as error:
+                if ALREADY_PAUSED not in str(error):
+                    raise _console_error(error) from error
+                return False
+        return True
 
     def resume(self, databases: Collection[str]) -> None:
         """Resume those of the databases that are paused. Raises ConsoleFailed."""

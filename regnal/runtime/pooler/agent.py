@@ -41,6 +41,11 @@ POLL_INTERVAL: Seconds = 1.0
 FAST_POLL_INTERVAL: Seconds = 0.05
 """Polling interval while clients are paused or there is no primary."""
 
+RELOAD_DEFERRAL: Seconds = 5.0
+"""Time for which a planned pause postpones other changes of targets. A reload during the pause can
+make PgBouncer disconnect clients after it.
+"""
+
 CONNECT_TIMEOUT: Seconds = 0.5
 COMMAND_POLL_TIMEOUT: Seconds = 7.0
 """Timeout of the long poll for commands. An idle member responds after five seconds."""
@@ -111,6 +116,7 @@ class PoolerAgent:
         """The members to which the leader wants no readers to be sent."""
 
         self._pause: ClientPause | None = None
+        self._reload_deferred_until = 0.0
         self._may_pause = False
         """True if a primary has been observed since clients were last paused."""
 
@@ -205,14 +211,23 @@ class PoolerAgent:
         if unknown and unknown & self._pgbouncer.written_databases:
             return primary  # keep the previous file until those are known
         if found != self._targets or not self._is_configured:
-            self._targets, self._is_configured = found, False
-            async with self._updating:
-                self._is_configured = await asyncio.to_thread(
-                    self._pgbouncer.set_targets, found.values()
-                )
+            await self._update_targets(found, primary)
         elif self._pause is None:
             await asyncio.to_thread(self._pgbouncer.restore_settings)
         return primary
+
+    async def _update_targets(
+        self, found: dict[str, DatabaseDefinition], primary: MemberAddress | None
+    ) -> None:
+        update, now = self._pgbouncer.set_targets, time.monotonic()
+        if self._pause is not None and found != self._targets:
+            if may_resume(update_pause(self._pause, primary), primary, now):
+                update = self._pgbouncer.redirect_paused
+            elif now < self._reload_deferred_until:
+                return
+        self._targets, self._is_configured = found, False
+        async with self._updating:
+            self._is_configured = await asyncio.to_thread(update, found.values())
 
     def _databases_on(self, primary: MemberAddress) -> tuple[str, ...]:
         """Return the databases to pause when `primary` stops. They include a database
@@ -356,6 +371,7 @@ class PoolerAgent:
         if command_id == self._failed_command:
             await asyncio.sleep(RETRY_DELAY)  # Release 38cfe64 repeats the command.
         self._pause = ClientPause(command_id, time.monotonic() + limit, leader.name)
+        self._reload_deferred_until = time.monotonic() + timeout + RELOAD_DEFERRAL
         blocking = await self._pause_clients(leader, timeout, limit)
         if blocking is None:
             self._pause, self._failed_command = None, command_id

@@ -67,7 +67,7 @@ class PgBouncerController:
         self._options = options
         self._console = Console(options.console)
         self._keeper = ResumeTimer(options.console)
-        self._lock = threading.Lock()
+        self._lock = threading.RLock()
         self._loaded_targets: tuple[DatabaseDefinition, ...] = ()
         """The database targets that were last loaded."""
 
@@ -164,6 +164,41 @@ class PgBouncerController:
                 )
         return True
 
+    def redirect_paused(self, databases: Iterable[DatabaseDefinition]) -> bool:
+        """Like `set_targets`, but let the paused clients continue on the new targets.
+
+        After a reload, a client that connects makes even a paused database start a server login,
+        which the pause then fails. Only a pause of all of PgBouncer prevents that login, so one
+        covers the time from the reload until the databases are resumed.
+        """
+        with self._lock:
+            paused = self._paused
+            if WILDCARD in paused:
+                return self.set_targets(databases)
+            # Redirecting is more important.
+            with contextlib.suppress(ConsoleFailed, OSError):
+                self._record_pause((*paused, WILDCARD), self._options.resume_after)
+                self._wait_for_logins()
+                if not self._console.pause_all():
+                    self._paused = paused
+            is_loaded = self.set_targets(databases)
+            # If this fails, `resume` tries again.
+            with contextlib.suppress(ConsoleFailed, OSError):
+                if is_loaded:
+                    self._console.resume(paused)
+                if WILDCARD in self._paused:
+                    self._console.resume([WILDCARD])
+                self._record_pause(paused, self._options.resume_after)
+            return is_loaded
+
+    def _record_pause(self, databases: tuple[str, ...], limit: Seconds) -> None:
+        """Inform the helper process, which resumes the clients if this agent dies, and a later
+        agent. Call this before pausing. Raises OSError.
+        """
+        self._paused = databases
+        self._keeper.schedule(limit, databases)
+        self._pause_marker.write_text(json.dumps(databases))
+
     def _limit_hosts(
         self, targets: tuple[DatabaseDefinition, ...]
     ) -> tuple[DatabaseDefinition, ...]:
@@ -231,19 +266,15 @@ class PgBouncerController:
         `limit` extends the time after which the clients are resumed if this agent dies.
         """
         with self._lock:
-            with contextlib.suppress(
-                ConsoleFailed, OSError
-            ):  # Pausing is more important.
+            # Pausing is more important.
+            with contextlib.suppress(ConsoleFailed, OSError):
                 self._override_minimum(databases)
             deadline = time.monotonic() + timeout
-            self._paused = tuple(dict.fromkeys((*self._paused, *databases)))
             try:
-                # First inform the helper process that resumes the clients if this agent
-                # dies.
-                self._keeper.schedule(
-                    max(self._options.resume_after, limit), self._paused
+                self._record_pause(
+                    tuple(dict.fromkeys((*self._paused, *databases))),
+                    max(self._options.resume_after, limit),
                 )
-                self._pause_marker.write_text(json.dumps(self._paused))
                 if timeout:
                     self._wait_for_logins()
                 self._console.pause(databases)

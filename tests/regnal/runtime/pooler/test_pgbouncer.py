@@ -27,10 +27,11 @@ from regnal.messages.frozen import replace
 from regnal.runtime.pooler import pgbouncer
 from regnal.runtime.pooler.factory import create_agent
 from regnal.runtime.pooler.pgbouncer import PgBouncerController, PgBouncerOptions
+from tests.bridges.postgres.servers import BIN_DIR
 from tests.servers.fake_member import FakeMember, fake_members
 from tests.servers.pgbouncer import CONFIGURATION, PGBOUNCER, needs_pgbouncer
 from tests.servers.ports import free_port
-from tests.waiting import wait_for
+from tests.waiting import TIMEOUT, wait_for
 
 pytestmark = [pytest.mark.server, needs_pgbouncer]
 
@@ -144,6 +145,57 @@ def test_console_logs_in_again_after_its_user_has_become_an_admin(
             console.execute("RELOAD")
         running.console.execute("RELOAD")
         console.execute("RELOAD")
+
+
+def test_client_that_connects_after_the_reload_causes_no_failed_login(
+    running: Running, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The pause would interrupt the login, and PgBouncer would then reject idle clients."""
+    controller, set_targets = running.controller, running.controller.set_targets
+    controller.set_targets([target("app")])
+    controller.pause(("app",), ServerAddress("127.0.0.1", 1), 0.0)
+    dsn = running.options.console.replace("dbname=pgbouncer", "dbname=app")
+
+    def connect_after_the_reload(databases) -> bool:
+        is_loaded = set_targets(databases)
+        command = [BIN_DIR / "psql", "-Xc", "SELECT", dsn]
+        clients.append(subprocess.Popen(command, stderr=subprocess.DEVNULL))
+        wait_for("the client", lambda: "app" in waiting_databases())
+        return is_loaded
+
+    def waiting_databases() -> set[str | None]:
+        rows = running.console.show("SHOW CLIENTS")
+        return {row["database"] for row in rows if row["state"] == "waiting"}
+
+    clients: list[subprocess.Popen[bytes]] = []
+    monkeypatch.setattr(controller, "set_targets", connect_after_the_reload)
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        server.settimeout(TIMEOUT)
+        moved = replace(target("app"), port=server.getsockname()[1])
+        try:
+            assert controller.redirect_paused([moved])
+            with server.accept()[0] as login:
+                (row,) = running.console.show("SHOW SERVERS")
+                assert int(row["local_port"]) == login.getpeername()[1]
+        finally:
+            for client in clients:
+                client.kill()
+                client.wait()
+    assert not running.paused()
+
+
+@pytest.mark.parametrize("was_paused", [False, True])
+def test_failed_redirection_leaves_the_pauses_as_they_were(
+    running: Running, was_paused: bool
+) -> None:
+    running.controller.set_targets([target("app")])
+    running.controller.pause(("app",), ServerAddress("127.0.0.1", 1), 0.0)
+    if was_paused:
+        running.console.execute("PAUSE")
+    running.options.include.chmod(0)
+    assert not running.controller.redirect_paused([target("app")])
+    assert running.paused() == {"app"}
+    assert running.console.pause_all() != was_paused
 
 
 def test_wildcard_is_loaded_paused_and_resumed(running: Running) -> None:
