@@ -282,7 +282,10 @@ class Barman:
         `list-files` is not sufficient: it omits the WAL of every timeline after the backup's.
         """
         argv = self._repository.command_line("sync-info", self._repository.server)
-        catalog: Mapping[str, Any] = json.loads(self._run(argv))
+        output = self._run(argv)
+        if not output.lstrip().startswith("{"):
+            raise self._no_data(argv)
+        catalog: Mapping[str, Any] = json.loads(output)
         return catalog
 
     def _show_backup(self, backup: Backup) -> Mapping[str, Any]:
@@ -297,10 +300,13 @@ class Barman:
         try:
             return json.loads(self._run(argv))[self._repository.server]
         except (ValueError, KeyError, TypeError) as error:
-            raise BackupToolFailed(
-                f"`{shlex.join(argv)}` returned no data for {self._repository.server}; "
-                "check that Barman's configuration has that server, and that it is active"
-            ) from error
+            raise self._no_data(argv) from error
+
+    def _no_data(self, argv: Sequence[str]) -> BackupToolFailed:
+        return BackupToolFailed(
+            f"`{shlex.join(argv)}` returned no data for {self._repository.server}; "
+            "check that Barman's configuration has that server, and that it is active"
+        )
 
 
 def _parse_backup(entry: Mapping[str, Any], catalog: Mapping[str, Any]) -> Backup:

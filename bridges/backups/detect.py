@@ -18,6 +18,7 @@ SHARED_OPTION_PREFIXES = (
     "--repo",
     "--log-",
     "--no-config",
+    "--no-repo",
     "--cmd-ssh",
 )
 """Prefixes of the pgBackRest options that locate the backups or configure logging."""

@@ -5,6 +5,7 @@ from there.
 import json
 import re
 import shlex
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
@@ -25,9 +26,11 @@ from regnal.bridges.postgres.pgdata.wal import parse_lsn
 from regnal.messages.base import Timeline
 from regnal.messages.frozen import frozen
 
-ARCHIVED = re.compile(r"(?:^|/)([0-9A-F]{24})-[0-9a-f]{40}")
+ARCHIVED = re.compile(
+    r"(?:^|/)([0-9A-F]{24})-([0-9a-f]{40})(?:\.(?:gz|bz2|lz4|zst|xz))?$", re.MULTILINE
+)
 """Pattern for a WAL file in the repository. A checksum and a compression suffix follow
-the segment name.
+the segment name. An interrupted `archive-push` leaves a file with a further suffix.
 """
 
 HISTORY = re.compile(r"^([0-9A-F]{8})\.history$", re.MULTILINE)
@@ -176,13 +179,19 @@ class PgBackRest:
         first = backup.first_segment
         if first is None:  # The server was stopped during the backup.
             return None
-        names = {
-            name
+        files = {
+            file
             for repository, path in self._archives(backup)
-            for name in ARCHIVED.findall(
+            for file in ARCHIVED.findall(
                 self._query(repository, "repo-ls", "--recurse", path)
             )
         }
+        # archive-get fails for a segment that exists with two checksums.
+        names = (
+            name
+            for name, count in Counter(name for name, _ in files).items()
+            if count == 1
+        )
         # Compare without the timeline prefix, because a later timeline can start at an
         # earlier LSN.
         return sort_segments(name for name in names if name[8:] >= first[8:])

@@ -58,6 +58,8 @@ def test_a_tool_is_found_by_its_archive_command(
 
 def test_option_without_a_value_does_not_take_the_command():
     found = detect_repository(
-        "pgbackrest --stanza=x --no-config --log-subprocess archive-push %p"
+        "pgbackrest --stanza=x --no-config --no-repo1-storage-verify-tls archive-push %p"
     )
-    assert " --no-config --log-subprocess " in found.restore_command(Path("/data"))
+    assert " --no-config --no-repo1-storage-verify-tls " in found.restore_command(
+        Path("/data")
+    )

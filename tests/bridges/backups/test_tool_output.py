@@ -112,7 +112,19 @@ def test_one_unreadable_repository_among_several_is_a_warning() -> None:
     )
 
 
-def test_wal_of_a_former_database_system_does_not_count() -> None:
+NEXT_SEGMENT = "000000010000000000000003"
+
+
+@pytest.mark.parametrize(
+    "unusable",
+    [
+        "",
+        f"{NEXT_SEGMENT}-{'0' * 40}.lz4.pgbackrest.tmp",
+        f"{NEXT_SEGMENT}-{'0' * 40}\n{NEXT_SEGMENT}-{'1' * 40}",
+    ],
+    ids=["nothing else", "interrupted push", "two checksums"],
+)
+def test_only_usable_wal_of_the_same_database_system_counts(unusable: str) -> None:
     (stanza,) = stanza_with(("none", 0, "ok"))
     segments = {1: "000000010000000000000009", 2: "000000010000000000000002"}
     stanza["db"] = [
@@ -137,7 +149,7 @@ def test_wal_of_a_former_database_system_does_not_count() -> None:
     def run(argv: Sequence[str], *, show_output: bool = False) -> str:
         if "info" in argv:
             return json.dumps([stanza])
-        return f"{segments[int(argv[-1][-1])]}-{'0' * 40}.gz"
+        return f"{segments[int(argv[-1][-1])]}-{'0' * 40}.gz\n{unusable}"
 
     tool = PGBACKREST.tool(run, "")
     former, current = tool.backups()
