@@ -676,3 +676,28 @@ def test_template1_with_another_encoding_is_rejected_before_version_16(tmp_path)
         result = scenario.cluster.ctl("upgrade", "--to", "15", "--force")
         assert "template1 has another encoding or locale" in result.stderr
         assert site.record() == {}
+
+
+def test_password_that_a_preloaded_library_rejects_is_found_by_the_rehearsal(tmp_path):
+    """UPG-01. pg_upgrade sets every password again."""
+    with upgrade_site(tmp_path, 17, 18, quorum=False) as site:
+        scenario, leader = site.scenario, site.scenario.leader()
+        scenario.sql(leader, "CREATE ROLE legacy PASSWORD 'legacy'")
+        libraries = "shared_preload_libraries=passwordcheck,auto_explain"
+        own = "auto_explain.log_min_duration=1min"
+        scenario.ctl("edit-config", "--force", "-p", libraries, "-p", own)
+        scenario.wait(
+            "the pending restarts",
+            lambda: all(map(scenario.has_pending_restart, scenario.members)),
+        )
+        scenario.ctl("roll", "restart", "--force")
+        scenario.wait_until_healthy()
+
+        output = rejection(site)
+        assert "a preloaded library rejects an existing password" in output
+        assert "SCRAM" not in output
+        assert site.record() == {}
+
+        scenario.sql(scenario.leader(), "ALTER ROLE legacy PASSWORD 'a longer 1'")
+        site.upgrade("--no-hold-back")
+        site.assert_intact(18)

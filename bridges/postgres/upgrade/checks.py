@@ -138,7 +138,7 @@ def check_member(
             with _temporary_workspace(workspace):
                 problems += find_missing_software(programs, queries, source, version)
                 if not problems and leader_url is None:
-                    seconds, errors = rehearse(programs, source, version)
+                    seconds, errors = rehearse(programs, queries, source, version)
                     seconds += estimate_large_objects(queries, notes)
                     seconds += estimate_statistics(queries, version, notes)
                     notes += (

@@ -133,3 +133,8 @@ def _describe_failure(output: str, directory: Path, new: Path) -> Iterator[str]:
                 yield error
                 if "unrecognized configuration parameter" in error:
                     yield "(reset it in the roles, databases and functions that set it)"
+                elif "password" in error:
+                    yield (
+                        "(a preloaded library rejects an existing password; change that "
+                        "password, or remove the library until after the upgrade)"
+                    )

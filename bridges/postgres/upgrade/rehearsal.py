@@ -231,10 +231,11 @@ def _check_backup_tool(
 
 
 def rehearse(
-    programs: Programs, source: SourceCluster, version: int
+    programs: Programs, queries: LocalQueries, source: SourceCluster, version: int
 ) -> tuple[Seconds, list[str]]:
     """Run pg_upgrade on a copy of the schema. Return its duration, and the errors that
-    occurred in making the copy. Raises OperationError, OSError and Cancelled.
+    occurred in making the copy. Raises OperationError, OSError, SessionFailed, StatementFailed and
+    Cancelled.
     """
     options, directory = programs.options, programs.directory
     old, new, dump = directory / "old", directory / "new", directory / "schema.sql"
@@ -269,6 +270,8 @@ def rehearse(
             # The dump restores the settings of roles and databases before their objects.
             env={"PGOPTIONS": "-c default_transaction_read_only=off"},
         )
+        with _private_session(sockets, source.owner, programs.cancel) as session:
+            _copy_passwords(queries, session)
     errors = [
         one for one in error_lines(restored.stderr) if "already exists" not in one
     ]
@@ -278,6 +281,23 @@ def rehearse(
         programs, source.owner, (source.version, old), (version, new), SCHEMA_TIMEOUT
     )
     return time.monotonic() - started_at, errors
+
+
+def _copy_passwords(queries: LocalQueries, session: PostgresSession) -> None:
+    """Give the copy's roles their password hashes, which a library such as passwordcheck can
+    reject when pg_upgrade restores them. An update of the catalog bypasses that library.
+    """
+    rows = queries.rows(
+        "SELECT rolname, rolpassword FROM pg_authid WHERE rolpassword <> ''"
+    )
+    for statement in ("SET role = none", "SET default_transaction_read_only = off"):
+        session.query(statement, timeout=QUERY_TIMEOUT)
+    session.query(
+        "UPDATE pg_catalog.pg_authid SET rolpassword = hash"
+        " FROM unnest(%s::text[], %s::text[]) AS given (name, hash) WHERE rolname = name",
+        [[name for name, _ in rows], [hashed for _, hashed in rows]],
+        timeout=TIMEOUT,
+    )
 
 
 def _software_in_use(queries: LocalQueries) -> tuple[set[str], set[str]]:

@@ -126,7 +126,9 @@ def read_source(queries: LocalQueries) -> SourceCluster:
             " pg_encoding_to_char(encoding), current_setting('data_checksums') = 'on',"
             " (SELECT bytes_per_wal_segment FROM pg_control_init()),"
             " (SELECT jsonb_object_agg(name, setting) FROM pg_settings"
-            "  WHERE name = ANY(%s))"
+            "  WHERE name = ANY(%s)"
+            # Parameters of preloaded libraries, except those that can name files or servers.
+            "   OR strpos(name, '.') > 0 AND vartype <> 'string' AND source = 'configuration file')"
             " FROM pg_database AS d WHERE datname = 'template0'",
             [list(INHERITED_SETTINGS)],
         )

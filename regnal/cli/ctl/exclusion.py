@@ -48,6 +48,12 @@ def _reject_during_upgrade(view: ClusterView) -> None:
             f"`{suggested_command('upgrade', '--to', str(upgrade.new_version))}`, or cancel it with "
             f"`{suggested_command('upgrade', '--undo')}`"
         )
+    if upgrade is not None and upgrade.step == "undoing":
+        raise click.ClickException(
+            f"The upgrade to PostgreSQL {upgrade.new_version} is being undone. Follow that with "
+            f"`{suggested_command('upgrade', '--undo')}`, or cancel it with "
+            f"`{suggested_command('upgrade', '--finish')}`"
+        )
     if upgrade is not None and upgrade.is_active:
         raise click.ClickException(
             f"The upgrade to PostgreSQL {upgrade.new_version} is not finished. Run "

@@ -17,7 +17,9 @@ CHECKS = (check_restore_may_run, check_roll_may_run, check_upgrade_may_run)
 @pytest.mark.parametrize("check", CHECKS)
 @pytest.mark.parametrize("step", ["switching", "upgraded", "undoing"])
 def test_unfinished_upgrade_rejects_every_operation(check, step):
-    with pytest.raises(click.ClickException, match="PostgreSQL 18 is not finished"):
+    with pytest.raises(
+        click.ClickException, match=r"18 is (not finished|being undone)"
+    ):
         check(view("pg1", config=upgrade_config(step)))
 
 
