@@ -28,13 +28,15 @@ def start_record(
 def change_record(
     cluster: ClusterHandle, expected: UpgradeRecord, **fields: object
 ) -> None:
-    """Change fields of the record. Raise click.ClickException if the upgrade is no longer at
-    the step of `expected`, or holds back another member.
+    """Change fields of the record. Raise click.ClickException if the upgrade is at another
+    step, or holds back another member, than `expected` before or after the change.
     """
 
     def change(found: object) -> dict[str, Any]:
         stored = upgrade_in({UPGRADE_KEY: found})
-        if stored is None or _position(stored) != _position(expected):
+        # Another command may have made the same change.
+        accepted = _position(expected), _position(expected.changed(**fields))
+        if stored is None or _position(stored) not in accepted:
             raise _changed_meanwhile()
         return serialize_upgrade(stored.changed(**fields))
 

@@ -248,6 +248,7 @@ class UpgradeWorkflow:
         if not self.dry_run:
             change_record(self.cluster, record, step="failed", error="it was canceled")
             UpgradeProgress(self.cluster, record).until_primary()
+            click.echo("The upgrade was canceled")
 
     def _retry_failed_tasks(self, record: UpgradeRecord) -> None:
         kept = tuple(result for result in record.results if result.status != "failed")
