@@ -14,7 +14,7 @@ import re
 import secrets
 import stat
 import zlib
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Mapping
 from pathlib import Path
 
 from regnal.bridges.postgres.pgdata.atomic_write import OWNER_ONLY, save_original
@@ -61,7 +61,7 @@ class DatabaseDefinition:
         )
 
 
-def write_databases(path: Path, databases: Iterable[DatabaseDefinition]) -> str:
+def write_databases(path: Path, databases: Collection[DatabaseDefinition]) -> str:
     """Replace the include file atomically, and return its version. Raises OSError.
 
     The file is not synced, because clients are waiting and a new primary's checkpoint
@@ -72,7 +72,13 @@ def write_databases(path: Path, databases: Iterable[DatabaseDefinition]) -> str:
     version = secrets.token_hex(8)
     # One PgBouncer can include the files of several agents.
     name = f"{VERSION_MARKER}_{zlib.crc32(bytes(path.absolute())):08x}"
-    marker = DatabaseDefinition(name, ("/nonexistent",), 1, {"dbname": version})
+    # PgBouncer parses the wildcard's settings only when it uses them, and then ignores a mistake.
+    # With those settings, this entry is rejected at once.
+    settings = next((one.parameters for one in databases if one.name == WILDCARD), {})
+    unused = {"min_pool_size": "0"} if "min_pool_size" in settings else {}
+    marker = DatabaseDefinition(
+        name, ("/nonexistent",), 1, {**settings, **unused, "dbname": version}
+    )
     lines = [one.line() for one in (*databases, marker)]
     text = _HEAD + "\n".join(["[databases]", *lines, ""])
     draft = path.with_name(f".{path.name}.new")

@@ -221,12 +221,12 @@ class PgBouncerController:
         """Return True if PgBouncer has loaded the targets. Raises ConsoleFailed and OSError."""
         version = write_databases(
             self._options.include,
-            (
+            [
                 replace(one, parameters={**one.parameters, MIN_POOL_SIZE: "0"})
                 if one.name in self._without_minimum
                 else one
                 for one in targets
-            ),
+            ],
         )
         if not self._paused:
             self._wait_for_logins()

@@ -109,6 +109,13 @@ def test_previous_settings_follow_the_leader_if_new_ones_are_rejected(
     assert read_parameters(running.options.include)["app"] == {"connect_query": query}
 
 
+def test_rejected_setting_of_the_wildcard_is_noticed(running: Running) -> None:
+    assert running.controller.set_targets([target("*", pool_size="5")])
+    assert running.controller.set_targets([target("*", poolsize="5")])
+    assert running.controller.target_problem == "PgBouncer rejects the settings of *"
+    assert read_parameters(running.options.include)["*"] == {"pool_size": "5"}
+
+
 def test_unreadable_file_is_noticed_although_the_target_is_unchanged(
     running: Running,
 ) -> None:
