@@ -164,6 +164,7 @@ def _prepare_swap(host: RestoreHost, tablespaces: Mapping[str, Path]) -> None:
         started = time.monotonic()
         host.server.catch_up(host.running)
         host.server.place_on_volumes(tablespaces)
+        host.server.stage_unarchived_wal()
         _checkpoint_all(host)
         if time.monotonic() - started <= SHORT_ROUND:
             break

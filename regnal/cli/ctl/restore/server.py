@@ -57,6 +57,7 @@ from regnal.cli.ctl.restore.wal import (
     last_full_segment,
     missing_segments,
     segments_since,
+    stage_unarchived_wal,
 )
 from regnal.messages.base import LSN, Timeline, format_lsn
 
@@ -419,6 +420,15 @@ class RestoredServer:
             return None
         return f"is of PostgreSQL {theirs}, but the cluster has PostgreSQL {ours}"
 
+    @property
+    def _inherits_unarchived_wal(self) -> bool:
+        return is_same_system(self._old, self.data) and not self.data.is_symlink()
+
+    def stage_unarchived_wal(self) -> None:
+        """Do most of the copying for `prepare_for_swap` while the cluster is still running."""
+        if self._inherits_unarchived_wal:
+            stage_unarchived_wal(self._old, self.data)
+
     def prepare_for_swap(self) -> Timeline:
         """Stop the server, so that its data directory can replace the old one. Return
         the new timeline.
@@ -426,8 +436,13 @@ class RestoredServer:
         self._recovery.stop()
         self._volumes.reject_misplaced_files()
         self._instance.archive.unfilter_local_wal()
-        if is_same_system(self._old, self.data) and not self.data.is_symlink():
-            hand_over_unarchived_wal(self._old, self.data)
+        if self._inherits_unarchived_wal and (
+            left := hand_over_unarchived_wal(self._old, self.data)
+        ):
+            click.echo(
+                f"WARNING: there is no space for a copy of {left} unarchived WAL files, so they stay "
+                "with the old data, and the archive has a gap. Make a new backup"
+            )
         if not self.data.is_symlink():  # Kept data have this member's own files.
             reenable_archive_command(self.data)
             copy_configuration(self._old, self.data, self._instance.live.configuration)

@@ -23,6 +23,7 @@ from regnal.bridges.postgres.pgdata.wal import (
 from regnal.messages.base import LSN, Bytes, Timeline, format_lsn
 
 STATUS_DIRECTORY = "archive_status"
+STAGING_DIRECTORY = "regnal.unarchived"
 
 
 def is_same_system(old: Path, new: Path) -> bool:
@@ -56,27 +57,64 @@ def copy_wal_for_replay(
     The copies are marked as archived. They can be incomplete or edited for replay, and would
     then conflict with what the cluster archives.
     """
-    target = wal_directory(new)
-    owner = (new / "PG_VERSION").stat()
     for name in names if is_same_system(old, new) else ():
         check()
         with suppress(FileNotFoundError):  # It was archived and removed meanwhile.
             _copy(old, new, [name])
-            mark = target / STATUS_DIRECTORY / f"{name}.done"
-            mark.touch(0o600)
-            os.chown(mark, owner.st_uid, owner.st_gid)
+            _mark(new, f"{name}.done")
 
 
-def hand_over_unarchived_wal(old: Path, new: Path) -> None:
-    """Leave the segments that the stopped server of `old` could not archive to the server of
-    `new`. Raise OSError on failure.
+def _mark(data: Path, name: str) -> None:
+    owner, mark = (
+        (data / "PG_VERSION").stat(),
+        wal_directory(data) / STATUS_DIRECTORY / name,
+    )
+    mark.touch(0o600)
+    os.chown(mark, owner.st_uid, owner.st_gid)
+
+
+def stage_unarchived_wal(old: Path, new: Path) -> None:
+    """Copy the files that wait for the archiver of `old`, which may be running, to where the
+    server of `new` ignores them. Raise OSError on failure.
+
+    The copies take at most half of the free space, which the cluster may need too.
     """
-    status = wal_directory(old) / STATUS_DIRECTORY
-    for name in unarchived_segments(wal_directory(old)):
-        if path_exists(status / f"{name}.ready"):
-            _copy(old, new, [name, f"{STATUS_DIRECTORY}/{name}.ready"])
-            done = wal_directory(new) / STATUS_DIRECTORY / f"{name}.done"
-            done.unlink(missing_ok=True)
+    source, staging = wal_directory(old), wal_directory(new) / STAGING_DIRECTORY
+    staging.mkdir(mode=0o700, exist_ok=True)
+    owner = (new / "PG_VERSION").stat()
+    os.chown(staging, owner.st_uid, owner.st_gid)
+    used = sum(file.stat().st_size for file in staging.iterdir())
+    for name in _ready_files(old):
+        if not path_exists(staging / name):
+            with suppress(FileNotFoundError):  # It was archived and removed meanwhile.
+                size = (source / name).stat().st_size
+                if used + size > shutil.disk_usage(staging).free - size:
+                    return
+                _copy_file(source / name, staging / name, new)
+                used += size
+
+
+def hand_over_unarchived_wal(old: Path, new: Path) -> int:
+    """Leave the files that the stopped server of `old` could not archive to the server of
+    `new`. Return the number of those for which there is no space. Raise OSError on failure.
+    """
+    stage_unarchived_wal(old, new)
+    target = wal_directory(new)
+    ready, staging = _ready_files(old), target / STAGING_DIRECTORY
+    staged = [name for name in ready if path_exists(staging / name)]
+    for name in staged:
+        (staging / name).replace(target / name)
+        _mark(new, f"{name}.ready")
+        (target / STATUS_DIRECTORY / f"{name}.done").unlink(missing_ok=True)
+    shutil.rmtree(staging)
+    return len(ready) - len(staged)
+
+
+def _ready_files(data: Path) -> list[str]:
+    """Return the segments, partial segments and history files that wait for the archiver."""
+    wal = wal_directory(data)
+    names = (mark.stem for mark in (wal / STATUS_DIRECTORY).glob("*.ready"))
+    return sorted(name for name in names if path_exists(wal / name))
 
 
 def missing_segments(old: Path, archived: Sequence[str] | None) -> set[str]:
@@ -154,14 +192,18 @@ def _copy(old: Path, new: Path, names: Iterable[str]) -> None:
     (target / STATUS_DIRECTORY).mkdir(exist_ok=True)
     os.chown(target / STATUS_DIRECTORY, owner.st_uid, owner.st_gid)
     for name in names:
-        # The target may already exist, and must never be left incomplete.
-        copy = target / "copied.tmp"
-        shutil.copyfile(source / name, copy)
-        copy.chmod(0o600)
-        os.chown(copy, owner.st_uid, owner.st_gid)
-        with copy.open("rb") as file:
-            os.fsync(file.fileno())
-        copy.replace(target / name)
+        _copy_file(source / name, target / name, new)
+
+
+def _copy_file(source: Path, target: Path, data: Path) -> None:
+    """Copy a file for the owner of `data`. The target may exist, and is never left incomplete."""
+    owner, copy = (data / "PG_VERSION").stat(), wal_directory(data) / "copied.tmp"
+    shutil.copyfile(source, copy)
+    copy.chmod(0o600)
+    os.chown(copy, owner.st_uid, owner.st_gid)
+    with copy.open("rb") as file:
+        os.fsync(file.fileno())
+    copy.replace(target)
 
 
 def last_full_segment(data: Path, timeline: Timeline) -> LSN:

@@ -227,7 +227,9 @@ def _parse_arguments(
     if len(arguments) > 1 and command:
         raise click.UsageError(f"Give either {arguments[-1]!r} or a command, not both")
     if len(arguments) > 1:
-        raise click.UsageError(f"{arguments[-1]!r} is neither restart nor reload")
+        raise click.UsageError(
+            f"{arguments[-1]!r} is neither restart nor reload. The cluster's name comes first"
+        )
     return (arguments[0] if arguments else None), action
 
 

@@ -2,7 +2,11 @@
 (BACK-11).
 """
 
+import shutil
 from pathlib import Path
+from unittest.mock import Mock
+
+import pytest
 
 from regnal.bridges.postgres.pgdata.wal import (
     FIRST_PAGE,
@@ -13,6 +17,8 @@ from regnal.cli.ctl.restore.wal import (
     available_segments,
     copy_unarchived_wal,
     correct_history,
+    hand_over_unarchived_wal,
+    stage_unarchived_wal,
 )
 
 
@@ -63,3 +69,43 @@ def test_history_names_the_timeline_on_which_recovery_stopped(tmp_path: Path) ->
     for _ in range(2):
         correct_history(tmp_path, 5)
         assert file.read_text() == "1\t0/1000\ta\n2\t0/3000\td\n"
+
+
+def test_unarchived_wal_is_staged_before_the_stop_and_takes_half_of_the_free_space(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    old, new = tmp_path / "old", tmp_path / "new"
+    for data in (old, new):
+        (data / "pg_wal" / "archive_status").mkdir(parents=True)
+        (data / "PG_VERSION").touch()
+    for number in range(5):
+        page = (0, 0, 1, number * MIN_SEGMENT_SIZE, 0, 0, MIN_SEGMENT_SIZE, 8192)
+        (old / "pg_wal" / name(number)).write_bytes(FIRST_PAGE.pack(*page))
+        (old / "pg_wal" / "archive_status" / f"{name(number)}.ready").touch()
+
+    def disk_usage(_: Path) -> Mock:
+        return Mock(
+            free=(6 - len(list(new.rglob("0" * 7 + "1" + "?" * 16)))) * FIRST_PAGE.size
+        )
+
+    monkeypatch.setattr(shutil, "disk_usage", disk_usage)
+    stage_unarchived_wal(old, new)
+    assert not list(new.glob("pg_wal/0*"))
+    status = old / "pg_wal" / "archive_status"
+    (status / f"{name(0)}.ready").rename(status / f"{name(0)}.done")
+
+    assert hand_over_unarchived_wal(old, new) == 2
+    found = {one.name for one in new.glob("pg_wal/**/0*")}
+    assert found == {name(1), name(2), f"{name(1)}.ready", f"{name(2)}.ready"}
+
+
+def test_unarchived_history_file_is_handed_over(tmp_path: Path) -> None:
+    old, new = tmp_path / "old", tmp_path / "new"
+    for data, mark in ((old, "ready"), (new, "done")):
+        (data / "pg_wal" / "archive_status").mkdir(parents=True)
+        for file in ("PG_VERSION", "pg_wal/00000002.history"):
+            (data / file).touch()
+        (data / f"pg_wal/archive_status/00000002.history.{mark}").touch()
+    assert hand_over_unarchived_wal(old, new) == 0
+    marks = [one.name for one in new.glob("pg_wal/archive_status/*")]
+    assert marks == ["00000002.history.ready"]
