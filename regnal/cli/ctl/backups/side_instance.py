@@ -522,7 +522,8 @@ class SideInstance:
             last = LAST_TRANSACTION.findall(self._log)
             until = f": its last transaction committed at {last[-1]}" if last else ""
             raise click.ClickException(
-                f"The archive does not reach that far{until}. To restore all of it, run "
+                f"The archive does not reach that far{until}. `{suggested_command('backup')}` shows "
+                "whether it has a gap. To restore what it has up to there, run "
                 f"`{self.remove_command}`, then use --latest --timeline {timeline}"
             )
 
