@@ -67,6 +67,7 @@ _HOUR_WITHOUT_COLON = re.compile(
 )
 _MISTYPED_SECONDS = re.compile(r"(?<![\d:])\d\d?:\d\d[.,]\d|:\d\d +\d\d?:\d\d")
 """A fraction that follows the minutes, or a second time of day."""
+_DATE_WITH_OFFSET = re.compile(r"\d{4}-\d\d-\d\d *[+-]\d\d(?::?\d\d)?")
 _REGION = re.compile(r"(?<!\S)[A-Z][A-Za-z]+(?:/[A-Z][\w+-]+)+(?!\S)")
 _NAME_AND_OFFSET = re.compile(
     r"(?:[A-Z]{3,}|(?i:\b(?:UTC?|GMT) *|(?<![a-z])Z *))[+-] *\d+"
@@ -134,6 +135,10 @@ def _parse(text: str, now: datetime, zone: tzinfo | None) -> datetime:
     if _MISTYPED_SECONDS.search(text):
         raise AmbiguousTime(
             f"{text!r} is ambiguous. Write one time, as HOUR:MINUTE:SECOND"
+        )
+    if _DATE_WITH_OFFSET.fullmatch(text):
+        raise AmbiguousTime(
+            f"{text!r} has an offset but no time of day. Add one, such as 00:00"
         )
     rest = text
     if region := _REGION.search(text):

@@ -23,6 +23,7 @@ SHARED_OPTION_PREFIXES = (
 )
 """Prefixes of the pgBackRest options that locate the backups or configure logging."""
 
+SHELL_WORDS = ("if", "then", "else", "do", "exec", "{")
 OPERATORS = re.compile(r"[;&|]+")
 INCOMING = re.compile(r"(?:(?P<host>[\w.@-]+):)?/\S*/(?P<server>[^/\s]+)/incoming/%f")
 """Pattern for Barman's `incoming` directory as the target of rsync or cp."""
@@ -51,9 +52,13 @@ def detect_repository(archive_command: str) -> BackupRepository | None:
 
 
 def _without_limits(words: Sequence[str]) -> Iterator[str]:
-    """Yield the words without `timeout` and `flock`, whose limits suit one segment only."""
+    """Yield the words without the shell's own, and without `timeout` and `flock`, whose limits
+    suit one segment only.
+    """
     remaining = iter(words)
     for word in remaining:
+        if word in SHELL_WORDS:
+            continue
         if word.rpartition("/")[2] not in ("timeout", "flock"):
             yield word
             continue

@@ -99,6 +99,7 @@ def test_time_zone_is_honored(text: str, timestamp: str) -> None:
         ("10:00 3.4.26", "the day or the month"),
         ("2026-12-24 14.30", "with a colon"),
         ("2026-12-24 02-13", "with a colon"),
+        ("2026-12-24+01:00", "no time of day"),
         ("2026-12-24-10-13", "with a colon"),
         ("2026-12-24 10:13.30", "HOUR:MINUTE:SECOND"),
         ("2026-12-24 10:00 10:05", "HOUR:MINUTE:SECOND"),

@@ -63,3 +63,9 @@ def test_option_without_a_value_does_not_take_the_command():
     assert " --no-config --no-repo1-storage-verify-tls " in found.restore_command(
         Path("/data")
     )
+
+
+def test_words_of_the_shell_are_not_taken_for_the_program():
+    plain = "pgbackrest --stanza=x archive-push %p"
+    found = detect_repository(f"if test -f /etc/archive; then exec {plain}; fi")
+    assert found == detect_repository(plain)

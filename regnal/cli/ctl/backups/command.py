@@ -69,7 +69,9 @@ def backup_command(
         if one not in own
     }
     _print_backups(backups, {**notes, **coverage.notes})
-    for line in (*coverage.summary, *archiving_problems(local, coverage.last_segment)):
+    # The leader does not continue the WAL of another timeline.
+    last_listed = coverage.last_segment if choice.timeline is None else None
+    for line in (*coverage.summary, *archiving_problems(local, last_listed)):
         click.echo(line)
     if not backups:
         kind = "readable backup" if local.tool.warnings() else "backup"
