@@ -11,6 +11,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import click
+import psycopg2
 
 from regnal.bridges.backups.interface import BackupToolFailed
 from regnal.bridges.dcs.interface import FailoverDraft
@@ -51,6 +52,7 @@ def accept_restore(
         host.require_local_restore(record)
         _reject_blocker(restore_blocker(view, host.member))
         _require_recovered(record.to, record.step in ("looking", "accepting"))
+        _warn_of_dropped_databases(host)
         if dry_run:
             if record.step == "looking":
                 host.server.check_volumes(tablespaces)
@@ -64,6 +66,7 @@ def accept_restore(
         record = _install(host, record, tablespaces, unused)
     elif pending is not None:
         _check_pending(host, view, pending)
+        _warn_of_dropped_databases(host)
         if dry_run:
             host.server.check_volumes(tablespaces)
             _print_plan(host, pending.to)
@@ -86,6 +89,17 @@ def accept_restore(
         if dry_run:
             return
     _await_cluster(host, record, view.members)
+
+
+def _warn_of_dropped_databases(host: RestoreHost) -> None:
+    """Repeat the error with which the restore ended, which accepting the data overrules."""
+    if host.instance.is_running():
+        try:
+            host.server.reject_dropped_databases(host.local.superuser)
+        except click.ClickException as error:
+            click.echo(f"WARNING: {error.message}")
+        except psycopg2.OperationalError:
+            return  # An interrupted --accept can leave the server starting or stopping.
 
 
 def _reject_other_host(
