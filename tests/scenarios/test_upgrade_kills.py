@@ -17,7 +17,14 @@ from tests.servers.etcd import needs_etcd
 from tests.servers.members import TIMEOUT, postmaster_pid, synchronous_standbys
 from tests.servers.postgres import needs_versions
 
-pytestmark = [pytest.mark.server, pytest.mark.slow, needs_etcd, needs_versions(15, 18)]
+pytestmark = [
+    pytest.mark.server,
+    pytest.mark.slow,
+    # The teardown of the last test replays the journals of all upgrades.
+    pytest.mark.timeout(900),
+    needs_etcd,
+    needs_versions(15, 18),
+]
 
 
 def pg_upgrade_runs_server(leader, data):

@@ -121,7 +121,9 @@ class UpgradeProgress:
                 if _concerns_commits(reported) and not _concerns_commits(
                     leader.trouble
                 ):
-                    report(f"{leader.name}: commits are confirmed as usual again")
+                    report(
+                        f"{leader.name}: it no longer reports that problem with commits"
+                    )
                 reported = text = leader.trouble
                 if reported == str(because("COMMITS_WAIT")):
                     text = "commits are blocked until a standby runs this version and is synchronous"

@@ -45,7 +45,9 @@ def test_end_of_the_leaders_problem_is_reported_after_the_standbys_follow(
         for trouble in (str(because("UPGRADE_COMMITS_ALONE")), "there is no backup")
     ]
     progress.UpgradeProgress(cluster, record).until_standbys_follow()
-    assert "pg1: commits are confirmed as usual again" in capsys.readouterr().out
+    assert (
+        "pg1: it no longer reports that problem with commits" in capsys.readouterr().out
+    )
 
 
 def test_leader_that_stops_for_the_upgrade_is_not_listed_as_faulty(tmp_path) -> None:
