@@ -68,9 +68,8 @@ def read_nodes(query: Query) -> tuple[CitusNode, ...]:
 
 def observe(query: Query, superuser: AccountCredentials) -> CitusObserved:
     local_group = query("SELECT groupid FROM pg_dist_local_group", ())
-    if (
-        not local_group
-    ):  # Any row that the daemon wrote now would make that function fail.
+    if not local_group:
+        # Any row that the daemon wrote now would make citus_finish_pg_upgrade() fail.
         raise SessionFailed(
             "the metadata are empty; after pg_upgrade, call citus_finish_pg_upgrade(), "
             "on the workers first"

@@ -22,6 +22,7 @@ from regnal.replay.evidence.incidents import DetectedIncident, find_incidents
 from regnal.replay.evidence.member_history import MemberHistory
 from regnal.replay.evidence.terms import find_duplicate_timelines, find_terms
 from regnal.replay.evidence.wall_clock import format_clock, parse_wall_time
+from regnal.replay.evidence.write_interval import WriteInterval
 from regnal.replay.evidence.write_intervals import (
     close_recorded_intervals,
     find_split_brains,
@@ -300,15 +301,20 @@ class Investigation:
                 return done.content.by
         return None
 
-    def _warn_of_unfenced_primaries(self) -> Iterator[Trouble]:
-        """Yield a warning for each former leader whose journal ends while it accepts writes."""
-        closed = close_recorded_intervals(self.intervals, self.evidence)
+    def _warn_of_unfenced_primaries(
+        self, closed: Sequence[WriteInterval]
+    ) -> Iterator[Trouble]:
+        """Yield a warning for each former leader whose journal ends while it accepts writes.
+
+        `closed` is the result of `close_recorded_intervals`.
+        """
+        if not self.terms:
+            return
+        leader = self.terms[-1]
         for one, known in zip(self.intervals, closed, strict=True):
             is_open = one.end_evidence == "open" and known is not one
-            leader = self.terms[-1] if self.terms else None
             if (
                 is_open
-                and leader is not None
                 and leader.holder != one.member
                 and known.until > leader.started + HANDOVER_OVERLAP
             ):
@@ -322,6 +328,7 @@ class Investigation:
                 )
 
     def _collect_warnings(self, histories: Iterable[MemberHistory]) -> list[Trouble]:
+        closed = close_recorded_intervals(self.intervals, self.evidence)
         found = [
             Trouble(code="DAMAGED", text=f"{history.member}: {text}")
             for history in histories
@@ -336,11 +343,9 @@ class Investigation:
                     "compare their data for that period, and report this split-brain"
                 ),
             )
-            for overlap in find_split_brains(
-                close_recorded_intervals(self.intervals, self.evidence)
-            )
+            for overlap in find_split_brains(closed)
         ]
-        found += self._warn_of_unfenced_primaries()
+        found += self._warn_of_unfenced_primaries(closed)
         found += [
             Trouble(
                 code="EQUAL_TIMELINES",

@@ -7,10 +7,9 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 import yaml
 
-from tests.scenarios.test_failover import run_as_owner
+from tests.scenarios.test_failover import run_as_owner, twin_configuration
 from tests.servers.etcd import EtcdCluster, needs_etcd
 from tests.servers.members import ExternalDCS, member_pids, running_cluster
-from tests.servers.ports import free_port
 from tests.servers.tcp_proxy import TcpProxy
 
 pytestmark = [pytest.mark.server, pytest.mark.slow, needs_etcd]
@@ -20,17 +19,11 @@ def write_twin(member, **sections):
     """Write the member's configuration with other addresses and directories. The twin cannot
     clone, and its URL sorts first.
     """
-    document = yaml.safe_load(member.configuration.read_text()) | sections
+    document = twin_configuration(member, "127.0.0.10") | sections
     document["postgresql"] |= {
-        "data_dir": str(member.directory / "twin" / "data"),
         "create_replica_methods": ["fails"],
         "fails": {"command": "false"},
     }
-    document["journal"]["dir"] = str(member.directory / "twin" / "journal")
-    document["log"] = {"dir": str(member.directory)}
-    for section in ("postgresql", "restapi"):
-        address = f"127.0.0.10:{free_port()}"
-        document[section] |= {"listen": address, "connect_address": address}
     file = member.directory / "twin.yml"
     file.write_text(yaml.safe_dump(document))
     return file

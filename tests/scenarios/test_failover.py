@@ -233,14 +233,8 @@ def test_a_second_daemon_of_the_same_name_is_refused(
     if dcs_name == "raft":
         pytest.skip("a twin has an address of its own, which the others do not know")
     member = cluster.replicas()[0]
-    document = yaml.safe_load(member.configuration.read_text())
+    document = twin_configuration(member, "127.0.0.1")
     elsewhere = member.directory / "twin"
-    document["postgresql"]["data_dir"] = str(elsewhere / "data")
-    document["journal"]["dir"] = str(elsewhere / "journal")
-    document["log"] = {"dir": str(member.directory)}
-    for section in ("postgresql", "restapi"):
-        address = f"127.0.0.1:{free_port()}"
-        document[section] |= {"listen": address, "connect_address": address}
     twin = member.directory / "twin.yml"
     twin.write_text(yaml.safe_dump(document))
     second = run_as_owner(member, "run", str(twin))
@@ -301,6 +295,18 @@ def has_table(cluster: ScenarioCluster, member: DemoMember) -> bool:
 
 def is_healthy(cluster: ScenarioCluster, member: DemoMember) -> bool:
     return cluster.cluster.status(member, "health") == 200
+
+
+def twin_configuration(member: DemoMember, host: str) -> dict:
+    """Return the member's configuration with directories below `twin`, and free ports on `host`."""
+    document = yaml.safe_load(member.configuration.read_text())
+    document["postgresql"]["data_dir"] = str(member.directory / "twin" / "data")
+    document["journal"]["dir"] = str(member.directory / "twin" / "journal")
+    document["log"] = {"dir": str(member.directory)}
+    for section in ("postgresql", "restapi"):
+        address = f"{host}:{free_port()}"
+        document[section] |= {"listen": address, "connect_address": address}
+    return document
 
 
 def run_as_owner(

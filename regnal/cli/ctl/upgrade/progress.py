@@ -38,6 +38,13 @@ def report(text: str) -> None:
     click.echo(f"{log_timestamp()} {text}")
 
 
+def describe_absent_member(name: str) -> str:
+    return (
+        f"Warning: the daemon of {name} is not running. That member is upgraded or cloned when "
+        "it returns"
+    )
+
+
 class UpgradeProgress:
     """Each wait returns the latest record, and raises click.ClickException on a timeout."""
 
@@ -156,10 +163,7 @@ class UpgradeProgress:
                     )
             for name in sorted(waiting - {member.name for member in view.members}):
                 waiting.discard(name)
-                report(
-                    f"Warning: the daemon of {name} is not running. That member is upgraded or "
-                    "cloned when it returns"
-                )
+                report(describe_absent_member(name))
             if blocker is not None:
                 settled_at = now + SETTLE_TIMEOUT
             elif now < settled_at and _concerns_commits(reported):

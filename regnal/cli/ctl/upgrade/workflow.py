@@ -26,7 +26,11 @@ from regnal.cli.ctl.upgrade.plan import (
     print_plan,
     read_fit_cluster,
 )
-from regnal.cli.ctl.upgrade.progress import UpgradeProgress, report
+from regnal.cli.ctl.upgrade.progress import (
+    UpgradeProgress,
+    describe_absent_member,
+    report,
+)
 from regnal.cli.ctl.upgrade.record import change_record, start_record
 from regnal.cli.rest_client import MemberUnreachable
 from regnal.messages.base import MemberName, Seconds
@@ -125,10 +129,7 @@ class UpgradeWorkflow:
         else:
             change_record(self.cluster, record, held=None)
         if record.held is not None and view.member(record.held) is None:
-            click.echo(
-                f"Warning: the daemon of {record.held} is not running. That member is upgraded or "
-                "cloned when it returns"
-            )
+            click.echo(describe_absent_member(record.held))
         self._wait_for_tasks(self._wait_for_members(record), earlier=record)
 
     def undo(self) -> None:

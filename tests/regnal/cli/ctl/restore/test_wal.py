@@ -22,6 +22,19 @@ from regnal.cli.ctl.restore.wal import (
 )
 
 
+def old_and_new_data(root: Path, segments: int, mark: str) -> tuple[Path, Path]:
+    """Create two data directories. The first has that many segments, each with this status."""
+    old, new = root / "old", root / "new"
+    for data in (old, new):
+        (data / "pg_wal" / "archive_status").mkdir(parents=True)
+        (data / "PG_VERSION").touch()
+    for number in range(segments):
+        page = (0, 0, 1, number * MIN_SEGMENT_SIZE, 0, 0, MIN_SEGMENT_SIZE, 8192)
+        (old / "pg_wal" / name(number)).write_bytes(FIRST_PAGE.pack(*page))
+        (old / "pg_wal" / "archive_status" / f"{name(number)}.{mark}").touch()
+    return old, new
+
+
 def test_old_data_directory_supplies_the_wal_that_the_archive_lacks(
     tmp_path: Path,
 ) -> None:
@@ -39,14 +52,7 @@ def test_old_data_directory_supplies_the_wal_that_the_archive_lacks(
 
 def test_segments_that_only_a_standby_has_are_copied(tmp_path: Path) -> None:
     """A standby marks them as archived, although the primary has not archived them."""
-    old, new = tmp_path / "old", tmp_path / "new"
-    for data in (old, new):
-        (data / "pg_wal" / "archive_status").mkdir(parents=True)
-        (data / "PG_VERSION").touch()
-    for number in range(4):
-        page = (0, 0, 1, number * MIN_SEGMENT_SIZE, 0, 0, MIN_SEGMENT_SIZE, 8192)
-        (old / "pg_wal" / name(number)).write_bytes(FIRST_PAGE.pack(*page))
-        (old / "pg_wal" / "archive_status" / f"{name(number)}.done").touch()
+    old, new = old_and_new_data(tmp_path, 4, "done")
     copy_unarchived_wal(old, new, (name(1),))
     found = {one.name for one in new.glob("pg_wal/**/0*")}
     assert found == {name(2), name(3), f"{name(2)}.done", f"{name(3)}.done"}
@@ -74,14 +80,7 @@ def test_history_names_the_timeline_on_which_recovery_stopped(tmp_path: Path) ->
 def test_unarchived_wal_is_staged_before_the_stop_and_takes_half_of_the_free_space(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    old, new = tmp_path / "old", tmp_path / "new"
-    for data in (old, new):
-        (data / "pg_wal" / "archive_status").mkdir(parents=True)
-        (data / "PG_VERSION").touch()
-    for number in range(5):
-        page = (0, 0, 1, number * MIN_SEGMENT_SIZE, 0, 0, MIN_SEGMENT_SIZE, 8192)
-        (old / "pg_wal" / name(number)).write_bytes(FIRST_PAGE.pack(*page))
-        (old / "pg_wal" / "archive_status" / f"{name(number)}.ready").touch()
+    old, new = old_and_new_data(tmp_path, 5, "ready")
 
     def disk_usage(_: Path) -> Mock:
         return Mock(
