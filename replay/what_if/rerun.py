@@ -131,6 +131,11 @@ class Rerun:
         ahead of the player.
         """
 
+        self._next_actor: PartName | None = None
+        """The actor whose step the player has replayed, and this run has not. Its pending
+        messages must not overtake that step.
+        """
+
         self._caught_up_at: Instant = float("-inf")
         self._now: Instant = float("-inf")
         self._record: RecordNumber = 0
@@ -190,7 +195,9 @@ class Rerun:
     ) -> None:
         self.inputs.offset = timestamp - replayed.received.at
         if self._is_running and self.end is None:
+            self._next_actor = replayed.actor
             self._advance_time(replayed.received.at, player)
+            self._next_actor = None
         self._track(replayed, timestamp)
         self.differences.match_recorded(replayed, timestamp)
         if is_changed and self.end is None:
@@ -465,7 +472,11 @@ class Rerun:
         """Deliver to one actor the pending messages up to `until`, stopping at the
         first one that did more than update its state in the recording.
         """
-        if name not in self.states or name not in player.states:
+        if (
+            name not in self.states
+            or name not in player.states
+            or name == self._next_actor
+        ):
             return
         then = self._early_recorded_states.get(name, player.states[name])
         for waiting in player.deliveries.waiting(name):

@@ -184,3 +184,23 @@ def test_limit_on_the_lag_is_not_simulated(quorum):
     outcome = outcome_of(quorum, *changes)
     assert outcome["basis"] == "unknown"
     assert "maximum_lag_on_failover" in outcome["reason"]
+
+
+def test_setting_without_effect_is_explained_and_changes_no_decision():
+    """The supervisor handled the crash late, after the snapshots of an idle period."""
+    bundle = QUORUM_DEMO.with_name("backend_killed_when_idle.tar.gz")
+    result = CliRunner().invoke(
+        regnal,
+        [
+            "replay",
+            "what-if",
+            str(bundle),
+            "-i",
+            "write-a-400",
+            "--set",
+            "takeover_after=5",
+        ],
+    )
+    assert result.exit_code == 0, result.output
+    assert "see_where_postgres_is" not in result.output
+    assert "takeover_after 5 has no effect" in result.output
