@@ -48,6 +48,8 @@ class MemberTracker:
         for other in view.members:
             if other.name != self.history.member:
                 self._record_stamp(other, when)
+            # An observer does not write its own member's key.
+            if other.name != self.history.member or self.history.is_observed:
                 self._record_status(other, when)
 
     def process_own_document(self, document: JsonText, when: BootTime) -> None:

@@ -6,6 +6,7 @@ Patroni.
 """
 
 from collections.abc import Iterable, Iterator
+from itertools import pairwise
 
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import StoreUnreachable
@@ -146,11 +147,45 @@ def _infer_whole_interval(evidence: Evidence, term: LeadershipTerm) -> WriteInte
             if resumed_at is None
             else _estimate_uptime_end(evidence, resumed_at, term.ended)
         )
-        return WriteInterval(term.holder, since, max(ran, last_alive), "last_sign")
+        ran = max(ran, last_alive, find_late_wal(evidence, term) or since)
+        return WriteInterval(term.holder, since, ran, "last_sign")
     streams = _find_stream_loss_after(evidence, term.holder, term.ended)
     if streams is not None:
         return WriteInterval(term.holder, since, streams, "standbys")
     return WriteInterval(term.holder, since, term.ended, "key")
+
+
+def find_late_wal(evidence: Evidence, term: LeadershipTerm) -> Timestamp | None:
+    """Return the last time after which a standby still received WAL from a leader whose daemon
+    had ceased to renew the key. Return None if the standbys' positions show no such time.
+    """
+    last_alive = estimate_last_alive(evidence, term)
+    if term.ended is None or last_alive is None:
+        return None
+    cycle = evidence.settings(evidence.members[0], term.ended).get("loop_wait")
+    since = last_alive + (cycle or MAX_PUBLISH_DELAY) + KEY_EXPIRY_TOLERANCE
+    # Without any stream, a standby may be replaying the archive.
+    return max(
+        (
+            earlier.timestamp
+            for member, statuses in evidence.published.items()
+            for earlier, later in pairwise(statuses)
+            if member != term.holder
+            and since < earlier.timestamp
+            and later.timestamp <= term.ended
+            and (earlier.role, earlier.state)
+            == (later.role, later.state)
+            == ("replica", "running")
+            and earlier.lsn is not None
+            and later.lsn is not None
+            and later.lsn > earlier.lsn
+            and any(
+                evidence.state(one, "replication", later.timestamp) == "streaming"
+                for one in evidence.members
+            )
+        ),
+        default=None,
+    )
 
 
 def find_unresolved_loss(

@@ -24,7 +24,7 @@ from regnal.replay.evidence.decoding import (
     SwitchoverJudged,
 )
 from regnal.replay.evidence.evidence import Evidence, MemberEvent, Timestamp
-from regnal.replay.evidence.inferred_terms import find_stopping_time
+from regnal.replay.evidence.inferred_terms import MAX_PUBLISH_DELAY, find_stopping_time
 from regnal.replay.evidence.member_history import StateVariable
 from regnal.replay.evidence.standby_clusters import is_ended_by_conversion
 from regnal.replay.evidence.terms import LeadershipTerm
@@ -422,6 +422,8 @@ def _find_recovery_time(
         if member == after.member:
             continue
         for span in evidence.spans_of(member, "replication"):
+            if span.state == "ended" and span.since > after.since + MAX_PUBLISH_DELAY:
+                break  # No record shows the change of its stream to the new primary.
             if span.state == "streaming" and before.until <= span.since:
                 if span.since <= after.since + RECOVERY_WINDOW:
                     settled = max(settled, span.since)

@@ -68,6 +68,10 @@ def describe_duration(outage: Outage, state: str = "writes were unavailable") ->
 def describe_caveats(outage: Outage, former: MemberName) -> str:
     """Return the clauses that must follow the outage's duration wherever it is stated."""
     text = ", not counting the promotion" if outage.excludes_promotion else ""
+    if outage.excludes_shutdown:
+        text += (
+            f", not counting the time for which {former} may have been shutting down"
+        )
     if outage.is_unconfirmed:
         text += f", unless {former} kept running as a primary without the leader key"
     return text

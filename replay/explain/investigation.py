@@ -8,6 +8,7 @@ around the selected incident.
 import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
+from itertools import pairwise
 from pathlib import Path
 from typing import TypeVar
 
@@ -19,6 +20,7 @@ from regnal.replay.evidence.evidence import Evidence, Timestamp, build_evidence
 from regnal.replay.evidence.history_builder import build_history
 from regnal.replay.evidence.incident_ids import find_end_of_term, match_recorded_ids
 from regnal.replay.evidence.incidents import DetectedIncident, find_incidents
+from regnal.replay.evidence.inferred_terms import find_late_wal
 from regnal.replay.evidence.member_history import MemberHistory
 from regnal.replay.evidence.terms import find_duplicate_timelines, find_terms
 from regnal.replay.evidence.wall_clock import format_clock, parse_wall_time
@@ -327,6 +329,29 @@ class Investigation:
                     ),
                 )
 
+    def _warn_of_unseen_primaries(self) -> Iterator[Trouble]:
+        """Yield a warning for each leader without a journal whose PostgreSQL outlived its daemon,
+        if no standby saw it stop before another member was promoted.
+        """
+        for before, after in pairwise(self.intervals):
+            if before.end_evidence != "last_sign" or before.member == after.member:
+                continue
+            if any(
+                term.holder == before.member
+                and find_late_wal(self.evidence, term) == before.until
+                for term in self.terms
+            ):
+                yield Trouble(
+                    code="TWO_PRIMARIES",
+                    text=(
+                        f"{before.member} and {after.member} may both have accepted writes, because "
+                        f"{before.member} still sent WAL after {format_clock(before.until)}, and no "
+                        "journal shows that its PostgreSQL stopped: such writes on "
+                        f"{before.member} are lost when it follows the new leader; save them "
+                        "before it is rewound or reinitialized"
+                    ),
+                )
+
     def _collect_warnings(self, histories: Iterable[MemberHistory]) -> list[Trouble]:
         closed = close_recorded_intervals(self.intervals, self.evidence)
         found = [
@@ -346,6 +371,7 @@ class Investigation:
             for overlap in find_split_brains(closed)
         ]
         found += self._warn_of_unfenced_primaries(closed)
+        found += self._warn_of_unseen_primaries()
         found += [
             Trouble(
                 code="EQUAL_TIMELINES",

@@ -20,6 +20,7 @@ from regnal.replay.evidence.inferred_terms import (
     DEFAULT_TTL,
     MAX_PUBLISH_DELAY,
     estimate_last_alive,
+    find_late_wal,
     find_stopping_time,
 )
 from regnal.replay.evidence.terms import LeadershipTerm
@@ -68,6 +69,8 @@ def observe_missing_leader(context: OutageContext) -> Symptom | None:
         stopped_at = context.writes_ended
         cycle = (context.settings.get("loop_wait") or 10.0) + JOINT_FAILURE_TOLERANCE
         postgres = "kept_running" if stopped_at - last_alive > cycle else "vanished"
+    elif find_late_wal(context.evidence, term) is not None:
+        postgres = "kept_running"
     polls = find_failed_polls(context, last_alive, term.ended)
     daemon = _most_informative(port for _, port in probes or polls[-1:])
     # A DCS outage also ends the signs of life, so a PostgreSQL that outlived them is no

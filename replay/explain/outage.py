@@ -133,6 +133,7 @@ def measure_outage(context: OutageContext) -> Outage:
         if certainty == "at_most":
             # A bound must include the time until the observer's next poll.
             seconds = math.ceil(seconds + POLL_INTERVAL)
+    reason = context.step_down_reason
     return Outage(
         since=since,
         until=until,
@@ -140,6 +141,10 @@ def measure_outage(context: OutageContext) -> Outage:
         certainty=certainty,
         how=f"from: {start}; to: {end}",
         is_approximate=is_announced or is_polled or is_end_inferred,
+        excludes_shutdown=evidence == "standbys"
+        and certainty == "at_most"
+        and _is_restart_seen_in_dcs(context)
+        and (reason is None or reason.signal is None),
     )
 
 

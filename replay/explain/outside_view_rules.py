@@ -52,7 +52,12 @@ def its_postgres_outlived_it(seen: OutsideView) -> CauseFinding | None:
     others = ("daemon_stalled", CUT_OFF)
     if seen.daemon is None:
         return suggests(
-            seen, "daemon_frozen", "daemon_killed", *others, detail=outlived
+            seen,
+            "daemon_frozen",
+            "daemon_killed",
+            *others,
+            "second_primary",
+            detail=outlived,
         )
     detail = f"it does not respond, and {outlived}"
     return suggests(seen, "daemon_frozen", *others, detail=detail)

@@ -128,6 +128,11 @@ class Outage(ReportPart):
     excludes_promotion: bool = False
     """True if the period ends where the promotion began, so that writes resumed later."""
 
+    excludes_shutdown: bool = False
+    """True if an upper bound begins where the standbys lost their streams. A shutdown stops
+    writes at its start, and ends the streams last.
+    """
+
     is_unconfirmed: bool = False
     """True if only a free leader key indicates the outage. The former primary may have
     kept accepting writes without the key.

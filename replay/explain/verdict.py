@@ -13,12 +13,14 @@ from regnal.replay.evidence.decoding import BackendCrashed
 from regnal.replay.evidence.evidence import Evidence, Timestamp
 from regnal.replay.evidence.incidents import DetectedIncident
 from regnal.replay.evidence.minor_incident import format_names
+from regnal.replay.evidence.wall_clock import format_clock
 from regnal.replay.evidence.write_interval import WriteInterval
 from regnal.replay.explain.causal_chain import list_member_events
 from regnal.replay.explain.causes import CAUSES, REQUESTED_CAUSES
 from regnal.replay.explain.clauses import (
     describe_blocker,
     describe_cause,
+    describe_caveats,
     describe_duration,
     describe_successor,
     join_clauses,
@@ -141,11 +143,13 @@ def summarize_incident(
     else:
         parts += _describe_restarted_standbys(context)
         parts.append(_describe_takeover(context, analysis))
-        more = ", and are still unavailable" if outage.ended is None else ""
+        measured = measure_outage(context)
+        more = f", and still were at {format_clock(context.end)}, when the journals end"
         parts.append(
-            describe_duration(measure_outage(context))
+            describe_duration(measured)
+            + describe_caveats(measured, outage.member)
             + describe_pg_upgrade_time(context)
-            + more
+            + (more if outage.ended is None else "")
         )
         parts += _describe_commit_wait(context)
     loss = calculate_loss(context, analysis.root.code)

@@ -68,6 +68,10 @@ def find_log_blockers(context: LogOutageContext) -> Iterator[CauseFinding]:
             f"after {last.until - began:.0f} s"
         )
         yield _build_blocker("shutdown_goes_on", text, last)
+    for event in during("service_stopping"):
+        if event.member == context.former and "timed out" in event.text:
+            text = f"systemd killed the daemon of {event.member} at {format_clock(event.timestamp)}, because it had not stopped in time"
+            yield _build_blocker("shutdown_goes_on", text, event)
     for event in during("start_failed", "gives_up")[:1]:
         is_failure = event.member not in explained and "standby" not in event.facts
         if event.member == context.former and is_failure:

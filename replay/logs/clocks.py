@@ -86,7 +86,18 @@ def align_log_clocks(
         by_member.setdefault(source.member, []).extend(
             one._replace(at=one.at - clocks[index].zone) for one in landmarks[index]
         )
-    links = _link_members({m: _identify_promotions(v) for m, v in by_member.items()})
+    started = Counter(
+        one.key
+        for own in by_member.values()
+        for one in own
+        if one.key[0] == "timeline" and one.side == "cause"
+    )
+    links = _link_members(
+        {
+            member: _identify_promotions([one for one in own if started[one.key] < 2])
+            for member, own in by_member.items()
+        }
+    )
     conflicts = Counter(one for (one, _), link in links.items() if link.correct(0.0))
     terms = _find_terms(sources, clocks)
     # Of two members that disagree, the one that contradicts more members is corrected. In a tie,
@@ -273,7 +284,12 @@ def _identify_promotions(landmarks: Sequence[Landmark]) -> Sequence[Landmark]:
         # A member saw the successor as a standby before it learned of the timeline.
         sign = 1 if one.side == "cause" else -1
         near = [t for t in timelines if 0 <= sign * (t.at - one.at) < MAX_REACTION]
-        if len(near) == 1:
+        # Two members can start a timeline of the same number.
+        is_successor = one.side == "effect" or any(
+            other.key == ("leads", one.key[1]) and 0 <= other.at - one.at < MAX_REACTION
+            for other in landmarks
+        )
+        if len(near) == 1 and is_successor:
             key = (f"recovery of {one.key[1]} ends", near[0].key[1])
             found.append(one._replace(key=key))
     counts = Counter(one.key for one in found)

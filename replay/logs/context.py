@@ -19,11 +19,6 @@ DETECTION_DELAY: Seconds = 5.0
 RESTART_WINDOW: Seconds = 3600.0
 """How far after an outage to search for lines that a restarted program logged about it."""
 
-MAX_DEMOTION_DELAY: Seconds = 5.0
-"""Maximum delay between a daemon's decision to demote and PostgreSQL's shutdown
-request.
-"""
-
 DAEMON_ALIVE_KINDS: Kinds = (
     *("leads", "follows", "turns", "stopped_postgres", "store_away", "starts"),
     *("starts_primary", "postgres_silent", "gives_up"),

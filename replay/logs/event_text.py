@@ -33,6 +33,7 @@ DESCRIPTIONS: Mapping[LogKind, str] = {
     "store_silent": "a request to DCS server {server} failed",
     "key_lost": "it could not renew the leader key",
     "unreached": "it could not reach {member} ({how})",
+    "failsafe_failed": "it cannot continue in failsafe mode, because {member} did not respond",
     "reached": "{member} responded to its status request",
     "starts": "its daemon started",
     "stopped_postgres": "its daemon found that PostgreSQL is not running",
@@ -141,7 +142,10 @@ VARIANTS: Mapping[LogKind, Mapping[str, str]] = {
         "failed to bootstrap from": "its daemon could not copy the data directory from another member",
         "failed to bootstrap": "its daemon could not create the data directory",
     },
-    "service_stopping": {"System is ": "systemd reboots or powers off its host"},
+    "service_stopping": {
+        "System is ": "systemd reboots or powers off its host",
+        "timed out": "systemd kills Patroni, which did not stop in time",
+    },
 }
 """Descriptions for the messages that state something other than the rest of their kind,
 keyed by a part of the message. The first that matches replaces the one in `DESCRIPTIONS`.

@@ -25,6 +25,7 @@ from regnal.replay.logs.kinds import NOT_PROMOTED_KINDS, UNMATCHED_KINDS
 from regnal.replay.logs.minor_incidents import NO_INCIDENT
 from regnal.replay.logs.outages import MAX_LOG_GAP, SEARCH_WINDOW, Duration, LogOutage
 from regnal.replay.logs.timeline import LogTimeline, TimedLogEvent
+from regnal.replay.logs.write_intervals import ANOTHER_MEMBER
 
 MAX_QUOTATION = 160
 """Maximum number of characters of a line that a verdict quotes."""
@@ -50,6 +51,9 @@ class LogIncident:
 
     blocked: BlockedCommits | None = None
     """The period after the outage in which commits waited for a standby, or None."""
+
+    is_secondary: bool = False
+    """True for trouble without an outage in logs that also show an outage."""
 
     ordinal: int = 1
     """The position among the incidents that would otherwise have the same name."""
@@ -97,7 +101,7 @@ def summarize(incident: LogIncident) -> str:
     outage, analysis = incident.outage, incident.analysis
     if incident.kind == "second_primary":
         return describe_cause(analysis.root, incident.member, is_first=True)
-    parts = [_describe_cause(incident)]
+    parts = [_describe_cause(incident, is_first=True)]
     if outage is None:
         root = analysis.root
         is_inferred = root.certainty != "shown" and root.code not in SELF_EVIDENT
@@ -127,6 +131,7 @@ def summarize(incident: LogIncident) -> str:
                 state = "the cluster has no leader"
             if is_former_still_primary(incident):
                 state = f"the leader key is free, but {outage.former} still reports that it is the primary"
+            parts = [_describe_cause(incident, is_first=False)]
             if analysis.cause.code == "bootstrap":
                 parts = []  # There was no former leader.
             parts = [f"{state}: {rest[0]}", *rest[1:], *parts]
@@ -199,7 +204,7 @@ def _describe_minor_outcome(incident: LogIncident) -> str:
     return "these logs do not show whether the leader changed"
 
 
-def _describe_cause(incident: LogIncident) -> str:
+def _describe_cause(incident: LogIncident, *, is_first: bool) -> str:
     root, member = incident.analysis.root, incident.member
     if incident.outage is None:
         line = root.shown_by[0]
@@ -208,7 +213,7 @@ def _describe_cause(incident: LogIncident) -> str:
         return f"{member}: {describe_source_record(line)}"
     if root.code == "unknown":
         return f"the logs do not show why {member} stopped accepting writes"
-    text = describe_cause(root, member, is_first=False)
+    text = describe_cause(root, member, is_first=is_first)
     if incident.successor == member:
         return text
     return text.removesuffix(", and PostgreSQL restarted itself")
@@ -231,7 +236,12 @@ def _describe_outcome(incident: LogIncident, outage: LogOutage) -> Iterator[str]
             yield "no log from that time shows that writes resumed"
     elif not after.has_own_log:
         when = f"at {format_clock(after.since)}" if after.since > 0 else "afterward"
-        yield f"{after.member} held the leader key {when}"
+        role = (
+            "was the primary"
+            if after.member == ANOTHER_MEMBER
+            else "held the leader key"
+        )
+        yield f"{after.member} {role} {when}"
     elif not outage.is_continuous and outage.since >= 0:
         yield (
             f"the logs may omit other changes, but {after.member} led from "
@@ -259,6 +269,8 @@ def _describe_outcome(incident: LogIncident, outage: LogOutage) -> Iterator[str]
                 f", from {format_clock(duration.since)}, and still {still} at {until}"
             )
         yield text + describe_caveats(duration, outage.former)
+    elif outage.start.accuracy == "measured" and outage.start.at > outage.until:
+        yield f"writes on {outage.former} stopped only at {format_clock(outage.start.at)}"
     elif outage.start.accuracy in ("measured", "at_most"):
         verb, at = "may have stopped as early as", outage.since
         if outage.start.accuracy == "measured":

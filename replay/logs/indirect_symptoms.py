@@ -6,11 +6,15 @@ from regnal.messages.base import Seconds
 from regnal.replay.evidence.wall_clock import format_clock
 from regnal.replay.explain import symptoms
 from regnal.replay.explain.symptoms import PortState, Symptom
-from regnal.replay.logs.context import MAX_DEMOTION_DELAY, LogOutageContext, distinct
+from regnal.replay.logs.context import LogOutageContext, distinct
 from regnal.replay.logs.gaps import MAX_CYCLE_GAP
 from regnal.replay.logs.kinds import UNCLEAN_KINDS
 from regnal.replay.logs.outage_start import UNREACHABLE_ERRORS
-from regnal.replay.logs.outages import UNNAMED
+from regnal.replay.logs.outages import (
+    MAX_DEMOTION_DELAY,
+    UNNAMED,
+    find_reason_to_be_primary,
+)
 
 SHORTEST_PROMOTION: Seconds = 0.1
 SHORT_OUTAGE: Seconds = 6.0
@@ -173,8 +177,16 @@ def find_disappearance(context: LogOutageContext) -> Symptom | None:
     if crashed is None and (before.is_implied or context.outage.leaderless is None):
         return None
     is_last_line = before.has_own_log and not before.is_implied and before.until > 0
+    has_kept_running = (
+        context.outage.split_brain_seconds > 0
+        or (
+            context.outage.is_stopped_after_promotion
+            and context.outage.duration is None
+        )
+        or find_reason_to_be_primary(context.log_timeline, context.outage)
+    )
     return symptoms.OutsideView(
-        postgres="kept_running" if context.outage.split_brain_seconds > 0 else None,
+        postgres="kept_running" if has_kept_running else None,
         shown_by=distinct(crashed),
         missing=(f"the logs of {context.former} and of its host from that time",),
         detail=f"its last sign of life was at {format_clock(before.until)}"

@@ -29,6 +29,7 @@ from regnal.replay.logs.minor_incidents import (
     describe_quiet_logs,
     find_minor_log_incidents,
 )
+from regnal.replay.logs.outage_start import LONGEST_TTL
 from regnal.replay.logs.outages import (
     UNNAMED,
     LogOutage,
@@ -38,7 +39,10 @@ from regnal.replay.logs.outages import (
     may_have_overlapped,
 )
 from regnal.replay.logs.report import build_log_report, explain_log_incident
-from regnal.replay.logs.second_primaries import describe_second_primary
+from regnal.replay.logs.second_primaries import (
+    describe_second_primary,
+    remove_promotion,
+)
 from regnal.replay.logs.symptoms import extract_log_symptoms, limit_certainty
 from regnal.replay.logs.timeline import LogTimeline, TimedLogEvent, build_log_timeline
 from regnal.replay.logs.write_intervals import find_log_write_intervals
@@ -68,17 +72,20 @@ class LogInvestigation:
             self._log_timeline = _build_main_timeline(self._logs)
         self._intervals = find_log_write_intervals(self._log_timeline)
         terms, self._second_primaries = [], []
+        cluster = self._log_timeline
         for interval in self._intervals:
             second = describe_second_primary(
                 self._log_timeline, interval, self._intervals
             )
             if second is None:
                 terms.append(interval)
-            elif interval.until >= since and interval.since < until:
+                continue
+            cluster = remove_promotion(cluster, interval)
+            if interval.until >= since and interval.since < until:
                 self._second_primaries.append(second)
         self._outages = tuple(
             outage
-            for outage in find_log_outages(self._log_timeline, terms)
+            for outage in find_log_outages(cluster, terms)
             if outage.until >= since and outage.since < until
         )
         self.problems = (
@@ -102,23 +109,47 @@ class LogInvestigation:
 
     @cached_property
     def incidents(self) -> tuple[LogIncident, ...]:
-        """The outages, second primaries and periods of blocked commits in chronological order,
-        or else the minor incidents.
+        """The outages, second primaries, periods of blocked commits, DCS outages and rejected
+        requests in chronological order. Without the first two, all minor incidents.
         """
         if self._outages or self._second_primaries:
             found = list(map(self._build_incident, self._outages))
             found += map(self._build_minor_incident, self._second_primaries)
             for period in self._blocked:
                 if not any(one.blocked == period for one in found):
-                    lines = replace(self._log_timeline, events=period.lines)
-                    found += map(
-                        self._build_minor_incident, find_minor_log_incidents(lines)
-                    )
+                    minor = find_minor_log_incidents(self._log_timeline, period.lines)
+                    found += map(self._build_minor_incident, minor)
+            found += self._find_other_trouble(found)
             return _number_namesakes(sorted(found, key=lambda incident: incident.since))
         in_range = self._full_timeline.within(self._since, self._until)
         return _number_namesakes(
-            map(self._build_minor_incident, find_minor_log_incidents(in_range))
+            map(
+                self._build_minor_incident,
+                find_minor_log_incidents(in_range, in_range.events),
+            )
         )
+
+    def _find_other_trouble(self, found: Sequence[LogIncident]) -> list[LogIncident]:
+        """Return the DCS outages and rejected requests that are unrelated to `found`."""
+        cycles = self._log_timeline.between(0.0, inf, "leads", "follows")
+        daemons = {cycle.member for cycle in cycles}
+        lines = tuple(
+            line
+            for line in self._log_timeline.between(
+                self._since, self._until, *DCS_ERROR_KINDS, "failsafe", "refused"
+            )
+            if line.member in daemons
+            and line.timestamp > 0
+            and not any(
+                one.since - LONGEST_TTL <= line.until
+                and line.timestamp <= one.until + MAX_CYCLE_GAP
+                for one in found
+            )
+        )
+        return [
+            replace(self._build_minor_incident(one), is_secondary=True)
+            for one in find_minor_log_incidents(self._log_timeline, lines)
+        ]
 
     def find(self, selector: str) -> LogIncident:
         """Select an incident as `Investigation.find` does, or raise NoSuchIncident."""
@@ -129,11 +160,12 @@ class LogInvestigation:
             )
         name, tilde, back = selector.partition("~")
         if name == LATEST:
-            serious = [one for one in self.incidents if not one.is_planned]
+            main = [one for one in self.incidents if not one.is_secondary]
+            serious = [one for one in main if not one.is_planned]
             explained = [one for one in serious if one.analysis.shown_by]
             # A hole in an excerpt can leave a remainder about which nothing is known.
             is_remainder = bool(explained) and serious[-1].member == UNNAMED
-            notable = (explained if is_remainder else serious) or list(self.incidents)
+            notable = (explained if is_remainder else serious) or main
             steps = int(back) if tilde and back.isdecimal() else 0
             if steps < len(notable):
                 return notable[-1 - steps]
@@ -306,12 +338,13 @@ def _warn_about_primaries_without_key(log_timeline: LogTimeline) -> Iterator[Tro
             event.timestamp - MAX_CYCLE_GAP, event.until, "turns", member=event.member
         )
         if cycle is not None and cycle.leader not in (None, event.member):
-            leaders[event.member] = cycle.leader
-    for member, leader in leaders.items():
+            leaders[event.member] = cycle.leader, event.until
+    for member, (leader, at) in leaders.items():
+        when = f" at {format_clock(at)}" if at > 0 else ""
         yield Trouble(
             code="TWO_PRIMARIES",
             text=f"{member} kept running as a primary during a pause although {leader} had the "
-            f"leader key, so both may have accepted writes: such writes on {member} are lost when "
+            f"leader key{when}, so both may have accepted writes: such writes on {member} are lost when "
             "the cluster is resumed; save them before it is rewound",
         )
 
@@ -336,10 +369,15 @@ def _warn_about_split_brains(
         elif may_have_overlapped(log_timeline, outage):
             fact = f"{both} may both have accepted writes"
             if outage.until > 0:
+                change = (
+                    "was promoted at"
+                    if outage.is_stopped_after_promotion
+                    else "had the leader key by"
+                )
                 fact += (
                     f", because {outage.former} was still a primary at "
-                    f"{format_clock(outage.before.until)}, and {outage.successor} had the "
-                    f"leader key by {format_clock(outage.until)}"
+                    f"{format_clock(outage.before.until)}, and {outage.successor} {change} "
+                    f"{format_clock(outage.until)}"
                 )
         elif reason := find_reason_to_be_primary(log_timeline, outage):
             fact = (

@@ -7,6 +7,7 @@ and only one member can be meant, the attribution is marked as assumed.
 """
 
 import re
+from bisect import bisect
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from math import remainder
@@ -209,9 +210,23 @@ def _assign_by_elimination(
         if log.program == program and any(s.kind != "starting" for s in log.occurrences)
     }
     without = {o for o in owners if o is not None} - with_log
-    if len({_place_key(logs[index]) for index in nameless}) == 1 and len(without) == 1:
+    if len({_place_key(logs[index]) for index in nameless}) != 1 or len(without) != 1:
+        return
+    own = [log for owner, log in zip(owners, logs, strict=True) if owner in without]
+    if not any(_streams_while_leading(logs[index], own) for index in nameless):
         for index in nameless:
             owners[index] = min(without)
+
+
+def _streams_while_leading(server: Log, daemons: Iterable[Log]) -> bool:
+    """Return True if the server started to stream while the daemon ran a primary."""
+    streams = [seen.at for seen in server.occurrences if seen.kind == "streams"]
+    return any(
+        bisect(streams, seen.at) < bisect(streams, seen.until)
+        for log in daemons
+        for seen in log.occurrences
+        if seen.kind == "leads" and "cluster" not in seen.facts
+    )
 
 
 ROTATION_SUFFIX = re.compile(
@@ -233,6 +248,9 @@ ANONYMOUS = "the member"
 """Stands for the member of a single log that does not name it."""
 
 
+PROGRAM_SUFFIX = re.compile(r"(?<=.)[-_](?:postgresql|postgres|patroni)$")
+
+
 def _name_by_file(files: Iterable[str]) -> dict[str, MemberName]:
     """Return a member name for each file whose lines and path contain none.
 
@@ -242,7 +260,10 @@ def _name_by_file(files: Iterable[str]) -> dict[str, MemberName]:
     places = {
         file: (
             PurePath(file).parent.parts,
-            ROTATION_SUFFIX.sub("", PurePath(file).name.partition(".")[0]) or file,
+            PROGRAM_SUFFIX.sub(
+                "", ROTATION_SUFFIX.sub("", PurePath(file).name.partition(".")[0])
+            )
+            or file,
         )
         for file in files
     }

@@ -16,6 +16,7 @@ from regnal.replay.logs.kinds import DCS_ERROR_KINDS, UNMATCHED_KINDS, Kinds
 from regnal.replay.logs.known_errors import SPECIFIC_ERRORS, VAGUE_ERRORS, diagnose
 from regnal.replay.logs.outages import MAX_LOG_GAP
 from regnal.replay.logs.timeline import LogTimeline, TimedLogEvent
+from regnal.replay.logs.write_intervals import SAME_CYCLE
 
 
 class MinorRule(NamedTuple):
@@ -200,7 +201,7 @@ LAST_RESORT_RULES = (
         headline="probably the leader key of {member} had expired or was deleted",
     ),
     MinorRule(
-        ("unreached",),
+        ("unreached", "failsafe_failed"),
         "warning_logged",
         ("host_lost", "leader_shut_down", "daemon_killed"),
         headline="probably that member or its host was down",
@@ -256,12 +257,14 @@ class LogMinorIncident(NamedTuple):
     events: tuple[TimedLogEvent, ...]
 
 
-def find_minor_log_incidents(log_timeline: LogTimeline) -> list[LogMinorIncident]:
-    """Return the most significant trouble of each period that has any. Lesser trouble,
+def find_minor_log_incidents(
+    log_timeline: LogTimeline, lines: Iterable[TimedLogEvent]
+) -> list[LogMinorIncident]:
+    """Return the most significant trouble of each period of `lines` that has any. Lesser trouble,
     such as an unfamiliar error, is returned only if the logs have no other.
     """
     significant, lesser = [], []
-    for period in _split_into_periods(_list_trouble(log_timeline)):
+    for period in _split_into_periods(log_timeline, _list_trouble(log_timeline, lines)):
         match = _match(MINOR_RULES, _drop_superseded(log_timeline, period))
         known = diagnose(period, SPECIFIC_ERRORS)
         if known and (match is None or match[1].kind in EFFECT_KINDS):
@@ -285,19 +288,20 @@ def describe_quiet_logs(log_timeline: LogTimeline) -> LogMinorIncident:
     """
     roles = [one for one in log_timeline.events if one.kind in ("leads", "follows")]
     line = (roles or log_timeline.events)[-1]
-    missing = ("the logs of Patroni and PostgreSQL on all members from that time",)
-    cause = CauseFinding("unknown", shown_by=(line,), missing=missing)
+    cause = CauseFinding("unknown", shown_by=(line,))
     return LogMinorIncident(NO_INCIDENT, cause, (line,))
 
 
-def _list_trouble(log_timeline: LogTimeline) -> Iterator[TimedLogEvent]:
+def _list_trouble(
+    log_timeline: LogTimeline, lines: Iterable[TimedLogEvent]
+) -> Iterator[TimedLogEvent]:
     healthy_at = {
         event.member: event.until
         for event in log_timeline.events
         if event.kind in ("leads", "follows", "ready", "ready_to_read")
         or event.text.startswith("initialized a new cluster")
     }
-    for event in log_timeline.events:
+    for event in lines:
         is_over = event.until <= healthy_at.get(event.member, -inf)
         is_temporary = event.kind in TEMPORARY_KINDS and RESTARTING not in event.text
         if event.kind not in ROUTINE_KINDS and not (is_temporary and is_over):
@@ -305,15 +309,19 @@ def _list_trouble(log_timeline: LogTimeline) -> Iterator[TimedLogEvent]:
 
 
 def _split_into_periods(
+    log_timeline: LogTimeline,
     events: Iterable[TimedLogEvent],
 ) -> Iterator[list[TimedLogEvent]]:
-    """Split at long pauses. An application's errors must not join separate incidents,
+    """Split at long pauses, and where a restored stream is lost again. An application's errors must not join separate incidents,
     so a line that matches no pattern does not extend a period that has other lines.
     """
     period: list[TimedLogEvent] = []
     until, has_pattern = -inf, False
     for event in events:
-        if period and event.timestamp - until > MAX_LOG_GAP:
+        if period and (
+            event.timestamp - until > MAX_LOG_GAP
+            or _is_lost_again(log_timeline, period, event)
+        ):
             yield period
             period, has_pattern = [], False
         period.append(event)
@@ -323,6 +331,24 @@ def _split_into_periods(
         has_pattern |= is_matched
     if period:
         yield period
+
+
+STREAM_LOSS_KINDS: Kinds = ("stream_ended", "stream_broke", "no_primary")
+
+
+def _is_lost_again(
+    log_timeline: LogTimeline, period: list[TimedLogEvent], event: TimedLogEvent
+) -> bool:
+    """Return True if the event ends a stream that had run since the period's last loss of one."""
+    if event.kind not in STREAM_LOSS_KINDS:
+        return False
+    last = next((e for e in reversed(period) if e.kind in STREAM_LOSS_KINDS), None)
+    if last is None or event.timestamp - last.timestamp < SAME_CYCLE:
+        return False
+    until = event.timestamp - SAME_CYCLE
+    return bool(
+        log_timeline.first(last.timestamp, until, "streams", member=event.member)
+    )
 
 
 def _drop_superseded(
@@ -341,7 +367,7 @@ def _drop_superseded(
     return [
         event
         for event in period
-        if event.kind not in ("stream_ended", "stream_broke", "no_primary")
+        if event.kind not in STREAM_LOSS_KINDS
         or event.until > stuck_until.get(event.member, -inf)
     ]
 

@@ -15,7 +15,7 @@ from regnal.messages.base import Seconds
 from regnal.replay.evidence.evidence import Timestamp
 from regnal.replay.logs.gaps import LONG_SILENCE, find_log_gap
 from regnal.replay.logs.kinds import DCS_ERROR_KINDS, UNCLEAN_KINDS
-from regnal.replay.logs.timeline import LogTimeline
+from regnal.replay.logs.timeline import LogTimeline, TimedLogEvent
 from regnal.replay.logs.timestamps import parse_timestamp
 from regnal.replay.logs.write_intervals import LogWriteInterval
 
@@ -130,19 +130,30 @@ class IntervalPair:
                 event.timestamp, self.disconnected_at, "streams", member=event.member
             )
             if event.member != self.before.member and resumed is None:
-                is_late = "timeout" in event.text or "timed out" in event.text
                 return WritesEnd(
-                    event.timestamp,
-                    STREAM_LOSS_TEXT,
-                    "at_least" if is_late else "measured",
+                    event.timestamp, STREAM_LOSS_TEXT, self._judge_stream_loss(event)
                 )
         return None
+
+    def _judge_stream_loss(self, loss: TimedLogEvent) -> Accuracy | None:
+        is_late = "timeout" in loss.text or "timed out" in loss.text
+        is_log_continued = self.after is None or any(
+            event.program == "postgres"
+            for event in self.log_timeline.between(
+                self.until - MAX_DISCONNECT_LEAD, inf, member=loss.member
+            )
+        )
+        if is_log_continued:
+            return "at_least" if is_late else "measured"
+        return None if is_late else "at_most"  # The stream may have been restored.
 
     @cached_property
     def last_leader_cycle(self) -> Timestamp:
         """The last time at which the former leader's daemon logged that it was the
-        leader.
+        leader, or else the start of its term.
         """
+        if self.before.is_implied:
+            return -inf
         until = min(self.before.until, self.until)
         cycle = self.log_timeline.last(
             self.before.since, until, "leads", member=self.before.member
@@ -243,7 +254,7 @@ def estimate_from_daemon_log(pair: IntervalPair) -> WritesEnd | None:
     if pair.has_server_log or not pair.overlaps:
         return None
     cycle = pair.last_leader_cycle
-    if cycle == pair.before.since and not pair.before.is_start_logged:
+    if cycle <= pair.before.since and not pair.before.is_start_logged:
         return WritesEnd(pair.until, UNKNOWN_TEXT, None)
     return WritesEnd(cycle, END_DESCRIPTIONS["silent"], "at_most")
 
@@ -299,7 +310,12 @@ def estimate_from_last_commit(pair: IntervalPair) -> WritesEnd | None:
 
 
 def estimate_from_streams(pair: IntervalPair) -> WritesEnd | None:
-    return pair.find_stream_loss(pair.before.until)
+    lost = pair.find_stream_loss(pair.before.until)
+    if lost is None or pair.before.end != "silent":
+        return lost
+    # A restored stream shows that a later loss belongs to another outage.
+    restored = pair.log_timeline.first(pair.before.until, lost.at, "streams")
+    return None if restored else lost
 
 
 def estimate_from_last_activity(pair: IntervalPair) -> WritesEnd | None:

@@ -14,6 +14,7 @@ from regnal.messages.frozen import frozen
 from regnal.replay.evidence.evidence import Timestamp
 from regnal.replay.evidence.wall_clock import format_clock
 from regnal.replay.logs.coverage import Coverage
+from regnal.replay.logs.gaps import LONG_SILENCE
 from regnal.replay.logs.kinds import DEMOTION_KINDS, STANDBY_KINDS, Kinds
 from regnal.replay.logs.outage_start import (
     LAST_COMMIT_TEXT,
@@ -59,6 +60,11 @@ nothing in between.
 """
 
 SEARCH_WINDOW: Seconds = 300.0
+
+MAX_DEMOTION_DELAY: Seconds = 5.0
+"""Maximum delay between a daemon's decision to demote and PostgreSQL's shutdown
+request.
+"""
 
 MAX_REPORT_DELAY: Seconds = 15.0
 """Maximum time between reading the leader key and logging the result of that HA cycle.
@@ -124,6 +130,17 @@ class LogOutage:
         if self.after.end in LOGGED_ENDS:
             until = min(until, self.after.until)
         return max(0.0, until - self.after.since) if is_shown else 0.0
+
+    @property
+    def is_stopped_after_promotion(self) -> bool:
+        """True if the former primary's own log has its shutdown after the successor's
+        promotion.
+        """
+        before, after = self.before, self.after
+        if after is None or not self.has_leader_changed or not before.is_role_known:
+            return False
+        is_exact = after.has_own_log and after.is_start_exact
+        return before.end == "stopped" and is_exact and after.since < before.until
 
     @property
     def duration(self) -> Duration | None:
@@ -516,8 +533,10 @@ def may_have_overlapped(log_timeline: LogTimeline, outage: LogOutage) -> bool:
     before, after = outage.before, outage.after
     if after is None or not outage.has_leader_changed or before.end == "open":
         return False
+    if outage.is_stopped_after_promotion:
+        return True
     demoted = log_timeline.first(
-        before.until - TOLERANCE,
+        before.until - MAX_DEMOTION_DELAY,
         before.until + TOLERANCE,
         *DEMOTION_KINDS,
         member=before.member,
@@ -526,7 +545,9 @@ def may_have_overlapped(log_timeline: LogTimeline, outage: LogOutage) -> bool:
         return False
     if after.has_own_log and after.is_start_exact:
         return after.since < before.until
-    return after.since < before.until + TOLERANCE
+    # The key of a daemon that was silent for long can have expired at any time.
+    was_stalled = not after.has_own_log and before.until - outage.since > LONG_SILENCE
+    return was_stalled or after.since < before.until + TOLERANCE
 
 
 def find_reason_to_be_primary(
@@ -543,10 +564,14 @@ def find_reason_to_be_primary(
     ):
         return None
     failures = log_timeline.between(until - MAX_REPORT_DELAY, until, "unreached")
+    # An excerpt that begins later would lack the end of the stream.
+    is_stream_logged = log_timeline.first(
+        -inf, since, "streams", member=outage.successor
+    )
     if (
         outage.start.description == LAST_COMMIT_TEXT
         and outage.seconds <= SAME_CYCLE
-        and any(one.facts["member"] == former for one in failures)
+        and (is_stream_logged or any(one.facts["member"] == former for one in failures))
     ):
         return f"{former} still committed at {format_clock(since)}"
     last = log_timeline.last(

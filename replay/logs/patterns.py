@@ -305,6 +305,7 @@ PATTERNS = (
     _daemon("key_missing", "patroni.dcs.etcd3.LeaseNotFound"),
     _daemon("key_missing", "Our session disappeared from Consul"),
     # The other members, as the daemon sees them.
+    _daemon("failsafe_failed", "Request failed to ", r"to (?P<member>[^\s:]+): POST"),
     _daemon(
         "unreached",
         "Request failed to ",
@@ -331,6 +332,7 @@ PATTERNS = (
     _daemon("stopped_postgres", "postgres is not running"),
     _daemon("postgres_silent", "Error communicating with PostgreSQL"),
     _daemon("query_hung", "Exception when called state_handler.last_operation"),
+    _daemon("query_hung", "Failed to determine PostgreSQL state from the connection"),
     *(
         _daemon("query_hung", prefix, r"statement timeout|timeout expired")
         for prefix in ("psycopg2.", "psycopg.", "QueryCanceled", "OperationalError")

@@ -28,6 +28,7 @@ from regnal.replay.explain.report_builder import (
 )
 from regnal.replay.explain.timeline import build_writable_bar
 from regnal.replay.logs.event_text import describe_log_event
+from regnal.replay.logs.gaps import MAX_CYCLE_GAP
 from regnal.replay.logs.incident import (
     LogIncident,
     is_change_of_standby_leader,
@@ -136,6 +137,9 @@ STILL_PRIMARY_REMEDY = (
     "before another member is promoted"
 )
 
+QUIET_REMEDY = (
+    "none; if there was a failover, supply the logs of all members from that time"
+)
 UNKNOWN_ERROR_REMEDY = (
     "look up the quoted message, and supply the logs of all members from that time"
 )
@@ -162,8 +166,13 @@ def _get_remedy(incident: LogIncident) -> str:
             remedy = WITHOUT_DATA_REMEDY
         elif busy := next((one for one in refusals if "busy" in one.facts), None):
             remedy, member = BUSY_REMEDY, busy.member
-    if code == "unknown" and incident.outage is None and incident.kind != NO_INCIDENT:
-        remedy = UNKNOWN_ERROR_REMEDY
+    if code == "unknown" and incident.outage is None:
+        remedy = QUIET_REMEDY if incident.kind == NO_INCIDENT else UNKNOWN_ERROR_REMEDY
+    since = incident.since - MAX_CYCLE_GAP
+    if "failsafe_mode" in remedy and incident.log_timeline.first(
+        since, incident.until, "failsafe", "failsafe_failed"
+    ):
+        remedy = remedy.rpartition(";")[0]  # It is on already.
     findings = (incident.analysis.cause, *blockers)
     lines = [line for one in findings for line in one.shown_by[:1]]
     errors = SPECIFIC_ERRORS if incident.outage else (*SPECIFIC_ERRORS, *VAGUE_ERRORS)
@@ -243,7 +252,7 @@ KEY_EVENT_KINDS: Kinds = (
     *("child_died", "postmaster_gone", "no_room", "store_away", "asked", "demotes"),
     *("stop_asked", "stream_broke", "unreached", "promotes", "starts", "key_lost"),
     *("was_interrupted", "starts_primary", "releases", "stopped_postgres", "failsafe"),
-    "gives_up",
+    *("gives_up", "failsafe_failed"),
     *(
         "demotes_for_store",
         "demotes_for_lock",

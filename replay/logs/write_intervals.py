@@ -9,6 +9,7 @@ leader's logs do not cover, the other members' logs are used.
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
+from itertools import islice
 from math import inf
 from typing import Literal
 
@@ -170,7 +171,9 @@ def find_log_write_intervals(log_timeline: LogTimeline) -> tuple[LogWriteInterva
             for other in seen
         )
     found += [one for one in seen if not _is_covered(one, found, log_timeline)]
-    placed = _place_implied(sorted(found, key=lambda one: one.since), seen)
+    placed = _place_implied(
+        sorted(found, key=lambda one: one.since), seen, log_timeline
+    )
     return tuple(_with_unnamed_leaders(placed, log_timeline))
 
 
@@ -262,7 +265,7 @@ class _IntervalTracker:
             self._promote(event)
         elif (end := self._find_end(event)) is not None:
             self._end(event, end)
-        if kind in STANDBY_KINDS or kind in ("follows", "cloned"):
+        if kind in STANDBY_KINDS or kind in ("follows", "cloned", "copying"):
             self._is_standby = True
         elif kind == "turns" and event.leader and self._current is None:
             self._names_other_leader = event.leader != self._member
@@ -415,10 +418,10 @@ class _IntervalTracker:
         following = self._next_state(at)
         if following is None or self._belongs_to_later_term(following, at):
             return False
-        has_crashed = bool(self._found) and self._found[-1].end == "crashed"
+        has_ended = bool(self._found) and self._found[-1].end in ("crashed", "stopped")
         return following.kind in BECOMING_PRIMARY or (
-            has_crashed
-            and following.kind in ("starts_over", "crash_notice", "was_interrupted")
+            has_ended
+            and following.kind in (*AFTER_CRASH, "was_interrupted", "was_down")
         )
 
     def _belongs_to_later_term(self, line: TimedLogEvent, at: Timestamp) -> bool:
@@ -517,8 +520,11 @@ class _IntervalTracker:
         "was interrupted", but it does not add that it was not properly shut down.
         """
         start = ["was_interrupted", "standby", "ready_to_read"]
-        lines = self._ahead(at, "was_interrupted", "standby", "ready_to_read")
-        return [one.kind for one in lines[: len(start)]] == start
+        first = bisect_right(self._events, at - 0.001, key=lambda one: one.timestamp)
+        kinds = (
+            one.kind for one in islice(self._events, first, None) if one.kind in start
+        )
+        return list(islice(kinds, len(start))) == start
 
 
 def _from_other_logs(log_timeline: LogTimeline) -> Iterator[LogWriteInterval]:
@@ -588,7 +594,9 @@ def _is_key_left_over(seen: LogWriteInterval, own: Sequence[LogWriteInterval]) -
 
 
 def _place_implied(
-    intervals: Sequence[LogWriteInterval], seen: Sequence[LogWriteInterval]
+    intervals: Sequence[LogWriteInterval],
+    seen: Sequence[LogWriteInterval],
+    log_timeline: LogTimeline,
 ) -> list[LogWriteInterval]:
     """Move each interval of which only the end is known to the term that it belongs to.
 
@@ -605,6 +613,14 @@ def _place_implied(
         has_led_again = any(
             other.member == one.member and last.until < other.since <= one.until
             for other in seen
+        ) or any(
+            cycle.leader == one.member and cycle.timestamp > last.until + SLOW_PROMOTION
+            for cycle in log_timeline.between(
+                one.until - SAME_CYCLE,
+                one.until + SAME_CYCLE,
+                "turns",
+                member=one.member,
+            )
         )
         is_deposed = (
             last.member != one.member
@@ -612,7 +628,10 @@ def _place_implied(
             and (
                 last.until >= one.until
                 or (last.end == "open" and following == [last.member])
-                or one.until - last.until < MAX_STOP_DELAY
+                or (
+                    last.end in ("open", "silent")
+                    and one.until - last.until < MAX_STOP_DELAY
+                )
             )
         )
         position = len(placed) - is_deposed

@@ -8,6 +8,7 @@ from collections.abc import Iterator, Sequence
 from regnal.replay.evidence.wall_clock import format_clock
 from regnal.replay.explain.causes import REQUESTED_CAUSES
 from regnal.replay.explain.report import Advice, Candidate, Phase, Story
+from regnal.replay.logs.minor_incidents import NO_INCIDENT
 from regnal.replay.rendering.outline import (
     Outline,
     ReportSection,
@@ -111,8 +112,11 @@ def is_about_candidates(report: Story) -> bool:
 
 
 def _format_phase(phase: Phase, longest: float, report: Story) -> list[str]:
-    bar = "█" * round(phase.seconds / longest * BAR_WIDTH) or "▏"
     digits = 0 if report.outage is not None and report.outage.is_approximate else 2
+    bar = (
+        "█" * min(BAR_WIDTH, round(round(phase.seconds, digits) / longest * BAR_WIDTH))
+        or "▏"
+    )
     return [
         phase.label,
         f"{phase.seconds:7.{digits}f} s",
@@ -156,7 +160,8 @@ def _closing_rows(report: Story) -> Iterator[Sequence[str]]:
     detail.
     """
     verdict = report.verdict
-    yield ["cause", format_cause(verdict)]
+    if report.kind != NO_INCIDENT:
+        yield ["cause", format_cause(verdict)]
     yield ["remedy", verdict.remedy]
     if verdict.missing or verdict.alternatives:
         open_points = [text.partition(": ")[0] for text in verdict.missing]

@@ -316,5 +316,5 @@ def _report_missing(journal_set: JournalSet) -> Iterator[SourceProblem]:
                     f"the journal of {name} is missing, so its observations and decisions "
                     "are unknown"
                 ),
-                source_advice="add its directory, or http://HOST:PORT of any member",
+                source_advice="add its directory or http://HOST:PORT of any member, or its logs if it runs Patroni",
             )

@@ -193,7 +193,7 @@ def assert_absence_is_not_evidence(report: Story, complete: Sequence[Story]) -> 
         return
     if real.leader is not None:
         assert report.kind != "cluster_stopped"
-        assert not re.search("no member (took|was left|acc)|still unavailable", text)
+        assert not re.search("no member (took|was left|acc)|still were", text)
     if real.leader != real.former:
         assert "under the same lease" not in text
     if report.verdict.cause not in (report.verdict.root, real.verdict.cause):

@@ -170,3 +170,20 @@ def test_failover_from_a_primary_that_keeps_running_is_reported_with_a_warning()
     assert "the leader changed (b, then a)" in output
     assert "b and a both accepted writes" in output
     assert "although a was the leader: stop PostgreSQL on b" in output
+
+
+def test_standby_that_still_receives_wal_shows_a_frozen_daemon() -> None:
+    output = explained("standby/daemon_frozen", "-i", "1")
+    assert "the daemon of a was frozen" in output
+    assert "a and b may both have accepted writes" in output
+    # The standby's next stream began after a later outage.
+    assert "until a standby streamed again" not in output
+
+
+def test_bound_from_a_standby_excludes_the_shutdown() -> None:
+    """A smart shutdown rejected sessions for 80 s, and the stream broke only at its end."""
+    output = explained("standby/smart_shutdown", "--list")
+    assert (
+        "or less, not counting the time for which a may have been shutting down"
+        in output
+    )

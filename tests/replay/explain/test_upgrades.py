@@ -94,7 +94,7 @@ def test_an_upgrade_in_progress_has_no_outcome() -> None:
         {"pg1": records[: index_of(records, "operation_failed")]}
     )
     assert report.verdict.cause == "major_upgrade"
-    assert report.verdict.sentence.endswith("and are still unavailable")
+    assert report.verdict.sentence.endswith("when the journals end")
 
 
 def test_a_daemon_that_is_killed_during_pg_upgrade_is_named() -> None:

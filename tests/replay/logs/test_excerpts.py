@@ -171,3 +171,13 @@ def test_concatenated_incidents_are_not_confused(data: st.DataObject) -> None:
             fault = first if moment <= end else second
             assert report.verdict.root == ROOTS[fault], report.verdict.sentence
         assert_traceable(report, times_in(files))
+
+
+@pytest.mark.parametrize("fault", ["host-stopped", "postgres-frozen"])
+def test_server_logs_of_a_frozen_primary_give_a_bound_above_the_outage(fault):
+    files = {
+        name: lines for name, lines in recording(fault).items() if "postgresql" in name
+    }
+    (report,) = reports_on(files)
+    assert report.outage.certainty == "at_most"
+    assert 20 < report.outage.seconds < 25
