@@ -148,7 +148,10 @@ def run_unpack(directory: Path) -> int:
 def run_explain(directory: Path) -> int:
     """Do the work of `regnal explain`: find the latest incident, and build its report."""
     found = investigate_latest(
-        [directory], lambda since: Investigation({"pg1": directory}, since=since)
+        [directory],
+        lambda since, until: Investigation(
+            {"pg1": directory}, since=since, read_until=until
+        ),
     )
     assert found.build_report(found.find(LATEST)).verdict
     return 0

@@ -138,9 +138,11 @@ def align_clocks(histories: Iterable[MemberHistory]) -> ClockAlignment:
         boots, key=lambda boot: (_count_samples(samples, boot), boots[boot])
     )
     # A stamp seen while catching up may be old. It gives a valid but loose bound, so it
-    # is used only for boots that cannot be aligned otherwise.
+    # links only boots that cannot be aligned otherwise. It can tighten any link.
+    prompt = _collect_samples(histories, include_late=False)
     chains = _extend_chains(
-        {reference: ()}, _collect_samples(histories, include_late=False)
+        {reference: ()},
+        {pair: [*found, *samples.get(pair, ())] for pair, found in prompt.items()},
     )
     chains = _extend_chains(chains, samples)
     estimates = _estimate_epochs(histories, chains)
@@ -231,12 +233,19 @@ def _sample_leader_keys(histories: Sequence[MemberHistory], known: Samples) -> S
 
 def _build_catch_up_predicate(history: MemberHistory) -> Callable[[BootTime], bool]:
     """Return a predicate that is true just after the member's DCS connection was
-    established.
+    established, or its records begin with a snapshot.
 
     A value that the member saw at such a time may have been written much earlier.
     """
     connected_at = sorted(
-        one.when for one in history.changes_of("store") if one.state == "reachable"
+        [
+            *(
+                one.when
+                for one in history.changes_of("store")
+                if one.state == "reachable"
+            ),
+            *(one.when for one in history.resumptions),
+        ]
     )
 
     def is_catching_up(seen: BootTime) -> bool:

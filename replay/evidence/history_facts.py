@@ -61,14 +61,18 @@ class FactTracker:
         self._upgrade_step: tuple[str, str] | None = None
         """The start and the step of the last upgrade record, or None if there was none."""
 
+        self._snapshot_keys: tuple[ClusterView, ScannedRecord, BootTime] | None = None
+        """The DCS keys in the snapshot at which reading began, until the next message."""
+
     def start_run(self, entry: ScannedRecord, when: BootTime) -> None:
-        self.facts = Facts(self.history.member)
+        self.facts, self._snapshot_keys = Facts(self.history.member), None
         for variable in RESET_ON_START:
             self.history.record_change(variable, when, "unknown", entry.number)
 
     def process(self, entry: ScannedRecord, when: BootTime) -> None:
         if entry.message is None:
             return
+        self._adopt_snapshot_keys(entry)
         before = self.facts
         self.facts = update_facts_from_journal(before, entry.message, when.at)
         for variable, state in _derive_states(before, self.facts, entry):
@@ -92,10 +96,32 @@ class FactTracker:
         )
         if state.get("phase") in get_args(Phase):
             history.record_change("phase", when, state["phase"], number)
-        sync = as_dict(as_dict(state.get("cluster")).get("sync"))
+        cluster = as_dict(state.get("cluster"))
+        view, _ = parse_valid_fields(ClusterView, cluster)
+        if cluster and view is not None and state.get("store_lost_at") is None:
+            self._snapshot_keys = view, entry, when
+        sync = as_dict(cluster.get("sync"))
         key, _ = parse_valid_fields(SyncState, sync)
         standbys = () if key is None else key.standbys
         history.resumptions.append(Resumption(when, number, standbys))
+
+    def _adopt_snapshot_keys(self, entry: ScannedRecord) -> None:
+        """Record the snapshot's keys, because an idle cluster's are observed again only much
+        later. They are discarded if older, deferred messages follow the snapshot.
+        """
+        pending, self._snapshot_keys = self._snapshot_keys, None
+        if pending is None:
+            return
+        view, snapshot, when = pending
+        heard, following = (
+            str(one).rpartition("/")[2]
+            for one in (snapshot.fields.get("heard"), entry.fields.get("id"))
+        )
+        if heard.isdecimal() and following.isdecimal() and int(heard) < int(following):
+            self._record_keys(view, snapshot, when)
+            self.history.record_change(
+                "leader", when, view.leader_name or "nobody", snapshot.number
+            )
 
     def _record_keys(
         self, view: ClusterView, entry: ScannedRecord, when: BootTime

@@ -115,7 +115,7 @@ def find_dcs_outages(
             name=f"store-{group[0].member}-{group[0].record}",
             text=(
                 f"the DCS did not respond to {format_names(members)} for "
-                f"{describe_length(ended - started, is_over=is_over)}"
+                f"{describe_length(lasted, is_over=is_over)}"
             )
             + _describe_surviving_primary(evidence, members, started, ended),
         )

@@ -113,6 +113,15 @@ class WriteOutage:
         return self.unrecorded if self.is_end_unseen else ()
 
     @property
+    def is_overlap(self) -> bool:
+        """True if the former primary is known to have outlasted the promotion of another."""
+        if self.after is None or self.after.member == self.before.member:
+            return False
+        is_late = self.before.until > self.after.since + RELATED_WINDOW
+        evidence = self.before.end_evidence
+        return evidence == "open" or (is_late and evidence in ("observed", "fenced"))
+
+    @property
     def member(self) -> MemberName:
         return self.before.member
 
@@ -171,6 +180,8 @@ def _build_outage(
 ) -> WriteOutage:
     first = _find_first_symptom(evidence, before)
     started = before.until if first is None else min(first.timestamp, before.until)
+    if after is not None:
+        started = min(started, after.since)
     term = _find_term(terms, before)
     is_starting = after is None and _is_starting(evidence, before, term)
     upgrade = find_upgrade_stop(

@@ -6,9 +6,8 @@ around the selected incident.
 """
 
 import math
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from functools import cached_property
-from itertools import pairwise
 from pathlib import Path
 from typing import TypeVar
 
@@ -20,14 +19,10 @@ from regnal.replay.evidence.evidence import Evidence, Timestamp, build_evidence
 from regnal.replay.evidence.history_builder import build_history
 from regnal.replay.evidence.incident_ids import find_end_of_term, match_recorded_ids
 from regnal.replay.evidence.incidents import DetectedIncident, find_incidents
-from regnal.replay.evidence.inferred_terms import find_late_wal
 from regnal.replay.evidence.member_history import MemberHistory
 from regnal.replay.evidence.terms import find_duplicate_timelines, find_terms
 from regnal.replay.evidence.wall_clock import format_clock, parse_wall_time
-from regnal.replay.evidence.write_interval import WriteInterval
 from regnal.replay.evidence.write_intervals import (
-    close_recorded_intervals,
-    find_split_brains,
     find_write_intervals,
 )
 from regnal.replay.explain.classify import analyze_incident
@@ -36,6 +31,7 @@ from regnal.replay.explain.minor_report import build_minor_report
 from regnal.replay.explain.outage_report import build_outage_report
 from regnal.replay.explain.report import IncidentTold, Story, Trouble
 from regnal.replay.explain.report_builder import build_list_entry
+from regnal.replay.explain.two_primaries import warn_of_two_primaries
 from regnal.replay.explain.verdict import (
     ReportInput,
     explain_incident,
@@ -88,10 +84,6 @@ def select_latest(notable: Sequence[Notable], selector: str, gaps: str = "") -> 
     return notable[-1 - steps]
 
 
-HANDOVER_OVERLAP: Seconds = 2.0
-"""Time that a journal may take to show that a former leader has stopped."""
-
-
 class Investigation:
     """The journals of one cluster, and the incidents found in them."""
 
@@ -101,6 +93,7 @@ class Investigation:
         *,
         since: str | None = None,
         until: str | None = None,
+        read_until: str | None = None,
         expected: Iterable[MemberName] = (),
         problems: Sequence[Trouble] = (),
         progress: Progress = ignore_progress,
@@ -109,13 +102,13 @@ class Investigation:
 
         `since` and `until` are timestamps in `format_wall_time` format. Only incidents that
         overlap this range are reported, and segments that end before `since` are not
-        read. `expected` lists the cluster's members, including any whose journals are
+        read. Neither are the records from `read_until` on. `expected` lists the cluster's members, including any whose journals are
         unavailable.
         """
         histories = {
             member: build_history(
                 directory,
-                _window_since(directory, since),
+                _window_since(directory, since)._replace(until=read_until),
                 build_progress_counter(progress, f"reading {member}", directory),
             )
             for member, directory in directories.items()
@@ -303,75 +296,13 @@ class Investigation:
                 return done.content.by
         return None
 
-    def _warn_of_unfenced_primaries(
-        self, closed: Sequence[WriteInterval]
-    ) -> Iterator[Trouble]:
-        """Yield a warning for each former leader whose journal ends while it accepts writes.
-
-        `closed` is the result of `close_recorded_intervals`.
-        """
-        if not self.terms:
-            return
-        leader = self.terms[-1]
-        for one, known in zip(self.intervals, closed, strict=True):
-            is_open = one.end_evidence == "open" and known is not one
-            if (
-                is_open
-                and leader.holder != one.member
-                and known.until > leader.started + HANDOVER_OVERLAP
-            ):
-                yield Trouble(
-                    code="TWO_PRIMARIES",
-                    text=(
-                        f"{one.member} still ran as a primary at {format_clock(known.until)}, when "
-                        f"its journal ends, although {leader.holder} was the leader: stop "
-                        f"PostgreSQL on {one.member}"
-                    ),
-                )
-
-    def _warn_of_unseen_primaries(self) -> Iterator[Trouble]:
-        """Yield a warning for each leader without a journal whose PostgreSQL outlived its daemon,
-        if no standby saw it stop before another member was promoted.
-        """
-        for before, after in pairwise(self.intervals):
-            if before.end_evidence != "last_sign" or before.member == after.member:
-                continue
-            if any(
-                term.holder == before.member
-                and find_late_wal(self.evidence, term) == before.until
-                for term in self.terms
-            ):
-                yield Trouble(
-                    code="TWO_PRIMARIES",
-                    text=(
-                        f"{before.member} and {after.member} may both have accepted writes, because "
-                        f"{before.member} still sent WAL after {format_clock(before.until)}, and no "
-                        "journal shows that its PostgreSQL stopped: such writes on "
-                        f"{before.member} are lost when it follows the new leader; save them "
-                        "before it is rewound or reinitialized"
-                    ),
-                )
-
     def _collect_warnings(self, histories: Iterable[MemberHistory]) -> list[Trouble]:
-        closed = close_recorded_intervals(self.intervals, self.evidence)
         found = [
             Trouble(code="DAMAGED", text=f"{history.member}: {text}")
             for history in histories
             for text in history.problems
         ]
-        found += [
-            Trouble(
-                code="TWO_PRIMARIES",
-                text=(
-                    f"{' and '.join(overlap.members)} both accepted writes from "
-                    f"{format_clock(overlap.since)} for {overlap.until - overlap.since:.2f} s: "
-                    "compare their data for that period, and report this split-brain"
-                ),
-            )
-            for overlap in find_split_brains(closed)
-        ]
-        found += self._warn_of_unfenced_primaries(closed)
-        found += self._warn_of_unseen_primaries()
+        found += warn_of_two_primaries(self.evidence, self.terms, self.intervals)
         found += [
             Trouble(
                 code="EQUAL_TIMELINES",

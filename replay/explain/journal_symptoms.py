@@ -335,6 +335,9 @@ def _check_for_earlier_hang(
         return restart
     probes = find_api_probes(context, context.outage.started)
     probe, port = next((one for one in probes if one[1] != "answers"), (None, None))
+    if not context.others and context.outage.unrecorded:
+        doubt = "the journal of another member: whether the daemon hung before it ended"
+        return replace(restart, is_certain=False, missing=(doubt,))
     if probe is None or port == "refused":
         return restart
     return symptoms.DaemonStall(

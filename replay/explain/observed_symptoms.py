@@ -100,15 +100,16 @@ def find_resumed_hang(context: OutageContext) -> Symptom | None:
 
 
 def find_unresponsive_daemon(context: OutageContext) -> Symptom | None:
-    """Find a daemon whose REST API stopped responding while its PostgreSQL kept
-    running.
-    """
+    """Find a daemon whose REST API stopped responding, and whether its PostgreSQL outlived it."""
     until = context.end + MAX_POLL_DELAY
     since = max(context.outage.before.since, until - 60)
     for poll, port in find_failed_polls(context, since, until):
+        # If the host was lost, PostgreSQL had ended before the first poll failed.
+        has_outlived = context.writes_ended > poll.timestamp + JOINT_FAILURE_TOLERANCE
         return symptoms.OutsideView(
             daemon=port,
-            postgres="kept_running",
+            postgres="kept_running" if has_outlived else "vanished",
+            has_lease_expired=not has_outlived,
             facts={"port": port},
             shown_by=(poll,),
         )

@@ -128,7 +128,8 @@ def summarize_incident(
         return join_clauses((text,), *incident.minor_incidents[0].members)
     context = OutageContext(evidence, outage)
     parts = [headline]
-    if not outage.is_planned and analysis.root.code not in REQUESTED_CAUSES:
+    is_failure = not outage.is_planned and analysis.root.code not in REQUESTED_CAUSES
+    if is_failure and not outage.is_overlap:
         parts += _describe_detection(context)
     if incident.kind == "cluster_stopped":
         parts.append(
@@ -140,6 +141,9 @@ def summarize_incident(
         parts.append(
             "the other members' journals are needed to show whether one took over"
         )
+    elif outage.is_overlap:
+        parts.append(_describe_takeover(context, analysis))
+        parts.append(f"{outage.member} was still a primary then")
     else:
         parts += _describe_restarted_standbys(context)
         parts.append(_describe_takeover(context, analysis))
@@ -219,7 +223,9 @@ def _describe_restarted_standbys(context: OutageContext) -> list[str]:
             for run in context.evidence.runs.get(member, ())[1:]
         )
     ]
-    if not names or context.outage.is_planned:
+    if not names or (
+        context.outage.is_planned and context.outage.successor != context.member
+    ):
         return []
     subject = "the daemon of {} was" if len(names) == 1 else "the daemons of {} were"
     return [f"{subject.format(format_names(names))} down for part of the outage"]

@@ -173,6 +173,9 @@ class Log:
             return last
         if last is not None and _is_timeline_switch(last, new):
             self.occurrences.pop()
+        if new.kind == "slow_cycle" and self._ends_with_stalled_cycle(new.at):
+            self.occurrences.pop()
+            self._latest.clear()
         if new.kind in REPEATING_KINDS:
             key = (
                 new.kind,
@@ -191,6 +194,16 @@ class Log:
         self.dropped += len(self.occurrences) == MAX_OCCURRENCES
         self.occurrences.append(new)
         return new
+
+    def _ends_with_stalled_cycle(self, at: float) -> bool:
+        """Return True if the last line is the result of a leader's HA cycle that began before a
+        long silence. It shows no renewal of the key at the time of the line.
+        """
+        if len(self.occurrences) < 2:
+            return False
+        before, last = self.occurrences[-2], self.occurrences[-1]
+        is_late = last.at - before.until >= MAX_REPEAT_GAP
+        return last.kind == "leads" and at - last.at < 1 and is_late
 
     def is_ongoing(self, occurrence: Occurrence) -> bool:
         """Return True if a repetition of the message would still be merged into

@@ -27,7 +27,9 @@ def format_outcome(outcome: Outcome) -> tuple[str, str]:
             f" if the fault ends after {outcome.fault_duration:.1f} s as recorded, "
             f"otherwise {_describe_range(outcome.lasting_outage)}"
         )
-    if outcome.lasting_loss == "possible" and outcome.loss != "possible":
+    if outcome.is_clean_stop and outcome.loss == "none":
+        loss = "none, because the primary sends all of its WAL before it stops"
+    elif outcome.lasting_loss == "possible" and outcome.loss != "possible":
         loss = (
             f"in a failover, {_LOSSES['possible']}; none only if the fault ends before "
             "a failover, as it would here"

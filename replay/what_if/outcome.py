@@ -50,6 +50,7 @@ BASELINE_TOLERANCE: Seconds = 10.0
 _FAULT_STATES: Mapping[str, tuple[StateVariable, str]] = {
     "kill_host": ("daemon", "absent"),
     "kill_daemon": ("daemon", "absent"),
+    "stop_daemon": ("daemon", "absent"),
     "cut_from_store": ("store", "unreachable"),
     "cut_off": ("store", "unreachable"),
     "store_down": ("store", "unreachable"),
@@ -132,6 +133,7 @@ def determine_outcome(
     return recorded.model_copy(
         update={
             "basis": "simulated",
+            "is_clean_stop": cause.kind in _CLEAN_STOPS,
             "outage": _summarize(changed),
             "baseline_outage": _summarize(baseline),
             "fault_duration": cause.duration if math.isfinite(cause.duration) else None,
@@ -243,8 +245,16 @@ def _reproduce_absences(report: Story, evidence: Evidence) -> Iterator[Fault]:
 
 
 def _check_baseline(report: Story, baseline: Sequence[FaultOutcome]) -> None:
-    """Raise CannotSimulate if the real outage was much longer than the simulated one."""
+    """Raise CannotSimulate if the real outage was much longer than the simulated one, or ended
+    although the simulated one does not.
+    """
     outage, longest = report.outage, max(one.outage for one in baseline)
+    if (
+        outage is not None
+        and outage.until is not None
+        and _summarize(baseline).shortest is None
+    ):
+        raise CannotSimulate("what ended the real outage cannot be simulated")
     if outage is None or outage.certainty == "at_most":
         return
     if outage.seconds > longest + BASELINE_TOLERANCE:

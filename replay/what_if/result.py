@@ -203,6 +203,9 @@ class Outcome(ResultPart):
     loss: DataLoss | None = None
     """Whether acknowledged commits would be lost, or None if nothing was simulated."""
 
+    is_clean_stop: bool = False
+    """True if the simulated primary sent all of its WAL before it stopped."""
+
     lasting_outage: SimulatedRange | None = None
     """The outage if the fault had not ended. It is simulated only if the recorded fault
     ends without a failover, and is None otherwise.

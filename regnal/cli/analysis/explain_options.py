@@ -157,9 +157,12 @@ def investigate(
     if not case.journals:
         return logs, None
     if case.group is None and is_latest and not (since or until or case.past):
+        journals = {journal.member: journal.directory for journal in case.journals}
         return investigate_latest(
-            [journal.directory for journal in case.journals],
-            lambda start: _investigate_generations(case, start, None, progress)[0],
+            journals.values(),
+            lambda start, end: _prepare_analysis(case, progress)(
+                journals, since=start, read_until=end
+            ),
         ), logs
     if case.group is None:
         found = _investigate_generations(case, since, until, progress)
@@ -186,17 +189,21 @@ def _list_problems(case: JournalSet) -> tuple[Trouble, ...]:
     )
 
 
-def _investigate_generations(
-    case: JournalSet, since: str | None, until: str | None, progress: Progress
-) -> tuple[Investigation, ...]:
-    """Analyze the older journals, if there are any, and the current ones."""
-    journals = {journal.member: journal.directory for journal in case.journals}
-    analyze = partial(
+def _prepare_analysis(case: JournalSet, progress: Progress) -> partial[Investigation]:
+    return partial(
         Investigation,
         expected=case.expected,
         problems=_list_problems(case),
         progress=progress,
     )
+
+
+def _investigate_generations(
+    case: JournalSet, since: str | None, until: str | None, progress: Progress
+) -> tuple[Investigation, ...]:
+    """Analyze the older journals, if there are any, and the current ones."""
+    journals = {journal.member: journal.directory for journal in case.journals}
+    analyze = _prepare_analysis(case, progress)
     started = _current_journals_start(case)
     if started is None:
         return (analyze(journals, since=since, until=until),)

@@ -183,6 +183,7 @@ class _Progress:
     is_reported: bool = False
     """True if the member is known to report its progress, which Patroni does not do."""
 
+    is_unreachable: bool = False
     reported_problems: set[str] = field(default_factory=set)
 
 
@@ -270,6 +271,12 @@ def _is_done(client: CtlMemberClient, progress: _Progress) -> bool:
         document = client.request(progress.member, "GET", "patroni").document()
     except MemberUnreachable:
         document = {}
+    if not document and not progress.is_unreachable:
+        click.echo(
+            f"{progress.member.name} does not respond; waiting up to {IDLE_TIMEOUT:.0f} s for it",
+            err=True,
+        )
+    progress.is_unreachable = not document
     problem, state = document.get("trouble"), document.get("state")
     if problem and problem not in progress.reported_problems:
         progress.reported_problems.add(problem)

@@ -9,6 +9,8 @@ from click.testing import CliRunner
 from regnal.cli.analysis.events import events_command
 from regnal.cli.analysis.explain import explain_command
 from regnal.cli.analysis.replay_what_if import what_if_command
+from regnal.replay.explain.investigation import Investigation
+from regnal.replay.sources.journal_set import open_journals
 from regnal.replay.what_if.simulate_observed import simulate_under_regnal
 from tests.replay.explain.excerpts import investigate
 from tests.replay.explain.excerpts import recording as records_of
@@ -187,3 +189,17 @@ def test_bound_from_a_standby_excludes_the_shutdown() -> None:
         "or less, not counting the time for which a may have been shutting down"
         in output
     )
+
+
+def test_former_leader_alone_warns_of_an_overlap_with_its_successor() -> None:
+    with open_journals(
+        [str(OBSERVED / "pair" / "host_lost_with_observer.tar.gz")]
+    ) as case:
+        found = Investigation({"a": case.journals[0].directory})
+    assert any("may both have accepted writes" in one.text for one in found.problems)
+
+
+def test_host_whose_observer_died_with_it_is_lost() -> None:
+    output = explained("pair/host_lost_with_observer", "-i", "reign-62")
+    assert "host_lost" in output
+    assert "kept running" not in output

@@ -59,3 +59,15 @@ def test_stream_loss_in_a_log_that_ends_gives_only_a_bound(tmp_path):
     """
     (report,) = reports(tmp_path, fir=log(script))
     assert report.outage.certainty == "at_most"
+
+
+def test_result_of_a_stalled_cycle_is_no_renewal(tmp_path):
+    script = f"""
+        0-50 {LEADS}
+        90 {LEADS}
+        90.002 Loop time exceeded, rescheduling immediately.
+        90.003 Lock owner: fir; I am ash
+        90.004 Demoting self (immediate-nolock)
+    """
+    (report,) = reports(tmp_path, ash=log(script))
+    assert report.verdict.root == "daemon_stalled"

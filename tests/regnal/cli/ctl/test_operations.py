@@ -417,6 +417,11 @@ COMPLETED = {"state": "running", "reinitialize": {"state": "completed"}}
     ("documents", "status", "expected"),
     [
         ([RUNNING, COMPLETED], 0, "Reinitialize is completed on: n2"),
+        (
+            [RUNNING, {}],
+            1,
+            "Failed: reinitialize for member n2, its state has been 'unr",
+        ),
         ([RUNNING, FAILED], 1, "Failed: reinitialize for member n2, no backup;"),
         ([RUNNING, {"state": "running"}], 1, "Failed: reinitialize for member n2, its"),
         ([{"state": "stopped"}], 1, "Failed: reinitialize for member n2, its state"),
@@ -453,6 +458,7 @@ def test_waiting_reports_the_outcome_of_the_reinitialization(
 
     assert result.stdout.splitlines()[-1].startswith(expected)
     assert result.exit_code == status
+    assert ("n2 does not respond" in result.stderr) == ({} in documents)
 
 
 def test_a_daemon_that_restarted_before_the_first_poll_is_not_a_success(

@@ -1,0 +1,99 @@
+"""Warn that two members accepted writes at the same time, or may have."""
+
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
+
+from regnal.messages.base import Seconds
+from regnal.replay.evidence.evidence import Evidence
+from regnal.replay.evidence.inferred_terms import find_late_wal
+from regnal.replay.evidence.outages import RELATED_WINDOW
+from regnal.replay.evidence.terms import LeadershipTerm
+from regnal.replay.evidence.wall_clock import format_clock
+from regnal.replay.evidence.write_interval import WriteInterval
+from regnal.replay.evidence.write_intervals import (
+    close_recorded_intervals,
+    find_split_brains,
+)
+from regnal.replay.explain.report import Trouble
+
+HANDOVER_OVERLAP: Seconds = RELATED_WINDOW
+"""Time that a journal may take to show that a former leader has stopped."""
+
+
+def warn_of_two_primaries(
+    evidence: Evidence,
+    terms: Sequence[LeadershipTerm],
+    intervals: Sequence[WriteInterval],
+) -> list[Trouble]:
+    closed = close_recorded_intervals(intervals, evidence)
+    texts = [
+        f"{' and '.join(overlap.members)} both accepted writes from "
+        f"{format_clock(overlap.since)} for {overlap.until - overlap.since:.2f} s: "
+        "compare their data for that period, and report this split-brain"
+        for overlap in find_split_brains(closed)
+    ]
+    texts += _describe_unfenced_primaries(terms, intervals, closed)
+    for before, after in pairwise(intervals):
+        if reason := _find_sign_of_overlap(evidence, terms, before, after):
+            texts.append(
+                f"{before.member} and {after.member} may both have accepted writes, because "
+                f"{reason}: such writes on {before.member} are lost when it follows the new "
+                "leader; save them before it is rewound or reinitialized"
+            )
+    return [Trouble(code="TWO_PRIMARIES", text=text) for text in texts]
+
+
+def _describe_unfenced_primaries(
+    terms: Sequence[LeadershipTerm],
+    intervals: Sequence[WriteInterval],
+    closed: Sequence[WriteInterval],
+) -> Iterator[str]:
+    """Describe each former leader whose journal ends while it accepts writes.
+
+    `closed` is the result of `close_recorded_intervals`.
+    """
+    if not terms:
+        return
+    leader = terms[-1]
+    for one, known in zip(intervals, closed, strict=True):
+        is_open = one.end_evidence == "open" and known is not one
+        if (
+            is_open
+            and leader.holder != one.member
+            and known.until > leader.started + HANDOVER_OVERLAP
+        ):
+            yield (
+                f"{one.member} still ran as a primary at {format_clock(known.until)}, when "
+                f"its journal ends, although {leader.holder} was the leader: stop "
+                f"PostgreSQL on {one.member}"
+            )
+
+
+def _find_sign_of_overlap(
+    evidence: Evidence,
+    terms: Sequence[LeadershipTerm],
+    before: WriteInterval,
+    after: WriteInterval,
+) -> str | None:
+    """Return what suggests an overlap of two intervals of which one is only inferred, or None."""
+    if before.member == after.member:
+        return None
+    until = format_clock(before.until)
+    if before.end_evidence == "last_sign" and any(
+        term.holder == before.member and find_late_wal(evidence, term) == before.until
+        for term in terms
+    ):
+        return (
+            f"{before.member} still sent WAL after {until}, and no journal shows that its "
+            "PostgreSQL stopped"
+        )
+    if (
+        before.end_evidence in ("observed", "fenced")
+        and before.until > after.since + HANDOVER_OVERLAP
+        and not evidence.covers(after.member, after.since)
+    ):
+        return (
+            f"{before.member} was a primary until {until}, and {after.member} had taken over "
+            f"by {format_clock(after.since)}"
+        )
+    return None
