@@ -8,7 +8,8 @@ import signal
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Mapping
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -24,6 +25,7 @@ from regnal.demo.writer import DemoWriter
 
 USER = pwd.getpwnam("postgres") if os.geteuid() == 0 else None
 HTTP = urllib3.PoolManager(retries=False, timeout=3.0)
+POSTGRES_PARAMETERS = {"max_connections": 50, "shared_buffers": "32MB"}
 
 
 @dataclass(frozen=True)
@@ -84,7 +86,45 @@ class EtcdCluster:
         return False
 
 
-class BenchmarkCluster:
+class Servers(ABC):
+    """Three PostgreSQL servers whose outages a benchmark measures."""
+
+    product: Product
+    postgres_ports: Sequence[int]
+
+    @abstractmethod
+    def leader(self) -> int | None:
+        """Return the number of the primary, or None if there is none."""
+
+    @abstractmethod
+    def is_complete(self) -> bool: ...
+
+    @abstractmethod
+    def switchover(self) -> None: ...
+
+    @abstractmethod
+    def kill_postmaster(self) -> None: ...
+
+    @contextlib.contextmanager
+    def writing(self) -> Iterator[DemoWriter]:
+        """Run a client that commits rows, and drop its table afterward."""
+        hosts = ",".join(["127.0.0.1"] * 3)
+        ports = ",".join(map(str, self.postgres_ports))
+        dsn = (
+            f"host={hosts} port={ports} user=postgres password=secret dbname=postgres "
+            "target_session_attrs=read-write connect_timeout=2"
+        )
+        writer = DemoWriter(dsn)
+        writer.start()
+        try:
+            yield writer
+        finally:
+            writer.stop()
+        with contextlib.closing(psycopg2.connect(dsn)) as session, session:
+            session.cursor().execute("DROP TABLE regnal_demo")
+
+
+class BenchmarkCluster(Servers):
     """A three-member cluster of either Regnal or Patroni."""
 
     def __init__(
@@ -178,24 +218,6 @@ class BenchmarkCluster:
         self.daemons[leader].wait()
         return leader
 
-    @contextlib.contextmanager
-    def writing(self) -> Iterator[DemoWriter]:
-        """Run a client that commits rows, and drop its table afterward."""
-        hosts = ",".join(["127.0.0.1"] * 3)
-        ports = ",".join(map(str, self.postgres_ports))
-        dsn = (
-            f"host={hosts} port={ports} user=postgres password=secret dbname=postgres "
-            "target_session_attrs=read-write connect_timeout=2"
-        )
-        writer = DemoWriter(dsn)
-        writer.start()
-        try:
-            yield writer
-        finally:
-            writer.stop()
-        with contextlib.closing(psycopg2.connect(dsn)) as session, session:
-            session.cursor().execute("DROP TABLE regnal_demo")
-
     def stop(self) -> None:
         for daemon in self.daemons.values():
             daemon.kill()
@@ -236,7 +258,7 @@ class BenchmarkCluster:
                     **dynamic,
                     "postgresql": {
                         "use_pg_rewind": True,
-                        "parameters": {"max_connections": 50, "shared_buffers": "32MB"},
+                        "parameters": POSTGRES_PARAMETERS,
                     },
                 },
                 "initdb": [{"encoding": "UTF8"}, "data-checksums"],
@@ -261,12 +283,14 @@ class BenchmarkCluster:
         }
 
 
-def wait_for(description: str, seconds: float, condition: Callable[[], bool]) -> None:
+def wait_for(
+    description: str, seconds: float, condition: Callable[[], bool], pause: float = 0.05
+) -> None:
     deadline = time.monotonic() + seconds
     while not condition():
         if time.monotonic() > deadline:
             raise TimeoutError(f"waited {seconds} s for {description}")
-        time.sleep(0.05)
+        time.sleep(pause)
 
 
 def cpu_seconds(process: psutil.Process) -> float:

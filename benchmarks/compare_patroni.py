@@ -5,7 +5,8 @@
 Each product runs three members on a shared three-node etcd. A client inserts a row every
 5 ms through a multi-host connection string, and an outage is the longest gap between two
 acknowledged commits. The three clusters take turns in every round, so that changes in the
-machine's speed affect all of them. `--write` puts the result into the manual and the README.
+machine's speed affect all of them. In the default setup, so do three servers without
+a daemon. `--write` puts the result into the manual and the README.
 """
 
 import argparse
@@ -18,6 +19,7 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from operator import methodcaller
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -29,19 +31,21 @@ from benchmarks.cluster import (
     BenchmarkCluster,
     EtcdCluster,
     Product,
+    Servers,
     Timings,
     cpu_seconds,
     wait_for,
 )
 from benchmarks.comparison_table import Figure, Results, format_table, write_documents
+from benchmarks.postgres_alone import ScriptedCluster
 from regnal.cli.sample import RECOMMENDED_SETTINGS
 from regnal.demo.writer import DemoWriter
 from tests.released.installation import RELEASE, installed_release
 
-FAULTS: Mapping[str, Callable[[BenchmarkCluster], object]] = {
-    "switchover": BenchmarkCluster.switchover,
-    "postmaster killed": BenchmarkCluster.kill_postmaster,
-    "host killed": BenchmarkCluster.kill_host,
+FAULTS: Mapping[str, Callable[[Servers], object]] = {
+    "switchover": methodcaller("switchover"),
+    "postmaster killed": methodcaller("kill_postmaster"),
+    "host killed": methodcaller("kill_host"),
 }
 
 
@@ -70,10 +74,10 @@ SETUPS = (
     Setup("minimum timings", LOWEST_TIMINGS, {}, RECOVERABLE, "host killed"),
 )
 
-Measurement = tuple[Figure, BenchmarkCluster, float]
+Measurement = tuple[Figure, Servers, float]
 
 
-def measure_outage(members: BenchmarkCluster, fault: str) -> float:
+def measure_outage(members: Servers, fault: str) -> float:
     """Inject a fault, and return the longest resulting gap between commits, in seconds."""
     wait_for("health", 90, members.is_complete)
     with members.writing() as writer:
@@ -94,9 +98,9 @@ def _have_writes_resumed(writer: DemoWriter, since: float) -> bool:
 
 
 def measure_faults(
-    clusters: Sequence[BenchmarkCluster], setup: Setup, rounds: int
+    clusters: Sequence[Servers], setup: Setup, faults: Sequence[str]
 ) -> Iterator[Measurement]:
-    for fault in (*setup.repeated * rounds, setup.last):
+    for fault in faults:
         for members in clusters:
             yield (
                 Figure(setup.name, fault, "s"),
@@ -162,10 +166,16 @@ def measure(
             members = BenchmarkCluster(product, etcd, setup.timings, **setup.settings)
             cleanup.callback(members.stop)
             clusters.append(members)
+        scripted = []
         if setup is SETUPS[0]:
+            scripted.append(ScriptedCluster())
+            cleanup.callback(scripted[0].stop)
             yield from measure_idle_leaders(clusters, setup, args.idle)
             yield from measure_requests(clusters, setup, args.rounds)
-        yield from measure_faults(clusters, setup, args.rounds)
+        yield from measure_faults(
+            [*clusters, *scripted], setup, setup.repeated * args.rounds
+        )
+        yield from measure_faults(clusters, setup, [setup.last])
 
 
 @contextlib.contextmanager
@@ -191,7 +201,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument(
         "--etcd", type=Path, required=True, help="path to the etcd executable"
     )
-    parser.add_argument("--rounds", type=int, default=3)
+    parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--idle", type=int, default=60, help="seconds")
     selection = parser.add_mutually_exclusive_group()
     selection.add_argument("--setup", choices=[setup.name for setup in SETUPS])

@@ -27,13 +27,21 @@ Results = dict[Figure, dict[str, list[float]]]
 
 
 def format_table(results: Results) -> str:
-    """Return a Markdown table of medians, with the first product's ratio to the others."""
+    """Return a Markdown table of medians, with the first product's ratio to the others that
+    the first figure has.
+    """
     own, *others = next(iter(results.values()))
-    rows = [["Setup", "Figure", own, *others, *(f"Ratio to {name}" for name in others)]]
+    products = list(
+        dict.fromkeys(name for values in results.values() for name in values)
+    )
+    rows = [["Setup", "Figure", *products, *(f"Ratio to {name}" for name in others)]]
     rows.append(["---"] * len(rows[0]))
     for figure, values in results.items():
         medians = {name: statistics.median(one) for name, one in values.items()}
-        cells = [_format_value(median, figure.unit) for median in medians.values()]
+        cells = [
+            _format_value(medians[name], figure.unit) if name in medians else ""
+            for name in products
+        ]
         ratios = [
             f"{medians[own] / medians[name]:.2f}" if medians[name] else "unknown"
             for name in others
@@ -56,10 +64,10 @@ def write_documents(results: Results, root: Path = ROOT) -> None:
     )
     _replace(root / "docs/compare.md", TABLE, f"{format_table(results)}\n\n{origin}\n")
     for event, name in HEADLINES.items():
-        own, *_, patroni = results[Figure("default", name, "s")].values()
+        values = results[Figure("default", name, "s")]
         cells = " | ".join(
             f"no writes for {_format_value(statistics.median(one), 's')}"
-            for one in (own, patroni)
+            for one in (values["Regnal"], values["Patroni"])
         )
         row = re.compile(rf"^\| {event} \|.*$", re.M)
         _replace(root / "README.md", row, f"| {event} | {cells} |")

@@ -1,41 +1,43 @@
-"""Break a switchover and a crash recovery down into phases, using the members'
-journals.
+"""Break a switchover, a crash recovery and an early takeover down into phases, using the
+members' journals.
 
-    python -m benchmarks.phases --rounds 15 [--mode quorum] [CHECKOUT ...]
+    python -m benchmarks.phases --rounds 15 [--dcs raft] [--event "host lost"] [CHECKOUT ...]
 
-Three members run on a three-node etcd. A phase lasts from one journal message to the
-next. No client is connected, because on a small machine its reconnection attempts use
-more CPU than all the daemons. Other checkouts are measured in the same way. Finally, as
-a baseline, a script stops, promotes and starts PostgreSQL without any daemon.
+Three members run in the default configuration. A phase lasts from one journal message to the
+next. No client reconnects, because on a small machine its attempts use more CPU than all the
+daemons. Other checkouts are measured in the same way.
 """
 
 import argparse
 import contextlib
 import json
+import math
 import os
+import random
+import re
 import signal
 import statistics
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from itertools import pairwise
 from pathlib import Path
 from typing import NamedTuple
 
-import psutil
 import psycopg2
 import urllib3
 
-from regnal.demo.cluster import DemoCluster, DemoMember, Document
-from regnal.journal.hlc import boot_clock
+from benchmarks.cluster import wait_for
+from regnal.demo.cluster import DemoCluster, DemoMember, Document, member_pids
+from regnal.journal.hlc import boot_clock, format_wall_time
+from regnal.journal.reader import JournalRecord, JournalWindow, scan
 from tests.servers.dcs_backends import DCS_BACKENDS
 from tests.servers.members import (
     ScenarioCluster,
-    last_record,
     postmaster_pid,
-    records,
     running_cluster,
+    synchronous_standbys,
 )
 
 SETTLE_SECONDS = 3.0
@@ -61,6 +63,13 @@ CRASH_PHASES = (
     Phase("the DCS is queried", ("start_postgres",)),
     Phase("PostgreSQL recovers", ("postgres_started",)),
 )
+LOST_HOST_PHASES = (
+    Phase("heartbeats time out", ("leader_fell_silent",)),
+    Phase("the standbys promise", ("takeover_due",)),
+    Phase("the lease is acquired", ("leader_acquired",)),
+    Phase("guard and `sync`", ("promote_postgres",)),
+    Phase("promotion and first commit", ("commit",)),
+)
 
 
 def measure_switchover(cluster: ScenarioCluster) -> list[float]:
@@ -80,22 +89,65 @@ def measure_crash(cluster: ScenarioCluster) -> list[float]:
     return _phase_durations(killed_at, CRASH_PHASES, messages)
 
 
+def measure_lost_host(cluster: ScenarioCluster) -> list[float]:
+    """Suspend all processes of the leader, so that no connection is closed, and wait for the
+    first commit on a standby. The leader then rejoins.
+    """
+    leader = cluster.leader()
+    cluster.wait("early takeover", lambda: _is_takeover_possible(cluster, leader))
+    with _collect_messages(cluster) as messages, contextlib.ExitStack() as cleanup:
+        cursors = []
+        for standby in cluster.replicas():
+            session = psycopg2.connect(cluster.cluster.connection_string_to(standby))
+            cleanup.callback(session.close)
+            session.autocommit = True
+            cursors.append(session.cursor())
+        pids = member_pids(leader)
+        time.sleep(random.random())
+        lost_at = boot_clock()
+        for pid in pids:
+            with contextlib.suppress(ProcessLookupError):
+                os.kill(pid, signal.SIGSTOP)
+        wait_for("a commit", 60, lambda: any(map(_commit, cursors)), pause=0.01)
+        messages.append((boot_clock(), "commit"))
+        cluster.cluster.kill(leader)
+        cluster.cluster.start(leader)
+    return _phase_durations(lost_at, LOST_HOST_PHASES, sorted(messages))
+
+
+def _is_takeover_possible(cluster: ScenarioCluster, leader: DemoMember) -> bool:
+    metrics = urllib3.request(
+        "GET", cluster.cluster.url(leader, "metrics")
+    ).data.decode()
+    is_possible = re.search(r"^regnal_takeover_possible\S* 1", metrics, re.M)
+    return bool(is_possible) and len(synchronous_standbys(cluster)) == 2
+
+
+def _commit(cursor: psycopg2.extensions.cursor) -> bool:
+    """Commit a row, or return False if the server is a standby."""
+    cursor.execute("SELECT pg_is_in_recovery()")
+    if cursor.fetchall() == [(True,)]:
+        return False
+    cursor.execute("INSERT INTO t VALUES (0)")
+    return True
+
+
 @contextlib.contextmanager
 def _collect_messages(cluster: ScenarioCluster) -> Iterator[list[tuple[float, str]]]:
     """Yield a list that, when the block exits, receives the time and kind of each
     message that any member has journaled since the block started.
     """
     cluster.sql(cluster.leader(), "INSERT INTO t SELECT generate_series(1, 1000)")
-    last_records = {member: last_record(member) for member in cluster.members}
+    window = JournalWindow(since=format_wall_time(time.time_ns() // 1000))
     messages: list[tuple[float, str]] = []
     yield messages
     time.sleep(SETTLE_SECONDS)
     cluster.wait("a complete cluster", cluster.cluster.is_complete)
     messages += sorted(
         (record.fields["at"], record.fields["type"])
-        for member, last_number in last_records.items()
-        for record in records(member)
-        if record.kind == "message" and record.n > last_number
+        for member in cluster.members
+        for record in scan(member.journal, window, with_held=True)
+        if isinstance(record, JournalRecord) and record.kind == "message"
     )
 
 
@@ -114,66 +166,8 @@ def _phase_durations(
     return [later - earlier for earlier, later in pairwise(ends)]
 
 
-def measure_postgres_alone(cluster: ScenarioCluster) -> tuple[float, float]:
-    """Time a switchover and a crash recovery without daemons, and return both
-    durations. The cluster is unusable afterwards.
-    """
-    leader, standby = cluster.leader(), cluster.replicas()[0]
-    cluster.ctl("pause", "--wait")
-    for member in cluster.members:
-        cluster.cluster.stop_daemon(member)
-    postmaster = psutil.Process(postmaster_pid(leader))
-    command, user = postmaster.cmdline(), postmaster.uids().real
-    started = time.monotonic()
-    for process in (postmaster, *postmaster.children()):
-        process.kill()
-    _wait_until(lambda: _has_exited(postmaster))
-    (leader.data / "postmaster.pid").unlink()
-    for lock in leader.directory.glob(".s.PGSQL.*.lock"):
-        lock.unlink()
-    with leader.log.open("ab") as log:
-        postmaster = psutil.Popen(command, user=user, cwd="/", stdout=log, stderr=log)
-    _wait_until(lambda: _is_ready(leader))
-    recovered = time.monotonic() - started
-    time.sleep(2 * SETTLE_SECONDS)  # until the standbys stream again
-    cluster.sql(leader, "CHECKPOINT")
-    address = cluster.cluster.connection_string_to(standby)
-    with contextlib.closing(psycopg2.connect(address)) as connection:
-        connection.autocommit = True
-        started = time.monotonic()
-        postmaster.send_signal(signal.SIGINT)
-        postmaster.wait()
-        cursor = connection.cursor()
-
-        def is_promoted() -> bool:
-            cursor.execute("SELECT pg_is_in_recovery() AND pg_promote(wait => false)")
-            return cursor.fetchall() == [(False,)]
-
-        _wait_until(is_promoted, pause=0.005)
-        return time.monotonic() - started, recovered
-
-
-def _has_exited(process: psutil.Process) -> bool:
-    with contextlib.suppress(psutil.NoSuchProcess):
-        return bool(process.status() == psutil.STATUS_ZOMBIE)
-    return True
-
-
-def _is_ready(member: DemoMember) -> bool:
-    with contextlib.suppress(FileNotFoundError):
-        return "ready" in (member.data / "postmaster.pid").read_text()
-    return False
-
-
-def _wait_until(condition: Callable[[], bool], pause: float = 0.002) -> None:
-    deadline = time.monotonic() + 60
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(pause)
-
-
 @contextlib.contextmanager
-def run_cluster(checkout: Path, mode: str) -> Iterator[ScenarioCluster]:
+def run_cluster(checkout: Path, mode: str, backend: str) -> Iterator[ScenarioCluster]:
     class CheckoutCluster(DemoCluster):
         def daemon_command(self, member: DemoMember) -> tuple[str, ...]:
             path = f"PYTHONPATH={checkout}"
@@ -187,7 +181,7 @@ def run_cluster(checkout: Path, mode: str) -> Iterator[ScenarioCluster]:
 
     with (
         tempfile.TemporaryDirectory() as folder,
-        DCS_BACKENDS["etcd3"](Path(folder)) as dcs,
+        DCS_BACKENDS[backend](Path(folder)) as dcs,
         running_cluster(
             dcs, amend, synchronous=mode != "off", kind=CheckoutCluster
         ) as cluster,
@@ -197,10 +191,27 @@ def run_cluster(checkout: Path, mode: str) -> Iterator[ScenarioCluster]:
         yield cluster
 
 
-def _print_phases(title: str, names: Sequence[str], rounds: list[list[float]]) -> None:
-    print(f"  {title:28} {statistics.median(map(sum, rounds)) * 1000:5.0f} ms")
-    for name, durations in zip(names, zip(*rounds, strict=True), strict=True):
-        print(f"    {name:26} {statistics.median(durations) * 1000:5.0f}", flush=True)
+EVENTS = {
+    "switchover": (measure_switchover, SWITCHOVER_PHASES[1:]),
+    "postmaster killed": (measure_crash, CRASH_PHASES),
+    "host lost": (measure_lost_host, LOST_HOST_PHASES),
+}
+
+
+def _print_phases(event: str, rounds: list[list[float]]) -> None:
+    totals = sorted(sum(one) * 1000 for one in rounds)
+    slow = totals[math.ceil(0.99 * len(totals)) - 1]
+    print(
+        f"  {event:28} {statistics.median(totals):5.0f} ms; 99th percentile {slow:.0f}, "
+        f"maximum {totals[-1]:.0f}"
+    )
+    for phase, durations in zip(
+        EVENTS[event][1], zip(*rounds, strict=True), strict=True
+    ):
+        print(
+            f"    {phase.name:26} {statistics.median(durations) * 1000:5.0f}",
+            flush=True,
+        )
 
 
 def main() -> None:
@@ -209,25 +220,19 @@ def main() -> None:
         "checkouts", nargs="*", type=Path, help="other Regnal checkouts to compare with"
     )
     parser.add_argument("--rounds", type=int, default=15)
-    parser.add_argument("--mode", choices=("off", "on", "quorum"), default="off")
+    parser.add_argument("--mode", choices=("off", "on", "quorum"), default="quorum")
+    parser.add_argument("--dcs", choices=("etcd3", "raft"), default="etcd3")
+    parser.add_argument("--event", choices=EVENTS, action="append")
     args = parser.parse_args()
-    baselines = []
+    events = args.event or [
+        one for one in EVENTS if one != "host lost" or args.mode == "quorum"
+    ]
     for checkout in (*args.checkouts, Path(__file__).parents[1]):
         print(f"{checkout}, medians of {args.rounds}")
-        with run_cluster(checkout.absolute(), args.mode) as cluster:
-            switched = [measure_switchover(cluster) for _ in range(args.rounds)]
-            _print_phases(
-                "switchover", [phase.name for phase in SWITCHOVER_PHASES[1:]], switched
-            )
-            crashed = [measure_crash(cluster) for _ in range(args.rounds)]
-            _print_phases(
-                "postmaster killed", [phase.name for phase in CRASH_PHASES], crashed
-            )
-            baselines.append(list(measure_postgres_alone(cluster)))
-    switches, crashes = zip(*baselines, strict=True)
-    print(f"PostgreSQL alone, medians of {len(baselines)}")
-    print(f"  {'switchover':28} {statistics.median(switches) * 1000:5.0f} ms")
-    print(f"  {'postmaster killed':28} {statistics.median(crashes) * 1000:5.0f} ms")
+        with run_cluster(checkout.absolute(), args.mode, args.dcs) as cluster:
+            for event in events:
+                measure = EVENTS[event][0]
+                _print_phases(event, [measure(cluster) for _ in range(args.rounds)])
 
 
 if __name__ == "__main__":
