@@ -4,7 +4,7 @@
 """
 
 from regnal.messages.frozen import replace
-from regnal.replay.explain.conclusions import CUT_OFF, suggests
+from regnal.replay.explain.conclusions import CUT_OFF, MANUAL_STOP, suggests
 from regnal.replay.explain.findings import CauseFinding
 from regnal.replay.explain.symptoms import OutsideView
 
@@ -23,7 +23,16 @@ def its_daemon_was_reached(seen: OutsideView) -> CauseFinding | None:
         return None
     if seen.reports_postgres_down:
         detail = "its daemon responded, but did not report PostgreSQL as running"
-        others = ("postgres_frozen", "daemon_stalled")
+        if seen.postgres == "shut_down":
+            return suggests(
+                seen,
+                MANUAL_STOP,
+                "restart_failed",
+                "switchover",
+                CUT_OFF,
+                detail=detail,
+            )
+        others = ("postgres_frozen", "daemon_stalled", MANUAL_STOP)
         return suggests(seen, "start_failed_after_crash", *others, detail=detail)
     causes: tuple[str, ...] = (CUT_OFF, "switchover", "postgres_crashed")
     if seen.claims_to_be_primary:

@@ -34,6 +34,7 @@ DESCRIPTIONS: Mapping[LogKind, str] = {
     "key_lost": "it could not renew the leader key",
     "unreached": "it could not reach {member} ({how})",
     "failsafe_failed": "it cannot continue in failsafe mode, because {member} did not respond",
+    "regnal_runs": "its daemon, which is Regnal, logged a change in the state of PostgreSQL",
     "reached": "{member} responded to its status request",
     "starts": "its daemon started",
     "stopped_postgres": "its daemon found that PostgreSQL is not running",
@@ -118,6 +119,7 @@ VARIANTS: Mapping[LogKind, Mapping[str, str]] = {
         "standby leader": "it holds the leader key and becomes the standby leader",
         "had the session lock": "it still holds the leader key and promotes PostgreSQL",
     },
+    "unreached": {"('xlog')": "the response of {member} has no WAL position"},
     "unhealthy": {
         "not healthy enough": "it does not compete for the leader key: its daemon is busy with a start or another long task",
     },
@@ -160,6 +162,8 @@ class _TemplateValues(dict[str, str]):
 def describe_log_event(event: TimedLogEvent) -> str:
     if event.kind == "turns" and event.leader is None:
         return "its daemon sees that the leader key is free"
+    if event.shows_other_primary and "down" in event.facts:
+        return f"{event.facts['member']} responded that its PostgreSQL, the primary, is not running"
     if event.shows_other_primary:
         return f"{event.facts['member']} responded that it is still the primary"
     variants = VARIANTS.get(event.kind, {})

@@ -104,9 +104,14 @@ def find_outside_view(context: LogOutageContext) -> Symptom | None:
     if failed is not None:
         daemon = PORT_STATES.get(failed.facts.get("how", ""), "unresolved")
     has_vanished = bool(broke or context.of_others("last_commit"))
+    postgres: Literal["kept_running", "shut_down", "vanished"] | None = None
+    if ended or has_vanished:
+        postgres = "shut_down" if ended else "vanished"
+    if has_vanished and find_reason_to_be_primary(context.log_timeline, context.outage):
+        postgres = "kept_running"
     return symptoms.OutsideView(
         daemon="answers" if answer and daemon != "hangs" else daemon,
-        postgres="shut_down" if ended else "vanished" if has_vanished else None,
+        postgres=postgres,
         # Only a daemon that has lost the DCS stops PostgreSQL without releasing the key.
         has_lease_expired=bool(ended)
         and not answer

@@ -423,6 +423,12 @@ def _warn_about_assumptions(log_timeline: LogTimeline) -> Iterator[Trouble]:
         if source.is_assumed:
             text = f"a log that names no member is assumed to be from {source.member}"
             yield Trouble(code="MEMBER_ASSUMED", text=text)
+    if regnal := {one.member for one in log_timeline.between(-inf, inf, "regnal_runs")}:
+        text = (
+            f"the log of {', '.join(sorted(regnal))} is Regnal's, whose decisions this report does not "
+            "read, so the cause may be wrong: run `regnalctl explain`, or pass the journals"
+        )
+        yield Trouble(code="REGNAL_LOG", text=text)
     for member in sorted(log_timeline.known_members - set(log_timeline.members)):
         yield Trouble(code="MISSING_MEMBER", text=f"there is no log of {member}")
     for member in log_timeline.members:

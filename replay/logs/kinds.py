@@ -6,6 +6,8 @@ LogKind = Literal[
     # Patroni's HA loop.
     "leads", "follows", "turns", "paused", "failsafe", "reacquires", "bootstraps",
     "slow_cycle", "exits_paused", "stays_primary", "lacks_standby", "failsafe_failed",
+    # A message that only Regnal logs.
+    "regnal_runs",
     # The leader race and the promotion.
     "promotes", "promoting", "promotion_refused", "raced_in_vain", "unhealthy", "lags",
     "ineligible", "awaits_leader", "reached", "unreached", "not_promoted", "bootstrapping",

@@ -37,7 +37,10 @@ def merge_log_report(report: Story, logs: LogInvestigation) -> Story:
             "events": tuple(
                 sorted((*report.events, *log_report.events), key=lambda one: one.moment)
             ),
-            "troubles": (*report.troubles, *log_report.troubles),
+            "troubles": (
+                *report.troubles,
+                *(one for one in log_report.troubles if one.code != "REGNAL_LOG"),
+            ),
         }
     )
 

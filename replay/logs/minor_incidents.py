@@ -223,7 +223,7 @@ LAST_RESORT_RULES = (
 """The rules for logs in which no line matches `MINOR_RULES` or names a specific error."""
 
 ROUTINE_KINDS: Kinds = (
-    *("leads", "follows", "turns", "bootstraps", "starts", "postmaster"),
+    *("leads", "follows", "turns", "bootstraps", "starts", "postmaster", "regnal_runs"),
     *("cloned", "found_clean", "starting", "ready", "ready_to_read", "was_down"),
     *("was_standby", "standby", "streams", "follows_from", "store_leader", "booted"),
 )

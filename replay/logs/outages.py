@@ -61,6 +61,9 @@ nothing in between.
 
 SEARCH_WINDOW: Seconds = 300.0
 
+SHORTEST_EXPIRY: Seconds = 10.0
+"""Least time for which Patroni's leader key outlives its holder with the usual settings."""
+
 MAX_DEMOTION_DELAY: Seconds = 5.0
 """Maximum delay between a daemon's decision to demote and PostgreSQL's shutdown
 request.
@@ -563,15 +566,8 @@ def find_reason_to_be_primary(
         since, until, "stream_ended", "stream_broke", member=outage.successor
     ):
         return None
-    failures = log_timeline.between(until - MAX_REPORT_DELAY, until, "unreached")
-    # An excerpt that begins later would lack the end of the stream.
-    is_stream_logged = log_timeline.first(
-        -inf, since, "streams", member=outage.successor
-    )
-    if (
-        outage.start.description == LAST_COMMIT_TEXT
-        and outage.seconds <= SAME_CYCLE
-        and (is_stream_logged or any(one.facts["member"] == former for one in failures))
+    if outage.start.description == LAST_COMMIT_TEXT and _is_last_commit_recent(
+        log_timeline, outage
     ):
         return f"{former} still committed at {format_clock(since)}"
     last = log_timeline.last(
@@ -580,3 +576,21 @@ def find_reason_to_be_primary(
     if last is not None and last.kind == "service_killed":
         return f"the daemon of {former} was killed"
     return None
+
+
+def _is_last_commit_recent(log_timeline: LogTimeline, outage: LogOutage) -> bool:
+    """Return True if the leader key of a host that was lost at the last commit could not have
+    expired by the promotion.
+    """
+    since, until = outage.since, outage.until
+    failures = log_timeline.between(until - MAX_REPORT_DELAY, until, "unreached")
+    if any(one.facts["member"] == outage.former for one in failures):
+        return outage.seconds < SHORTEST_EXPIRY or any(
+            one.timestamp < since and one.shows_free_key
+            for one in log_timeline.between(since - MAX_REPORT_DELAY, since)
+        )
+    # An excerpt that begins later would lack the end of the stream.
+    is_stream_logged = log_timeline.first(
+        -inf, since, "streams", member=outage.successor
+    )
+    return bool(is_stream_logged) and outage.seconds <= SAME_CYCLE

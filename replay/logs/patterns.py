@@ -170,6 +170,7 @@ PATTERNS = (
     _daemon("follows", "no action", rf"{_OWN_NAME}, a secondary"),
     _daemon("turns", "Lock owner: ", rf": (?P<leader>[^\s;]*); +{_OWN_NAME}"),
     _daemon("paused", "PAUSE: "),
+    _daemon("regnal_runs", "PostgreSQL: ", r"^PostgreSQL: \w+ -> \w+ \("),
     _daemon("lacks_standby", "No standbys available"),
     _daemon("failsafe", "continue to run as a leader because failsafe mode"),
     _daemon("stays_primary", "continue to run as ", r"as (?:master|primary) "),

@@ -13,7 +13,7 @@ from regnal.replay.logs.gaps import MAX_CYCLE_GAP
 from regnal.replay.logs.kinds import DEMOTION_KINDS
 from regnal.replay.logs.minor_incidents import LogMinorIncident
 from regnal.replay.logs.outage_start import LOGGED_ENDS
-from regnal.replay.logs.outages import MAX_LOG_GAP
+from regnal.replay.logs.outages import MAX_DEMOTION_DELAY, MAX_LOG_GAP
 from regnal.replay.logs.timeline import LogTimeline, TimedLogEvent
 from regnal.replay.logs.write_intervals import (
     MAX_STOP_DELAY,
@@ -114,7 +114,9 @@ def _describe_demoted_follower(
     in its previous HA cycle.
     """
     member, at = interval.member, interval.until
-    demotion = log_timeline.first(at, at, *DEMOTION_KINDS, member=member)
+    demotion = log_timeline.first(
+        at - MAX_DEMOTION_DELAY, at, *DEMOTION_KINDS, member=member
+    )
     cycles = list(
         log_timeline.between(
             at - MAX_CYCLE_GAP, at, "follows", "turns", "promotes", member=member

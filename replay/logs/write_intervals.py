@@ -236,6 +236,7 @@ class _IntervalTracker:
         self._promotion: TimedLogEvent | None = None
         self._last_activity: Timestamp = -inf
         self._ended_at: Timestamp = -inf
+        self._demoted_at: Timestamp = -inf
         self._query_failed_at: Timestamp = -inf
 
     def run(self) -> list[LogWriteInterval]:
@@ -245,6 +246,8 @@ class _IntervalTracker:
 
     def _process(self, event: TimedLogEvent) -> None:
         kind, at = event.kind, event.timestamp
+        if kind in DEMOTION_KINDS:
+            self._demoted_at = at
         if kind == "query_hung":
             self._query_failed_at = at
         if kind == "leads" and event.until - self._query_failed_at < SAME_CYCLE:
@@ -493,6 +496,11 @@ class _IntervalTracker:
             # A new clone has the control file of the primary.
             is_clone = self._is_standby and event.kind not in DEMOTION_KINDS
             return None if is_clone else "primary"
+        if (
+            event.kind == "stop_asked"
+            and event.timestamp - self._demoted_at < MAX_STOP_DELAY
+        ):
+            return "primary"
         stops = (*CRASH_KINDS, "stop_asked", "service_stopping", "stopped_postgres")
         if (
             self._is_standby

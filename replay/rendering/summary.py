@@ -55,7 +55,7 @@ def build_summary(report: Story) -> Outline:
     )
 
 
-URGENT_WARNINGS = ("TWO_PRIMARIES", "EQUAL_TIMELINES", "SEVERAL_CLUSTERS")
+URGENT_WARNINGS = ("TWO_PRIMARIES", "EQUAL_TIMELINES", "SEVERAL_CLUSTERS", "REGNAL_LOG")
 """Codes of the warnings that the administrator must see before taking any action."""
 
 

@@ -135,9 +135,10 @@ def summarize_what_if(result: WhatIfResult) -> str:
         return f"Every decision would be the same{inferred or _WITHIN_RECORDING}."
     now = first.now.rule if first.now is not None else None
     then = first.then.rule if first.then is not None else None
+    how = "with another result" if now == then else f"instead of {then or 'no rule'}"
     return (
         f"{first.actor} of {first.member} would apply {now or 'no rule'} at "
-        f"{format_clock(first.moment)} instead of {then or 'no rule'}{inferred}."
+        f"{format_clock(first.moment)} {how}{inferred}."
     )
 
 

@@ -71,3 +71,51 @@ def test_result_of_a_stalled_cycle_is_no_renewal(tmp_path):
     """
     (report,) = reports(tmp_path, ash=log(script))
     assert report.verdict.root == "daemon_stalled"
+
+
+def test_commit_during_the_leader_race_shows_a_running_primary(tmp_path):
+    timeout = "Request failed to ash: GET http://ash:8008/patroni (ConnectTimeoutError)"
+    script = f"""
+        0-50 {FOLLOWS}
+        61.8 {timeout}
+        64.0 {timeout}
+        64.1 promoted self to leader by acquiring session lock
+        64.2 LOG:  last completed transaction was at log time 2025-03-04 10:01:01.700000+00
+        64.3 LOG:  database system is ready to accept connections
+    """
+    (report,) = reports(tmp_path, fir=log(script))
+    assert report.verdict.root == "daemon_frozen"
+    assert "TWO_PRIMARIES" in {one.code for one in report.troubles}
+
+
+def test_shutdown_request_dates_a_demotion_in_an_excerpt(tmp_path):
+    script = """
+        11.8 Lock owner: fir; I am ash
+        11.9 Demoting self (immediate-nolock)
+        12.0 LOG:  received immediate shutdown request
+        13.7 demoting self because I do not have the lock and I was a leader
+    """
+    (report,) = reports(tmp_path, ash=log(script))
+    assert "writes on ash stopped only at 10:00:12.000" in report.verdict.sentence
+
+
+def test_leader_that_reports_a_stopped_server_after_a_clean_end_of_stream(tmp_path):
+    script = f"""
+        0-50 {FOLLOWS}
+        52 LOG:  replication terminated by primary server
+        60 Got response from ash http://ash:8008/patroni: {{"state": "stopped", "role": "primary"}}
+        60.1 promoted self to leader by acquiring session lock
+    """
+    (report,) = reports(tmp_path, fir=log(script))
+    assert report.verdict.root == "postgres_stopped_by_hand"
+    assert not any("still the primary" in step.text for step in report.steps)
+
+
+def test_log_of_regnal_refers_to_the_journals(tmp_path):
+    script = f"""
+        0-50 {LEADS}
+        55 PostgreSQL: primary -> stopping (stopping)
+        55.1 LOG:  received fast shutdown request
+    """
+    (report,) = reports(tmp_path, ash=log(script))
+    assert "REGNAL_LOG" in {one.code for one in report.troubles}
