@@ -276,9 +276,7 @@ class IncidentLapsed(Decision):
 
 
 class OwnTerm(Value):
-    """A leadership term that this member still held when the previous daemon process
-    exited.
-    """
+    """The last leadership term that the previous daemon process saw, if it was this member's."""
 
     revision: Revision
     """Revision of the leader key."""
@@ -290,6 +288,9 @@ class OwnTerm(Value):
     """A time after its last failure at which the primary accepted writes, or None if the
     journal shows none.
     """
+
+    is_released: bool = False
+    """True if the process had given up the leader key, or was shutting down."""
 
 
 class IncidentsRecalled(Observation):

@@ -16,6 +16,7 @@ from regnal.messages.frozen import frozen
 from regnal.messages.incidents import (
     IncidentName,
     IncidentType,
+    OwnTerm,
 )
 from regnal.messages.requests import AcknowledgementRequested
 from regnal.messages.terms import TermTracker
@@ -113,6 +114,9 @@ class Incidents(Facts):
 
     gone_told: bool = False
     """True if an incident has already been opened for the missing leader key."""
+
+    released_term: OwnTerm | None = None
+    """The term that ended with the previous run's shutdown, until the DCS has been read."""
 
     handed_over: bool = False
     """True if this member handed the leader key over at the end of its last term."""

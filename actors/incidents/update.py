@@ -51,7 +51,9 @@ def update(
         request=message if isinstance(message, AcknowledgementRequested) else None,
         recalled=isinstance(message, IncidentsRecalled),
         resumed_at=message.reign.writable_at
-        if isinstance(message, IncidentsRecalled) and message.reign is not None
+        if isinstance(message, IncidentsRecalled)
+        and message.reign is not None
+        and not message.reign.is_released
         else state.resumed_at,
         ended_unasked=isinstance(message, PostmasterExited) and not message.expected,
     )
@@ -87,7 +89,9 @@ def _apply_message(
         state = replace(state, silent_since=None, store_told=False)
     match message:
         case ClusterObserved(view=view):
-            return _apply_snapshot(before.cluster, state, view, now)
+            return _apply_snapshot(
+                before.cluster, _resume_released_term(state, view), view, now
+            )
         case PostmasterExited() if before.postmaster.is_stale_exit(message):
             return state
         case _:
@@ -96,6 +100,10 @@ def _apply_message(
 
 def _apply_other_message(state: Incidents, message: Message, now: Instant) -> Incidents:
     match message:
+        case IncidentsRecalled(reign=OwnTerm(is_released=True) as term):
+            return replace(
+                state, released_term=term, memory=apply_event(state.memory, message)
+            )
         case IncidentsRecalled(reign=OwnTerm(revision=revision, until=until)):
             own_key = LeaderView(name=state.member, revision=revision)
             updated = replace(
@@ -121,6 +129,23 @@ def _apply_other_message(state: Incidents, message: Message, now: Instant) -> In
             return replace(state, was_primary=True)
         case _:
             return state
+
+
+def _resume_released_term(state: Incidents, view: ClusterView) -> Incidents:
+    """Track the term that ended with this member's shutdown, if no other member has led since.
+
+    No successor has then explained the outage, and this member is likely to lead again.
+    """
+    term = state.released_term
+    if term is None:
+        return state
+    state = replace(state, released_term=None)
+    promoted = view.history[-1].leader if view.history else state.member
+    if view.leader is not None or promoted != state.member or not view.is_initialized:
+        return state
+    own_key = LeaderView(name=state.member, revision=term.revision)
+    reigns = TermTracker(own_key, gone_at=term.until)
+    return replace(state, reigns=reigns, left_at=term.until, handed_over=True)
 
 
 def _apply_snapshot(

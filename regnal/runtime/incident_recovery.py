@@ -56,6 +56,7 @@ _PREFIX_LENGTH: Bytes = 600
 
 _SNAPSHOT = b'"kind":"snapshot","actor":"%b"' % INCIDENTS.name.encode()
 _VIEW = b'"type":"cluster_observed"'
+_LEADER_KEY = b'"leader":{'
 _ACTIVITY = re.compile(rb'"kind":"(?:message|step)"')
 _ACQUIRED = b'"type":"leader_acquired"'
 _RELEASED = re.compile(
@@ -108,6 +109,9 @@ class _SegmentRecords:
     view: bytes | None = None
     """The last cluster snapshot."""
 
+    view_with_leader: bytes | None = None
+    """The last cluster snapshot that has a leader key."""
+
     is_released: bool = False
     """True if, since last acquiring the lease, this member released or transferred it
     or started to shut down.
@@ -130,6 +134,8 @@ class _SegmentRecords:
             self.last = line
         if _VIEW in head:
             self.view = line
+            if _LEADER_KEY in head:
+                self.view_with_leader = line
         elif _ACQUIRED in head:
             self.is_released = False
         elif _RELEASED.search(head):
@@ -259,13 +265,13 @@ def _apply_records(history: IncidentHistory, found: _SegmentRecords) -> Incident
 def _interrupted_term(
     newest: _SegmentRecords, current: CurrentRun, offset: Seconds
 ) -> OwnTerm | None:
-    """Return the term that this member still held when the previous run ended, or None."""
-    if newest.view is None or newest.is_released:
+    """Return the term that this member still held when the previous run ended, or had released
+    without seeing a successor. Return None if there is none.
+    """
+    view = newest.view_with_leader if newest.is_released else newest.view
+    if view is None or (observed := _decode_message(view)) is None:
         return None
-    observed = _decode_message(newest.view)
-    if observed is None:
-        return None
-    member = str(_parse_object(newest.view).get("id")).rsplit("/", 2)[0]
+    member = str(_parse_object(view).get("id")).rsplit("/", 2)[0]
     facts = update_facts_from_journal(Facts(member), observed, current.now)
     key = facts.cluster.leader if facts.cluster else None
     if key is None or key.name != member:
@@ -280,7 +286,12 @@ def _interrupted_term(
         return None
     if current.now - until > MAXIMUM_TERM_DOWNTIME:
         return None
-    return OwnTerm(revision=key.revision, until=until, writable_at=writable_at)
+    return OwnTerm(
+        revision=key.revision,
+        until=until,
+        writable_at=writable_at,
+        is_released=newest.is_released,
+    )
 
 
 def _shows_writable_primary(line: bytes) -> bool:

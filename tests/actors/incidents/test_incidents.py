@@ -649,3 +649,24 @@ def test_second_primary_in_a_paused_cluster_is_one_incident_until_it_is_demoted(
 def test_only_primary_of_a_paused_cluster_is_no_second_primary(view: Message) -> None:
     harness = standby(view, phase("primary"), paused=True)
     assert "second_primary" not in {one.what for one in harness.state.memory.incidents}
+
+
+def shut_down_at(at: float) -> IncidentsRecalled:
+    term = OwnTerm(revision=10, until=at, is_released=True)
+    return IncidentsRecalled(incidents=(), crashes=(), reign=term, trouble=None)
+
+
+def test_leader_that_returns_from_a_shutdown_records_the_time_without_a_leader() -> (
+    None
+):
+    harness = start_actor(INCIDENTS).receive(
+        shut_down_at(40.0), configured(), held_by(None)
+    )
+    (incident,) = incidents(harness.receive(held_by("pg1", 33))).values()
+    assert (incident.name, incident.weight) == ("reign-10", "notice")
+    assert (incident.began_at, incident.leader) == (40.0, "pg1")
+
+
+def test_shutdown_with_a_successor_is_left_to_that_member() -> None:
+    harness = start_actor(INCIDENTS).receive(shut_down_at(40.0), configured())
+    assert incidents(harness.receive(held_by("pg2", 33), WAKE, at=150.0)) == {}

@@ -186,7 +186,7 @@ def test_crashed_leader_recovers_its_unfinished_term(
 ) -> None:
     before = DaemonRun(tmp_path).dispatch(*messages)
     found = DaemonRun(tmp_path, 2, time=before.time).recover()
-    assert (found.reign is not None) == is_cached
+    assert (found.reign is not None and not found.reign.is_released) == is_cached
     if found.reign is not None:
         assert found.reign.revision == 10
         assert found.reign.until == before.time.seconds
@@ -203,6 +203,16 @@ def test_crash_is_part_of_the_failover_only_if_the_primary_had_not_recovered(
     found = [(one.what, len(one.includes)) for one in again.state.memory.open]
     separate = [("primary_interrupted", 0), ("reign_ended", 0)]
     assert found == (separate if has_recovered else [("reign_ended", 1)])
+
+
+@pytest.mark.parametrize(("successor", "is_recalled"), [(None, True), ("pg2", False)])
+def test_released_term_is_recalled_unless_a_successor_was_seen(
+    successor: str | None, is_recalled: bool, tmp_path: Path
+) -> None:
+    messages = (*AS_LEADER, ShutdownRequested(signal=15), held_by(successor, 33))
+    before = DaemonRun(tmp_path).dispatch(*messages)
+    term = DaemonRun(tmp_path, 2, time=before.time).recover().reign
+    assert (term is not None and term.is_released) == is_recalled
 
 
 def test_old_term_is_not_recovered(tmp_path: Path) -> None:
