@@ -71,6 +71,7 @@ def wait_no_longer_for_a_leader_that_is_gone(
     """Stop waiting to compare timeline histories with a leader that is gone.
 
     PostgreSQL is stopped during the comparison and would otherwise stay down (RWD-05).
+    A successor from which this member took the lease back counts as gone (TAKE-14).
     """
     if (
         state.busy != "follow_leader"
@@ -78,7 +79,9 @@ def wait_no_longer_for_a_leader_that_is_gone(
         or state.shutdown.asked
     ):
         return None
-    if state.following.upstream is None or state.leader is not None or state.paused:
+    if state.following.upstream is None or state.paused:
+        return None
+    if state.leader is not None and not _has_taken_the_lease(state):
         return None
     if state.following.upstream.member is None:
         return None  # the remote of a standby cluster never holds the lease
@@ -117,6 +120,8 @@ def release_a_lease_that_found_us_waiting(
         return None
     if state.busy != "follow_leader" or state.phase != "checking":
         return None
+    if _has_taken_the_lease(state):
+        return None
     if state.following.upstream is None or state.following.upstream.member in (
         None,
         state.leader,
@@ -129,6 +134,14 @@ def release_a_lease_that_found_us_waiting(
         emitted=(release_lease_command(state, now),),
         facts={"following": state.following.upstream},
     )
+
+
+def _has_taken_the_lease(state: Election) -> bool:
+    """Return True if this member holds both the lease and its own claim of `sync`.
+
+    The claim proves that no other member has accepted writes that this one lacks.
+    """
+    return state.has_lease and state.race.sync_is_claimed
 
 
 @logged_as("reinitializing this member on request")

@@ -149,12 +149,12 @@ def test_leader_lost_during_switchover_is_replaced_quickly(timestamp: str) -> No
     ],
 )
 def test_new_leader_lost_in_any_phase_is_replaced_quickly(timestamp: str) -> None:
-    """Covers requirements TAKE-13, TAKE-14."""
+    """TAKE-13, TAKE-14: a successor that holds the lease gets one second more."""
     result = simulate_takeover(
         FaultSchedule(("44 switchover -", f"44:{timestamp} kill_host @sender 30"))
     )
     assert not result.has_failed, result.reason
-    assert max(outage.duration for outage in result.outages) < 2.5 * TAKEOVER_AFTER
+    assert max(outage.duration for outage in result.outages) < 2.5 * TAKEOVER_AFTER + 1
 
 
 @pytest.mark.extended

@@ -65,6 +65,11 @@ LEASE_TRANSFERRED = replace(
 )
 """Meanwhile pg2 has stopped and transferred the lease, so each waits for the other."""
 
+LEASE_TAKEN_BACK = replace(
+    LEASE_TRANSFERRED, race=replace(LEASE_TRANSFERRED.race, sync_is_claimed=True)
+)
+"""pg2 was the successor in a switchover, and was lost before it claimed `sync`."""
+
 
 def follow(upstream: object, check: bool, leader: str) -> FollowLeader:
     return FollowLeader(
@@ -138,6 +143,11 @@ FIRING_CASES = {
     "RWD-05: the leader to compare with is gone": RuleCase(
         rules.wait_no_longer_for_a_leader_that_is_gone, CHECKING, (FollowLeader,)
     ),
+    "TAKE-14: the lease was taken back from the member to compare with": RuleCase(
+        rules.wait_no_longer_for_a_leader_that_is_gone,
+        LEASE_TAKEN_BACK,
+        (FollowLeader,),
+    ),
     "ELEC-14: the lease arrived while waiting for the former leader": RuleCase(
         rules.release_a_lease_that_found_us_waiting, LEASE_TRANSFERRED, (ReleaseLeader,)
     ),
@@ -204,6 +214,12 @@ NON_FIRING_CASES = {
     "ELEC-14: the local standby is running and can be promoted": RuleCase(
         rules.release_a_lease_that_found_us_waiting,
         replace(LEASE_TRANSFERRED, postgres=STANDBY.postgres),
+    ),
+    "TAKE-14: a lease that was taken back is kept": RuleCase(
+        rules.release_a_lease_that_found_us_waiting, LEASE_TAKEN_BACK
+    ),
+    "ELEC-14: a lease that was handed over does not end the comparison": RuleCase(
+        rules.wait_no_longer_for_a_leader_that_is_gone, LEASE_TRANSFERRED
     ),
     "ELEC-14: the lease is not held": RuleCase(
         rules.release_a_lease_that_found_us_waiting,
