@@ -1039,7 +1039,7 @@ def test_rewind_that_could_not_start_leaves_the_data_valid(
 
     failed = primary.do(rewind_command(standby), OperationFailed)
 
-    assert failed.reason.code == "CONNECTION_FAILED"
+    assert failed.reason.code == "SOURCE_REFUSES"
     assert "secret" not in str(failed.reason)
     assert primary.observe().data_directory == "valid"
 
