@@ -318,10 +318,8 @@ def _format_other_differences(
             continue
         then = one.then.rule or "no rule" if one.then is not None else "nothing"
         now = one.now.rule or "no rule" if one.now is not None else "nothing"
-        yield (
-            f"  {format_clock(one.moment)}  {one.member} {one.actor}: "
-            f"{now} instead of {then}"
-        )
+        how = "with another result" if now == then else f"instead of {then}"
+        yield f"  {format_clock(one.moment)}  {one.member} {one.actor}: {now} {how}"
     minor = sum(
         one.is_minor and one != result.first
         for member in result.members

@@ -13,7 +13,13 @@ from regnal.messages.probes import ProbePeers
 from regnal.replay.evidence.evidence import Timestamp
 
 EndReason: TypeAlias = Literal[
-    "acts", "does_not_act", "acts_otherwise", "hears_of_it", "is_down", "recording"
+    "acts",
+    "does_not_act",
+    "acts_otherwise",
+    "hears_of_it",
+    "is_down",
+    "recording",
+    "inexact",
 ]
 
 OWN_COMMAND_REASONS: tuple[EndReason, ...] = ("acts", "does_not_act", "acts_otherwise")

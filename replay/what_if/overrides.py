@@ -250,6 +250,22 @@ def _merge(below: Document, above: Document) -> Document:
     return merged
 
 
+_CRITERIA = frozenset(
+    (
+        *("maximum_lag_on_failover", "check_timeline", "tags", "no_takeover"),
+        *("min_time_between_failovers", "crash_loop_limit", "crash_loop_window"),
+    )
+)
+"""The settings that affect an actor's state only through a decision that differs."""
+
+
+def have_lasting_effect(old: Settings, new: Settings) -> bool:
+    """Return True if the change can shift timers, leases or keys although no decision differs."""
+    return any(
+        value != getattr(new, name) for name, value in old if name not in _CRITERIA
+    )
+
+
 def replace_settings(state: Any, old: Settings, new: Settings) -> Any:
     """Return an actor's state with every occurrence of the settings `old` replaced by
     `new`.

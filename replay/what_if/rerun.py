@@ -17,7 +17,7 @@ valid beyond that point.
 """
 
 from collections import deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Any
 
 from regnal.actors.election.rules import ELECTION
@@ -60,7 +60,11 @@ from regnal.replay.what_if.down_members import DownMembers
 from regnal.replay.what_if.external_state import ExternalState
 from regnal.replay.what_if.input_rewriter import InputRewriter
 from regnal.replay.what_if.message_pairing import MatchedMessages, match_messages
-from regnal.replay.what_if.overrides import ConfigOverrides, replace_settings
+from regnal.replay.what_if.overrides import (
+    ConfigOverrides,
+    have_lasting_effect,
+    replace_settings,
+)
 from regnal.replay.what_if.timers import Prescan, ScheduledInput, WhatIfTimers
 
 EARLY_DELIVERY_DELAY: Seconds = 0.1
@@ -314,11 +318,23 @@ class Rerun:
         known = {name: state for name, state in states.items() if state is not None}
         self._coalesced = CoalescedPeriod(known, timestamp)
 
-    def simulate_coalesced_period(self, player: JournalReplayer) -> None:
+    @property
+    def is_affected(self) -> bool:
+        """True if the changes may have made the actors' states differ from the recorded ones."""
+        then, now = self.inputs.recorded_settings, self.inputs.settings
+        return any(not one.is_minor for one in self.differences.found) or (
+            then is not None and now is not None and have_lasting_effect(then, now)
+        )
+
+    def simulate_coalesced_period(
+        self, player: JournalReplayer, is_needed: Callable[[Timestamp], bool]
+    ) -> None:
         """Simulate the pending coalesced interval, up to the snapshots that end it.
 
         Most repetitions are not in the journal. The timers determine when they
-        occurred, and polls return the state at the end of the interval.
+        occurred, and polls return the state at the end of the interval. That is only an
+        approximation, so the run restarts from the snapshots unless `is_needed` returns True for
+        the end of the interval.
         """
         period, self._coalesced = self._coalesced, None
         state = player.states.get(ELECTION.name)
@@ -328,10 +344,14 @@ class Rerun:
         if not is_coalesced or not isinstance(state, Election):
             self._is_running = False  # not only repetitions: restart afterward
             return
-        if self._is_running:
-            self._observe(period, state)
-        else:
+        was_running = self._is_running
+        if not was_running:
             self._fork_in_coalesced_period(period, player, state, self._last)
+        if not is_needed(period.until):
+            self._is_running = False
+            return
+        if was_running:
+            self._observe(period, state)
         down = self._external.downs.get(self.member)
         until = period.until if down is None else min(period.until, down.since)
         at = until - self.inputs.offset

@@ -106,7 +106,13 @@ class RecordingEnd(ResultPart):
     """The last valid record of the member's journal, or None if it is unknown."""
 
     why: Literal[
-        "acts", "does_not_act", "acts_otherwise", "hears_of_it", "is_down", "recording"
+        "acts",
+        "does_not_act",
+        "acts_otherwise",
+        "hears_of_it",
+        "is_down",
+        "recording",
+        "inexact",
     ]
     command: str | None
     """The kind of the command that ended the run, or None if no command of this member

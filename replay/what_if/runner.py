@@ -11,6 +11,7 @@ or would have observed what it does instead.
 """
 
 import heapq
+import math
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -26,7 +27,7 @@ from regnal.journal.reader import JournalRecord, JournalWindow, scan
 from regnal.messages.base import Instant, MemberName, Seconds
 from regnal.messages.cluster import ClusterObserved, ClusterView
 from regnal.messages.envelope import MessageId
-from regnal.messages.frozen import frozen
+from regnal.messages.frozen import frozen, replace
 from regnal.messages.probes import PeerStatus, ProbePeers
 from regnal.replay.evidence.evidence import Evidence, Timestamp
 from regnal.replay.evidence.member_history import BootTime
@@ -141,6 +142,8 @@ class WhatIfRunner:
             for name in self._directories
         }
         self._players: dict[MemberName, JournalReplayer] = {}
+        self._simulated_from: Timestamp = math.inf
+        """The end of the first coalesced interval that is simulated."""
 
     @property
     def first_end(self) -> tuple[MemberName, DivergencePoint] | None:
@@ -163,6 +166,47 @@ class WhatIfRunner:
         Raise ConfigurationError if a journal does not contain the effective
         configuration.
         """
+        self._replay()
+        if self._simulated_from < math.inf:
+            self._end_where_inexact()
+
+    def _end_where_inexact(self) -> None:
+        """End the analysis where a control run without any change departs from the recording.
+
+        Simulated intervals cause such differences, which must not be attributed to the changes.
+        """
+        unchanged = replace(self.scenario, changes=ConfigOverrides(), downs=())
+        control = WhatIfRunner(
+            self._directories, self.evidence, unchanged, self._progress
+        )
+        control._simulated_from = self._simulated_from
+        control._replay()
+        if control.baseline_differences:
+            return  # They have another cause, which a warning states.
+        departures = [
+            one.timestamp
+            for rerun in control.reruns.values()
+            for one in rerun.differences.found
+            if not one.is_minor
+        ]
+        if not departures:
+            return
+        until = math.nextafter(min(departures), 0.0)
+        text = "the journals omit repeated messages, so the replay is not exact from then on"
+        for rerun in self.reruns.values():
+            if rerun.end is not None and rerun.end.timestamp > until:
+                rerun.differences.truncate(until)
+                rerun.end = DivergencePoint(until, 0, "inexact", None, text)
+
+    def _is_simulation_needed(self, until: Timestamp) -> bool:
+        """Return True if the runs may differ from the recording by the end of that interval."""
+        if any(down.since <= until for down in self.external.downs.values()) or any(
+            rerun.is_affected for rerun in self.reruns.values()
+        ):
+            self._simulated_from = min(self._simulated_from, until)
+        return until >= self._simulated_from
+
+    def _replay(self) -> None:
         last: dict[MemberName, Timestamp] = {}
         for event in heapq.merge(*map(self._replay_member, self._directories)):
             member, replayed, timestamp = event.member, event.replayed, event.timestamp
@@ -172,7 +216,9 @@ class WhatIfRunner:
                 continue
             last[member] = timestamp
             if isinstance(replayed, _SnapshotsEnd):
-                rerun.simulate_coalesced_period(self._players[member])
+                rerun.simulate_coalesced_period(
+                    self._players[member], self._is_simulation_needed
+                )
                 continue
             if isinstance(replayed, Replayed):
                 self._count_baseline_difference(member, replayed)

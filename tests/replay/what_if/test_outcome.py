@@ -204,3 +204,20 @@ def test_setting_without_effect_is_explained_and_changes_no_decision():
     assert result.exit_code == 0, result.output
     assert "see_where_postgres_is" not in result.output
     assert "takeover_after 5 has no effect" in result.output
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize(
+    ("change", "reason"),
+    [("maximum_lag_on_failover=2000000", None), ("retry_timeout=6", "inexact")],
+)
+def test_errors_of_simulated_idle_periods_are_not_attributed_to_the_change(
+    change, reason
+):
+    bundle = QUORUM_DEMO.with_name("quorum_leader_with_idle_periods.tar.gz")
+    arguments = [str(bundle), "-i", "reign-191", "--set", change, "--json"]
+    result = json.loads(
+        CliRunner().invoke(regnal, ["replay", "what-if", *arguments]).stdout
+    )
+    assert result["first"] is None
+    assert (result["end"] or {}).get("why") == reason
