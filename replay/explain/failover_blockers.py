@@ -226,11 +226,26 @@ def _find_external_delays(context: OutageContext) -> Iterator[CauseFinding]:
 
 
 LONG_PROMOTION: Seconds = 3.0
+LONG_OBSERVED_PROMOTION: Seconds = 8.0
+"""The limit for Patroni, which also runs its scripts and callbacks in that time."""
 
 
 def _find_long_replay(context: OutageContext) -> Iterator[CauseFinding]:
     """Detect a slow promotion in which the new leader first had to replay received WAL."""
     member = context.outage.successor
+    if (elected := context.observed_election) is not None:
+        took = context.end - elected.timestamp
+        if took >= LONG_OBSERVED_PROMOTION:
+            text = f"the promotion of {member} was slow, probably for WAL replay or restore_command"
+            yield CauseFinding(
+                "long_replay",
+                {"member": member},
+                (elected,),
+                certainty="probable",
+                headline=text,
+                duration=took,
+            )
+        return
     command = context.evidence.last(
         context.outage.started, context.end, BecomePrimary, member=member
     )

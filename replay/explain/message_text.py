@@ -123,6 +123,13 @@ def _describe_exit(data: Data) -> str:
         how = f"with exit status {data['exit_status']}"
     else:
         how = "with an unknown status"
+    control = data.get("control")
+    if (
+        not data.get("expected")
+        and isinstance(control, dict)
+        and control.get("state") == "shut down"
+    ):
+        return "PostgreSQL exited after a clean shutdown"
     expectation = "as requested" if data.get("expected") else "unexpectedly"
     oom = ", killed by the OOM killer" if data.get("oom_killed") else ""
     return f"PostgreSQL exited {how}, {expectation}{oom}"

@@ -352,7 +352,8 @@ def _find_decision_time(context: OutageContext) -> Timestamp | None:
         LeaderAcquired,
         member=context.outage.successor,
     )
-    return None if acquired is None else acquired.timestamp
+    decision = acquired or context.observed_election
+    return None if decision is None else decision.timestamp
 
 
 def _describe_decision_phase(

@@ -7,6 +7,7 @@ from functools import cached_property
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import FailoverRequest
 from regnal.messages.daemon import ShutdownRequested
+from regnal.messages.dcs_changes import LeaderElected
 from regnal.messages.fencing import GuardFenced
 from regnal.messages.host import DiskSpace, StallNoticed
 from regnal.messages.lease import LeaseUnconfirmed
@@ -282,6 +283,18 @@ class OutageContext:
             isinstance(t.content, LeaseUnconfirmed) for t in self.renewal_failures
         )
         return self.fenced is not None and unanswered
+
+    @cached_property
+    def observed_election(self) -> MemberEvent[LeaderElected] | None:
+        """The record in which the successor's observer saw it acquire the leader key, or None."""
+        successor = self.outage.successor
+        history = self.evidence.histories.get(successor or "")
+        if history is None or not history.is_observed:
+            return None
+        elected = self.evidence.last(
+            self.writes_ended, self.end, LeaderElected, member=successor
+        )
+        return elected if elected and elected.content.member == successor else None
 
     @cached_property
     def promotion(self) -> MemberEvent[PostgresPromoted] | None:

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Mapping
 
 from regnal.messages.base import MemberName, Seconds
+from regnal.messages.frozen import replace
 from regnal.replay.evidence.wall_clock import format_clock
 from regnal.replay.explain.findings import CauseFinding
 from regnal.replay.logs.context import LogOutageContext
@@ -182,7 +183,18 @@ def _find_slow_promotion(
     after, last = context.outage.after, events[-1]
     promotes = [event for event in events if event.kind == "promotes"]
     began = (promotes[-1] if promotes else events[0]).timestamp
-    if after is None and last.kind == "promoting":
+    leads = context.log_timeline.first(
+        last.until, context.outage.until, "leads", member=last.member
+    )
+    if after is None and leads is not None:
+        text = (
+            f"{last.member} holds the leader key, but PostgreSQL's log shows no end of the "
+            "promotion, which Patroni no longer waits for"
+        )
+        yield replace(
+            _build_blocker("promotion_goes_on", text, last), certainty="probable"
+        )
+    elif after is None and last.kind == "promoting":
         text = f"{last.member} holds the leader key, but its promotion has not finished"
         if ended := context.log_timeline.first(
             last.until, context.outage.until, *NOT_PROMOTED_KINDS, member=last.member
@@ -200,6 +212,8 @@ def _find_slow_promotion(
                 f"the promotion of {last.member} took {'' if after.is_start_exact else 'at least '}"
                 f"{seconds:.0f} s, probably for WAL replay or restore_command"
             )
+            if not after.is_start_exact:
+                text += " (only PostgreSQL's log shows whether it has finished)"
             yield _build_blocker("long_replay", text, last)
 
 

@@ -100,6 +100,7 @@ DESCRIPTIONS: Mapping[LogKind, str] = {
     "cloned": "its data directory was copied from another member",
     "was_standby": "PostgreSQL had been a standby",
     "crash_notice": "PostgreSQL terminates or rejects sessions, as after a crash",
+    "read_only": "PostgreSQL rejected a write in a read-only transaction",
     "panic": "PostgreSQL reported a PANIC",
     "cannot_follow": "its PostgreSQL cannot stream from the leader",
     "service_stopping": "systemd stops Patroni",

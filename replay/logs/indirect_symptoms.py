@@ -177,8 +177,8 @@ def find_disappearance(context: LogOutageContext) -> Symptom | None:
     """Find that the leader vanished without a line in any log."""
     before = context.outage.before
     crashed = context.first_after(*UNCLEAN_KINDS)
-    if context.former == UNNAMED:
-        return None
+    if context.former == UNNAMED or context.first_of_former("gives_up"):
+        return None  # A daemon that gives up the key has not vanished.
     if crashed is None and (before.is_implied or context.outage.leaderless is None):
         return None
     is_last_line = before.has_own_log and not before.is_implied and before.until > 0

@@ -30,7 +30,7 @@ LogKind = Literal[
     # PostgreSQL role changes and replication.
     "standby", "promoted_by", "last_commit", "timeline", "recovered", "streams",
     "new_timeline", "stream_broke", "receives_no_more", "stream_ended", "no_primary",
-    "cannot_follow", "follows_from", "standby_gone", "fetches_history",
+    "cannot_follow", "follows_from", "standby_gone", "fetches_history", "read_only",
     # etcd.
     "no_store_leader", "store_leader", "store_slow",
     # systemd and the kernel.

@@ -45,7 +45,7 @@ REPEATING_KINDS: frozenset[LogKind] = frozenset({
     "cannot_follow", "host_stalled", "shutting_down", "still_starting", "was_demoted",
     "not_promoted", "bootstrapping", "store_rejects", "status_failed", "service_denied",
     "copying", "error_logged", "in_transition", "stays_primary", "lacks_standby",
-    "failsafe_failed", "regnal_runs",
+    "failsafe_failed", "regnal_runs", "read_only",
 })  # fmt: skip
 """Message kinds that repeat. Identical repetitions are merged into one occurrence with
 a duration.

@@ -27,11 +27,11 @@ from regnal.replay.logs.outage_start import (
     WritesEnd,
     find_writes_end,
 )
+from regnal.replay.logs.promotions import SLOW_PROMOTION
 from regnal.replay.logs.timeline import LogTimeline, TimedLogEvent
 from regnal.replay.logs.write_intervals import (
     MAX_DOWNTIME,
     SAME_CYCLE,
-    SLOW_PROMOTION,
     LogWriteInterval,
 )
 

@@ -442,6 +442,7 @@ PATTERNS = (
         "started streaming WAL from primary at",
         rf"{_LSN} on timeline (?P<timeline>\d+)",
     ),
+    _postgres("read_only", "cannot execute ", r"in a read-only transaction"),
     _postgres("new_timeline", "new target timeline is", r"(?P<timeline>\d+)"),
     _postgres(
         "fetches_history",

@@ -23,6 +23,7 @@ from regnal.replay.logs.kinds import (
     Kinds,
     LogKind,
 )
+from regnal.replay.logs.promotions import SLOW_PROMOTION, is_promotion_unfinished
 from regnal.replay.logs.timeline import LogTimeline, TimedLogEvent
 
 IntervalEnd = Literal["stopped", "crashed", "demoted", "silent", "open"]
@@ -144,9 +145,6 @@ MAX_SERVER_DELAY: Seconds = 3600.0
 MAX_DOWNTIME: Seconds = 3600.0
 """A line this long after a member's last sign of life says nothing about that time."""
 
-SLOW_PROMOTION: Seconds = 5.0
-"""A promotion that is still reported as running after this time has not been immediate."""
-
 SLOW_DEMOTION: Seconds = 3.0
 
 SAME_CYCLE: Seconds = 2.0
@@ -222,7 +220,7 @@ class _IntervalTracker:
     """State machine that follows one member's PostgreSQL through its log events."""
 
     def __init__(self, log_timeline: LogTimeline, member: MemberName) -> None:
-        self._member = member
+        self._member, self._log_timeline = member, log_timeline
         self._events = _repeat_cycles_after_crashes(
             [one for one in log_timeline.events if one.member == member]
         )
@@ -418,6 +416,10 @@ class _IntervalTracker:
 
     def _is_down(self, at: Timestamp) -> bool:
         """Return True if the server log shows that writes became possible only later."""
+        if self._promotion and is_promotion_unfinished(
+            self._log_timeline, self._promotion
+        ):
+            return True
         following = self._next_state(at)
         if following is None or self._belongs_to_later_term(following, at):
             return False

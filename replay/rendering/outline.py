@@ -46,7 +46,7 @@ KINDS = {
     "store_outage": "the DCS did not respond",
     "replica_lost": "a standby was lost",
     "replica_rebuilt": "a standby was rebuilt",
-    "daemon_interrupted": "a daemon was temporarily down",
+    "daemon_interrupted": "a daemon was interrupted",
     "stall": "a daemon stalled",
     "actor_failed": "an actor failed repeatedly",
     "second_primary": "a second primary was running",

@@ -41,6 +41,7 @@ DECODING_LAYER = {
     "history_builder",
     "history_facts",
     "history_postgres",
+    "journal_index",
     "window",
 }
 

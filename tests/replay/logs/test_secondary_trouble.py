@@ -1,5 +1,7 @@
 """Lines that qualify an outage in a short log, or show other trouble next to one."""
 
+import pytest
+
 from tests.replay.logs.pasted import FOLLOWS, LEADS, OFFLINE, log, reports
 from tests.replay.logs.real_logs import investigate
 
@@ -119,3 +121,37 @@ def test_log_of_regnal_refers_to_the_journals(tmp_path):
     """
     (report,) = reports(tmp_path, ash=log(script))
     assert "REGNAL_LOG" in {one.code for one in report.troubles}
+
+
+HUNG_PROMOTION = f"""
+    0-50 {FOLLOWS}
+    60 promoted self to leader by acquiring session lock
+    60.1 updated leader lock during promote
+    64-120 no action. I am (fir), the leader with the lock
+"""
+STREAM_END = "55 LOG:  replication terminated by primary server"
+
+
+@pytest.mark.parametrize(
+    ("own", "separate"),
+    [
+        (STREAM_END, ""),
+        ("", "60.2 LOG:  received promote request"),
+        ("", "100 ERROR:  cannot execute INSERT in a read-only transaction"),
+    ],
+)
+def test_promotion_that_patroni_no_longer_waits_for_is_unfinished(
+    tmp_path, own, separate
+):
+    files = {"fir": log(HUNG_PROMOTION + own), "fir-postgresql": log(separate)}
+    (report,) = reports(
+        tmp_path, **{name: text for name, text in files.items() if text}
+    )
+    assert (report.kind, report.verdict.cause) == ("leaderless", "promotion_goes_on")
+
+
+def test_server_log_that_ends_before_the_promotion_does_not_refute_it(tmp_path):
+    (report,) = reports(
+        tmp_path, fir=log(HUNG_PROMOTION), **{"fir-postgresql": log(STREAM_END)}
+    )
+    assert report.kind == "leader_changed"
