@@ -174,6 +174,15 @@ def test_failover_from_a_primary_that_keeps_running_is_reported_with_a_warning()
     assert "although a was the leader: stop PostgreSQL on b" in output
 
 
+def test_slow_promotion_is_separated_from_the_election() -> None:
+    """Patroni held the leader key on b for 26 s while `restore_command` hung."""
+    output = explained("slow_promotion")
+    assert "decision 2.18 s" in output
+    assert "promotion 26.07 s" in output
+    assert "long_replay (after leader_shut_down)" in output
+    assert "Regnal" not in output  # The simulation would lack the slow promotion.
+
+
 def test_standby_that_still_receives_wal_shows_a_frozen_daemon() -> None:
     output = explained("standby/daemon_frozen", "-i", "1")
     assert "the daemon of a was frozen" in output
