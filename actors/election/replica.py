@@ -63,7 +63,7 @@ def wait_for_the_supervisor(
 
 
 @logged_as(
-    "no longer waiting to compare timeline histories, because there is no leader"
+    "no longer waiting to compare timeline histories, because that leader is gone"
 )
 def wait_no_longer_for_a_leader_that_is_gone(
     state: Election, now: Instant
@@ -139,7 +139,7 @@ def release_a_lease_that_found_us_waiting(
 def _has_taken_the_lease(state: Election) -> bool:
     """Return True if this member holds both the lease and its own claim of `sync`.
 
-    The claim proves that no other member has accepted writes that this one lacks.
+    A snapshot that shows another leader clears the claim.
     """
     return state.has_lease and state.race.sync_is_claimed
 

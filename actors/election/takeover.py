@@ -126,6 +126,8 @@ def take_back_an_unclaimed_lease(
         return None
     if state.paused or state.shutdown.asked or state.is_barred:
         return None
+    if state.postgres is not None and state.postgres.lacks_promotion_space:
+        return None  # The other standbys would be removed from `sync`.
     has_request = cluster.failover is not None
     return RuleResult(
         replace(

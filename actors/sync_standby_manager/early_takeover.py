@@ -177,10 +177,11 @@ def stop_the_beats(manager: SyncManager, now: Instant) -> OptionalResult:
 
 
 def _has_stepped_down(manager: SyncManager, now: Instant) -> bool:
-    """Return True if PostgreSQL was stopped because its lease ran out and is becoming a
-    standby.
+    """Return True if PostgreSQL was stopped and is becoming a standby, because its lease
+    ran out or another member has it.
 
-    That transition can take a long time.
+    That transition can take a long time. If the lease were taken back meanwhile (TAKE-14),
+    a guard that was still bound would kill the standby that is starting.
     """
     until, settings = manager.lease.until, manager.settings
     if manager.intent_kind != "follow_leader" or manager.phase in (
@@ -188,7 +189,11 @@ def _has_stepped_down(manager: SyncManager, now: Instant) -> bool:
         "stopping",
     ):
         return False
-    if until is None or settings is None or not manager.takeover.may_be_taken:
+    if not manager.takeover.may_be_taken:
+        return False
+    if manager.cluster and manager.cluster.leader_name not in (None, manager.member):
+        return True
+    if until is None or settings is None:
         return False
     return until - now <= step_down_margin(settings, None, manager.lease.ttl)
 

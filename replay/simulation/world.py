@@ -525,7 +525,8 @@ class SimulatedCluster:
 
     def status_of(self, name: MemberName) -> PostgresStatus:
         status = self.postgres[name].status(self.all_servers)
-        if self.hosts[name].disk_is_full and status.in_recovery:
+        needs_promotion = status.in_recovery or status.process == "absent"
+        if self.hosts[name].disk_is_full and needs_promotion:
             return status.model_copy(update={"lacks_promotion_space": True})
         return status
 

@@ -158,6 +158,19 @@ def test_new_leader_lost_in_any_phase_is_replaced_quickly(timestamp: str) -> Non
 
 
 @pytest.mark.extended
+@pytest.mark.parametrize("seed", [4, 5, 7])
+def test_guard_spares_the_server_that_starts_after_the_lease_is_taken_back(
+    seed: int,
+) -> None:
+    """TAKE-14: with these seeds, the start overlaps the guard's heartbeat deadline."""
+    faults = ("44 switchover -", "44:leader_acquired kill_host @sender 30")
+    schedule = sort_faults(map(parse_fault, faults))
+    result = simulate(RunSpec(NAMES, seed, schedule, SETTINGS))
+    assert not result.has_failed, result.reason
+    assert max(outage.duration for outage in result.outages) < 2.5 * TAKEOVER_AFTER + 1
+
+
+@pytest.mark.extended
 def test_confirmed_primary_exit_skips_takeover_timeout() -> None:
     """Covers requirement TAKE-15."""
     result = simulate_takeover(

@@ -389,8 +389,7 @@ class Monitor:
             changes["unarchived"] = file or ""
         if status.in_recovery:
             changes["has_diverged"] = self._has_diverged()
-            wal = wal_directory(self._server.options.data_dir)
-            changes["lacks_promotion_space"] = lacks_space_for_segment(wal)
+            changes["lacks_promotion_space"] = self._lacks_promotion_space()
             changes["timeline"] = self._state.timeline.resolve(result)
             changes |= self._wal_scanner.standby_fields(
                 status, self._last, is_fully_replayed=result.has_replayed_all
@@ -449,6 +448,9 @@ class Monitor:
         usages = measure_free_space(directories)
         return next((usage.path for usage in usages if usage.is_full), None)
 
+    def _lacks_promotion_space(self) -> bool:
+        return lacks_space_for_segment(wal_directory(self._server.options.data_dir))
+
     def _status_without_postmaster(self) -> PostgresStatus:
         if not self._server.is_being_upgraded:
             status = self._status_on_disk()
@@ -495,6 +497,7 @@ class Monitor:
             timeline=control.timeline if control else 0,
             control=control,
             full_disk=self._full_disk(),
+            lacks_promotion_space=self._lacks_promotion_space(),
             **on_disk,
         )
 

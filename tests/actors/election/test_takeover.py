@@ -51,6 +51,7 @@ from tests.actors.election.views import (
     posted,
     sync,
     with_cluster,
+    with_postgres,
     with_settings,
 )
 
@@ -128,6 +129,10 @@ NON_FIRING_CASES = {
         promotion.wait_for_the_first_standbys,
         with_settings(ELECTED, synchronous_mode="quorum"),
         when=ACQUIRED,
+    ),
+    "TAKE-14: this member has no space for a promotion": RuleCase(
+        rules.take_back_an_unclaimed_lease,
+        with_postgres(TRANSFERRED, lacks_promotion_space=True),
     ),
     "TAKE-14: it has time yet": RuleCase(
         rules.take_back_an_unclaimed_lease, TRANSFERRED, at=NOW - 0.1

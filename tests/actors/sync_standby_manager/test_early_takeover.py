@@ -365,6 +365,16 @@ def test_heartbeats_stop_once_demoted_primary_has_stopped() -> None:
     assert harness.receive(phase("stopped", intent=FOLLOW)).of(StopBeats)
 
 
+def test_heartbeats_stop_once_another_member_has_the_lease() -> None:
+    """TAKE-14: the lease may be taken back while PostgreSQL is still stopped."""
+    harness = armed().receive(
+        phase("stopped"), LeaderHandedOver(to="pg2"), phase("checking", intent=FOLLOW)
+    )
+    assert not harness.of(StopBeats)
+    handed = cluster_observed(*members(), leader="pg2", sync=harness.state.key)
+    assert harness.receive(handed).of(StopBeats)
+
+
 def test_takeover_stays_enabled_when_standby_joins() -> None:
     """TAKE-16: a guard that stops PostgreSQL on losing pg2 also does on losing both."""
     one = "ANY 1 (pg2)"
