@@ -16,6 +16,7 @@ from regnal.messages.postgres import PostgresPromoted, ReplicationEnded
 from regnal.messages.probes import PeersProbed
 from regnal.messages.takeover import LeaderFellSilent, TakeoverDue
 from regnal.replay.evidence.evidence import Evidence, Timestamp
+from regnal.replay.evidence.polled_roles import find_polled_interruptions
 from regnal.replay.evidence.terms import LeadershipTerm
 from regnal.replay.evidence.write_interval import WriteInterval
 
@@ -287,7 +288,19 @@ def _split_at_restarts(
 def _find_interruptions(
     evidence: Evidence, whole: WriteInterval
 ) -> Iterator[tuple[Timestamp, Timestamp]]:
-    """Yield the start and end times of each interruption of the primary."""
+    """Yield the start and end times of each interruption of the primary, in order."""
+    published = list(_find_published_interruptions(evidence, whole))
+    polled = [
+        (since, until)
+        for since, until in find_polled_interruptions(evidence, whole)
+        if not any(start < until and since < end for start, end in published)
+    ]
+    yield from sorted((*published, *polled))
+
+
+def _find_published_interruptions(
+    evidence: Evidence, whole: WriteInterval
+) -> Iterator[tuple[Timestamp, Timestamp]]:
     down_since: Timestamp | None = None
     ran = whole.since
     for status in evidence.published.get(whole.member, ()):
@@ -321,7 +334,6 @@ def _find_promotion_time(evidence: Evidence, term: LeadershipTerm) -> Timestamp:
     the term.
     """
     ended = evidence.end if term.ended is None else term.ended
-    promoted = evidence.promoted_at(term.holder, term.started, ended)
     before = evidence.last_status(term.holder, term.started)
     published = next(
         (
@@ -332,9 +344,9 @@ def _find_promotion_time(evidence: Evidence, term: LeadershipTerm) -> Timestamp:
         None,
     )
     # A leader that was demoted and promoted again has several entries in the history.
-    if promoted is not None and (
-        published is None or promoted <= published + KEY_EXPIRY_TOLERANCE
-    ):
+    if published is not None:
+        ended = min(ended, published + KEY_EXPIRY_TOLERANCE)
+    if (promoted := evidence.promoted_at(term.holder, term.started, ended)) is not None:
         return promoted
     if before is None or before.role == "primary" or published is None:
         return term.started

@@ -6,7 +6,7 @@ from typing import Literal
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import StoreUnreachable
 from regnal.messages.daemon import ShutdownRequested
-from regnal.messages.dcs_changes import LeaderLost
+from regnal.messages.dcs_changes import LeaderElected, LeaderLost
 from regnal.messages.fencing import GuardFenced
 from regnal.messages.host import StallNoticed
 from regnal.messages.lease import LeaderAcquired, LeaseRefused, LeaseUnconfirmed
@@ -24,6 +24,7 @@ from regnal.replay.evidence.inferred_terms import (
 )
 from regnal.replay.evidence.minor_incident import has_found_shutdown
 from regnal.replay.evidence.outages import RELATED_WINDOW
+from regnal.replay.evidence.polled_roles import list_polled_roles
 from regnal.replay.evidence.write_intervals import MAX_FENCING_DELAY, get_stall_duration
 from regnal.replay.explain.observed_symptoms import find_dcs_failure
 from regnal.replay.explain.outage_context import OutageContext
@@ -166,8 +167,32 @@ def _find_known_end(context: OutageContext, certainty: str) -> Timestamp:
             if status.timestamp < context.end
             and (status.role, status.state) != ("primary", "running")
         )
-        return max(down, default=context.writes_ended)
+        polls = list_polled_roles(
+            context.evidence, context.member, context.writes_ended, context.end
+        )
+        polled = (at for at, is_primary in polls if not is_primary)
+        return max((*down, *polled), default=context.writes_ended)
+    if certainty == "at_least" and (acquired := _find_unrecorded_acquisition(context)):
+        return acquired
     return context.end
+
+
+def _find_unrecorded_acquisition(context: OutageContext) -> Timestamp | None:
+    """Return when the successor acquired the key if only its published role dates the
+    promotion, which happened at some time between the two. Otherwise return None.
+    """
+    evidence, successor = context.evidence, context.outage.successor
+    if successor in (None, context.member):
+        return None
+    assert successor is not None
+    if evidence.run_at(successor, context.end) is not None:
+        return None
+    if evidence.promoted_at(successor, context.writes_ended, context.end) is not None:
+        return None
+    elected = evidence.last(context.writes_ended, context.end, LeaderElected)
+    return (
+        elected.timestamp if elected and elected.content.member == successor else None
+    )
 
 
 def _is_last_sign_unseen(context: OutageContext) -> bool:

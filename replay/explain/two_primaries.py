@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
-from regnal.messages.base import Seconds
+from regnal.messages.base import MemberName, Seconds
 from regnal.replay.evidence.evidence import Evidence
 from regnal.replay.evidence.inferred_terms import find_late_wal
 from regnal.replay.evidence.outages import RELATED_WINDOW
@@ -35,12 +35,28 @@ def warn_of_two_primaries(
     texts += _describe_unfenced_primaries(terms, intervals, closed)
     for before, after in pairwise(intervals):
         if reason := _find_sign_of_overlap(evidence, terms, before, after):
+            has_rejoined = any(
+                status.role == "replica" and status.timestamp > before.until
+                for status in evidence.published.get(before.member, ())
+            )
             texts.append(
                 f"{before.member} and {after.member} may both have accepted writes, because "
-                f"{reason}: such writes on {before.member} are lost when it follows the new "
-                "leader; save them before it is rewound or reinitialized"
+                f"{reason}: {describe_stray_writes(before.member, has_rejoined=has_rejoined)}"
             )
     return [Trouble(code="TWO_PRIMARIES", text=text) for text in texts]
+
+
+def describe_stray_writes(former: MemberName, *, has_rejoined: bool) -> str:
+    """Return what becomes of the writes that a former leader accepted after a failover."""
+    if has_rejoined:
+        return (
+            f"{former} has become a standby since, and such writes on it are lost if it "
+            "was rewound or reinitialized"
+        )
+    return (
+        f"such writes on {former} are lost when it follows the new leader; save them "
+        "before it is rewound or reinitialized"
+    )
 
 
 def _describe_unfenced_primaries(

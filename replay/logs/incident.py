@@ -25,7 +25,7 @@ from regnal.replay.logs.kinds import NOT_PROMOTED_KINDS, UNMATCHED_KINDS
 from regnal.replay.logs.minor_incidents import NO_INCIDENT
 from regnal.replay.logs.outages import MAX_LOG_GAP, SEARCH_WINDOW, Duration, LogOutage
 from regnal.replay.logs.timeline import LogTimeline, TimedLogEvent
-from regnal.replay.logs.write_intervals import ANOTHER_MEMBER
+from regnal.replay.logs.write_intervals import ANOTHER_MEMBER, SAME_CYCLE
 
 MAX_QUOTATION = 160
 """Maximum number of characters of a line that a verdict quotes."""
@@ -192,9 +192,8 @@ def _describe_minor_outcome(incident: LogIncident) -> str:
     failure = log_timeline.last(incident.since, incident.until, "start_error")
     if failure is not None and failure not in incident.analysis.shown_by:
         return describe_source_record(failure)
-    switch = log_timeline.last(incident.since, until, "new_timeline", "fetches_history")
-    if switch is not None:
-        return f"a member has been promoted, and leads on timeline {switch.facts['timeline']}"
+    if promotion := _describe_timeline_switch(incident):
+        return promotion
     if kept := log_timeline.last(incident.since, until, "stays_primary"):
         cycle = log_timeline.last(-inf, kept.until, "turns", member=kept.member)
         if cycle is not None and cycle.leader not in (None, kept.member):
@@ -202,6 +201,29 @@ def _describe_minor_outcome(incident: LogIncident) -> str:
     if log_timeline.first(incident.until, until, "leads", "follows", "failsafe"):
         return "these logs show no failover"
     return "these logs do not show whether the leader changed"
+
+
+def _describe_timeline_switch(incident: LogIncident) -> str | None:
+    """Describe the promotion that a standby learned of after the incident, or return None.
+
+    If replication had resumed earlier, the promotion can belong to another incident.
+    """
+    log_timeline, since = incident.log_timeline, incident.since
+    switch = log_timeline.first(
+        since, incident.until + SEARCH_WINDOW, "new_timeline", "fetches_history"
+    )
+    if switch is None:
+        return None
+    timeline = switch.facts["timeline"]
+    resumed = log_timeline.first(
+        since, switch.timestamp - SAME_CYCLE, "streams", member=switch.member
+    )
+    if resumed is None:
+        return f"a member has been promoted, and leads on timeline {timeline}"
+    return (
+        f"{switch.member} streamed again at {format_clock(resumed.timestamp)}, and learned "
+        f"of a promotion to timeline {timeline} at {format_clock(switch.timestamp)}"
+    )
 
 
 def _describe_cause(incident: LogIncident, *, is_first: bool) -> str:

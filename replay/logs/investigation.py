@@ -13,6 +13,7 @@ from regnal.replay.explain.findings import CauseAnalysis
 from regnal.replay.explain.investigation import LATEST, NoSuchIncident
 from regnal.replay.explain.report import SHOWN_AS_WRITTEN, IncidentTold, Story, Trouble
 from regnal.replay.explain.report_builder import build_list_entry
+from regnal.replay.explain.two_primaries import describe_stray_writes
 from regnal.replay.logs.blocked_commits import BlockedCommits, find_blocked_commits
 from regnal.replay.logs.blockers import DECISIVE_BLOCKERS, find_log_blockers
 from regnal.replay.logs.clocks import LogClock
@@ -386,11 +387,9 @@ def _warn_about_split_brains(
             )
         else:
             continue
-        yield Trouble(
-            code="TWO_PRIMARIES",
-            text=f"{fact}: such writes on {outage.former} are lost when it follows the new "
-            "leader; save them before it is rewound or reinitialized",
-        )
+        streams = log_timeline.first(outage.until, inf, "streams", member=outage.former)
+        fate = describe_stray_writes(outage.former, has_rejoined=streams is not None)
+        yield Trouble(code="TWO_PRIMARIES", text=f"{fact}: {fate}")
 
 
 def _warn_about_assumptions(log_timeline: LogTimeline) -> Iterator[Trouble]:

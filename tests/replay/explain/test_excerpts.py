@@ -10,12 +10,13 @@ from bisect import bisect_left
 from collections.abc import Iterator, Sequence
 from functools import cache
 from itertools import combinations
-from math import inf
+from math import ceil, inf
 from pathlib import Path
 from random import Random
 
 import pytest
 
+from regnal.messages.observer import POLL_INTERVAL
 from regnal.replay.evidence.member_history import BootTime
 from regnal.replay.evidence.wall_clock import parse_wall_time
 from regnal.replay.explain.investigation import Investigation
@@ -115,9 +116,14 @@ def assert_traceable(report: Story, times: Sequence[float]) -> None:
         assert any(is_recorded(at + float(number), tolerance) for at in times), (
             f"invented duration {number}"
         )
-    if report.outage is not None:
-        assert is_recorded(report.outage.since), "invented start"
-        assert is_recorded(report.outage.since + report.outage.seconds), "invented end"
+    if (outage := report.outage) is not None:
+        assert is_recorded(outage.since), "invented start"
+        end = outage.since + outage.seconds
+        # An upper bound that an observer's poll begins is extended, and rounded up.
+        if outage.certainty == "at_most" and outage.until is not None:
+            extended = ceil(outage.until - outage.since + POLL_INTERVAL)
+            end = outage.until if outage.seconds == extended else end
+        assert is_recorded(end), "invented end"
 
 
 def bounds(outage: Outage) -> tuple[float, float]:

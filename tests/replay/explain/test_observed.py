@@ -212,3 +212,24 @@ def test_host_whose_observer_died_with_it_is_lost() -> None:
     output = explained("pair/host_lost_with_observer", "-i", "reign-62")
     assert "host_lost" in output
     assert "kept running" not in output
+
+
+def test_polls_show_a_demotion_that_could_not_be_published() -> None:
+    """The primary demoted itself while etcd was frozen, and took no writes for 8.3 s."""
+    output = explained("standby/dcs_outage")
+    assert "a resumed as primary; writes were unavailable for at least 7.76 s" in output
+    assert "dcs_down" in output
+
+
+def test_promotion_is_dated_by_its_own_entry_in_the_history() -> None:
+    """The successor was promoted again later in its term. The outage took 11.5 s."""
+    listed = explained("standby/dcs_outage", "--list")
+    assert "no writes for at least 11.34 s" in listed
+
+
+def test_warning_does_not_ask_to_save_the_writes_of_a_member_that_has_rejoined() -> (
+    None
+):
+    output = explained("standby/dcs_outage")
+    assert "a has become a standby since" in output
+    assert "save them" not in output

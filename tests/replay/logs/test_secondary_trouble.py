@@ -155,3 +155,19 @@ def test_server_log_that_ends_before_the_promotion_does_not_refute_it(tmp_path):
         tmp_path, fir=log(HUNG_PROMOTION), **{"fir-postgresql": log(STREAM_END)}
     )
     assert report.kind == "leader_changed"
+
+
+def test_later_promotion_is_not_attributed_to_an_earlier_restart(tmp_path):
+    script = """
+        0 LOG:  started streaming WAL from primary at 0/5000000 on timeline 1
+        10 LOG:  replication terminated by primary server
+        15 LOG:  started streaming WAL from primary at 0/5000000 on timeline 1
+        40 LOG:  new target timeline is 2
+        70 LOG:  replication terminated by primary server
+        80 LOG:  new target timeline is 3
+    """
+    restart, failover = reports(tmp_path, fir=log(script))
+    assert restart.verdict.sentence.endswith(
+        "streamed again at 10:00:15.000, and learned of a promotion to timeline 2 at 10:00:40.000"
+    )
+    assert failover.verdict.sentence.endswith("leads on timeline 3")
