@@ -249,8 +249,8 @@ class PostgresStatus(Value):
     """
 
     lacks_promotion_space: bool = False
-    """True if the WAL volume of this standby or stopped server is known to have no space for
-    the segment that a promotion creates.
+    """True if the WAL volume is known to have no space for the segment that a promotion
+    creates. It is not measured on a primary that accepts connections.
     """
 
     @property

@@ -178,7 +178,7 @@ def stop_the_beats(manager: SyncManager, now: Instant) -> OptionalResult:
 
 def _has_stepped_down(manager: SyncManager, now: Instant) -> bool:
     """Return True if PostgreSQL was stopped and is becoming a standby, because its lease
-    ran out or another member has it.
+    ran out, or because it gave up the lease and the standbys no longer respond.
 
     That transition can take a long time. If the lease were taken back meanwhile (TAKE-14),
     a guard that was still bound would kill the standby that is starting.
@@ -191,7 +191,7 @@ def _has_stepped_down(manager: SyncManager, now: Instant) -> bool:
         return False
     if not manager.takeover.may_be_taken:
         return False
-    if manager.cluster and manager.cluster.leader_name not in (None, manager.member):
+    if not manager.has_lease and manager.takeover.heard == "few":
         return True
     if until is None or settings is None:
         return False

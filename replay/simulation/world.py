@@ -525,7 +525,7 @@ class SimulatedCluster:
 
     def status_of(self, name: MemberName) -> PostgresStatus:
         status = self.postgres[name].status(self.all_servers)
-        needs_promotion = status.in_recovery or status.process == "absent"
+        needs_promotion = status.in_recovery or not status.is_accepting
         if self.hosts[name].disk_is_full and needs_promotion:
             return status.model_copy(update={"lacks_promotion_space": True})
         return status

@@ -75,7 +75,7 @@ SCHEDULE_BY_MUTANT = {
         (
             "43 slow_checkpoint @standby 30 5",
             "43 slow_checkpoint @last 30 5",
-            "44 switchover -",
+            "44 kill_host @primary 40",
             "44:promote_postgres cut_off @sender 30",
         )
     ),
@@ -168,6 +168,17 @@ def test_guard_spares_the_server_that_starts_after_the_lease_is_taken_back(
     result = simulate(RunSpec(NAMES, seed, schedule, SETTINGS))
     assert not result.has_failed, result.reason
     assert max(outage.duration for outage in result.outages) < 2.5 * TAKEOVER_AFTER + 1
+
+
+@pytest.mark.extended
+def test_lease_is_taken_back_if_the_watch_is_faster_than_the_handover() -> None:
+    """TAKE-14: a write to `sync` by the former leader would end its right to do so."""
+    faults = ("43 slow_network store 15 0.3", "44 switchover -")
+    result = simulate_takeover(
+        FaultSchedule((*faults, "44:leader_acquired kill_host @sender 30"), MODES[1])
+    )
+    assert not result.has_failed, result.reason
+    assert max(outage.duration for outage in result.outages) < 4 * TAKEOVER_AFTER
 
 
 @pytest.mark.extended

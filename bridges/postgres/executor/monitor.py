@@ -513,6 +513,7 @@ class Monitor:
                 "process": process,
                 "data_directory": self._running_data_state(),
                 "full_disk": self._full_disk(),
+                "lacks_promotion_space": self._lacks_promotion_space(),
                 "postmaster_pid": postmaster.pid,
                 "control": None,
                 "has_diverged": self._has_diverged(),

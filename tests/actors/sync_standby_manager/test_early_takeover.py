@@ -365,14 +365,15 @@ def test_heartbeats_stop_once_demoted_primary_has_stopped() -> None:
     assert harness.receive(phase("stopped", intent=FOLLOW)).of(StopBeats)
 
 
-def test_heartbeats_stop_once_another_member_has_the_lease() -> None:
+def test_heartbeats_stop_once_the_standbys_ignore_a_former_leader() -> None:
     """TAKE-14: the lease may be taken back while PostgreSQL is still stopped."""
     harness = armed().receive(
         phase("stopped"), LeaderHandedOver(to="pg2"), phase("checking", intent=FOLLOW)
     )
-    assert not harness.of(StopBeats)
     handed = cluster_observed(*members(), leader="pg2", sync=harness.state.key)
-    assert harness.receive(handed).of(StopBeats)
+    harness = harness.receive(handed)
+    assert StopBeats() not in harness.all_emitted
+    assert harness.receive(FEW).of(StopBeats)
 
 
 def test_takeover_stays_enabled_when_standby_joins() -> None:
