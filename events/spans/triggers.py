@@ -196,8 +196,10 @@ def _handle_opened_incident(
         return spans  # the daemon takes no action that could be traced
     if opened.what == "reign_ended" and tracker.memory.episode is None:
         return spans  # already traced from the leader key
+    # No symptom precedes a backend crash, so the current trace segment is about something else.
+    is_fresh = opened.what == "backend_crashed"
     spans = tracker.record_symptom(
-        envelope, _ROOT_BY_INCIDENT[opened.what], is_fresh=False
+        envelope, _ROOT_BY_INCIDENT[opened.what], is_fresh=is_fresh
     )
     segment = tracker.segment
     started_at = tracker.timestamp(envelope) - to_nanoseconds(

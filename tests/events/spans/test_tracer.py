@@ -479,6 +479,29 @@ def test_incident_id_determines_trace_id() -> None:
     assert link.span == root_id("demo", "store-pg1-1-5")
 
 
+def test_backend_crashes_seconds_apart_have_separate_traces() -> None:
+    traced = leader()
+    incidents = ("postgres-pg1-1-98", "postgres-pg1-1-99")
+    for incident in incidents:
+        traced.emit(
+            IncidentOpened(
+                incident=incident,
+                what="backend_crashed",
+                includes=(),
+                weight="outage",
+                member="pg1",
+                began="2026-11-23T07:31:00Z",
+                began_at=traced.now - 0.5,
+                text="a process of the PostgreSQL primary crashed",
+            )
+        )
+        traced.advance(3.0)
+    traced.advance(6.0)
+    assert [span.trace for span in traced.spans] == [
+        trace_id("demo", incident) for incident in incidents
+    ]
+
+
 def test_dcs_outage_span_lasts_until_dcs_responds() -> None:
     traced = leader()
     traced.emit(StoreUnreachable(error="timed out", unanswered_for=1.0))
