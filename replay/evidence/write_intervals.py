@@ -7,6 +7,7 @@ the leader key shows when it was the leader and so may have accepted writes.
 
 from collections.abc import Iterator, Sequence
 from itertools import pairwise
+from math import inf
 
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.dcs_changes import LeaderElected
@@ -26,6 +27,7 @@ from regnal.replay.evidence.evidence import (
 from regnal.replay.evidence.inferred_terms import (
     KEY_EXPIRY_TOLERANCE,
     find_last_heartbeat,
+    find_late_wal,
     find_unresolved_loss,
     infer_write_intervals,
     is_continued,
@@ -71,6 +73,7 @@ def find_write_intervals(
         found = _add_after_journal(interval, found)
     for term in terms:
         found = _add_start_of_term(evidence, term, found)
+        found = [_extend_to_late_wal(evidence, term, one) for one in found]
         found += _infer_end_of_term(evidence, term)
     return tuple(sorted(found, key=lambda interval: interval.since))
 
@@ -88,6 +91,22 @@ def _add_after_journal(
             others = (one for one in found if one is not own)
             return [*others, replace(inferred, since=own.since)]
     return [*found, inferred]
+
+
+def _extend_to_late_wal(
+    evidence: Evidence, term: LeadershipTerm, interval: WriteInterval
+) -> WriteInterval:
+    """Extend an interval past the end of its member's journal if the standbys still
+    received WAL. PostgreSQL can outlive the process that writes the journal.
+    """
+    if (interval.member, interval.end_evidence) != (term.holder, "last_record"):
+        return interval
+    if interval.until < term.started or evidence.covers(term.holder, term.ended or inf):
+        return interval
+    late = find_late_wal(evidence, term)
+    if late is None or late <= interval.until:
+        return interval
+    return replace(interval, until=late, end_evidence="last_sign")
 
 
 def _add_start_of_term(

@@ -29,7 +29,8 @@ def warn_of_two_primaries(
     texts = [
         f"{' and '.join(overlap.members)} both accepted writes from "
         f"{format_clock(overlap.since)} for {overlap.until - overlap.since:.2f} s: "
-        "compare their data for that period, and report this split-brain"
+        "compare their data for that period before a rewind discards the difference, and "
+        "report this split-brain"
         for overlap in find_split_brains(closed)
     ]
     texts += _describe_unfenced_primaries(terms, intervals, closed)

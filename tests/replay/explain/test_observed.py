@@ -233,3 +233,10 @@ def test_warning_does_not_ask_to_save_the_writes_of_a_member_that_has_rejoined()
     output = explained("standby/dcs_outage")
     assert "a has become a standby since" in output
     assert "save them" not in output
+
+
+def test_end_of_an_observers_journal_is_not_the_end_of_its_primary() -> None:
+    """The observer on a was killed, then Patroni. PostgreSQL kept accepting writes."""
+    output = explained("pair/observer_killed_first")
+    assert "the daemon of a was killed" in output
+    assert "a and b may both have accepted writes" in output
