@@ -38,6 +38,7 @@ from regnal.messages.cluster import (
     SyncState,
 )
 from regnal.messages.daemon import ShutdownRequested
+from regnal.messages.dcs_commands import sync_request_id
 from regnal.messages.frozen import replace
 from regnal.messages.lease import LeaderAcquired
 from regnal.messages.operations import PhaseChanged
@@ -284,6 +285,8 @@ def _apply_write_result(
                 unsettled=(),
                 restore_due=manager.restore_due or key is None,
             )
+        case KeyRefused(key="sync") if _has_newer_key(manager):
+            return updated
         case KeyRefused(key="sync"):
             return replace(updated, key_is_stale=True, read_due=True, resting=True)
         case KeyUnconfirmed(key="sync"):
@@ -295,6 +298,16 @@ def _apply_write_result(
             )
         case _:
             return manager
+
+
+def _has_newer_key(manager: SyncManager) -> bool:
+    """Return True if a snapshot has replaced the key that the pending write expected.
+
+    Reading the key again after that write was rejected would show nothing new.
+    """
+    if manager.writing is None or manager.key is None or manager.request is None:
+        return False
+    return manager.request != sync_request_id(manager.key.revision)
 
 
 def _update_from_postgres(

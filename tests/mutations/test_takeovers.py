@@ -175,10 +175,25 @@ def test_lease_is_taken_back_if_the_watch_is_faster_than_the_handover() -> None:
     """TAKE-14: a write to `sync` by the former leader would end its right to do so."""
     faults = ("43 slow_network store 15 0.3", "44 switchover -")
     result = simulate_takeover(
-        FaultSchedule((*faults, "44:leader_acquired kill_host @sender 30"), MODES[1])
+        FaultSchedule(
+            (*faults, "44:leader_acquired kill_host @sender 30"), mode=MODES[1]
+        )
     )
     assert not result.has_failed, result.reason
     assert max(outage.duration for outage in result.outages) < 4 * TAKEOVER_AFTER
+
+
+@pytest.mark.extended
+@pytest.mark.parametrize("seed", [1, 2, 3, 4])
+def test_commits_resume_without_an_ha_cycle_after_the_lease_is_taken_back(
+    seed: int,
+) -> None:
+    """TAKE-14: a stale snapshot causes a write to `sync` that the DCS rejects."""
+    faults = ("47 switchover -", "47:acquire_leader kill_host @sender 15")
+    mode = {**MODES[1], "ttl": 30, "loop_wait": 10, "retry_timeout": 10}
+    result = simulate_takeover(FaultSchedule(faults, seed, mode))
+    assert not result.has_failed, result.reason
+    assert max(outage.duration for outage in result.outages) < 2.5 * TAKEOVER_AFTER
 
 
 @pytest.mark.extended

@@ -89,6 +89,13 @@ def test_rejected_write_triggers_dcs_read() -> None:
     assert harness.of(WriteSync)[0].if_revision == 9
 
 
+def test_rejected_write_is_repeated_at_once_if_the_new_key_has_arrived() -> None:
+    harness = leading("pg2", sync=key("pg2"), value="pg2").receive(streams(value="pg2"))
+    harness = harness.receive(cluster_observed(*MEMBERS, sync=key("pg2", at=9)))
+    harness = harness.receive(KeyRefused(key="sync"))
+    assert harness.of(WriteSync)[0].if_revision == 9
+
+
 def test_a_view_from_before_our_write_changes_nothing() -> None:
     harness = leading("pg2", sync=key(), value="pg2").receive(in_force("pg2"))
     assert writes(harness) == ("pg2",)
