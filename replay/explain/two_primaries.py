@@ -28,7 +28,8 @@ def warn_of_two_primaries(
     closed = close_recorded_intervals(intervals, evidence)
     texts = [
         f"{' and '.join(overlap.members)} both accepted writes from "
-        f"{format_clock(overlap.since)} for {overlap.until - overlap.since:.2f} s: "
+        f"{format_clock(overlap.since)} for {overlap.until - overlap.since:.2f} s"
+        f"{_qualify_period(evidence, overlap.members)}: "
         "compare their data for that period before a rewind discards the difference, and "
         "report this split-brain"
         for overlap in find_split_brains(closed)
@@ -45,6 +46,14 @@ def warn_of_two_primaries(
                 f"{reason}: {describe_stray_writes(before.member, has_rejoined=has_rejoined)}"
             )
     return [Trouble(code="TWO_PRIMARIES", text=text) for text in texts]
+
+
+def _qualify_period(evidence: Evidence, members: Sequence[MemberName]) -> str:
+    """Return a caveat if an observer's polls date the period, or else an empty string."""
+    histories = (evidence.histories.get(member) for member in members)
+    if any(history is not None and history.is_observed for history in histories):
+        return ", as polled, so probably from a little earlier"
+    return ""
 
 
 def describe_stray_writes(former: MemberName, *, has_rejoined: bool) -> str:

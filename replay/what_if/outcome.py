@@ -130,6 +130,12 @@ def determine_outcome(
     except CannotSimulate as error:
         return recorded.model_copy(update={"basis": "unknown", "reason": str(error)})
     settings = _settings_of(leader, after)
+    if report.kind == "leader_changed" and not any(o.leader_changed for o in baseline):
+        # The real election had another winner than the simulated one, and so could any other.
+        changed = [
+            one._replace(leader_changed=one.leader_changed or one.outage > 0)
+            for one in changed
+        ]
     return recorded.model_copy(
         update={
             "basis": "simulated",

@@ -221,3 +221,11 @@ def test_errors_of_simulated_idle_periods_are_not_attributed_to_the_change(
     )
     assert result["first"] is None
     assert (result["end"] or {}).get("why") == reason
+
+
+@pytest.mark.extended
+def test_recorded_failover_is_not_ruled_out_by_another_election_result():
+    """After a DCS outage b replaced a, whereas a wins the simulated election."""
+    bundle = QUORUM_DEMO.with_name("other_leader_after_dcs_outage.tar.gz")
+    outcome = outcome_of(bundle, "-i", "reign-102", "--set", "synchronous_mode=off")
+    assert outcome["loss"] == "possible"
