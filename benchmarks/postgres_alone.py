@@ -1,7 +1,7 @@
 """Three PostgreSQL servers in quorum mode that a script controls instead of a daemon.
 
 The script has no DCS, fencing or journal, and prepares everything that it can before the
-primary stops. Its outages are therefore a what PostgreSQL itself and the client need.
+primary stops. Its outages are therefore what PostgreSQL itself and the client need.
 """
 
 import contextlib
