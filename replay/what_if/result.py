@@ -8,6 +8,7 @@ from typing import Any, ClassVar, Literal
 from pydantic import BaseModel, ConfigDict
 
 from regnal.messages.base import MemberName
+from regnal.replay.what_if.divergence_point import EndReason
 
 WHAT_IF_FORMAT = 1
 """Version of the JSON format. Fields can be added without changing it."""
@@ -105,15 +106,7 @@ class RecordingEnd(ResultPart):
     record: int | None
     """The last valid record of the member's journal, or None if it is unknown."""
 
-    why: Literal[
-        "acts",
-        "does_not_act",
-        "acts_otherwise",
-        "hears_of_it",
-        "is_down",
-        "recording",
-        "inexact",
-    ]
+    why: EndReason
     command: str | None
     """The kind of the command that ended the run, or None if no command of this member
     did.
