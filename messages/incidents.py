@@ -74,12 +74,17 @@ OutageAccuracy = Literal["measured", "approximate", "at_most", "at_least"]
 """How the stated duration of an outage relates to the real one."""
 
 
-def format_outage_duration(seconds: Seconds, accuracy: str | None) -> str:
-    """Format a duration with its `OutageAccuracy`, such as `at most 3.50 s`."""
+def format_outage_duration(
+    seconds: Seconds, accuracy: str | None, commit_wait: Seconds | None = None
+) -> str:
+    """Format a duration with its `OutageAccuracy`, such as `at most 3.50 s`, and the time for
+    which commits then waited for a synchronous standby.
+    """
+    wait = "" if commit_wait is None else f" + {commit_wait:.2f} s commit wait"
     if accuracy == "approximate":
-        return "about 1 s or less" if seconds < 1 else f"about {seconds:.0f} s"
+        return ("about 1 s or less" if seconds < 1 else f"about {seconds:.0f} s") + wait
     bound = {"at_most": "at most ", "at_least": "at least "}.get(accuracy or "", "")
-    return f"{bound}{seconds:.2f} s"
+    return f"{bound}{seconds:.2f} s{wait}"
 
 
 class IncidentVerdict(Value):
@@ -109,6 +114,10 @@ class IncidentVerdict(Value):
     """Start of the outage. None if there was none, or if an earlier release explained it."""
 
     outage_accuracy: OutageAccuracy | None = None
+    commit_wait: Seconds | None = None
+    """Time after the outage for which commits waited for the first synchronous standby.
+    None if that was under a second or is not known.
+    """
 
 
 class Incident(Value):
@@ -378,6 +387,7 @@ class IncidentJudged(Outcome):
     is_sure: bool = True
     outage_began: WallTime | None = None
     outage_accuracy: OutageAccuracy | None = None
+    commit_wait: Seconds | None = None
 
     def log_lines(self) -> Iterable[LogLine]:
         yield LogLine(

@@ -231,6 +231,8 @@ def _incident_entry(
     if verdict is not None and verdict.outage_began is not None:
         entry["outage_began"] = verdict.outage_began
         entry["outage_accuracy"] = verdict.outage_accuracy
+    if verdict is not None and verdict.commit_wait is not None:
+        entry["commit_wait"] = verdict.commit_wait
     return entry
 
 

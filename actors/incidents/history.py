@@ -156,6 +156,7 @@ def _verdict(explained: IncidentJudged) -> IncidentVerdict:
         is_sure=explained.is_sure,
         outage_began=explained.outage_began,
         outage_accuracy=explained.outage_accuracy,
+        commit_wait=explained.commit_wait,
     )
 
 

@@ -179,6 +179,9 @@ _INCIDENT = _object(
     outage_accuracy=typed(
         "string|null", "`measured`, `approximate`, `at_most` or `at_least`."
     ),
+    commit_wait=typed(
+        "number", "Further seconds for which commits waited for a synchronous standby."
+    ),
     author=typed("string|null", "Who requested the change."),
     holds_failover_until=_OPTIONAL_STRING,
     bars_leadership=_OPTIONAL_STRING,

@@ -165,6 +165,7 @@ def parse_verdict(incident: IncidentName, report: bytes) -> Message:
             outage=None if outage is None else float(outage["seconds"]),
             outage_began=None if outage is None else _start(outage),
             outage_accuracy=None if outage is None else _accuracy(outage),
+            commit_wait=None if outage is None else outage.get("commit_wait"),
             author=_author(document.get("author")),
             is_sure=found.get("certainty", "shown") == "shown",
         )

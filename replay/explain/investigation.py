@@ -122,7 +122,12 @@ class Investigation:
         )
         self.terms = find_terms(self.evidence)
         self.intervals = find_write_intervals(self.evidence, self.terms)
-        self.problems = (*problems, *self._collect_warnings(histories.values()))
+        self._source_problems = problems
+
+    @cached_property
+    def problems(self) -> tuple[Trouble, ...]:
+        """The warnings about the sources and about what the journals show."""
+        return (*self._source_problems, *self._collect_warnings())
 
     @cached_property
     def incidents(self) -> tuple[DetectedIncident, ...]:
@@ -213,7 +218,7 @@ class Investigation:
             since=since,
             until=until,
             problems=(
-                *self._list_report_warnings(records.is_truncated),
+                *self._list_report_warnings(incident, records.is_truncated),
                 *self._note_later_changes(incident),
             ),
             aliases=self._find_aliases(incident),
@@ -296,13 +301,15 @@ class Investigation:
                 return done.content.by
         return None
 
-    def _collect_warnings(self, histories: Iterable[MemberHistory]) -> list[Trouble]:
+    def _collect_warnings(self) -> list[Trouble]:
         found = [
             Trouble(code="DAMAGED", text=f"{history.member}: {text}")
-            for history in histories
+            for history in self.evidence.histories.values()
             for text in history.problems
         ]
-        found += warn_of_two_primaries(self.evidence, self.terms, self.intervals)
+        found += warn_of_two_primaries(
+            self.evidence, self.terms, self.intervals, self._all_incidents
+        )
         found += [
             Trouble(
                 code="EQUAL_TIMELINES",
@@ -368,7 +375,9 @@ class Investigation:
         )
         return (*notes, Trouble(code="OTHER_INCIDENTS", text=text))
 
-    def _list_report_warnings(self, is_truncated: bool) -> tuple[Trouble, ...]:
+    def _list_report_warnings(
+        self, incident: DetectedIncident, is_truncated: bool
+    ) -> tuple[Trouble, ...]:
         missing = [
             Trouble(code="MISSING_MEMBER", text=f"the journal of {member} is missing")
             for member in self.expected
@@ -380,7 +389,8 @@ class Investigation:
                 text="this period has too many records; only the first ones are shown",
             )
         ]
-        return (*self.problems, *missing, *(truncated if is_truncated else ()))
+        problems = (one.for_report_of(incident.name) for one in self.problems)
+        return (*problems, *missing, *(truncated if is_truncated else ()))
 
 
 def _is_aftermath(

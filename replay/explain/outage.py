@@ -14,6 +14,7 @@ from regnal.messages.observer import POLL_INTERVAL
 from regnal.messages.operations import DemotePostgres
 from regnal.messages.postgres import PostmasterExited, ReplicationEnded
 from regnal.messages.takeover import LeaderEnded, LeaderFellSilent
+from regnal.replay.evidence.commit_waits import measure_wait_after_promotion
 from regnal.replay.evidence.coverage import find_end_of_watch
 from regnal.replay.evidence.decoding import BackendCrashed
 from regnal.replay.evidence.evidence import Timestamp
@@ -81,6 +82,9 @@ _CERTAINTY: dict[str, Literal["measured", "at_most", "at_least"]] = {
 
 MIN_DURATION: Seconds = 0.0
 
+NOTICEABLE_WAIT: Seconds = 1.0
+"""Shortest wait for the first synchronous standby that is reported."""
+
 
 def measure_outage(context: OutageContext) -> Outage:
     before, until = context.outage.before, context.outage.ended
@@ -146,7 +150,16 @@ def measure_outage(context: OutageContext) -> Outage:
         and certainty == "at_most"
         and _is_restart_seen_in_dcs(context)
         and (reason is None or reason.signal is None),
+        commit_wait=_measure_commit_wait(context),
     )
+
+
+def _measure_commit_wait(context: OutageContext) -> Seconds | None:
+    successor, ended = context.outage.successor, context.outage.ended
+    if successor is None or ended is None:
+        return None
+    seconds = measure_wait_after_promotion(context.evidence, successor, ended)
+    return None if seconds is None or seconds < NOTICEABLE_WAIT else seconds
 
 
 def _is_loss_polled(context: OutageContext) -> bool:
@@ -344,7 +357,7 @@ def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
     elif context.outage.successor != context.member or context.run is None:
         ends["decision"] = end, "until PostgreSQL accepted writes again"
     else:
-        ends["decision"] = (
+        ends["startup"] = (
             end,
             "until PostgreSQL accepted writes again, under the same lease",
         )

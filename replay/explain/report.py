@@ -138,6 +138,11 @@ class Outage(ReportPart):
     kept accepting writes without the key.
     """
 
+    commit_wait: Seconds | None = None
+    """Time after `until` for which commits waited, at most, for the first synchronous standby.
+    None if that was under a second or is not known.
+    """
+
     @property
     def accuracy(self) -> OutageAccuracy:
         is_rounded = self.is_approximate and self.certainty == "measured"
@@ -354,6 +359,9 @@ class IncidentTold(ReportPart):
     """The IDs under which members recorded the incident (`regnalctl incidents`)."""
 
     outage_accuracy: OutageAccuracy | None = None
+    commit_wait: Seconds | None = None
+    """The `commit_wait` of the report's outage."""
+
     group: int | None = None
     """The Citus group, or None if the cluster does not use Citus."""
 
@@ -386,6 +394,15 @@ class Trouble(ReportPart):
 
     code: str
     text: str
+    incident: str | None = None
+    """The ID of the incident that the warning concerns, or None if it concerns all."""
+
+    def for_report_of(self, incident: str) -> "Trouble":
+        """Return the warning as the report of `incident` shows it."""
+        if self.incident in (None, incident):
+            return self
+        text = f"in another incident ({self.incident}), {self.text}"
+        return self.model_copy(update={"text": text})
 
 
 class Story(ReportPart):

@@ -100,6 +100,7 @@ def build_list_entry(
         sentence=incident.sentence,
         outage=None if outage is None else outage.seconds,
         outage_accuracy=None if outage is None else outage.accuracy,
+        commit_wait=None if outage is None else outage.commit_wait,
         acknowledged_by=acknowledged_by,
         recorded_as=recorded_as,
     )

@@ -4,7 +4,8 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
 from regnal.messages.base import MemberName, Seconds
-from regnal.replay.evidence.evidence import Evidence
+from regnal.replay.evidence.evidence import Evidence, Timestamp
+from regnal.replay.evidence.incidents import DetectedIncident
 from regnal.replay.evidence.inferred_terms import find_late_wal
 from regnal.replay.evidence.outages import RELATED_WINDOW
 from regnal.replay.evidence.terms import LeadershipTerm
@@ -24,28 +25,64 @@ def warn_of_two_primaries(
     evidence: Evidence,
     terms: Sequence[LeadershipTerm],
     intervals: Sequence[WriteInterval],
+    incidents: Sequence[DetectedIncident],
 ) -> list[Trouble]:
     closed = close_recorded_intervals(intervals, evidence)
-    texts = [
-        f"{' and '.join(overlap.members)} both accepted writes from "
-        f"{format_clock(overlap.since)} for {overlap.until - overlap.since:.2f} s"
-        f"{_qualify_period(evidence, overlap.members)}: "
-        "compare their data for that period before a rewind discards the difference, and "
-        "report this split-brain"
+    warnings = [
+        _warn(
+            f"{' and '.join(overlap.members)} both accepted writes from "
+            f"{format_clock(overlap.since)} for {overlap.until - overlap.since:.2f} s"
+            f"{_qualify_period(evidence, overlap.members)}: "
+            f"{_advise_on_split_brain(evidence, overlap.members, overlap.until)}",
+            _find_incident_at(overlap.since, incidents),
+        )
         for overlap in find_split_brains(closed)
     ]
-    texts += _describe_unfenced_primaries(terms, intervals, closed)
+    warnings += map(_warn, _describe_unfenced_primaries(terms, intervals, closed))
     for before, after in pairwise(intervals):
         if reason := _find_sign_of_overlap(evidence, terms, before, after):
-            has_rejoined = any(
-                status.role == "replica" and status.timestamp > before.until
-                for status in evidence.published.get(before.member, ())
-            )
-            texts.append(
+            has_rejoined = _has_rejoined(evidence, before.member, before.until)
+            text = (
                 f"{before.member} and {after.member} may both have accepted writes, because "
                 f"{reason}: {describe_stray_writes(before.member, has_rejoined=has_rejoined)}"
             )
-    return [Trouble(code="TWO_PRIMARIES", text=text) for text in texts]
+            warnings.append(_warn(text, _find_incident_at(after.since, incidents)))
+    return warnings
+
+
+def _advise_on_split_brain(
+    evidence: Evidence, members: Sequence[MemberName], ended: Timestamp
+) -> str:
+    for member in members:
+        if _has_rejoined(evidence, member, ended):
+            return describe_stray_writes(member, has_rejoined=True)
+    return "compare their data for that period before a rewind discards the difference"
+
+
+def _has_rejoined(evidence: Evidence, member: MemberName, since: Timestamp) -> bool:
+    return any(
+        status.role == "replica" and status.timestamp > since
+        for status in evidence.published.get(member, ())
+    )
+
+
+def _warn(text: str, incident: str | None = None) -> Trouble:
+    return Trouble(code="TWO_PRIMARIES", text=text, incident=incident)
+
+
+def _find_incident_at(
+    at: Timestamp, incidents: Sequence[DetectedIncident]
+) -> str | None:
+    """Return the ID of the incident in which a member became a primary at that time."""
+    return next(
+        (
+            one.name
+            for one in reversed(incidents)
+            if one.kind in ("leader_changed", "second_primary")
+            and one.started - RELATED_WINDOW <= at <= one.ended + RELATED_WINDOW
+        ),
+        None,
+    )
 
 
 def _qualify_period(evidence: Evidence, members: Sequence[MemberName]) -> str:

@@ -8,7 +8,6 @@ from regnal.messages.postgres import (
     PostmasterExited,
     ReplicationEnded,
 )
-from regnal.replay.evidence.commit_waits import measure_wait_after_promotion
 from regnal.replay.evidence.decoding import BackendCrashed
 from regnal.replay.evidence.evidence import Evidence, Timestamp
 from regnal.replay.evidence.incidents import DetectedIncident
@@ -155,7 +154,10 @@ def summarize_incident(
             + describe_pg_upgrade_time(context)
             + (more if outage.ended is None else "")
         )
-        parts += _describe_commit_wait(context)
+        if (wait := measured.commit_wait) is not None:
+            parts.append(
+                f"commits then waited up to {wait:.2f} s for a synchronous standby"
+            )
     loss = calculate_loss(context, analysis.root.code)
     if loss is not None:
         parts.append(loss.sentence)
@@ -229,19 +231,6 @@ def _describe_restarted_standbys(context: OutageContext) -> list[str]:
         return []
     subject = "the daemon of {} was" if len(names) == 1 else "the daemons of {} were"
     return [f"{subject.format(format_names(names))} down for part of the outage"]
-
-
-def _describe_commit_wait(context: OutageContext) -> list[str]:
-    successor, ended = context.outage.successor, context.outage.ended
-    if successor is None or ended is None:
-        return []
-    seconds = measure_wait_after_promotion(context.evidence, successor, ended)
-    if seconds is None or seconds < NOTICEABLE_WAIT:
-        return []
-    return [f"commits then waited up to {seconds:.2f} s for a synchronous standby"]
-
-
-NOTICEABLE_WAIT: Seconds = 1.0
 
 
 def _describe_takeover(context: OutageContext, analysis: CauseAnalysis) -> str:

@@ -6,15 +6,16 @@ from regnal.messages.base import Seconds
 from regnal.replay.evidence.wall_clock import format_clock
 from regnal.replay.explain import symptoms
 from regnal.replay.explain.symptoms import PortState, Symptom
-from regnal.replay.logs.context import LogOutageContext, distinct
+from regnal.replay.logs.context import DETECTION_DELAY, LogOutageContext, distinct
 from regnal.replay.logs.gaps import MAX_CYCLE_GAP
-from regnal.replay.logs.kinds import UNCLEAN_KINDS
+from regnal.replay.logs.kinds import DCS_ERROR_KINDS, UNCLEAN_KINDS
 from regnal.replay.logs.outage_start import UNREACHABLE_ERRORS
 from regnal.replay.logs.outages import (
     MAX_DEMOTION_DELAY,
     UNNAMED,
     find_reason_to_be_primary,
 )
+from regnal.replay.logs.timeline import TimedLogEvent
 
 SHORTEST_PROMOTION: Seconds = 0.1
 SHORT_OUTAGE: Seconds = 6.0
@@ -96,7 +97,7 @@ def find_outside_view(context: LogOutageContext) -> Symptom | None:
     broke = next(iter(context.of_others("stream_broke")), None)
     if broke is not None and "administrator command" in broke.text:
         ended = ended or broke  # A primary that vanishes sends no such error.
-    dcs_error = next(iter(context.of_others("store_away")), None)
+    dcs_error = _find_dcs_outage_of_others(context)
     shown_by = distinct(dcs_error, answer, failed, ended or broke)
     if not shown_by:
         return None
@@ -124,6 +125,22 @@ def find_outside_view(context: LogOutageContext) -> Symptom | None:
         shown_by=shown_by,
         missing=(f"the logs of {context.former} from that time",),
     )
+
+
+def _find_dcs_outage_of_others(context: LogOutageContext) -> TimedLogEvent | None:
+    """Return the first line in which another member lacks the DCS, unless that member had been
+    working normally again for some seconds when the outage began.
+    """
+    log_timeline, began = context.log_timeline, context.outage.since
+    for error in context.of_others("store_away"):
+        last = log_timeline.last(
+            error.timestamp, context.outage.until, *DCS_ERROR_KINDS, member=error.member
+        )
+        recovered = (last or error).until
+        cycle = log_timeline.first(recovered, began, "follows", member=error.member)
+        if cycle is None or recovered > began - DETECTION_DELAY:
+            return error
+    return None
 
 
 def find_key_release(context: LogOutageContext) -> Symptom | None:

@@ -92,7 +92,7 @@ class LogInvestigation:
         self.problems = (
             *problems,
             *mixed,
-            *_warn_about_split_brains(self._log_timeline, self._outages),
+            *_warn_about_split_brains(self._log_timeline, self.incidents),
             *_warn_about_primaries_without_key(self._log_timeline.within(since, until)),
             *dict.fromkeys(_warn_about_assumptions(self._log_timeline)),
         )
@@ -183,7 +183,7 @@ class LogInvestigation:
         )
 
     def build_report(self, incident: LogIncident) -> Story:
-        problems = self.problems
+        problems = tuple(one.for_report_of(incident.name) for one in self.problems)
         if len(self.incidents) > 1:
             text = f"these logs show {len(self.incidents)} incidents"
             problems += (Trouble(code="OTHER_INCIDENTS", text=text),)
@@ -351,9 +351,11 @@ def _warn_about_primaries_without_key(log_timeline: LogTimeline) -> Iterator[Tro
 
 
 def _warn_about_split_brains(
-    log_timeline: LogTimeline, outages: Iterable[LogOutage]
+    log_timeline: LogTimeline, incidents: Iterable[LogIncident]
 ) -> Iterator[Trouble]:
-    for outage in outages:
+    for incident in incidents:
+        if (outage := incident.outage) is None:
+            continue
         both = f"{outage.former} and {outage.successor}"
         if contradicts_handover(log_timeline, outage):
             text = (
@@ -389,7 +391,9 @@ def _warn_about_split_brains(
             continue
         streams = log_timeline.first(outage.until, inf, "streams", member=outage.former)
         fate = describe_stray_writes(outage.former, has_rejoined=streams is not None)
-        yield Trouble(code="TWO_PRIMARIES", text=f"{fact}: {fate}")
+        yield Trouble(
+            code="TWO_PRIMARIES", text=f"{fact}: {fate}", incident=incident.name
+        )
 
 
 def _warn_about_assumptions(log_timeline: LogTimeline) -> Iterator[Trouble]:

@@ -243,6 +243,8 @@ def _split_into_phases(incident: LogIncident) -> tuple[Phase, ...]:
             ended,
             "from acquiring the leader key until PostgreSQL accepted writes",
         )
+    elif acquired is None and incident.kind == "primary_interrupted":
+        ends["startup"] = ended, "until PostgreSQL accepted writes again"
     else:  # No log shows how long the promotion took.
         ends["decision"] = ended, "until PostgreSQL accepted writes again"
     return build_phases(started, ends)

@@ -154,6 +154,8 @@ def heading(report: Story) -> tuple[str, str]:
 def _build_title(report: Story) -> str:
     """Return the kind of the incident, with the members whose names are known."""
     kind = KINDS.get(report.kind, report.kind)
+    if report.kind == "leaderless" and "shutdown_goes_on" in report.verdict.hindrances:
+        kind = "the primary's shutdown did not finish"  # Its member may still have the key.
     unknown = (None, UNNAMED, ANONYMOUS)
     former = "" if report.former in unknown else report.former
     if report.kind != "leader_changed" or report.leader in (*unknown, former):

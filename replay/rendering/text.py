@@ -89,7 +89,9 @@ def _render_entry(
     kind = {"outage": "bad", "degraded": "heading"}.get(one.weight, "dim")
     outage = ""
     if one.outage is not None:
-        length = format_outage_duration(one.outage, one.outage_accuracy)
+        length = format_outage_duration(
+            one.outage, one.outage_accuracy, one.commit_wait
+        )
         outage = f"  no writes for {length}"
     state = "" if one.acknowledged_by is None else "  acknowledged"
     group = "" if one.group is None else f"group {one.group}  "

@@ -53,6 +53,8 @@ def format_what_if(
         lines += [""]
         if (method := describe_simulation(result.outcome)) is not None:
             lines += [*(style(line, "dim") for line in _wrap(method, width)), ""]
+    for note in result.warnings if result.verdict != "unchanged" else ():
+        lines += [*_wrap(f"Note: {note}.", width), ""]
     if not is_full and result.verdict == "unchanged":
         # Without a change, a step can differ only because coalesced periods are simulated.
         summary = _wrap(summarize_what_if(result), width)
@@ -64,10 +66,7 @@ def format_what_if(
             "the incident. Use --full to see them."
         )
         lines += [style(line, "dim") for line in _wrap(text, width)]
-        notes = [
-            line for note in result.warnings for line in _wrap(f"Note: {note}", width)
-        ]
-        return "\n".join((*lines, *notes, *_format_warnings(result, width)))
+        return "\n".join((*lines, *_format_warnings(result, width)))
     lines += [
         style(line, "bad" if bad else "good")
         for line in _wrap(summarize_what_if(result), width)
@@ -354,8 +353,6 @@ def _format_settings(result: WhatIfResult, width: int) -> Iterator[str]:
         )
         if changed:
             yield from _wrap_item(f"{member.member}  {changed}", width, 4)
-    for warning in result.warnings:
-        yield from _wrap_item(f"note: {warning}", width, 4)
 
 
 def _format_echoes(result: WhatIfResult, width: int) -> Iterator[str]:

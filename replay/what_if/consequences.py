@@ -284,7 +284,8 @@ def _from_lease(
     if outage is not None and outage.member == member and outage.ended is not None:
         was = outage.ended - outage.before.until
         text += (
-            "; a replica can take over from then on: writes would be unavailable for about "
+            f"; a replica can take over from then on: unless {member} returns first, "
+            "writes would be unavailable for about "
             f"{max(was - sooner, 0.0):.1f} s instead of {was:.1f} s"
         )
     if now.loop_wait < then.loop_wait:

@@ -113,6 +113,8 @@ def determine_outcome(
         }
         cause = _reproduce_cause(report, evidence)
         _check_settings(before, after)
+        if cause.kind == "switchover":
+            _check_candidate(report.leader, before, after)
         leader = _find_leader(report)
         downs = _reproduce_downs(result, report)
         absences = tuple(_reproduce_absences(report, evidence))
@@ -130,12 +132,11 @@ def determine_outcome(
     except CannotSimulate as error:
         return recorded.model_copy(update={"basis": "unknown", "reason": str(error)})
     settings = _settings_of(leader, after)
-    if report.kind == "leader_changed" and not any(o.leader_changed for o in baseline):
-        # The real election had another winner than the simulated one, and so could any other.
-        changed = [
-            one._replace(leader_changed=one.leader_changed or one.outage > 0)
-            for one in changed
-        ]
+    # If the real election had another winner than the simulated one, so could any other.
+    is_winner_unknown = report.kind == "leader_changed" and not _fails_over(baseline)
+    may_fail_over = _fails_over(changed) or (
+        is_winner_unknown and any(one.outage > 0 for one in changed)
+    )
     return recorded.model_copy(
         update={
             "basis": "simulated",
@@ -143,10 +144,14 @@ def determine_outcome(
             "outage": _summarize(changed),
             "baseline_outage": _summarize(baseline),
             "fault_duration": cause.duration if math.isfinite(cause.duration) else None,
-            "loss": _classify_loss(cause, changed, settings),
+            "loss": _classify_loss(cause, changed, settings, fails_over=may_fail_over),
             "lasting_outage": _summarize(lasting) if lasting else None,
             "lasting_loss": (
-                _classify_loss(cause, lasting, settings) if lasting else None
+                _classify_loss(
+                    cause, lasting, settings, fails_over=_fails_over(lasting)
+                )
+                if lasting
+                else None
             ),
         }
     )
@@ -173,6 +178,23 @@ def _check_settings(
                 )
 
 
+def _check_candidate(
+    candidate: MemberName | None,
+    before: Mapping[MemberName, ConfigurationApplied],
+    after: Mapping[MemberName, ConfigurationApplied],
+) -> None:
+    """Raise CannotSimulate if a change concerns the tags of a switchover's candidate. The
+    simulated request names no candidate, whereas the real one could have been rejected.
+    """
+    if (
+        candidate in before
+        and before[candidate].settings.tags != after[candidate].settings.tags
+    ):
+        raise CannotSimulate(
+            f"the tags of {candidate} decide whether the switchover is accepted; the decisions below show it"
+        )
+
+
 def _find_leader(report: Story) -> MemberName:
     """Return the member that led when the incident began."""
     leader = report.former if report.outage is not None else report.leader
@@ -182,10 +204,7 @@ def _find_leader(report: Story) -> MemberName:
 
 
 def _reproduce_cause(report: Story, evidence: Evidence) -> Fault:
-    verdict = report.verdict
-    if verdict.hindrances:
-        raise CannotSimulate(f"{verdict.hindrances[0]} cannot be simulated")
-    fault = build_fault(verdict.root, report.former)
+    fault = build_fault(report.verdict.root, report.former)
     duration = _find_duration(fault, report, evidence)
     return (
         replace(fault, duration=duration) if duration <= MAX_FAULT_DURATION else fault
@@ -251,15 +270,15 @@ def _reproduce_absences(report: Story, evidence: Evidence) -> Iterator[Fault]:
 
 
 def _check_baseline(report: Story, baseline: Sequence[FaultOutcome]) -> None:
-    """Raise CannotSimulate if the real outage was much longer than the simulated one, or ended
-    although the simulated one does not.
+    """Raise CannotSimulate if the real outage was much longer than the simulated one, ended
+    although the simulated one does not, or had an obstacle that the simulated one lacks.
     """
     outage, longest = report.outage, max(one.outage for one in baseline)
-    if (
-        outage is not None
-        and outage.until is not None
-        and _summarize(baseline).shortest is None
-    ):
+    is_blocked = _summarize(baseline).shortest is None
+    for hindrance in report.verdict.hindrances:
+        if not (is_blocked and hindrance == "no_eligible_candidate"):
+            raise CannotSimulate(f"{hindrance} cannot be simulated")
+    if outage is not None and outage.until is not None and is_blocked:
         raise CannotSimulate("what ended the real outage cannot be simulated")
     if outage is None or outage.certainty == "at_most":
         return
@@ -313,15 +332,23 @@ def _summarize(outcomes: Sequence[FaultOutcome]) -> SimulatedRange:
     return SimulatedRange(shortest=shortest, longest=longest)
 
 
+def _fails_over(outcomes: Sequence[FaultOutcome]) -> bool:
+    return any(one.leader_changed for one in outcomes)
+
+
 def _classify_loss(
-    cause: Fault, outcomes: Sequence[FaultOutcome], settings: Settings
+    cause: Fault,
+    outcomes: Sequence[FaultOutcome],
+    settings: Settings,
+    *,
+    fails_over: bool,
 ) -> DataLoss:
     """Return the `Outcome.loss` for the simulations.
 
     The simulated standbys receive each commit at once. An asynchronous failover therefore
     counts as a possible loss even if no simulated row was lost.
     """
-    if not any(one.leader_changed for one in outcomes):
+    if not fails_over:
         return "no_failover"
     waits = settings.synchronous_commit not in UNCONFIRMED_COMMIT_LEVELS
     is_protected = settings.is_synchronous and waits

@@ -112,7 +112,7 @@ def _merge(views: Mapping[MemberName, ServedIncident]) -> dict[str, Any]:
 
 EXPLANATION_FIELDS = (
     *("cause", "root", "sentence", "author"),
-    *("outage", "outage_began", "outage_accuracy"),
+    *("outage", "outage_began", "outage_accuracy", "commit_wait"),
 )
 """The fields that an explanation adds to an incident. They are always taken from the
 same member.
@@ -123,7 +123,9 @@ def format_outage(incident: ServedIncident) -> str | None:
     """Return the time without writes and its accuracy, or None if it is not known."""
     if (seconds := incident.get("outage")) is None:
         return None
-    return format_outage_duration(seconds, incident.get("outage_accuracy"))
+    return format_outage_duration(
+        seconds, incident.get("outage_accuracy"), incident.get("commit_wait")
+    )
 
 
 def open_incidents(incidents: Iterable[ServedIncident]) -> list[ServedIncident]:

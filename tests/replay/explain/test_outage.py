@@ -43,7 +43,7 @@ def test_lost_host_is_detected_late_if_no_stream_closes() -> None:
 
 
 def test_restart_in_place_has_no_promotion_phase() -> None:
-    assert phases(crashed()) == {"detection": 0.0, "decision": 2.0}
+    assert phases(crashed()) == {"detection": 0.0, "startup": 2.0}
 
 
 def test_duration_of_a_backend_crash_is_approximate() -> None:

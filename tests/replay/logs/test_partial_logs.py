@@ -81,3 +81,36 @@ def test_outage_is_only_a_bound_if_a_standby_had_a_primary_meanwhile(
         ),
     )
     assert "at most 35.30 s" in found[0].verdict.sentence
+
+
+def test_warning_of_two_primaries_names_its_incident_in_other_reports(tmp_path):
+    ash = f"""0 {READY}
+        1-21 {LEADS}
+        70 LOG:  received immediate shutdown request
+        70.1 LOG:  database system is shut down"""
+    fir = f"""0-50 {FOLLOWS}
+        60 {PROMOTES}
+        60.2 {READY}
+        61-300 {FIR_LEADS}
+        301 LOG:  server process (PID 7) was terminated by signal 9: Killed
+        303 {READY}
+        310-330 {FIR_LEADS}"""
+    first, second = reports(tmp_path, ash=log(ash), fir=log(fir))
+    (own,), (other,) = (
+        [one.text for one in report.troubles if one.code == "TWO_PRIMARIES"]
+        for report in (first, second)
+    )
+    assert other == f"in another incident ({first.name}), {own}"
+    assert [phase.code for phase in second.phases] == ["detection", "startup"]
+
+
+@pytest.mark.parametrize(("failed", "is_blamed"), [(42, False), (48, True)])
+def test_dcs_outage_that_had_ended_is_not_the_cause(tmp_path, failed, is_blamed):
+    script = f"""0-20 {FOLLOWS}
+        {failed} Error communicating with DCS
+        49 {FOLLOWS}
+        50 LOG:  replication terminated by primary server
+        51 {PROMOTES}
+        51.2 {READY}"""
+    report = reports(tmp_path, fir=log(script))[-1]
+    assert (report.verdict.root == "dcs_down") == is_blamed

@@ -8,6 +8,7 @@ import pytest
 from click.testing import CliRunner
 
 from regnal.cli.main import regnal
+from regnal.messages.settings import Tags
 from regnal.replay.what_if import assumed_results
 from tests.replay.recorded_cluster import RecordedCluster
 
@@ -131,7 +132,7 @@ def test_incident_that_the_simulator_cannot_reproduce_is_unknown():
     lagging = JOURNALS / "ef7dc73" / "all_lag.tar.gz"
     output = what_if(lagging, "--set", "maximum_lag_on_failover=1000000000")
     assert "Outage: unknown" in output
-    assert "no_eligible_candidate cannot be simulated" in " ".join(output.split())
+    assert "maximum_lag_on_failover cannot be simulated" in " ".join(output.split())
 
 
 def replay_demo():
@@ -229,3 +230,40 @@ def test_recorded_failover_is_not_ruled_out_by_another_election_result():
     bundle = QUORUM_DEMO.with_name("other_leader_after_dcs_outage.tar.gz")
     outcome = outcome_of(bundle, "-i", "reign-102", "--set", "synchronous_mode=off")
     assert outcome["loss"] == "possible"
+
+
+def record(directory, act, **settings):
+    cluster = RecordedCluster(directory, ("pg1", "pg2"), seed=1, **settings)
+    cluster.start_traffic()
+    cluster.start("pg1")
+    cluster.run(1)
+    cluster.start("pg2")
+    cluster.run(15)
+    act(cluster)
+    cluster.close()
+    return directory
+
+
+@pytest.mark.extended
+def test_change_that_makes_a_standby_eligible_ends_the_outage(tmp_path):
+    def lose_leader(cluster):
+        cluster.kill_host("pg1")
+        cluster.run(60)
+
+    tags = {"pg2": {"tags": Tags(nofailover=True)}}
+    journals = record(tmp_path, lose_leader, overrides=tags)
+    outcome = outcome_of(journals, "--set", "pg2:tags.nofailover=false")
+    assert outcome["baseline_outage"] == {"shortest": None, "longest": None}
+    assert 20 < outcome["outage"]["longest"] < 35
+
+
+@pytest.mark.extended
+def test_switchover_to_a_member_with_other_tags_is_not_simulated(tmp_path):
+    def switch_over(cluster):
+        cluster.request_switchover("pg1", candidate="pg2")
+        cluster.run(10)
+
+    journals = record(tmp_path, switch_over)
+    outcome = outcome_of(journals, "--set", "pg2:tags.nofailover=true")
+    assert outcome["basis"] == "unknown"
+    assert "the tags of pg2" in outcome["reason"]

@@ -361,3 +361,8 @@ def test_history_without_causes_queries_no_member(
 ) -> None:
     assert "Cause" not in with_history("history").stdout
     assert members["n1"].requests == []
+
+
+def test_wait_for_the_first_synchronous_standby_is_shown_with_the_outage(ctl, members):
+    serve_incidents_on_all(members, incident_record(**DIAGNOSIS, commit_wait=1.15))
+    assert "0.51 s + 1.15 s commit wait" in ctl("incidents").stdout
