@@ -29,6 +29,7 @@ import psycopg2
 import urllib3
 
 from benchmarks.cluster import wait_for
+from benchmarks.cpu_samples import CpuSamples
 from regnal.demo.cluster import DemoCluster, DemoMember, Document, member_pids
 from regnal.journal.hlc import boot_clock, format_wall_time
 from regnal.journal.reader import JournalRecord, JournalWindow, scan
@@ -48,6 +49,12 @@ class Phase(NamedTuple):
     name: str
     ends_with: tuple[str, ...]
     """The message kinds that end the phase, whichever comes first."""
+
+
+class Round(NamedTuple):
+    durations: list[float]
+    cpu_time: float
+    """The CPU time that all daemons together used during the phases."""
 
 
 SWITCHOVER_PHASES = (
@@ -78,7 +85,7 @@ def measure_switchover(cluster: ScenarioCluster) -> list[float]:
         body = json.dumps({"leader": leader.name})
         url = cluster.cluster.url(leader, "switchover")
         urllib3.request("POST", url, body=body, timeout=60)
-    return _phase_durations(None, SWITCHOVER_PHASES, messages)
+    return _find_phase_ends(None, SWITCHOVER_PHASES, messages)
 
 
 def measure_crash(cluster: ScenarioCluster) -> list[float]:
@@ -86,7 +93,7 @@ def measure_crash(cluster: ScenarioCluster) -> list[float]:
     with _collect_messages(cluster) as messages:
         killed_at = boot_clock()
         os.kill(pid, signal.SIGKILL)
-    return _phase_durations(killed_at, CRASH_PHASES, messages)
+    return _find_phase_ends(killed_at, CRASH_PHASES, messages)
 
 
 def measure_lost_host(cluster: ScenarioCluster) -> list[float]:
@@ -112,7 +119,7 @@ def measure_lost_host(cluster: ScenarioCluster) -> list[float]:
         messages.append((boot_clock(), "commit"))
         cluster.cluster.kill(leader)
         cluster.cluster.start(leader)
-    return _phase_durations(lost_at, LOST_HOST_PHASES, sorted(messages))
+    return _find_phase_ends(lost_at, LOST_HOST_PHASES, sorted(messages))
 
 
 def _is_takeover_possible(cluster: ScenarioCluster, leader: DemoMember) -> bool:
@@ -151,11 +158,11 @@ def _collect_messages(cluster: ScenarioCluster) -> Iterator[list[tuple[float, st
     )
 
 
-def _phase_durations(
+def _find_phase_ends(
     started: float | None, phases: Sequence[Phase], messages: list[tuple[float, str]]
 ) -> list[float]:
-    """Return the duration of each phase. If `started` is None, the first phase only marks
-    the start time.
+    """Return the start time and the end of each phase. If `started` is None, the first phase
+    only marks the start time.
     """
     ends = [] if started is None else [started]
     for phase in phases:
@@ -163,7 +170,15 @@ def _phase_durations(
         ends.append(
             next(at for at, kind in messages if kind in phase.ends_with and at >= since)
         )
-    return [later - earlier for earlier, later in pairwise(ends)]
+    return ends
+
+
+def _run_round(cluster: ScenarioCluster, event: str) -> Round:
+    samples = CpuSamples(cluster.cluster.daemon_pids())
+    with samples.recording():
+        ends = EVENTS[event][0](cluster)
+    durations = [later - earlier for earlier, later in pairwise(ends)]
+    return Round(durations, samples.used_between(ends[0], ends[-1]))
 
 
 @contextlib.contextmanager
@@ -198,20 +213,18 @@ EVENTS = {
 }
 
 
-def _print_phases(event: str, rounds: list[list[float]]) -> None:
-    totals = sorted(sum(one) * 1000 for one in rounds)
+def _print_phases(event: str, rounds: list[Round]) -> None:
+    totals = sorted(sum(one.durations) * 1000 for one in rounds)
     slow = totals[math.ceil(0.99 * len(totals)) - 1]
     print(
         f"  {event:28} {statistics.median(totals):5.0f} ms; 99th percentile {slow:.0f}, "
         f"maximum {totals[-1]:.0f}"
     )
-    for phase, durations in zip(
-        EVENTS[event][1], zip(*rounds, strict=True), strict=True
-    ):
-        print(
-            f"    {phase.name:26} {statistics.median(durations) * 1000:5.0f}",
-            flush=True,
-        )
+    for number, phase in enumerate(EVENTS[event][1]):
+        duration = statistics.median(one.durations[number] for one in rounds)
+        print(f"    {phase.name:26} {duration * 1000:5.0f}")
+    cpu_time = statistics.median(one.cpu_time for one in rounds)
+    print(f"    {'CPU time of the daemons':26} {cpu_time * 1000:5.0f}", flush=True)
 
 
 def main() -> None:
@@ -231,8 +244,8 @@ def main() -> None:
         print(f"{checkout}, medians of {args.rounds}")
         with run_cluster(checkout.absolute(), args.mode, args.dcs) as cluster:
             for event in events:
-                measure = EVENTS[event][0]
-                _print_phases(event, [measure(cluster) for _ in range(args.rounds)])
+                rounds = [_run_round(cluster, event) for _ in range(args.rounds)]
+                _print_phases(event, rounds)
 
 
 if __name__ == "__main__":

@@ -143,6 +143,10 @@ class Etcd3DCS:
         self, member: MemberName, ttl: Seconds, deadline: Instant
     ) -> LeaseResult:
         def acquire(held: RenewedLease) -> LeaseResult:
+            if self._seems_handed_over(member, held):
+                attached = self._attach_to_lease(member, held, deadline)
+                if attached.granted:
+                    return attached
             take = op_put(self._leader_path, member, held.lease)
             result = self._transact_on_leader_key(
                 [if_absent(self._leader_path)], [take], deadline
@@ -185,13 +189,8 @@ class Etcd3DCS:
         self, member: MemberName, ttl: Seconds, deadline: Instant
     ) -> LeaseResult:
         def renew(held: RenewedLease) -> LeaseResult:
-            cached = self._cache.keys.get(self._leader_path)
-            if (
-                cached
-                and cached.value == member
-                and cached.session != f"{held.lease:x}"
-            ):
-                return self._attach_to_lease(member, held, deadline)  # after a handover
+            if self._seems_handed_over(member, held):
+                return self._attach_to_lease(member, held, deadline)
             # The lease is valid. Also verify that the key still holds this member's
             # name.
             found, response = self._keys.read(self._leader_path, deadline)
@@ -430,6 +429,18 @@ class Etcd3DCS:
         except DCSUnavailable:
             self._session.abandon(lease)
             raise
+
+    def _seems_handed_over(self, member: MemberName, held: RenewedLease) -> bool:
+        """Return True if the watch shows the leader key with the name `member` on another lease.
+
+        The cache may be stale, so this only selects the transaction that is tried first.
+        """
+        cached = self._cache.keys.get(self._leader_path)
+        return (
+            cached is not None
+            and cached.value == member
+            and cached.session != f"{held.lease:x}"
+        )
 
     def _confirm_or_attach(
         self,

@@ -670,3 +670,27 @@ def test_member_sends_a_request_in_every_cycle_while_the_dcs_is_unresponsive(
         with pytest.raises(DCSUnavailable):
             dcs.touch_member("ours", "{}", TTL, clock.deadline_in(1.0))
         proxy.resume()
+
+
+@pytest.mark.parametrize("is_withdrawn", [False, True])
+def test_handed_over_key_is_attached_without_trying_to_create_it(
+    is_withdrawn, untouched, opener
+):
+    """A watch that is behind must not keep the member from creating a key that is gone."""
+    former = opener("theirs", hosts=untouched.hosts)
+    assert former.acquire_leader("theirs", TTL, deadline_in()).granted
+    with registered_member(untouched, opener) as (dcs, proxy, clock):
+        status = LeaderStatus(optime=7)
+        assert former.hand_over_leader(
+            "theirs", "ours", status, TTL, deadline_in()
+        ).granted
+        wait_for(
+            "the handover",
+            lambda: any(key.value == "ours" for key in dcs._cache.keys.values()),
+        )
+        if is_withdrawn:
+            dcs._cache.apply = lambda events, revision: None
+            assert former.withdraw_hand_over("theirs", "ours", deadline_in()).granted
+        proxy.requested_paths.clear()
+        assert dcs.acquire_leader("ours", TTL, clock.deadline_in()).granted
+        assert proxy.requested_paths.count("/v3/kv/txn") == 1 + is_withdrawn
