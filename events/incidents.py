@@ -92,6 +92,9 @@ class IncidentExplained(Event):
     author: str | None = None
     """The user who requested the change, or null if it was not requested."""
 
+    outage_accuracy: str | None = None
+    """Whether `outage_seconds` is `measured`, `approximate`, `at_most` or `at_least`."""
+
 
 class JournalGap(Event):
     """Records in this member's journal were removed or damaged before they could be

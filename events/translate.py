@@ -307,5 +307,6 @@ def _explained_event(explained: incidents.IncidentJudged) -> Event:
         root=explained.root,
         sentence=explained.sentence,
         outage_seconds=explained.outage,
+        outage_accuracy=explained.outage_accuracy,
         author=explained.author,
     )

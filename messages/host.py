@@ -91,6 +91,10 @@ class MailboxAge(Value):
     """Time for which the current or next message has been waiting."""
 
 
+STALL_RESOLUTION: Seconds = 0.5
+"""Time by which a stall may have begun earlier than `StallNoticed.missing` implies."""
+
+
 class StallNoticed(Observation):
     """The daemon did not run for a while. A dedicated thread detects this by sleeping
     briefly and checking the clock.

@@ -20,13 +20,14 @@ from regnal.messages.base import Command, Instant, Seconds
 from regnal.messages.envelope import Envelope, PartName
 from regnal.messages.frozen import frozen
 from regnal.messages.host import (
+    STALL_RESOLUTION,
     ActorsLate,
     ClockStepped,
     MailboxAge,
     StallNoticed,
 )
 
-SLEEP_INTERVAL: Seconds = 0.5
+SLEEP_INTERVAL: Seconds = STALL_RESOLUTION
 """The sleep interval. Each cycle costs 80 to 250 microseconds of CPU time, mostly for
 waking up.
 """

@@ -177,13 +177,12 @@ def find_stalls(
 ) -> Iterator[MinorIncident]:
     for stall in evidence.between(evidence.start, evidence.end, StallNoticed):
         lasted = get_stall_duration(stall)
-        yield build_minor_incident(
-            stall,
-            "stall",
-            _rate_interruption(evidence, stall.member, stall.timestamp, lasted),
-            f"the daemon of {stall.member} did not run for {lasted:.1f} s",
-            started=stall.timestamp - lasted,
-        )
+        started = stall.timestamp - lasted
+        text = f"the daemon of {stall.member} did not run for {lasted:.1f} s"
+        if any(term.is_held_by(stall.member, started) for term in terms):
+            text += "; it was the leader, and writes were blocked if its PostgreSQL stalled too"
+        severity = _rate_interruption(evidence, stall.member, stall.timestamp, lasted)
+        yield build_minor_incident(stall, "stall", severity, text, started=started)
 
 
 def _rate_interruption(

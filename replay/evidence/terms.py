@@ -40,6 +40,10 @@ class LeadershipTerm:
         """The ID of the incident that ends this term, such as `reign-4711`."""
         return term_incident_id(self.revisions[-1])
 
+    def is_held_by(self, member: MemberName, at: Timestamp) -> bool:
+        has_ended = self.ended is not None and self.ended <= at
+        return self.holder == member and self.started <= at and not has_ended
+
 
 def find_terms(evidence: Evidence) -> tuple[LeadershipTerm, ...]:
     """Return the leadership terms in chronological order."""

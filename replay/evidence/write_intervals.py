@@ -13,7 +13,7 @@ from regnal.messages.base import MemberName, Seconds
 from regnal.messages.dcs_changes import LeaderElected
 from regnal.messages.fencing import GuardFenced
 from regnal.messages.frozen import frozen, replace
-from regnal.messages.host import StallNoticed
+from regnal.messages.host import STALL_RESOLUTION, StallNoticed
 from regnal.messages.lease import LeaderAcquired
 from regnal.messages.postgres import PostmasterExited, ReplicationEnded
 from regnal.messages.takeover import TakeoverDue
@@ -300,7 +300,7 @@ def _truncate_at_host_stall(evidence: Evidence, whole: WriteInterval) -> WriteIn
         started = stall.timestamp - get_stall_duration(stall)
         elected = evidence.first(started, stall.timestamp, LeaderElected)
         if started > whole.since and elected is not None:
-            return WriteInterval(whole.member, whole.since, started, "still")
+            return _end_before_stall(whole.member, whole.since, started)
     return whole
 
 
@@ -440,8 +440,15 @@ def _build_stalled_interval(
     for stall in evidence.between(due, evidence.end, StallNoticed, member=span.member):
         started = stall.timestamp - get_stall_duration(stall)
         if span.since <= started <= due:
-            return WriteInterval(span.member, span.since, started, "still")
+            return _end_before_stall(span.member, span.since, started)
     return WriteInterval(span.member, span.since, max(span.since, due), "late")
+
+
+def _end_before_stall(
+    member: MemberName, since: Timestamp, stalled: Timestamp
+) -> WriteInterval:
+    """Return an interval that ends at the earliest time at which the stall can have begun."""
+    return WriteInterval(member, since, max(since, stalled - STALL_RESOLUTION), "still")
 
 
 def get_stall_duration(stall: MemberEvent[StallNoticed]) -> Seconds:

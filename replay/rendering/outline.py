@@ -40,7 +40,7 @@ KINDS = {
     "primary_interrupted": "the primary was interrupted",
     "primary_became_standby": "the primary became a standby",
     "server_interrupted": "a PostgreSQL server was interrupted",
-    "leaderless": "the cluster lost its leader",
+    "leaderless": "the cluster had no working leader",
     "standby_leader_changed": "the standby leader was lost or replaced",
     "leader_key_lost": "the leader key was lost, and came back",
     "store_outage": "the DCS did not respond",
@@ -154,8 +154,6 @@ def heading(report: Story) -> tuple[str, str]:
 def _build_title(report: Story) -> str:
     """Return the kind of the incident, with the members whose names are known."""
     kind = KINDS.get(report.kind, report.kind)
-    if report.kind == "leaderless" and "shutdown_goes_on" in report.verdict.hindrances:
-        kind = "the primary's shutdown did not finish"  # Its member may still have the key.
     unknown = (None, UNNAMED, ANONYMOUS)
     former = "" if report.former in unknown else report.former
     if report.kind != "leader_changed" or report.leader in (*unknown, former):

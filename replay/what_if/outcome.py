@@ -6,8 +6,11 @@ the incident's cause is simulated with the members' changed settings.
 
 import json
 import math
+import os
 from collections.abc import Iterator, Mapping, Sequence
+from concurrent.futures import ProcessPoolExecutor
 from dataclasses import replace
+from multiprocessing import get_context
 from pathlib import Path
 
 from regnal.actors.shared.failover_forecast import UNCONFIRMED_COMMIT_LEVELS
@@ -118,17 +121,17 @@ def determine_outcome(
         leader = _find_leader(report)
         downs = _reproduce_downs(result, report)
         absences = tuple(_reproduce_absences(report, evidence))
-        baseline = _simulate(
-            _describe_cluster(report, leader, before), (*absences, cause)
-        )
-        _check_baseline(report, baseline)
         assumed = {down.member for down in result.downs}
         downs += tuple(one for one in absences if assumed.isdisjoint(one.targets))
         spec = _describe_cluster(report, leader, after)
-        changed = _simulate(spec, (*downs, cause))
+        baseline, changed = _simulate(
+            (_describe_cluster(report, leader, before), (*absences, cause)),
+            (spec, (*downs, cause)),
+        )
+        _check_baseline(report, baseline)
         lasting = None
         if math.isfinite(cause.duration) and not all(o.leader_changed for o in changed):
-            lasting = _simulate(spec, (*downs, replace(cause, duration=math.inf)))
+            (lasting,) = _simulate((spec, (*downs, replace(cause, duration=math.inf))))
     except CannotSimulate as error:
         return recorded.model_copy(update={"basis": "unknown", "reason": str(error)})
     settings = _settings_of(leader, after)
@@ -318,9 +321,21 @@ def _describe_cluster(
     )
 
 
-def _simulate(spec: ClusterSpec, faults: Sequence[Fault]) -> list[FaultOutcome]:
-    cycle = spec.settings["loop_wait"]
-    return [simulate_faults(spec, faults, cycle * part) for part in CYCLE_POSITIONS]
+def _simulate(*cases: tuple[ClusterSpec, Sequence[Fault]]) -> list[list[FaultOutcome]]:
+    """Return the outcomes of each case at all `CYCLE_POSITIONS`, simulated in parallel."""
+    workers = min(len(cases) * len(CYCLE_POSITIONS), os.cpu_count() or 1)
+    # A spawned process would spend as long on its imports as on the simulation.
+    with ProcessPoolExecutor(workers, mp_context=get_context("fork")) as pool:
+        futures = [
+            [
+                pool.submit(
+                    simulate_faults, spec, faults, spec.settings["loop_wait"] * part
+                )
+                for part in CYCLE_POSITIONS
+            ]
+            for spec, faults in cases
+        ]
+        return [[future.result() for future in case] for case in futures]
 
 
 def _summarize(outcomes: Sequence[FaultOutcome]) -> SimulatedRange:

@@ -175,7 +175,14 @@ class WhatIfRunner:
 
         Simulated intervals cause such differences, which must not be attributed to the changes.
         """
-        unchanged = replace(self.scenario, changes=ConfigOverrides(), downs=())
+        ends = [rerun.end.timestamp for rerun in self.reruns.values() if rerun.end]
+        if not ends:
+            return
+        # A later departure would shorten no member's analysis.
+        relevant = min(max(ends) + WINDOW_MARGIN, self.scenario.until or math.inf)
+        unchanged = replace(
+            self.scenario, changes=ConfigOverrides(), downs=(), until=relevant
+        )
         control = WhatIfRunner(
             self._directories, self.evidence, unchanged, self._progress
         )

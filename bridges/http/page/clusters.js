@@ -1,6 +1,6 @@
 /* The cluster list of `regnalctl ui`. Clusters that need attention come first. */
 
-const LEVELS = ["bad", "warn", "good"];
+const LEVELS = ["bad", "warn", "unknown", "good"];
 const MAX_CHIPS = 12;
 const MAX_WARNINGS = 2;
 
@@ -21,9 +21,10 @@ async function poll() {
 function showClusters({ namespace, error, clusters }) {
   const isStale = Date.now() - state.at > STALE_AFTER;
   const summaries = clusters.map(summarize).sort((one, other) => LEVELS.indexOf(one.level) - LEVELS.indexOf(other.level));
-  const troubled = summaries.filter((one) => one.level !== "good").length;
+  const troubled = summaries.filter((one) => one.level === "bad" || one.level === "warn").length;
+  const isUnprobed = summaries.some((one) => one.level === "unknown");
   const total = `${clusters.length} ${clusters.length === 1 ? "cluster" : "clusters"}`;
-  let title = troubled ? `${troubled} of ${total} ${troubled === 1 ? "needs" : "need"} attention` : `${total}, no problems found`;
+  let title = troubled ? `${troubled} of ${total} ${troubled === 1 ? "needs" : "need"} attention` : `${total}, ${isUnprobed ? "not all queried yet" : "no problems found"}`;
   if (!clusters.length) title = error ? "The clusters are unknown" : "The namespace has no clusters";
   if (isStale) title = "regnalctl does not respond: the state of the clusters is unknown";
   document.title = title;

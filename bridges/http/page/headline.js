@@ -38,8 +38,10 @@ function headline(overview, probeOf) {
   if (overview.writes === "refused" && leader.role === "leader") return bad(`${leader.name} is the leader, but does not report a writable primary`);
   if (overview.writes === "unknown" && overview.store_answers && entry(overview.problems, leader.name)) return bad(`${leader.name} is the leader, but writes may fail`);
   const writes = !isConfirmed ? "holds the leader key" : leader.role === "leader" ? "is the primary" : "is the standby leader";
-  const streams = others.length ? `${streaming.length} of ${others.length} standbys stream` : "no standby is registered";
-  const level = others.length > 0 && replicating.length === 0 ? "bad" : warnings.length || replicating.length < others.length ? "warn" : "good";
+  // The key of a failed standby also remains, so its state counts only after a probe.
+  const isProbed = replicating.every((one) => probeOf(one.name));
+  const streams = others.length ? `${streaming.length} of ${others.length} standbys ${isProbed ? "stream" : "last reported streaming"}` : "no standby is registered";
+  const level = others.length > 0 && replicating.length === 0 ? "bad" : warnings.length || replicating.length < others.length ? "warn" : isProbed ? "good" : "unknown";
   return { title: `${leader.name} ${writes}; ${streams}`, level, warnings };
 }
 

@@ -1,5 +1,6 @@
 """The console's panels in a real browser, with the real forecast and trends behind them."""
 
+import asyncio
 import json
 from collections.abc import Iterator
 from dataclasses import replace
@@ -259,3 +260,16 @@ def test_a_denied_request_is_not_repeated(
         urls = [one for one in browser.requests() if f":{api.port}/" in one]
         for path in ("/events", "/candidates"):
             assert sum(one.endswith(path) for one in urls) == 1
+
+
+def test_headline_is_not_healthy_before_the_standbys_are_queried(browser, monkeypatch):
+    cluster = small_cluster()
+
+    async def hang():
+        await asyncio.Event().wait()
+
+    monkeypatch.setattr(cluster.console, "forecast", hang)
+    with serving_cluster(cluster) as api:
+        open_console(browser, api)
+        assert browser.text("h1").endswith("2 of 2 standbys last reported streaming")
+        assert browser.count("#verdict.unknown") == 1

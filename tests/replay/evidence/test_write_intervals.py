@@ -91,11 +91,11 @@ def test_late_fencing_on_a_paused_host_is_no_evidence_of_writes() -> None:
     assert find_split_brains(writable_intervals(scenario.evidence())) == ()
 
 
-def test_interval_ends_at_the_start_of_the_daemons_stall() -> None:
+def test_interval_ends_at_the_earliest_start_of_the_daemons_stall() -> None:
     scenario = Scenario("pg1", "pg2").lane("pg1", "postgres", 95.1, "absent")
     scenario.mark("pg1", 95.0, "stall_noticed", missing=47.0)
     scenario.mark("pg1", 95.5, "guard_fenced", postmaster_pid=1, at=90.0, late_by=20.0)
-    assert intervals(scenario)[0] == ("pg1", 5.0, 48.0, "still")
+    assert intervals(scenario)[0] == ("pg1", 5.0, 47.5, "still")
 
 
 def test_last_record_dates_the_end_without_other_evidence() -> None:

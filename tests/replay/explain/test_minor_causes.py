@@ -151,3 +151,13 @@ def test_failed_logins_are_one_incident_that_quotes_the_error() -> None:
     assert "30.0 s: FATAL: no locale" in summarize_incident(
         evidence, incident, analysis
     )
+
+
+def test_stall_of_the_leader_does_not_imply_that_writes_continued():
+    stall = stalled(13.0).model_dump(mode="json")
+    scenario = Scenario("pg1", "pg2").mark("pg1", 50.0, "stall_noticed", **stall)
+    evidence, (incident,) = scenario.evidence(), scenario.incidents()
+    sentence = summarize_incident(
+        evidence, incident, analyze_incident(evidence, incident)
+    )
+    assert sentence.endswith("writes were blocked if its PostgreSQL stalled too")

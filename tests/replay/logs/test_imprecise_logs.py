@@ -132,16 +132,19 @@ def test_whole_seconds_give_an_approximate_duration(
 @pytest.mark.parametrize(
     ("script", "title"),
     [
-        (f"0-20 {FREE_KEY}", "the cluster lost its leader"),
+        (f"0-20 {FREE_KEY}", "the cluster had no working leader"),
         (f"0 Lock owner: None; I am fir\n1 {PROMOTES}", "fir became the leader"),
         (TAKEOVER, "the leader changed (ash, then fir)"),
-        (STEPS_DOWN, "the cluster lost its leader"),
+        (STEPS_DOWN, "the cluster had no working leader"),
         (
             "0 LOG:  server process (PID 9) was terminated by signal 11",
             "a PostgreSQL server was interrupted",
         ),
         (f"{STEPS_DOWN}{READ_ONLY}", "the primary became a standby"),
-        (f"{STEPS_DOWN}{READ_ONLY}10-40 {FREE_KEY}", "the cluster lost its leader"),
+        (
+            f"{STEPS_DOWN}{READ_ONLY}10-40 {FREE_KEY}",
+            "the cluster had no working leader",
+        ),
     ],
 )
 def test_title_has_only_known_names(script: str, title: str, tmp_path: Path) -> None:
