@@ -77,8 +77,9 @@ class StubMembers:
     exit.
     """
 
-    def __init__(self, etcd: str, scope: str, size: int) -> None:
+    def __init__(self, etcd: str, scope: str, size: int, *, is_idle: bool) -> None:
         self._etcd, self._scope, self._size = etcd, scope, size
+        self._is_idle = is_idle
         self._http = urllib3.PoolManager()
         self._api = StubServer(("127.0.0.1", 0), StubHandler)
         self._stopping = threading.Event()
@@ -105,10 +106,11 @@ class StubMembers:
         self._request("lease/revoke", {"ID": self._lease})
 
     def _publish(self) -> None:
-        """Update the stubs' member keys in turn, each once per HA loop cycle."""
+        """Update the stubs' member keys in turn, each once per HA loop cycle, unless the cluster is idle."""
         number = 0
         while self._size and not self._stopping.wait(LOOP_WAIT / self._size):
-            self._put(number % self._size)
+            if not self._is_idle:
+                self._put(number % self._size)
             number += 1
             if number % self._size == 0:
                 self._request("lease/keepalive", {"ID": self._lease})
@@ -204,6 +206,9 @@ def main() -> None:
         help="duration of the measurement at each size",
     )
     parser.add_argument("--sizes", type=int, nargs="+", default=SIZES)
+    parser.add_argument(
+        "--idle", action="store_true", help="the stubs' WAL positions do not change"
+    )
     args = parser.parse_args()
     bin_dir = Path(sys.executable).parent
     products = [Product("regnal", (str(bin_dir / "regnal"),), ())]
@@ -219,7 +224,9 @@ def main() -> None:
             try:
                 for size in args.sizes:
                     wait_for("three members", 120, members.is_complete)
-                    with StubMembers(etcd.hosts[0], scope, size - REAL_MEMBERS):
+                    with StubMembers(
+                        etcd.hosts[0], scope, size - REAL_MEMBERS, is_idle=args.idle
+                    ):
                         time.sleep(SETTLE_SECONDS)
                         figures = dict(measure_idle_usage(members, etcd, args.seconds))
                         figures["election s"] = measure_election(members, etcd, scope)

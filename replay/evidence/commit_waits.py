@@ -3,20 +3,23 @@ synchronous standbys.
 """
 
 from collections.abc import Collection, Iterator, Sequence
-from itertools import groupby, pairwise
+from itertools import groupby, pairwise, zip_longest
 from typing import NamedTuple
 
 from regnal.actors.shared.synchronous_standby_names import parse_standby_names
 from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.base import LSN, MemberName, Seconds
 from regnal.replay.evidence.evidence import Evidence, Timestamp
-from regnal.replay.evidence.member_history import MemberHistory
+from regnal.replay.evidence.member_history import MemberHistory, ObservedStandbyNames
 from regnal.replay.evidence.minor_incident import MinorIncident, format_names
 from regnal.replay.evidence.terms import LeadershipTerm
 from regnal.replay.evidence.write_intervals import find_write_intervals
 
 OBSERVATION_DELAY: Seconds = 0.5
 """Time after a promotion within which the daemon first reads `synchronous_standby_names`."""
+
+CONFIRMATION_DELAY: Seconds = 2.0
+"""Time within which the daemon confirms a `synchronous_standby_names` that it has set."""
 
 MIN_REPORTED_WAIT: Seconds = 3.0
 """Minimum commit wait that is reported. A promotion or a standby change causes shorter
@@ -112,18 +115,33 @@ def _find_waits_without_standby(evidence: Evidence) -> Iterator[_Wait]:
     is still being set up.
     """
     for leader, history in evidence.histories.items():
-        timestamps = [
-            evidence.clocks.to_timestamp(one.when) for one in history.standby_names
-        ]
+        values = _drop_early_observations(history.standby_names)
+        timestamps = [evidence.clocks.to_timestamp(one.when) for one in values]
         former: tuple[str, ...] = ()
         for seen, (since, until) in zip(
-            history.standby_names, pairwise([*timestamps, evidence.end]), strict=True
+            values, pairwise([*timestamps, evidence.end]), strict=True
         ):
             if seen.value != PLACEHOLDER:
                 names = parse_standby_names(seen.value)
                 former = names.names if names is not None else ()
             elif _had_replication(evidence, leader, since):
                 yield _Wait(leader, since, until, former, is_for_named_standbys=False)
+
+
+def _drop_early_observations(
+    values: Sequence[ObservedStandbyNames],
+) -> list[ObservedStandbyNames]:
+    """Drop each standby list that a poll showed before the daemon had confirmed it. Commits
+    may wait until the confirmation.
+    """
+    return [
+        one
+        for one, following in zip_longest(values, values[1:])
+        if following is None
+        or one.value == PLACEHOLDER
+        or following.value != one.value
+        or not 0 <= following.when.at - one.when.at <= CONFIRMATION_DELAY
+    ]
 
 
 def _find_blocking_standbys(

@@ -15,6 +15,7 @@ from regnal.replay.logs.outages import (
     UNNAMED,
     find_reason_to_be_primary,
 )
+from regnal.replay.logs.patterns import LogKind
 from regnal.replay.logs.timeline import TimedLogEvent
 
 SHORTEST_PROMOTION: Seconds = 0.1
@@ -88,13 +89,13 @@ def find_shutdown(context: LogOutageContext) -> Symptom | None:
 def find_outside_view(context: LogOutageContext) -> Symptom | None:
     """Find what the other members logged about the former leader."""
     failed, answer = context.about_former("unreached"), context.about_former("reached")
-    ended = next(iter(context.of_others("stream_ended")), None)
+    ended = _find_loss_of_stream(context, "stream_ended")
     if (
         ended is not None
         and ended.timestamp > context.outage.until - SHORTEST_PROMOTION
     ):
         ended = None
-    broke = next(iter(context.of_others("stream_broke")), None)
+    broke = _find_loss_of_stream(context, "stream_broke")
     if broke is not None and "administrator command" in broke.text:
         ended = ended or broke  # A primary that vanishes sends no such error.
     dcs_error = _find_dcs_outage_of_others(context)
@@ -125,6 +126,19 @@ def find_outside_view(context: LogOutageContext) -> Symptom | None:
         shown_by=shown_by,
         missing=(f"the logs of {context.former} from that time",),
     )
+
+
+def _find_loss_of_stream(
+    context: LogOutageContext, kind: LogKind
+) -> TimedLogEvent | None:
+    """Return the first such loss from which a standby had not recovered when the outage began."""
+    for lost in context.of_others(kind):
+        resumed = context.log_timeline.first(
+            lost.timestamp, context.outage.since, "streams", member=lost.member
+        )
+        if resumed is None or resumed.until < lost.until:
+            return lost
+    return None
 
 
 def _find_dcs_outage_of_others(context: LogOutageContext) -> TimedLogEvent | None:

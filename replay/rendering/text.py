@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator, Sequence
 from regnal.messages.incidents import format_outage_duration
 from regnal.replay.evidence.wall_clock import format_clock
 from regnal.replay.explain.report import IncidentTold, Story
+from regnal.replay.explain.report_builder import OUTAGE_KINDS
 from regnal.replay.rendering.outline import KINDS, ReportSection, Table, build_outline
 from regnal.replay.rendering.summary import build_summary
 
@@ -71,15 +72,7 @@ def render_incident_list(
     return "\n".join([*major, *minor, *(footer if omitted else ())])
 
 
-MAJOR_KINDS = (
-    "leader_changed",
-    "primary_interrupted",
-    "primary_became_standby",
-    "standby_leader_changed",
-    "server_interrupted",
-    "leaderless",
-    "cluster_stopped",
-)
+MAJOR_KINDS = (*OUTAGE_KINDS, "standby_leader_changed")
 """The incident kinds in which a primary stopped accepting writes, or a leader was lost."""
 
 

@@ -51,6 +51,9 @@ function clusterWarnings(overview) {
   else if (!overview.store_answers) warnings.push(`${overview.name} cannot reach the DCS.`);
   if (overview.cluster.pause) warnings.push("The cluster is paused: automatic failover is disabled.");
   for (const [name, problem] of Object.entries(overview.problems ?? {})) warnings.push(sentence(`${name}: ${problem}`));
+  const isRegistered = (name) => overview.cluster.members.some((one) => one.name === name);
+  const lost = overview.incidents.filter((one) => one.open && one.member && !isRegistered(one.member));
+  for (const name of new Set(lost.map((one) => one.member))) warnings.push(`${name} has an unacknowledged incident, and is no longer registered in the DCS.`);
   for (const problem of leaderOf(overview)?.citus_problems ?? []) warnings.push(sentence(`Citus: ${problem}`));
   const pending = overview.cluster.members.filter((one) => one.pending_restart).map((one) => one.name);
   if (pending.length) warnings.push(`${pending.join(", ")} ${pending.length > 1 ? "need" : "needs"} a restart to apply changed settings.`);

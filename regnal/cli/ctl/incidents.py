@@ -1,7 +1,7 @@
 """`incidents` and `ack`: list the cluster's incidents, and mark them as reviewed."""
 
 from collections.abc import Sequence
-from datetime import datetime
+from datetime import datetime, timedelta
 
 import click
 
@@ -47,6 +47,9 @@ LEADER_CHANGE_DESCRIPTIONS = {
     None: "no leader",
 }
 
+START_TOLERANCE = timedelta(milliseconds=100)
+"""Time by which two diagnoses of one outage can differ, because each aligns the clocks anew."""
+
 
 @click.command("incidents")
 @cluster_argument
@@ -72,19 +75,24 @@ def incidents_command(
         raise click.ClickException("could not get the incidents from any member")
     shown = found.incidents if with_closed else open_incidents(found.incidents)
     if output == "pretty":
-        shown = _fold_dcs_outages(shown)
+        shown = _fold_outages(shown)
     rows = [_row(incident, pretty=output == "pretty") for incident in shown]
     name = scope if handle.group is None else f"{scope} (group: {handle.group})"
     print_table(COLUMNS, rows, output, title=f"Incidents: {name}")
 
 
-def _fold_dcs_outages(incidents: Sequence[ServedIncident]) -> list[ServedIncident]:
-    """Combine the records that several members keep of one DCS outage. The result has
-    all their names, because each is acknowledged separately.
+def _fold_outages(incidents: Sequence[ServedIncident]) -> list[ServedIncident]:
+    """Combine the records of one outage: those that several members keep of a DCS outage, and
+    those of terms that ended before writes resumed. The result has all their names, because
+    each is acknowledged separately.
     """
     folded: list[ServedIncident] = []
     for incident in incidents:  # newest first
-        if not folded or not _is_same_dcs_outage(incident, folded[-1]):
+        if folded and _is_same_dcs_outage(incident, folded[-1]):
+            member = f"{incident.get('member')}, {folded[-1].get('member')}"
+        elif folded and _is_same_write_outage(incident, folded[-1]):
+            member = str(incident.get("member"))
+        else:
             folded.append(incident)
             continue
         later = folded.pop()
@@ -92,11 +100,23 @@ def _fold_dcs_outages(incidents: Sequence[ServedIncident]) -> list[ServedInciden
             {
                 **(later if later.get("cause") else incident),
                 "name": f"{incident['name']} {later['name']}",
-                "member": f"{incident.get('member')}, {later.get('member')}",
+                "member": member,
                 "began": incident.get("began"),
             }
         )
     return folded
+
+
+def _is_same_write_outage(earlier: ServedIncident, later: ServedIncident) -> bool:
+    """Return True if both diagnoses found the same outage, and both are in the same state."""
+    began, other = (
+        parse_timestamp(one.get("outage_began")) for one in (earlier, later)
+    )
+    if began is None or other is None:
+        return False
+    return abs(began - other) <= START_TOLERANCE and _state_cell(
+        earlier
+    ) == _state_cell(later)
 
 
 def _is_same_dcs_outage(earlier: ServedIncident, later: ServedIncident) -> bool:

@@ -214,7 +214,7 @@ def _wait(client: CtlMemberClient, members: Sequence[MemberView]) -> None:
             except _NotCompleted as error:
                 report_rejection(
                     f"Failed: reinitialize for member {name}, {error}; "
-                    "run regnalctl list to see its current state",
+                    "its log has the details, and regnalctl list shows its current state",
                     progress.member,
                 )
             remaining.remove(progress)

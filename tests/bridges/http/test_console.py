@@ -273,3 +273,12 @@ def test_headline_is_not_healthy_before_the_standbys_are_queried(browser, monkey
         open_console(browser, api)
         assert browser.text("h1").endswith("2 of 2 standbys last reported streaming")
         assert browser.count("#verdict.unknown") == 1
+
+
+def test_member_that_is_gone_after_its_incident_is_named_in_the_headline(browser):
+    began = datetime.now(UTC).isoformat()
+    incident = {"name": "r", "member": "pg9", "text": "x", "began": began, "open": True}
+    with serving_cluster(small_cluster()) as api:
+        api.daemon.perform(PublishIncidents(document=json.dumps([incident])))
+        open_console(browser, api)
+        assert browser.text("#verdict.warn li").startswith("pg9 has an unacknowledged")

@@ -29,6 +29,7 @@ def test_commits_held_after_a_promotion_are_in_the_summary(
     scenario.leads("pg2", 78.0, key_gone=77.9).waits_for(
         "pg2", PLACEHOLDER, at=observed
     )
+    scenario.waits_for("pg2", "pg3", at=released - 0.1)  # a poll sees it first
     scenario.waits_for("pg2", "pg3", at=released)
     evidence, (incident,) = scenario.evidence(), scenario.incidents()
     sentence = summarize_incident(

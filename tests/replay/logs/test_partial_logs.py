@@ -114,3 +114,14 @@ def test_dcs_outage_that_had_ended_is_not_the_cause(tmp_path, failed, is_blamed)
         51.2 {READY}"""
     report = reports(tmp_path, fir=log(script))[-1]
     assert (report.verdict.root == "dcs_down") == is_blamed
+
+
+def test_stream_that_was_resumed_does_not_show_how_the_leader_stopped(tmp_path):
+    script = f"""0-70 {FOLLOWS}
+        42 LOG:  replication terminated by primary server
+        47 LOG:  started streaming WAL from primary at 0/3000000 on timeline 2
+        50 FATAL:  could not receive data from WAL stream: server closed the connection unexpectedly
+        75 {PROMOTES}
+        75.2 {READY}"""
+    report = reports(tmp_path, fir=log(script))[-1]
+    assert report.verdict.root == "host_lost"

@@ -366,3 +366,11 @@ def test_history_without_causes_queries_no_member(
 def test_wait_for_the_first_synchronous_standby_is_shown_with_the_outage(ctl, members):
     serve_incidents_on_all(members, incident_record(**DIAGNOSIS, commit_wait=1.15))
     assert "0.51 s + 1.15 s commit wait" in ctl("incidents").stdout
+
+
+def test_terms_that_ended_in_one_outage_share_a_row(ctl, members):
+    diagnosis = {**DIAGNOSIS, "outage_began": "2026-11-28T07:31:06.100000+00:00"}
+    records = [incident_record(name, **diagnosis) for name in ("reign-4", "reign-9")]
+    serve_incidents_on_all(members, *records)
+    (row,) = [line for line in ctl("incidents").stdout.splitlines() if "reign-" in line]
+    assert {"reign-4", "reign-9"} <= set(row.split())
