@@ -20,7 +20,7 @@ WORKERS ?= $(shell expr $$(nproc) + 1)
 # For test-pg-versions: the installation directory (pg12, pg13 ...), the versions, and the tests.
 PG_DIR ?= $(VENV)-postgresql
 PG_VERSIONS ?= 12 13 14 15 16 17 18 19
-PG_TESTS ?= tests/bridges/postgres $(addprefix tests/scenarios/test_,failover.py synchronous.py operation_context.py maintenance.py slots.py)
+PG_TESTS ?= tests/bridges/postgres $(addprefix tests/scenarios/test_,failover.py synchronous.py operation.py maintenance.py slots.py)
 
 # Allow bytecode caching: the tests start hundreds of Python processes.
 unexport PYTHONDONTWRITEBYTECODE

@@ -122,7 +122,7 @@ def _read_secret(
 
     if parent.get(option) is not None:
         return invalid(f"is set together with {option}", "set only one of them")
-    if not isinstance(file_name, str):
+    if not isinstance(file_name, str) or "\0" in file_name:
         return invalid("is not a file name", "specify a path")
     file = Path(file_name)
     if credentials is not None and not file.is_absolute():

@@ -74,6 +74,7 @@ def find_write_intervals(
     for term in terms:
         found = _add_start_of_term(evidence, term, found)
         found = [_extend_to_late_wal(evidence, term, one) for one in found]
+        found = _add_later_restarts(evidence, term, found)
         found += _infer_end_of_term(evidence, term)
     return tuple(sorted(found, key=lambda interval: interval.since))
 
@@ -142,6 +143,29 @@ def _add_start_of_term(
     if last.until > first.since:
         last = WriteInterval(last.member, last.since, first.since, "key")
     return [*found, *complete, last]
+
+
+def _add_later_restarts(
+    evidence: Evidence, term: LeadershipTerm, found: list[WriteInterval]
+) -> list[WriteInterval]:
+    """Add the restarts that other members saw after the leader's journal had ended with a
+    running primary. An early copy of that journal would otherwise hide them.
+    """
+    run = evidence.run_at(term.holder, term.ended or evidence.end)
+    if run is None or evidence.run_after(run) or not _has_journal_of(evidence, term):
+        return found
+    own = next(
+        (o for o in found if o.member == term.holder and o.since < run.last <= o.until),
+        None,
+    )
+    if own is None or evidence.state(term.holder, "postgres", run.last) != "primary":
+        return found
+    inferred = [i for i in infer_write_intervals(evidence, term) if i.until >= run.last]
+    if len(inferred) < 2:
+        return found
+    first, *later = inferred
+    others = (one for one in found if one is not own)
+    return [*others, replace(first, since=own.since), *later]
 
 
 def _infer_end_of_term(

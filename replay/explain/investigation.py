@@ -6,7 +6,7 @@ around the selected incident.
 """
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
 from typing import TypeVar
@@ -307,6 +307,7 @@ class Investigation:
             for history in self.evidence.histories.values()
             for text in history.problems
         ]
+        found += _warn_of_outdated_journals(self.evidence)
         found += warn_of_two_primaries(
             self.evidence, self.terms, self.intervals, self._all_incidents
         )
@@ -391,6 +392,28 @@ class Investigation:
         ]
         problems = (one.for_report_of(incident.name) for one in self.problems)
         return (*problems, *missing, *(truncated if is_truncated else ()))
+
+
+def _warn_of_outdated_journals(evidence: Evidence) -> Iterator[Trouble]:
+    """Warn of each journal that ends well before the last status that its member published."""
+    for member, runs in evidence.runs.items():
+        statuses = evidence.published.get(member, ())
+        if (
+            runs
+            and statuses
+            and statuses[-1].timestamp > runs[-1].last + OUTDATED_AFTER
+        ):
+            yield Trouble(
+                code="JOURNAL_ENDS_EARLY",
+                text=(
+                    f"the journal of {member} ends at {format_clock(runs[-1].last)}, although "
+                    "that member was running later; add a newer copy"
+                ),
+            )
+
+
+OUTDATED_AFTER: Seconds = 15.0
+"""Time by which journals that are copied one after the other may differ without a warning."""
 
 
 def _is_aftermath(

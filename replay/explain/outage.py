@@ -6,7 +6,7 @@ from typing import Literal
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import StoreUnreachable
 from regnal.messages.daemon import ShutdownRequested
-from regnal.messages.dcs_changes import LeaderElected, LeaderLost
+from regnal.messages.dcs_changes import LeaderLost
 from regnal.messages.fencing import GuardFenced
 from regnal.messages.host import StallNoticed
 from regnal.messages.lease import LeaderAcquired, LeaseRefused, LeaseUnconfirmed
@@ -130,7 +130,7 @@ def measure_outage(context: OutageContext) -> Outage:
     is_end_inferred = (
         certainty != "at_most"
         and successor not in (None, context.member)
-        and context.evidence.run_at(successor or "", context.end) is None
+        and not context.evidence.covers(successor or "", context.end)
     )
     seconds = max(MIN_DURATION, _find_known_end(context, certainty) - since)
     if evidence == "standbys" and certainty != "at_least" and _is_loss_polled(context):
@@ -198,14 +198,12 @@ def _find_unrecorded_acquisition(context: OutageContext) -> Timestamp | None:
     if successor in (None, context.member):
         return None
     assert successor is not None
-    if evidence.run_at(successor, context.end) is not None:
+    if evidence.covers(successor, context.end):
         return None
     if evidence.promoted_at(successor, context.writes_ended, context.end) is not None:
         return None
-    elected = evidence.last(context.writes_ended, context.end, LeaderElected)
-    return (
-        elected.timestamp if elected and elected.content.member == successor else None
-    )
+    elected = context.find_election()
+    return None if elected is None else elected.timestamp
 
 
 def _is_last_sign_unseen(context: OutageContext) -> bool:
@@ -280,7 +278,7 @@ def _is_restart_seen_in_dcs(context: OutageContext) -> bool:
     term = context.outage.term
     return (
         context.outage.successor == context.member
-        and context.evidence.run_at(context.member, context.end) is None
+        and not context.evidence.covers(context.member, context.end)
         and term is not None
         and (term.ended is None or term.ended > context.end)
     )

@@ -105,12 +105,16 @@ class OutageContext:
         """The former leader's daemon run during which writes stopped.
 
         It is None if the journal is missing, or ends before the member became writable
-        because another program managed the member by then.
+        because another program managed the member by then. It is also None if the member
+        resumed as primary, and its journal ends before the outage.
         """
         run = self.evidence.run_at(self.member, self.writes_ended)
         if run is None or run.last < self.outage.before.since:
             return None
-        return run
+        is_outdated = (
+            run.last < self.writes_ended and self.evidence.run_after(run) is None
+        )
+        return None if is_outdated and self.outage.successor == self.member else run
 
     @cached_property
     def vanished(self) -> bool:
@@ -291,10 +295,17 @@ class OutageContext:
         history = self.evidence.histories.get(successor or "")
         if history is None or not history.is_observed:
             return None
+        return self.find_election(seen_by=successor)
+
+    def find_election(
+        self, seen_by: MemberName | None = None
+    ) -> MemberEvent[LeaderElected] | None:
+        """Return the last election of the outage if the successor won it, or else None."""
         elected = self.evidence.last(
-            self.writes_ended, self.end, LeaderElected, member=successor
+            self.writes_ended, self.end, LeaderElected, member=seen_by
         )
-        return elected if elected and elected.content.member == successor else None
+        is_won = elected is not None and elected.content.member == self.outage.successor
+        return elected if is_won else None
 
     @cached_property
     def promotion(self) -> MemberEvent[PostgresPromoted] | None:

@@ -185,23 +185,20 @@ def _run_to_switchover_start(model: Model, state: ModelState) -> ModelState:
     _, transition = next(
         generate_admin_requests(context, bounds, state._replace(admin_requests=1))
     )
-    state = transition.finish()
-    while not state.hosts[0].operations:
-        state, _ = take_default_transition(model, state)
-    return state
+    return _run_until(model, transition.finish(), lambda s: s.hosts[0].operations)
 
 
 def _run_to_lease_transfer(model: Model, state: ModelState) -> ModelState:
     former, state = state.keys.holder, _run_to_switchover_start(model, state)
-    while state.keys.holder == former:
-        state, _ = take_default_transition(model, state)
-    return state
+    return _run_until(model, state, lambda s: s.keys.holder != former)
 
 
 def _run_to_promotion(model: Model, state: ModelState) -> ModelState:
-    while not any(host.server.role == "primary" for host in state.hosts[1:]):
-        state, _ = take_default_transition(model, state)
-    return state
+    return _run_until(
+        model,
+        state,
+        lambda s: any(host.server.role == "primary" for host in s.hosts[1:]),
+    )
 
 
 def _crash_standby_backend(model: Model, state: ModelState) -> ModelState:
@@ -214,22 +211,24 @@ def _run_to_heartbeat_timeout(model: Model, state: ModelState) -> ModelState:
     """Isolate the leader, and run until a standby's heartbeat timeout is due."""
     transition = PendingTransition(model.context, state)
     cut_off(transition, 0)
-    state = transition.finish()
-    while not any(host.listener.is_due for host in state.hosts):
-        state, _ = take_default_transition(model, state)
-    return state
+    return _run_until(model, transition.finish(), _is_takeover_due)
+
+
+def _is_takeover_due(state: ModelState) -> bool:
+    return any(host.listener.is_due for host in state.hosts)
 
 
 def _run_unfenced(model: Model, state: ModelState) -> ModelState:
     transition = PendingTransition(model.context, state)
     kill_daemon_and_guard(transition, 0)
-    state = transition.finish()
-    while not any(host.listener.is_due for host in state.hosts):
-        after, _ = take_default_transition(model, state)
-        if after.keys.lock is None:
-            break
-        state = after
-    return state
+    return _run_until(
+        model,
+        transition.finish(),
+        lambda s: (
+            _is_takeover_due(s)
+            or take_default_transition(model, s)[0].keys.lock is None
+        ),
+    )
 
 
 def _run_to_lagging_successor(model: Model, state: ModelState) -> ModelState:
@@ -246,9 +245,8 @@ def _run_to_lagging_successor(model: Model, state: ModelState) -> ModelState:
     state = _kill_hosts(
         model, _append_row(model, _append_row(model, state, members), members), (0,)
     )
-    while state.keys.holder in (None, model.context.names[0]):
-        state, _ = take_default_transition(model, state)
-    return state
+    former = model.context.names[0]
+    return _run_until(model, state, lambda s: s.keys.holder not in (None, former))
 
 
 def _run_to_sync_write(model: Model, state: ModelState) -> ModelState:
@@ -258,10 +256,22 @@ def _run_to_sync_write(model: Model, state: ModelState) -> ModelState:
     )
     for index in standbys:
         transition.start_daemon(index)
-    state = transition.finish()
-    while not any(isinstance(r.command.value, WriteSync) for r in state.hosts[0].keys):
+    return _run_until(
+        model,
+        transition.finish(),
+        lambda s: any(isinstance(r.command.value, WriteSync) for r in s.hosts[0].keys),
+    )
+
+
+def _run_until(
+    model: Model, state: ModelState, is_reached: Callable[[ModelState], object]
+) -> ModelState:
+    """Take default transitions until the condition holds. Raise RuntimeError if it does not."""
+    for _ in range(MAX_SETTLING_TRANSITIONS * model.bounds.members):
+        if is_reached(state):
+            return state
         state, _ = take_default_transition(model, state)
-    return state
+    raise RuntimeError("the cluster does not reach the scenario's initial state")
 
 
 def _append_row(model: Model, state: ModelState, members: Iterable[int]) -> ModelState:

@@ -6,6 +6,7 @@ import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+import psutil
 import psycopg2
 import pytest
 
@@ -53,7 +54,9 @@ def test_explains_failed_promotion() -> None:
             ),
         )
         for process in stuck:
-            process.resume()
+            # The daemon may already have stopped the server whose promotion failed.
+            with contextlib.suppress(psutil.NoSuchProcess):
+                process.resume()
         lab.scenario.wait_for_another_leader(leader)
         lab.restart_host(leader)
         lab.scenario.wait_until_healthy()

@@ -152,6 +152,7 @@ def test_bare_file_name_refers_to_a_systemd_credential(tmp_path: Path) -> None:
         ({"password_file": "@"}, "x" * 70_000, "is larger than 65536 bytes"),
         ({"password_file": "/none"}, "x", "/none cannot be read: No such file"),
         ({"password_file": [1]}, "x", "is not a file name; specify a path"),
+        ({"password_file": "a\0"}, "x", "is not a file name; specify a path"),
         (
             {"password_file": "@", "password": "y"},
             "x",

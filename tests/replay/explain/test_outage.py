@@ -77,3 +77,13 @@ def test_outage_names_the_missing_journals_although_no_successor_is_unseen() -> 
     scenario = Scenario("pg1", "pg2", "pg3").exit("pg1", 50.0).leads("pg2", 52.0)
     outage = scenario.without("pg3").gap()
     assert (outage.unrecorded, outage.unseen_successors) == (("pg3",), ())
+
+
+def test_early_copy_of_the_leaders_journal_does_not_hide_a_later_restart():
+    scenario = Scenario("pg1", "pg2").vanish("pg1", 40.0).streams_end(50.0)
+    scenario.publishes("pg1", 45.0).publishes("pg1", 50.1, state="restarting")
+    scenario.publishes("pg1", 60.0).lane("pg2", "replication", 61.0, "streaming")
+    (incident,) = (one for one in scenario.incidents() if one.outage)
+    outage = measure_outage(OutageContext(scenario.evidence(), incident.outage))
+    assert (outage.seconds, outage.certainty) == (pytest.approx(10.0), "at_most")
+    assert outage.excludes_shutdown
