@@ -60,6 +60,8 @@ class ServerStopping(Observation):
     """
 
     kind: Literal["server_stopping"] = "server_stopping"
+    is_smart: bool = False
+    """True if the observer's open session still worked, as in a smart shutdown."""
 
 
 class StoreDelayed(Observation):

@@ -229,7 +229,7 @@ class ServerWatch:
         if self._session is not None:
             # A lost session gives no reason, but the error of a new connection does.
             with contextlib.suppress(SessionFailed):
-                return self._status(self._session)
+                return self._status_of_open_session(self._session)
             self._crashes.note_failure(self._clock())
             self._close()
         try:
@@ -239,6 +239,15 @@ class ServerWatch:
             self._close()
             sqlstate = error.sqlstate if isinstance(error, SessionFailed) else None
             return self._status_from_error(str(error), sqlstate)
+
+    def _status_of_open_session(self, session: PostgresSession) -> PostgresStatus:
+        """Query the status, and end the session if a smart shutdown waits for it."""
+        file = read_pid_file(self._options.data_dir) if self._postmaster else None
+        status = self._status(session)
+        if file is not None and file.phase == "stopping":
+            self._report_stopping(is_smart=True)
+            self._close()
+        return status
 
     def _status(self, session: PostgresSession) -> PostgresStatus:
         """Query the server's status. Raise SessionFailed or InvalidStatusResult on failure."""
@@ -293,10 +302,10 @@ class ServerWatch:
             return ABSENT
         return self._last.model_copy(update={"process": "unresponsive"})
 
-    def _report_stopping(self) -> None:
+    def _report_stopping(self, *, is_smart: bool = False) -> None:
         if not self._is_stopping:
             self._is_stopping = True
-            self._emitter.emit(ServerStopping())
+            self._emitter.emit(ServerStopping(is_smart=is_smart))
 
     def _report_exit(self, exited: "_Postmaster") -> None:
         counts = exited.kills.count()

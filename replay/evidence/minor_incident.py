@@ -9,6 +9,7 @@ from regnal.messages.availability import LoginChecked
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.daemon import ShutdownRequested
 from regnal.messages.frozen import frozen
+from regnal.messages.observer import ServerStopping
 from regnal.replay.evidence.evidence import Evidence, MemberEvent, StateSpan, Timestamp
 from regnal.replay.evidence.terms import LeadershipTerm
 
@@ -134,6 +135,9 @@ def format_names(members: Sequence[MemberName]) -> str:
 
 
 def has_found_shutdown(evidence: Evidence, member: MemberName, at: Timestamp) -> bool:
-    """Return True if the member's login check found PostgreSQL in a shutdown at that time."""
+    """Return True if a periodic check found PostgreSQL in a smart shutdown at that time."""
+    stopping = evidence.first(at, at, ServerStopping, member=member)
+    if stopping is not None:
+        return stopping.content.is_smart
     check = evidence.first(at, at, LoginChecked, member=member)
     return check is not None and check.content.is_shutting_down

@@ -436,7 +436,8 @@ def _find_recovery_time(
             if span.state == "ended" and span.since > after.since + MAX_PUBLISH_DELAY:
                 break  # No record shows the change of its stream to the new primary.
             if span.state == "streaming" and before.until <= span.since:
-                if span.since <= after.since + RECOVERY_WINDOW:
+                # A stream that starts after the next outage belongs to that one.
+                if span.since <= min(after.since + RECOVERY_WINDOW, after.until):
                     settled = max(settled, span.since)
                 break
     return settled

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import StoreAnswered, StoreUnreachable
 from regnal.messages.observer import StoreDelayed
+from regnal.replay.evidence.minor_incident import has_found_shutdown
 from regnal.replay.evidence.outages import CAUSE_WINDOW
 from regnal.replay.evidence.standbys import was_shut_down
 from regnal.replay.explain import symptoms
@@ -163,6 +164,12 @@ def find_shutdown(context: OutageContext) -> Symptom | None:
     exited = context.exit
     if exited is None or not was_shut_down(exited.content):
         return None
+    if has_found_shutdown(context.evidence, context.member, context.writes_ended):
+        # Patroni never requests a smart shutdown.
+        detail = "PostgreSQL rejected new sessions in a smart shutdown"
+        return symptoms.CleanShutdown(
+            daemon="surprised", shown_by=(exited,), detail=detail
+        )
     at, after = exited.timestamp, exited.timestamp + MAX_POLL_DELAY
     if find_failed_polls(context, at - JOINT_FAILURE_TOLERANCE, after):
         return symptoms.CleanShutdown(daemon="exited", shown_by=(exited,))

@@ -18,6 +18,7 @@ from regnal.replay.evidence.commit_waits import measure_wait_after_promotion
 from regnal.replay.evidence.coverage import find_end_of_watch
 from regnal.replay.evidence.decoding import BackendCrashed
 from regnal.replay.evidence.evidence import Timestamp
+from regnal.replay.evidence.history_postgres import SHUTDOWN_DETECTION_TIME
 from regnal.replay.evidence.inferred_terms import (
     DEFAULT_TTL,
     estimate_last_alive,
@@ -90,6 +91,10 @@ def measure_outage(context: OutageContext) -> Outage:
     before, until = context.outage.before, context.outage.ended
     since, evidence = before.until, before.end_evidence
     certainty, is_announced = _CERTAINTY[evidence], _is_dated_by_announcement(context)
+    # In a smart shutdown, logins are rejected while open sessions can still write.
+    is_smart = has_found_shutdown(
+        context.evidence, context.member, context.writes_ended
+    )
     if is_announced:
         certainty = "measured"
     elif certainty == "at_most" and (until is None or _is_last_sign_unseen(context)):
@@ -104,11 +109,7 @@ def measure_outage(context: OutageContext) -> Outage:
         or (evidence == "standbys" and _may_have_stopped_before_streams(context))
     ):
         certainty = "at_least"
-    elif certainty == "measured" and (
-        is_resumption_unrecorded(context)
-        # In a smart shutdown, logins are rejected while open sessions can still write.
-        or has_found_shutdown(context.evidence, context.member, context.writes_ended)
-    ):
+    elif certainty == "measured" and (is_resumption_unrecorded(context) or is_smart):
         certainty = "at_most"
     start = (
         "it published that PostgreSQL was stopping"
@@ -133,11 +134,14 @@ def measure_outage(context: OutageContext) -> Outage:
         and not context.evidence.covers(successor or "", context.end)
     )
     seconds = max(MIN_DURATION, _find_known_end(context, certainty) - since)
-    if evidence == "standbys" and certainty != "at_least" and _is_loss_polled(context):
+    is_stream_polled = evidence == "standbys" and _is_loss_polled(context)
+    if certainty != "at_least" and (is_smart or is_stream_polled):
         is_polled = True
         if certainty == "at_most":
-            # A bound must include the time until the observer's next poll.
-            seconds = math.ceil(seconds + POLL_INTERVAL)
+            # A bound must include the time until the next check.
+            seconds = math.ceil(
+                seconds + (SHUTDOWN_DETECTION_TIME if is_smart else POLL_INTERVAL)
+            )
     reason = context.step_down_reason
     return Outage(
         since=since,
@@ -352,7 +356,11 @@ def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
         ends["decision"] = end, "no member accepted writes until the journals end"
     elif "upgrade" in ends and context.outage.successor == context.member:
         ends["startup"] = end, "from then until PostgreSQL accepted writes again"
-    elif context.outage.successor != context.member or context.run is None:
+    elif (
+        context.outage.successor != context.member
+        or context.run is None
+        or context.outage.before.end_evidence == "silent"
+    ):
         ends["decision"] = end, "until PostgreSQL accepted writes again"
     else:
         ends["startup"] = (

@@ -87,3 +87,21 @@ def test_early_copy_of_the_leaders_journal_does_not_hide_a_later_restart():
     outage = measure_outage(OutageContext(scenario.evidence(), incident.outage))
     assert (outage.seconds, outage.certainty) == (pytest.approx(10.0), "at_most")
     assert outage.excludes_shutdown
+
+
+def test_bound_for_a_smart_shutdown_includes_the_time_until_it_was_found():
+    scenario = Scenario("pg1", "pg2").lane("pg1", "postgres", 50.0, "stopping")
+    scenario.mark("pg1", 50.0, "login_checked", error="x", is_shutting_down=True)
+    scenario.lane("pg1", "postgres", 70.0, "primary")
+    outage = measure_outage(OutageContext(scenario.evidence(), scenario.gap()))
+    assert (outage.seconds, outage.certainty) == (26, "at_most")
+
+
+def test_recovery_does_not_extend_into_the_next_outage():
+    scenario = Scenario("pg1", "pg2")
+    for at, state in ((50, "absent"), (52, "primary"), (55, "absent"), (57, "primary")):
+        scenario.lane("pg1", "postgres", at, state)
+    scenario.streams_end(55.0).lane("pg2", "replication", 58.0, "streaming")
+    first, second = (one.outage for one in scenario.incidents() if one.outage)
+    assert first.recovered == first.ended
+    assert second.recovered == pytest.approx(second.ended + 1)

@@ -10,6 +10,7 @@ import pytest
 
 from regnal.bridges.observer.server_watch import ServerWatch
 from regnal.bridges.postgres.process.pid_file import find_postmaster
+from regnal.messages.observer import ServerStopping
 from regnal.messages.postgres import PostgresObserved, PostgresStopped
 from tests.bridges.postgres.recorder import (
     STOP_FAST,
@@ -75,3 +76,12 @@ def test_a_single_user_backend_is_not_watched(
         seen: RecordingEmitter = request.getfixturevalue("seen")
         first, _ = seen.wait_for(PostgresObserved, lambda _: True, "a status")
     assert first.status.postmaster_pid is None
+
+
+def test_smart_shutdown_is_reported_although_the_session_still_works(primary, seen):
+    first, _ = seen.wait_for(
+        PostgresObserved, lambda entry: process_state(entry) == "accepting", "server"
+    )
+    os.kill(first.status.postmaster_pid, signal.SIGTERM)
+    stopping, _ = seen.wait_for(ServerStopping, lambda _: True, "the shutdown")
+    assert stopping.is_smart
