@@ -161,15 +161,13 @@ def _was_dcs_unreachable(context: OutageContext, member: MemberName) -> bool:
 
 def find_shutdown(context: OutageContext) -> Symptom | None:
     """Find a clean shutdown of PostgreSQL, and the state of its daemon at that time."""
-    exited = context.exit
-    if exited is None or not was_shut_down(exited.content):
-        return None
     if has_found_shutdown(context.evidence, context.member, context.writes_ended):
         # Patroni never requests a smart shutdown.
         detail = "PostgreSQL rejected new sessions in a smart shutdown"
-        return symptoms.CleanShutdown(
-            daemon="surprised", shown_by=(exited,), detail=detail
-        )
+        return symptoms.CleanShutdown(daemon="surprised", detail=detail)
+    exited = context.exit
+    if exited is None or not was_shut_down(exited.content):
+        return None
     at, after = exited.timestamp, exited.timestamp + MAX_POLL_DELAY
     if find_failed_polls(context, at - JOINT_FAILURE_TOLERANCE, after):
         return symptoms.CleanShutdown(daemon="exited", shown_by=(exited,))

@@ -79,6 +79,7 @@ def test_manually_promoted_member_that_does_not_stream_from_the_leader_rejoins(
     value = upstream.name if name == "replicatefrom" else "true"
     tag(cluster, promoted, **{name: value})
     cluster.wait("the tag", lambda: not streams(cluster, promoted, cluster.leader()))
+    cluster.wait("its restart on 12", lambda: cluster.is_in_recovery(promoted))
     cluster.cluster.kill(promoted)
     promote_manually(cluster, promoted, "CREATE TABLE apart ()")
     cluster.cluster.start(promoted)
@@ -133,7 +134,10 @@ def test_password_file_is_reread_after_a_failed_login(
     )
 
     for password in ("another", former):
-        cluster.sql(cluster.leader(), f"ALTER ROLE {role} PASSWORD '{password}'")
+        scram = "SET password_encryption = 'scram-sha-256'"  # the default from 14 on
+        cluster.sql(
+            cluster.leader(), f"{scram}; ALTER ROLE {role} PASSWORD '{password}'"
+        )
         cluster.sql(cluster.leader(), END_REPLICATION)
         cluster.wait("the end", lambda: not streams(cluster, replica, cluster.leader()))
         file.write_text(password)

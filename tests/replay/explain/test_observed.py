@@ -240,3 +240,11 @@ def test_end_of_an_observers_journal_is_not_the_end_of_its_primary() -> None:
     output = explained("pair/observer_killed_first")
     assert "the daemon of a was killed" in output
     assert "a and b may both have accepted writes" in output
+
+
+def test_observer_on_the_leader_dates_an_outage_from_a_smart_shutdown():
+    """The client could not connect for 29 s."""
+    output = explained("pair/smart_shutdown")
+    assert "cause postgres_stopped_by_hand" in output
+    assert "writes were unavailable for about 35 s or less" in output
+    assert "a PostgreSQL was found in a shutdown" in output

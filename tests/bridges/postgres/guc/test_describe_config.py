@@ -41,6 +41,13 @@ def test_missing_binary_is_not_an_error(
     assert "--describe-config" in caplog.text
 
 
+CONTEXT_DIFFERS = (
+    *("recovery_target", "primary_conninfo", "primary_slot_name", "restore_command"),
+    "autovacuum_max_workers",
+)
+"""Recovery settings, which the daemon compares separately, and one that 18 can reload."""
+
+
 @pytest.mark.server
 def test_the_rules_agree_with_the_binary(sandbox: Path) -> None:
     """CFG-23: each parameter that PostgreSQL describes has a rule with its limits."""
@@ -53,7 +60,7 @@ def test_the_rules_agree_with_the_binary(sandbox: Path) -> None:
             continue
         assert rule is not None, name
         assert rule.name == described.name
-        if not name.startswith(("recovery_target", "autovacuum_max_workers")):
+        if not name.startswith(CONTEXT_DIFFERS):
             assert described.needs_restart == (name in RESTART_REQUIRED), name
         if described.minimum is not None and rule.maximum != float("inf"):
             assert (rule.minimum, rule.maximum) == (

@@ -515,14 +515,15 @@ def test_files_that_existed_before_a_clone_are_not_removed(
     source_dir, target_dir = sandbox / "space1", sandbox / "space2"
     source_dir.mkdir()
     sql(primary.options, f"CREATE TABLESPACE s LOCATION '{source_dir}'")
-    (target_dir / "PG_15_202209061").mkdir(parents=True)
+    (version,) = (one.name for one in source_dir.iterdir())
+    (target_dir / version).mkdir(parents=True)
     options = {"tablespace-mapping": f"{source_dir}={target_dir}"}
     replica = new_replica({"basebackup": options})
 
     failed = replica.do(from_primary(primary), OperationFailed)
 
     assert str(failed.reason).startswith(f"{target_dir} must be empty for a clone")
-    assert (target_dir / "PG_15_202209061").is_dir()
+    assert (target_dir / version).is_dir()
 
 
 def test_a_clone_can_be_cancelled(

@@ -47,6 +47,7 @@ from tests.bridges.postgres.recorder import (
     upstream_of,
 )
 from tests.bridges.postgres.servers import sql
+from tests.servers.postgres import postgres_major
 
 pytestmark = pytest.mark.server
 
@@ -277,6 +278,8 @@ def test_a_delayed_standby_with_unreplayed_wal_beyond_the_fork_takes_the_new_tim
     assert not delayed.do(follow(successor), UpstreamFollowed).restarted
 
     assert delayed.observe().primary_conninfo_host is not None
+    if postgres_major() < 14:
+        return  # Before 12.9 and 13.5, a reload does not end a delay that has begun.
     sql(
         delayed.options,
         "ALTER SYSTEM SET recovery_min_apply_delay = 0",
