@@ -71,6 +71,9 @@ def explain_incident(
     # A manual failover needs no remedy, so take the remedy from the failure that
     # prompted it.
     cause = analysis.root if analysis.cause.code in REQUESTED_CAUSES else analysis.cause
+    remedy = CAUSES[cause.code].for_member(_find_subject(incident, cause)).remedy
+    if all(history.is_observed for history in evidence.histories.values()):
+        remedy = remedy.replace("regnalctl", "patronictl")
     return ExplainedIncident(
         source="journals",
         name=incident.name,
@@ -84,7 +87,7 @@ def explain_incident(
         outage=measure_outage(context) if context else None,
         analysis=analysis,
         sentence=summarize_incident(evidence, incident, analysis),
-        remedy=CAUSES[cause.code].for_member(_find_subject(incident, cause)).remedy,
+        remedy=remedy,
     )
 
 

@@ -33,6 +33,10 @@ REPLICATION_LOGIN = (
     r"|no pg_hba\.conf entry for replication"
     r'|password authentication failed for user "(?:repl|standby|_crunchyrepl)'
 )
+STARTING_UP = (
+    r"the database system is (?:starting up|not yet accepting)|Still starting up"
+    r"|rejecting connections|waiting for WAL to become"
+)
 
 SPECIFIC_ERRORS = (
     KnownError(
@@ -298,10 +302,9 @@ VAGUE_ERRORS = (
         "check that the leader is running, and admits the rewind and replication users",
     ),
     KnownError(
-        r"the database system is (?:starting up|not yet accepting)|Still starting up"
-        r"|rejecting connections|waiting for WAL to become",
+        STARTING_UP,
         ("replica_failed", "start_failed", "long_replay"),
-        "PostgreSQL on {member} has not finished its recovery",
+        "PostgreSQL on {member} had not finished its recovery at that time",
         "check in the PostgreSQL log of {member} whether replay advances, or waits for WAL "
         "that neither the leader nor restore_command provides",
     ),

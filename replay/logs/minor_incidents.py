@@ -7,13 +7,19 @@ from collections.abc import Iterable, Iterator
 from math import inf
 from typing import NamedTuple
 
+from regnal.messages.base import Seconds
 from regnal.messages.frozen import replace
 from regnal.replay.explain.cause_rules import find_cause
 from regnal.replay.explain.findings import CauseFinding
 from regnal.replay.logs.dcs_errors import classify_dcs_errors
 from regnal.replay.logs.gaps import MAX_CYCLE_GAP
 from regnal.replay.logs.kinds import DCS_ERROR_KINDS, UNMATCHED_KINDS, Kinds
-from regnal.replay.logs.known_errors import SPECIFIC_ERRORS, VAGUE_ERRORS, diagnose
+from regnal.replay.logs.known_errors import (
+    SPECIFIC_ERRORS,
+    STARTING_UP,
+    VAGUE_ERRORS,
+    diagnose,
+)
 from regnal.replay.logs.outages import MAX_LOG_GAP
 from regnal.replay.logs.timeline import LogTimeline, TimedLogEvent
 from regnal.replay.logs.write_intervals import SAME_CYCLE
@@ -304,8 +310,22 @@ def _list_trouble(
     for event in lines:
         is_over = event.until <= healthy_at.get(event.member, -inf)
         is_temporary = event.kind in TEMPORARY_KINDS and RESTARTING not in event.text
-        if event.kind not in ROUTINE_KINDS and not (is_temporary and is_over):
+        if event.kind in ROUTINE_KINDS or (is_temporary and is_over):
+            continue
+        if not _is_part_of_a_normal_start(log_timeline, event):
             yield event
+
+
+def _is_part_of_a_normal_start(log_timeline: LogTimeline, event: TimedLogEvent) -> bool:
+    """Return True for a connection that a standby rejected just before it was ready."""
+    if event.kind not in UNMATCHED_KINDS or not re.search(STARTING_UP, event.text):
+        return False
+    until = event.timestamp + NORMAL_START_TIME
+    ready = log_timeline.first(event.until, until, "ready_to_read", member=event.member)
+    return ready is not None
+
+
+NORMAL_START_TIME: Seconds = 5.0
 
 
 def _split_into_periods(

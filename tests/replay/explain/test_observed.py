@@ -246,5 +246,6 @@ def test_observer_on_the_leader_dates_an_outage_from_a_smart_shutdown():
     """The client could not connect for 29 s."""
     output = explained("pair/smart_shutdown")
     assert "cause postgres_stopped_by_hand" in output
+    assert "restart members with patronictl" in output
     assert "writes were unavailable for about 35 s or less" in output
     assert "a PostgreSQL was found in a shutdown" in output

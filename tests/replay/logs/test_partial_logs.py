@@ -125,3 +125,13 @@ def test_stream_that_was_resumed_does_not_show_how_the_leader_stopped(tmp_path):
         75.2 {READY}"""
     report = reports(tmp_path, fir=log(script))[-1]
     assert report.verdict.root == "host_lost"
+
+
+@pytest.mark.parametrize(("ready", "incidents"), [(1.2, 0), (40, 1)])
+def test_login_rejected_during_a_normal_start_is_no_incident(
+    tmp_path, ready, incidents
+):
+    script = f"""1 FATAL:  the database system is starting up
+        {ready} LOG:  database system is ready to accept read-only connections
+        41-61 {FOLLOWS}"""
+    assert len(reports(tmp_path, fir=log(script))) == incidents
