@@ -21,6 +21,7 @@ RESTART_REQUIRED = frozenset(
         "event_source",
         "external_pid_file",
         "hba_file",
+        "hosts_file",
         "hot_standby",
         "huge_page_size",
         "huge_pages",
@@ -40,6 +41,7 @@ RESTART_REQUIRED = frozenset(
         "max_notify_queue_pages",
         "max_pred_locks_per_transaction",
         "max_prepared_transactions",
+        "max_repack_replication_slots",
         "max_replication_slots",
         "max_wal_senders",
         "max_worker_processes",
@@ -68,7 +70,7 @@ RESTART_REQUIRED = frozenset(
         "wal_log_hints",
     }
 )
-"""Names from PostgreSQL 15 to 18. The recovery targets, which Regnal manages, are omitted.
+"""Names from PostgreSQL 15 to 19. The recovery targets, which Regnal manages, are omitted.
 """
 
 RESTART_REQUIRED_BEFORE = {"autovacuum_max_workers": 18}

@@ -365,7 +365,9 @@ def test_an_ignored_reload_is_repeated_until_the_file_is_corrected(
         reload = pool.submit(reload_files, server.postmaster(), session, cancel, 30)
         primary.emitter.wait_for(ReloadChecked, lambda _: True, "the error")
         assert not reload.done()
-        file.write_text(f"{text}work_mem = '77MB'\n")
+        corrected = file.with_suffix(".new")  # A reload must not read a truncated file.
+        corrected.write_text(f"{text}work_mem = '77MB'\n")
+        corrected.replace(file)
         reload.result()
     assert sql(primary.options, "SHOW work_mem") == [("77MB",)]
 

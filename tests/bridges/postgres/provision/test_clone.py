@@ -133,6 +133,7 @@ def test_a_replica_is_cloned_and_streams(
     assert f"passfile={replica.options.pgpass}" in conf
 
 
+@needs_every_program
 def test_a_clone_has_the_group_access_of_its_source(
     new_member: MemberFactory, new_replica: NewReplica
 ) -> None:

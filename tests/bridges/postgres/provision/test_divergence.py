@@ -465,6 +465,7 @@ def test_crashed_primary_without_extra_wal_follows_without_a_rewind(
 
 @pytest.mark.extended
 @pytest.mark.server
+@needs_every_program
 def test_rewind_is_rejected_if_the_source_lacks_the_needed_wal(
     pair: tuple[MemberHarness, MemberHarness],
 ) -> None:
