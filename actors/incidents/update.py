@@ -244,9 +244,10 @@ def _trigger_from(state: Incidents, message: Message) -> IncidentTrigger | None:
 def _primary_exit_trigger(exited: PostmasterExited) -> IncidentTrigger:
     control = exited.control
     if control is not None and control.was_shut_down_cleanly:
-        return IncidentTrigger(
-            "primary_stopped", "PostgreSQL was shut down, but not by the daemon"
-        )
+        text = "PostgreSQL was shut down, but not by the daemon"
+        if exited.exit_status:  # A start that fails early leaves pg_control unchanged.
+            text = f"PostgreSQL exited with status {exited.exit_status}, probably in a failed start"
+        return IncidentTrigger("primary_stopped", text)
     how = "unexpectedly"
     if exited.signal is not None:
         how = f"on signal {exited.signal}"

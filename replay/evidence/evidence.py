@@ -216,6 +216,14 @@ class Evidence:
                 found = run
         return found
 
+    def restarted_between(self, since: Timestamp, until: Timestamp) -> set[MemberName]:
+        """Return the members whose daemon or observer started again in that period."""
+        return {
+            member
+            for member, runs in self.runs.items()
+            if any(since < run.started <= until for run in runs[1:])
+        }
+
     def covers(self, member: MemberName, timestamp: Timestamp) -> bool:
         """Return True if one run of the member's daemon has records on both sides of
         `timestamp`. Otherwise the member's recorded state may be outdated.

@@ -315,7 +315,11 @@ def advise_rewind(inputs: AdviceInput) -> Iterator[Advice]:
 
 def advise_regnal(inputs: AdviceInput) -> Iterator[Advice]:
     """For an observed Patroni cluster, report the simulated outage under Regnal."""
-    if not inputs.context.is_observed or inputs.blockers:
+    if (
+        not inputs.context.is_observed
+        or inputs.blockers
+        or inputs.context.restarted_others
+    ):
         return  # The simulation would lack what delayed the real failover.
     members = len(inputs.context.others_in_term) + 1
     instead = simulate_under_regnal(inputs.root, inputs.settings, members)

@@ -87,7 +87,7 @@ CAUSES: Mapping[str, CauseDescription] = {
     "start_failed_after_crash": CauseDescription(
         "PostgreSQL on {member} crashed and could not be restarted",
         "the restart failed, and the lease was released",
-        "check the PostgreSQL log for the reason why crash recovery failed",
+        "check the PostgreSQL log for the reason why the start failed",
     ),
     "restart_failed": CauseDescription(
         "PostgreSQL on {member} did not start again after a requested restart",

@@ -308,6 +308,12 @@ class OutageContext:
         return elected if is_won else None
 
     @cached_property
+    def restarted_others(self) -> tuple[MemberName, ...]:
+        """The other members whose daemons started again during the outage."""
+        restarted = self.evidence.restarted_between(self.writes_ended, self.end)
+        return tuple(member for member in self.others if member in restarted)
+
+    @cached_property
     def promotion(self) -> MemberEvent[PostgresPromoted] | None:
         """The promotion that ended the outage, or None if no journal records it."""
         return self.evidence.last(

@@ -220,14 +220,7 @@ def _describe_restarted_standbys(context: OutageContext) -> list[str]:
     """Name the other members whose daemons started again during the outage, since they could not
     take over until then.
     """
-    names = [
-        member
-        for member in context.others
-        if any(
-            context.writes_ended < run.started <= context.end
-            for run in context.evidence.runs.get(member, ())[1:]
-        )
-    ]
+    names = context.restarted_others
     if not names or (
         context.outage.is_planned and context.outage.successor != context.member
     ):

@@ -133,8 +133,8 @@ RESOLVED_REMEDY = (
     "{member} from competing for the leader key"
 )
 STILL_PRIMARY_REMEDY = (
-    "check the daemon of {member} and its access to the DCS, and stop its PostgreSQL "
-    "before another member is promoted"
+    "check the daemon of {member} and its access to the DCS; if another member is to be "
+    "promoted, stop PostgreSQL on {member} first"
 )
 
 QUIET_REMEDY = (

@@ -77,7 +77,9 @@ def _build_sections(report: Story) -> Iterator[ReportSection]:
     if urgent:
         yield ReportSection("troubles", "Before you do anything", urgent)
     # If the outage starts with the first sign of it, no detection time was measured.
-    phases = [one for one in report.phases if one.code != "detection" or one.seconds]
+    phases = [
+        one for one in report.phases if one.code != "detection" or round(one.seconds, 2)
+    ]
     if phases:
         longest = max(phase.seconds for phase in phases) or 1.0
         rows = [_format_phase(phase, longest, report) for phase in phases]

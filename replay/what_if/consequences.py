@@ -6,6 +6,7 @@ that is not renewed expires after its `ttl`, and the first member to request the
 key acquires it.
 """
 
+import math
 from collections.abc import Iterator
 from typing import Any
 
@@ -234,7 +235,10 @@ def _from_leases(
             runner.prescans[member].grants, now.ttl - then.ttl
         ):
             offset = _get_clock_offset(runner, member, lease)
-            if _is_seen_gone(runner, member, lease.recorded_until + offset):
+            is_later = lease.granted + offset > (runner.scenario.until or math.inf)
+            if not is_later and _is_seen_gone(
+                runner, member, lease.recorded_until + offset
+            ):
                 yield _from_lease(rerun, lease, offset, outage)
 
 
@@ -281,7 +285,12 @@ def _from_lease(
         f"the lease of {member}, last renewed at {format_clock(lease.granted + offset)}, "
         f"would end at {format_clock(ends_at)}, {_format_shift(sooner)}"
     )
-    if outage is not None and outage.member == member and outage.ended is not None:
+    if (
+        outage is not None
+        and outage.member == member
+        and outage.ended is not None
+        and outage.before.until - then.ttl < lease.granted + offset < outage.ended
+    ):
         was = outage.ended - outage.before.until
         text += (
             f"; a replica can take over from then on: unless {member} returns first, "

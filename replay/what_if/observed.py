@@ -71,6 +71,8 @@ def simulate_observed(
         raise CannotSimulate(
             f"{cause} cannot be simulated; choose another incident (-i)"
         )
+    if evidence.restarted_between(report.began, report.ended) - {report.former}:
+        raise CannotSimulate("other members were down too, which cannot be simulated")
     if len(members) < 2:
         raise CannotSimulate("a cluster of one member cannot fail over")
     if changes.members:

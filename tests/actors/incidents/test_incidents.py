@@ -670,3 +670,9 @@ def test_leader_that_returns_from_a_shutdown_records_the_time_without_a_leader()
 def test_shutdown_with_a_successor_is_left_to_that_member() -> None:
     harness = start_actor(INCIDENTS).receive(shut_down_at(40.0), configured())
     assert incidents(harness.receive(held_by("pg2", 33), WAKE, at=150.0)) == {}
+
+
+def test_failed_start_after_a_clean_stop_is_not_called_a_foreign_shutdown():
+    failed = exited(clean=True).model_copy(update={"exit_status": 1, "signal": None})
+    opened = only(leader().receive(failed).of(IncidentOpened))
+    assert opened.text == "PostgreSQL exited with status 1, probably in a failed start"

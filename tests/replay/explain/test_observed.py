@@ -249,3 +249,9 @@ def test_observer_on_the_leader_dates_an_outage_from_a_smart_shutdown():
     assert "restart members with patronictl" in output
     assert "writes were unavailable for about 35 s or less" in output
     assert "a PostgreSQL was found in a shutdown" in output
+
+
+def test_no_takeover_is_promised_if_all_hosts_were_down():
+    output = explained("standby/all_hosts_lost")
+    assert "the daemons of a and c were down for part of the outage" in output
+    assert "in a simulation" not in output

@@ -92,7 +92,7 @@ EXCERPTS = {
         f"0-60 Primary (ash) is still alive\n0.1-61 {LOSES_RACE}",
         "no_eligible_candidate",
         "ash still reports that it is the primary",
-        "stop its PostgreSQL before",
+        "if another member is to be promoted",
     ),
     "demotion outlasts a cycle": (
         "0-10 updated leader lock during switchover: demote",
