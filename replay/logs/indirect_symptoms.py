@@ -8,14 +8,13 @@ from regnal.replay.explain import symptoms
 from regnal.replay.explain.symptoms import PortState, Symptom
 from regnal.replay.logs.context import DETECTION_DELAY, LogOutageContext, distinct
 from regnal.replay.logs.gaps import MAX_CYCLE_GAP
-from regnal.replay.logs.kinds import DCS_ERROR_KINDS, UNCLEAN_KINDS
+from regnal.replay.logs.kinds import DCS_ERROR_KINDS, UNCLEAN_KINDS, LogKind
 from regnal.replay.logs.outage_start import UNREACHABLE_ERRORS
 from regnal.replay.logs.outages import (
     MAX_DEMOTION_DELAY,
     UNNAMED,
     find_reason_to_be_primary,
 )
-from regnal.replay.logs.patterns import LogKind
 from regnal.replay.logs.timeline import TimedLogEvent
 
 SHORTEST_PROMOTION: Seconds = 0.1

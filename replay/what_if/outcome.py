@@ -190,7 +190,8 @@ def _check_candidate(
     simulated request names no candidate, whereas the real one could have been rejected.
     """
     if (
-        candidate in before
+        candidate is not None
+        and candidate in before
         and before[candidate].settings.tags != after[candidate].settings.tags
     ):
         raise CannotSimulate(

@@ -227,7 +227,8 @@ def _current_journals_start(case: JournalSet) -> str | None:
 class IncidentSource(Protocol[Found]):
     """A source of incidents, based on either journals or logs."""
 
-    problems: tuple[Trouble, ...]
+    @property
+    def problems(self) -> tuple[Trouble, ...]: ...
 
     def find(self, selector: str) -> Found: ...
 
