@@ -21,7 +21,6 @@ from regnal.messages.postgres import (
     StopPostgres,
     SynchronousStandbysSet,
 )
-from regnal.messages.synchronous import StandbyNamesFound
 from regnal.messages.takeover import ReceivingStopped
 from regnal.replay.evidence.decoding import BackendCrashed, decode_event
 from regnal.replay.evidence.member_history import (
@@ -63,11 +62,6 @@ class ServerTracker:
         self._shutdown_seen_at: BootTime | None = None
         """Time at which the daemon found `_accepting_pid` in a shutdown, or None."""
 
-        self._standby_names: str | None = None
-        """The `synchronous_standby_names` that the daemon last set or found, or None. A standby
-        keeps this value when it is promoted.
-        """
-
     def process(self, entry: ScannedRecord, when: BootTime, facts: Facts) -> None:
         history, number = self.history, entry.number
         match entry.message:
@@ -101,9 +95,6 @@ class ServerTracker:
             case PostgresPromoted(lsn=lsn):
                 history.record_change("postgres", when, "primary", number)
                 _record_position(history.positions, when, lsn)
-                self._record_changed_standby_names(when, lsn, self._standby_names)
-            case StandbyNamesFound(value=value):
-                self._standby_names = value
             case (
                 StopPostgres(notice=NotifyCoordinator())
                 | RestartPostgres(notice=NotifyCoordinator())
@@ -117,7 +108,6 @@ class ServerTracker:
             ):
                 history.record_change("postgres", when, "stopping", number)
             case SynchronousStandbysSet() as named:
-                self._standby_names = named.value
                 waits = named.commits_wait is not False
                 self._record_standby_names(
                     when, named.lsn, named.value, commits_wait=waits
@@ -157,9 +147,9 @@ class ServerTracker:
             _record_position(history.replay_backlog, when, max(0, received - replayed))
         if state == "primary":
             _record_position(history.positions, when, status.write_lsn)
-            self._record_changed_standby_names(
-                when, status.write_lsn, status.synchronous_standby_names
-            )
+            names = status.synchronous_standby_names
+            if not history.standby_names or history.standby_names[-1].value != names:
+                self._record_standby_names(when, status.write_lsn, names)
             for sender in status.senders:
                 known = history.received.setdefault(sender.application_name, [])
                 _record_position(known, when, sender.flush_lsn)
@@ -233,13 +223,6 @@ class ServerTracker:
     def _is_stopping(self) -> bool:
         changes = self.history.changes_of("postgres")
         return bool(changes) and changes[-1].state == "stopping"
-
-    def _record_changed_standby_names(
-        self, when: BootTime, lsn: LSN | None, names: str | None
-    ) -> None:
-        recorded = self.history.standby_names
-        if not recorded or recorded[-1].value != names:
-            self._record_standby_names(when, lsn, names)
 
     def _record_standby_names(
         self,

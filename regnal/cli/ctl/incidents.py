@@ -48,7 +48,7 @@ LEADER_CHANGE_DESCRIPTIONS = {
 }
 
 START_TOLERANCE = timedelta(milliseconds=100)
-"""Time by which two diagnoses of one outage can differ, because each aligns the clocks anew."""
+"""Time by which two diagnoses of one outage can differ, because each aligns the clocks again."""
 
 
 @click.command("incidents")
@@ -114,9 +114,8 @@ def _is_same_write_outage(earlier: ServedIncident, later: ServedIncident) -> boo
     )
     if began is None or other is None:
         return False
-    return abs(began - other) <= START_TOLERANCE and _state_cell(
-        earlier
-    ) == _state_cell(later)
+    is_same_state = _state_cell(earlier) == _state_cell(later)
+    return is_same_state and abs(began - other) <= START_TOLERANCE
 
 
 def _is_same_dcs_outage(earlier: ServedIncident, later: ServedIncident) -> bool:

@@ -5,17 +5,14 @@ import json
 import pytest
 
 from regnal.journal.reader import JournalRecord
-from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.availability import LoginChecked
 from regnal.messages.base import Message
 from regnal.messages.lease import LeaseUnconfirmed, RenewLeader
 from regnal.messages.postgres import (
     BackendCrashSurvived,
-    PostgresPromoted,
     PostgresStopped,
     PostmasterExited,
 )
-from regnal.messages.synchronous import StandbyNamesFound
 from regnal.replay.evidence.history_builder import HistoryBuilder
 from regnal.replay.evidence.record_scan import ScannedRecord
 from regnal.replay.evidence.sanitize import sanitize_message
@@ -166,11 +163,3 @@ def test_recovery_from_a_dcs_problem_is_marked_once() -> None:
         "lease_unconfirmed",
         "prompt_renewal",
     ]
-
-
-def test_promoted_standby_keeps_the_standby_names_that_it_had():
-    journal = TrackedJournal()
-    journal.append(1.0, StandbyNamesFound(value=PLACEHOLDER, lsn=None))
-    journal.append(5.0, PostgresPromoted(timeline=2, lsn=700, history=()))
-    (seen,) = journal.tracker.finish().standby_names
-    assert (seen.when.at, seen.lsn, seen.value) == (5.0, 700, PLACEHOLDER)

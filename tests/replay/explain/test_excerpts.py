@@ -16,6 +16,7 @@ from random import Random
 
 import pytest
 
+from regnal.messages.host import STALL_RESOLUTION
 from regnal.messages.observer import POLL_INTERVAL
 from regnal.replay.evidence.member_history import BootTime
 from regnal.replay.evidence.wall_clock import parse_wall_time
@@ -87,6 +88,8 @@ def recorded_times(journals: Journals, found: Investigation) -> Iterator[float]:
             at = to_timestamp(BootTime(boot, record["at"]))
             yield at
             yield from (at - data[name] for name in DURATIONS if data.get(name))
+            if record.get("type") == "stall_noticed":
+                yield at - data["missing"] - STALL_RESOLUTION
             if record.get("type") == "guard_fenced":
                 yield to_timestamp(BootTime(boot, data["at"]))
             if record.get("type") == "cluster_observed":
