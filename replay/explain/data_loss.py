@@ -225,15 +225,13 @@ def _loss_from_last_position(context: OutageContext, fork_lsn: LSN | None) -> Lo
         text = f"data loss is unknown{_explain_unknown_loss(context)}"
     elif last <= fork_lsn:
         wal_bytes, certainty = None, "unknown"
-        text = f"data loss after {format_lsn(last)} is unknown" + _explain_unknown_loss(
-            context
-        )
+        text = f"data loss after {format_lsn(fork_lsn)} is unknown{_explain_unknown_loss(context)}"
     else:
         wal_bytes, certainty = last - fork_lsn, "at_least"
         text = f"at least {format_size(last - fork_lsn)} of WAL lost"
     commits_acknowledged = classify_lost_commits(context, fork_lsn, last)
     if commits_acknowledged.count == "none":
-        text += f", but no acknowledged transaction {UNLESS_NO_WAIT}"
+        text += f", but no acknowledged transaction was lost {UNLESS_NO_WAIT}"
     elif commits_acknowledged.reason and certainty == "at_least":
         text += f", including transactions acknowledged to clients{commits_acknowledged.reason}"
     elif commits_acknowledged.count == "unknown":

@@ -31,6 +31,9 @@ from regnal.replay.explain.symptoms import Symptom
 MAX_POLL_DELAY: Seconds = 4.0
 """Time within which an observer polls every daemon."""
 
+SLOW_DCS_WINDOW: Seconds = 5.0
+"""Time before a shutdown within which a slow DCS request can have caused it."""
+
 DCS_DETECTION_TIME: Seconds = 15.0
 """Time within which an observer detects that the DCS is unreachable."""
 
@@ -171,7 +174,14 @@ def find_shutdown(context: OutageContext) -> Symptom | None:
     at, after = exited.timestamp, exited.timestamp + MAX_POLL_DELAY
     if find_failed_polls(context, at - JOINT_FAILURE_TOLERANCE, after):
         return symptoms.CleanShutdown(daemon="exited", shown_by=(exited,))
-    late = tuple(context.evidence.between(at - DCS_DETECTION_TIME, after, StoreDelayed))
+    # A slow request is recorded when it ends, which can be long after the shutdown.
+    late = tuple(
+        one
+        for one in context.evidence.between(
+            at - SLOW_DCS_WINDOW, at + DCS_DETECTION_TIME, StoreDelayed
+        )
+        if one.timestamp - one.content.took <= after
+    )
     is_back = context.outage.successor == context.member
     # No key shows a restart request, and some observers cannot read the failover key.
     sees_request = (

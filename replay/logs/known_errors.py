@@ -232,10 +232,16 @@ SPECIFIC_ERRORS = (
         "leader's Endpoints or ConfigMap; a Service for these Endpoints must have no selector",
     ),
     KnownError(
-        r"(?:could not fork .*)?Cannot allocate memory|out of memory|MemoryError|OOMKilled"
-        r"|oom-killer",
+        r"(?:could not fork .*)?Cannot allocate memory|out of memory|MemoryError|OOMKilled",
         ("postgres_oom_killed", "backend_oom_killed", "daemon_stalled"),
         "{member} is short of memory",
+    ),
+    KnownError(
+        r"oom-killer",
+        ("unknown", "postgres_oom_killed", "backend_oom_killed"),
+        "{member} is short of memory",
+        "find the kernel's line “Killed process” on {member}, which names the victim; add "
+        "memory or reduce its use",
     ),
     KnownError(
         r"(?:could not .*)?Too many open files|can't start new thread|could not fork",

@@ -134,6 +134,8 @@ def _describe_phase(phase: Phase, report: Story) -> str:
         return "no member took over"
     if phase.code == "decision" and all(p.code != "promotion" for p in report.phases):
         return "until writes resumed"
+    if phase.code == "decision" and report.leader == report.former:
+        return "until the promotion began"  # The member may have kept its lease.
     text = PHASES[phase.code]
     # A member without a journal may have been the first.
     is_bound = report.source == "journals" and not all(

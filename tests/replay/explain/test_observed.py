@@ -255,3 +255,10 @@ def test_no_takeover_is_promised_if_all_hosts_were_down():
     output = explained("standby/all_hosts_lost")
     assert "the daemons of a and c were down for part of the outage" in output
     assert "in a simulation" not in output
+
+
+def test_slow_dcs_request_belongs_to_the_shutdown_that_it_spans():
+    """The DCS was frozen during the first shutdown. The second was requested 7 s afterward."""
+    listed = explained("standby/restart_after_dcs_outage", "--list")
+    assert "write-b-125 dcs_slow" in listed
+    assert "write-b-158 restart_requested" in listed

@@ -135,3 +135,13 @@ def test_login_rejected_during_a_normal_start_is_no_incident(
         {ready} LOG:  database system is ready to accept read-only connections
         41-61 {FOLLOWS}"""
     assert len(reports(tmp_path, fir=log(script))) == incidents
+
+
+def test_oom_killer_with_another_victim_is_not_blamed_on_postgres(tmp_path):
+    kernel = "2025-03-04T10:00:15+0000 ash kernel:"
+    script = f"""0-40 {LEADS}
+        {kernel} postgres invoked oom-killer: gfp_mask=0x100cca, order=0
+        {kernel} Out of memory: Killed process 4411 (node_exporter) total-vm:900kB"""
+    (report,) = reports(tmp_path, ash=log(script))
+    assert report.verdict.cause == "unknown"
+    assert "short of memory" in report.verdict.sentence
