@@ -256,3 +256,9 @@ def test_sizes_are_formatted_with_suitable_units() -> None:
         "1.0 KiB",
         "15.8 MiB",
     ]
+
+
+def test_unknown_loss_begins_at_the_fork():
+    """The former leader's last recorded position is older than the WAL that the new one has."""
+    found = loss(lost_host().position("pg1", 45.0, 700))
+    assert found.sentence.startswith("data loss after 0/3E8 is unknown")
