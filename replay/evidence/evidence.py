@@ -264,18 +264,20 @@ class Evidence:
         `ended`.
 
         The time comes from the cluster's failover history. It can precede `started` only
-        if no recorded daemon could see the leader key at that time. Return None if the
-        history has no matching entry.
+        if no recorded daemon could see the leader key at that time, and no other member was
+        promoted in between. Return None if the history has no matching entry.
         """
         found = [
-            at
+            (leader, at)
             for history in self.histories.values()
             for leader, at in history.promotions.values()
-            if leader == member and 0 < at <= ended
+            if 0 < at <= ended
         ]
-        latest = max(found, default=None)
+        latest = max((at for leader, at in found if leader == member), default=None)
         if latest is None or latest >= started:
             return latest
+        if any(latest < at < started for _, at in found):
+            return None
         is_watched = any(
             self.covers(watcher, latest) and not self.is_blind(watcher, latest, started)
             for watcher in self.members

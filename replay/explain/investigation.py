@@ -369,7 +369,7 @@ class Investigation:
             return tuple(notes)
         last = later[-1]
         times = "" if len(later) == 1 else f" {len(later)} times, last"
-        how = " on request" if last.severity == "notice" else ""
+        how = " in a planned change" if last.severity == "notice" else ""
         text = (
             f"the leader changed later{times} from {last.member} to {last.successor}{how}; "
             f"see incident {last.name}"

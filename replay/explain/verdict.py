@@ -12,6 +12,7 @@ from regnal.replay.evidence.decoding import BackendCrashed
 from regnal.replay.evidence.evidence import Evidence, Timestamp
 from regnal.replay.evidence.incidents import DetectedIncident
 from regnal.replay.evidence.minor_incident import format_names
+from regnal.replay.evidence.standbys import was_shut_down
 from regnal.replay.evidence.wall_clock import format_clock
 from regnal.replay.evidence.write_interval import WriteInterval
 from regnal.replay.explain.causal_chain import list_member_events
@@ -204,6 +205,9 @@ def _describe_detection(context: OutageContext) -> list[str]:
     if first is None or isinstance(first.content, DemotePostgres):
         return []
     if measure_outage(context).certainty != "measured":
+        return []
+    # An observer cannot tell whether a clean shutdown was the daemon's reaction to a failure.
+    if context.is_observed and context.exit and was_shut_down(context.exit.content):
         return []
     seconds = phases[0].seconds
     return [

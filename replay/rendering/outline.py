@@ -154,6 +154,11 @@ def heading(report: Story) -> tuple[str, str]:
 def _build_title(report: Story) -> str:
     """Return the kind of the incident, with the members whose names are known."""
     kind = KINDS.get(report.kind, report.kind)
+    is_partial = report.source == "journals" and not all(
+        m.has_journal for m in report.members
+    )
+    if report.kind == "leaderless" and is_partial:
+        kind = "the leader failed or was stopped"  # Another member may have taken over.
     unknown = (None, UNNAMED, ANONYMOUS)
     former = "" if report.former in unknown else report.former
     if report.kind != "leader_changed" or report.leader in (*unknown, former):

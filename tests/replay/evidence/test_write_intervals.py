@@ -188,3 +188,15 @@ def test_consecutive_primaries_do_not_overlap() -> None:
         find_split_brains(writable_intervals(scenario.exit("pg2", 90.0).evidence()))
         == ()
     )
+
+
+def test_promotion_of_an_earlier_term_does_not_date_a_later_one():
+    """The only journal has a gap at the first promotion of pg2, and ends before the second."""
+    scenario = Scenario("pg1", "pg2").vanish("pg1", 20.0).start("pg1", 40.0)
+    evidence = scenario.without("pg2").evidence()
+    start = evidence.start
+    promotions = evidence.histories["pg1"].promotions
+    promotions[2] = ("pg2", start + 30)
+    assert evidence.promoted_at("pg2", start + 70, start + 71) == start + 30
+    promotions[3] = ("pg1", start + 50)
+    assert evidence.promoted_at("pg2", start + 70, start + 71) is None

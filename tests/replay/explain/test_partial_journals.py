@@ -114,7 +114,7 @@ def test_report_of_a_failover_names_a_later_switchover(tmp_path: Path) -> None:
     found = Investigation(journals)
     *_, switchover = (one for one in found.incidents if one.kind == "leader_changed")
     text = render_text(found.build_report(found.find(LATEST)), width=200)
-    assert f"on request; see incident {switchover.name}" in text
+    assert f"in a planned change; see incident {switchover.name}" in text
     assert "changed later" not in render_text(found.build_report(switchover), width=200)
 
 
