@@ -8,7 +8,6 @@ from regnal.messages.host import StallNoticed
 from regnal.messages.lease import LeaderAcquired
 from regnal.messages.takeover import ReceivingStopped, TakeoverDue
 from regnal.replay.evidence.evidence import MemberEvent, Timestamp
-from regnal.replay.evidence.minor_incident import has_found_shutdown
 from regnal.replay.explain.causes import REQUESTED_CAUSES
 from regnal.replay.explain.clauses import describe_blocker
 from regnal.replay.explain.findings import CauseAnalysis, CauseFinding, SourceRecord
@@ -72,7 +71,7 @@ def _generate_key_events(
         yield cause
     if cause is None or abs(cause.timestamp - context.writes_ended) > MERGE_WINDOW:
         text = _END_DESCRIPTIONS[outage.before.end_evidence]
-        if has_found_shutdown(context.evidence, context.member, context.writes_ended):
+        if context.is_smart_shutdown:
             text = "PostgreSQL was found in a shutdown, and rejected new sessions"
         yield _KeyEvent(1, context.writes_ended, context.member, text)
     if outage.upgrade is not None:

@@ -9,7 +9,6 @@ from collections.abc import Iterator
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import StoreAnswered, StoreUnreachable
 from regnal.messages.observer import StoreDelayed
-from regnal.replay.evidence.minor_incident import has_found_shutdown
 from regnal.replay.evidence.outages import CAUSE_WINDOW
 from regnal.replay.evidence.standbys import was_shut_down
 from regnal.replay.explain import symptoms
@@ -164,7 +163,7 @@ def _was_dcs_unreachable(context: OutageContext, member: MemberName) -> bool:
 
 def find_shutdown(context: OutageContext) -> Symptom | None:
     """Find a clean shutdown of PostgreSQL, and the state of its daemon at that time."""
-    if has_found_shutdown(context.evidence, context.member, context.writes_ended):
+    if context.is_smart_shutdown:
         # Patroni never requests a smart shutdown.
         detail = "PostgreSQL rejected new sessions in a smart shutdown"
         return symptoms.CleanShutdown(daemon="surprised", detail=detail)

@@ -24,7 +24,6 @@ from regnal.replay.evidence.inferred_terms import (
     estimate_last_alive,
     find_stopping_time,
 )
-from regnal.replay.evidence.minor_incident import has_found_shutdown
 from regnal.replay.evidence.outages import RELATED_WINDOW
 from regnal.replay.evidence.polled_roles import list_polled_roles
 from regnal.replay.evidence.write_intervals import MAX_FENCING_DELAY, get_stall_duration
@@ -92,9 +91,7 @@ def measure_outage(context: OutageContext) -> Outage:
     since, evidence = before.until, before.end_evidence
     certainty, is_announced = _CERTAINTY[evidence], _is_dated_by_announcement(context)
     # In a smart shutdown, logins are rejected while open sessions can still write.
-    is_smart = has_found_shutdown(
-        context.evidence, context.member, context.writes_ended
-    )
+    is_smart = context.is_smart_shutdown
     if is_announced:
         certainty = "measured"
     elif certainty == "at_most" and (until is None or _is_last_sign_unseen(context)):

@@ -26,6 +26,7 @@ from regnal.replay.evidence.decoding import (
     decode_step_down_reason,
 )
 from regnal.replay.evidence.evidence import C, Evidence, MemberEvent, RunSpan, Timestamp
+from regnal.replay.evidence.minor_incident import has_found_shutdown
 from regnal.replay.evidence.outages import (
     CAUSE_WINDOW,
     RELATED_WINDOW,
@@ -306,6 +307,11 @@ class OutageContext:
         )
         is_won = elected is not None and elected.content.member == self.outage.successor
         return elected if is_won else None
+
+    @cached_property
+    def is_smart_shutdown(self) -> bool:
+        """True if the outage began when a check found PostgreSQL in a smart shutdown."""
+        return has_found_shutdown(self.evidence, self.member, self.writes_ended)
 
     @cached_property
     def restarted_others(self) -> tuple[MemberName, ...]:

@@ -151,13 +151,17 @@ def heading(report: Story) -> tuple[str, str]:
     )
 
 
+def lacks_a_journal(report: Story) -> bool:
+    """Return True if the report is from journals, and that of some member is missing."""
+    return report.source == "journals" and not all(
+        member.has_journal for member in report.members
+    )
+
+
 def _build_title(report: Story) -> str:
     """Return the kind of the incident, with the members whose names are known."""
     kind = KINDS.get(report.kind, report.kind)
-    is_partial = report.source == "journals" and not all(
-        m.has_journal for m in report.members
-    )
-    if report.kind == "leaderless" and is_partial:
+    if report.kind == "leaderless" and lacks_a_journal(report):
         kind = "the leader failed or was stopped"  # Another member may have taken over.
     unknown = (None, UNNAMED, ANONYMOUS)
     former = "" if report.former in unknown else report.former

@@ -17,6 +17,7 @@ from regnal.replay.rendering.outline import (
     build_coordinator_sections,
     format_cause,
     heading,
+    lacks_a_journal,
 )
 
 BAR_WIDTH = 10
@@ -138,9 +139,7 @@ def _describe_phase(phase: Phase, report: Story) -> str:
         return "until the promotion began"  # The member may have kept its lease.
     text = PHASES[phase.code]
     # A member without a journal may have been the first.
-    is_bound = report.source == "journals" and not all(
-        member.has_journal for member in report.members
-    )
+    is_bound = lacks_a_journal(report)
     if phase.code == "clients_back" and is_bound:
         return f"at most, {text}"
     if phase.code != "detection":
