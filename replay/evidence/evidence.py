@@ -370,6 +370,12 @@ class Evidence:
         return history.positions[index - 1].lsn if index else None
 
 
+def is_observed(evidence: Evidence) -> bool:
+    """Return True if there is at least one journal and `regnal observe` wrote all of them."""
+    histories = evidence.histories.values()
+    return bool(histories) and all(one.is_observed for one in histories)
+
+
 def build_evidence(histories: Iterable[MemberHistory]) -> Evidence:
     """Merge histories onto a common time axis. If a member has several histories, use
     the longest.

@@ -16,7 +16,7 @@ from regnal.messages.postgres import (
     PostgresRewound,
     ReplicationEnded,
 )
-from regnal.replay.evidence.evidence import MemberEvent
+from regnal.replay.evidence.evidence import MemberEvent, is_observed
 from regnal.replay.evidence.inferred_terms import find_stopping_time
 from regnal.replay.evidence.terms import find_terms
 from regnal.replay.explain.acknowledged_commits import (
@@ -254,7 +254,7 @@ def _loss_from_last_position(context: OutageContext, fork_lsn: LSN | None) -> Lo
 def _explain_unknown_loss(context: OutageContext) -> str:
     """Return a sentence suffix that states what would show the data loss."""
     evidence, member = context.evidence, context.member
-    if all(history.is_observed for history in evidence.histories.values()):
+    if is_observed(evidence):
         return (
             f" (an observer cannot measure it; see whether {member} had to be rewound)"
         )

@@ -6,7 +6,7 @@ An observer does not record the elections, so the finding is always `probable`.
 from collections.abc import Iterator
 
 from regnal.messages.base import MemberName, Seconds
-from regnal.replay.evidence.evidence import Timestamp
+from regnal.replay.evidence.evidence import Timestamp, is_observed
 from regnal.replay.explain.findings import CauseFinding
 from regnal.replay.explain.outage_context import OutageContext
 
@@ -19,7 +19,7 @@ def find_unclaimed_key(context: OutageContext) -> Iterator[CauseFinding]:
     DCS responded and the cluster was not paused.
     """
     evidence = context.evidence
-    if not all(one.is_observed for one in evidence.histories.values()):
+    if not is_observed(evidence):
         return
     for watcher in evidence.members:
         for span in evidence.overlapping(

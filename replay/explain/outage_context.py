@@ -25,7 +25,14 @@ from regnal.replay.evidence.decoding import (
     SwitchoverJudged,
     decode_step_down_reason,
 )
-from regnal.replay.evidence.evidence import C, Evidence, MemberEvent, RunSpan, Timestamp
+from regnal.replay.evidence.evidence import (
+    C,
+    Evidence,
+    MemberEvent,
+    RunSpan,
+    Timestamp,
+    is_observed,
+)
 from regnal.replay.evidence.minor_incident import has_found_shutdown
 from regnal.replay.evidence.outages import (
     CAUSE_WINDOW,
@@ -69,10 +76,9 @@ class OutageContext:
         """True if an observer wrote the former leader's journal or, if that is missing,
         all the others.
         """
-        histories = self.evidence.histories
-        if self.member in histories:
+        if self.member in self.evidence.histories:
             return self.is_observed
-        return all(one.is_observed for one in histories.values())
+        return is_observed(self.evidence)
 
     @property
     def writes_ended(self) -> Timestamp:

@@ -9,7 +9,7 @@ from regnal.messages.postgres import (
     ReplicationEnded,
 )
 from regnal.replay.evidence.decoding import BackendCrashed
-from regnal.replay.evidence.evidence import Evidence, Timestamp
+from regnal.replay.evidence.evidence import Evidence, Timestamp, is_observed
 from regnal.replay.evidence.incidents import DetectedIncident
 from regnal.replay.evidence.minor_incident import format_names
 from regnal.replay.evidence.standbys import was_shut_down
@@ -73,7 +73,7 @@ def explain_incident(
     # prompted it.
     cause = analysis.root if analysis.cause.code in REQUESTED_CAUSES else analysis.cause
     remedy = CAUSES[cause.code].for_member(_find_subject(incident, cause)).remedy
-    if all(history.is_observed for history in evidence.histories.values()):
+    if is_observed(evidence):
         remedy = remedy.replace("regnalctl", "patronictl")
     return ExplainedIncident(
         source="journals",

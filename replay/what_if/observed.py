@@ -44,15 +44,6 @@ class SimulatedIncident(ResultPart):
     """The simulated outage with Regnal and the changed settings."""
 
 
-def is_observed(evidence: Evidence) -> bool:
-    """Return True if there is at least one journal and `regnal observe` wrote all of
-    them.
-    """
-    return bool(evidence.histories) and all(
-        history.is_observed for history in evidence.histories.values()
-    )
-
-
 def simulate_observed(
     report: Story,
     members: Sequence[MemberName],

@@ -79,6 +79,9 @@ cluster has none of these.
 _SIMULATED_PARAMETERS = ("synchronous_commit",)
 """The PostgreSQL parameters whose effect on the outcome is known."""
 
+_SIMULATED_HINDRANCE = "no_eligible_candidate"
+"""The only obstacle to a failover that can follow from the simulated settings."""
+
 
 def determine_outcome(
     result: WhatIfResult,
@@ -209,6 +212,9 @@ def _find_leader(report: Story) -> MemberName:
 
 def _reproduce_cause(report: Story, evidence: Evidence) -> Fault:
     fault = build_fault(report.verdict.root, report.former)
+    for hindrance in report.verdict.hindrances:
+        if hindrance != _SIMULATED_HINDRANCE:
+            raise CannotSimulate(f"{hindrance} cannot be simulated")
     duration = _find_duration(fault, report, evidence)
     return (
         replace(fault, duration=duration) if duration <= MAX_FAULT_DURATION else fault
@@ -279,9 +285,8 @@ def _check_baseline(report: Story, baseline: Sequence[FaultOutcome]) -> None:
     """
     outage, longest = report.outage, max(one.outage for one in baseline)
     is_blocked = _summarize(baseline).shortest is None
-    for hindrance in report.verdict.hindrances:
-        if not (is_blocked and hindrance == "no_eligible_candidate"):
-            raise CannotSimulate(f"{hindrance} cannot be simulated")
+    if _SIMULATED_HINDRANCE in report.verdict.hindrances and not is_blocked:
+        raise CannotSimulate(f"{_SIMULATED_HINDRANCE} cannot be simulated")
     if outage is not None and outage.until is not None and is_blocked:
         raise CannotSimulate("what ended the real outage cannot be simulated")
     if outage is None or outage.certainty == "at_most":

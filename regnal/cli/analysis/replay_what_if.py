@@ -21,7 +21,7 @@ from regnal.journal.progress import Progress
 from regnal.journal.reader import JournalWindow
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.frozen import frozen
-from regnal.replay.evidence.evidence import Timestamp
+from regnal.replay.evidence.evidence import Timestamp, is_observed
 from regnal.replay.evidence.incidents import DetectedIncident
 from regnal.replay.evidence.wall_clock import parse_wall_time
 from regnal.replay.explain.investigation import LATEST, Investigation, NoSuchIncident
@@ -33,7 +33,6 @@ from regnal.replay.rendering.what_if import (
 from regnal.replay.sources.journal_set import JournalSet
 from regnal.replay.what_if.observed import (
     SimulatedIncident,
-    is_observed,
     simulate_observed,
 )
 from regnal.replay.what_if.other_version import (
