@@ -16,8 +16,8 @@ class IncidentOpened(Event):
 
     what: str
     """The incident type: `reign_ended`, `primary_interrupted`, `primary_stopped`,
-    `backend_crashed`, `fenced`, `store_outage`, `stall`, `actor_failed` or
-    `second_primary`.
+    `backend_crashed`, `primary_unresponsive`, `fenced`, `store_outage`, `stall`,
+    `actor_failed` or `second_primary`.
     """
 
     weight: str

@@ -32,6 +32,7 @@ IncidentType: TypeAlias = Literal[
     "primary_interrupted",
     "primary_stopped",
     "backend_crashed",
+    "primary_unresponsive",
     "fenced",
     "store_outage",
     "stall",
@@ -45,6 +46,7 @@ IncidentType: TypeAlias = Literal[
 - `primary_stopped`: Something other than the daemon shut down the primary.
 - `backend_crashed`: A child process of the primary crashed, and PostgreSQL restarted
   itself. This does not count toward `crash_loop_limit`.
+- `primary_unresponsive`: The primary was running, but did not serve clients.
 - `fenced`: The guard killed PostgreSQL.
 - `store_outage`: The DCS was unreachable for longer than a heartbeat.
 - `stall`: The daemon did not run for longer than a heartbeat.

@@ -13,6 +13,7 @@ from regnal.actors.incidents.state import Incidents
 from regnal.actors.incidents.update import update
 from regnal.actors.rule_list import all_that_apply
 from regnal.actors.step import ActorDefinition, Step
+from regnal.messages.availability import ServiceObserved
 from regnal.messages.base import MemberName, Message
 from regnal.messages.cluster import ClusterObserved, StoreAnswered, StoreUnreachable
 from regnal.messages.daemon import ActorFailed
@@ -39,6 +40,7 @@ RULES = (
     # Opening.
     open_rules.open_when_the_guard_fenced,
     open_rules.open_when_a_primary_ends_unasked,
+    open_rules.open_when_the_primary_hangs,
     open_rules.open_when_the_daemon_stalled,
     open_rules.open_when_an_actor_fails_again_and_again,
     open_rules.open_when_the_store_stays_away,
@@ -97,6 +99,7 @@ INCIDENTS = ActorDefinition(
         PhaseChanged,
         PostmasterExited,
         BackendCrashSurvived,
+        ServiceObserved,
         GuardFenced,
         StallNoticed,
         ActorFailed,

@@ -30,6 +30,7 @@ _OWN_PRIMARY_TYPES: tuple[IncidentType, ...] = (
     "primary_interrupted",
     "primary_stopped",
     "backend_crashed",
+    "primary_unresponsive",
     "fenced",
     "second_primary",
 )

@@ -13,6 +13,7 @@ _ID_PREFIXES: dict[IncidentType, str] = {
     "primary_interrupted": "postgres",
     "primary_stopped": "postgres",
     "backend_crashed": "postgres",
+    "primary_unresponsive": "postgres",
     "fenced": "guard",
     "store_outage": "store",
     "stall": "stall",

@@ -38,6 +38,7 @@ _PRECEDENCE: dict[IncidentType, int] = {
     "primary_interrupted": 2,
     "primary_stopped": 2,
     "backend_crashed": 2,
+    "primary_unresponsive": 2,
     "fenced": 2,
     "store_outage": 1,
     "stall": 1,
@@ -54,6 +55,7 @@ _SEVERITIES: dict[IncidentType, IncidentSeverity] = {
     "primary_interrupted": "outage",
     "primary_stopped": "outage",
     "backend_crashed": "outage",
+    "primary_unresponsive": "outage",
     "fenced": "outage",
     "store_outage": "degraded",
     "stall": "degraded",
@@ -233,6 +235,13 @@ def open_when_a_primary_ends_unasked(
     return _open_if_triggered(
         state, now, "primary_interrupted", "primary_stopped", "backend_crashed"
     )
+
+
+def open_when_the_primary_hangs(
+    state: Incidents, now: Instant
+) -> RuleResult[Incidents] | None:
+    """Open an incident when the primary stops serving clients, even if it recovers later."""
+    return _open_if_triggered(state, now, "primary_unresponsive")
 
 
 def open_when_the_guard_fenced(

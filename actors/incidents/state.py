@@ -124,9 +124,12 @@ class Incidents(Facts):
     was_primary: bool = False
     """True if the current or most recent PostgreSQL server was a primary."""
 
+    is_unresponsive: bool = False
+    """True while the local primary is running but does not serve clients."""
+
     resumed_at: Instant | None = None
     """Time at which the local primary last began to accept writes, or None if it has
-    exited, been fenced or become a standby since then.
+    exited, hung, been fenced or become a standby since then.
     """
 
     silent_since: Instant | None = None
@@ -195,7 +198,7 @@ class Incidents(Facts):
         cluster = self.cluster
         if cluster is None or self.store_lost_at is not None or not self.leader:
             return False
-        if self.runs == "absent":
+        if self.runs == "absent" or self.is_unresponsive:
             return False
         if self.leader == self.member:
             standby = self.settings is not None and self.settings.is_standby_cluster

@@ -6,6 +6,7 @@ from regnal.actors.incidents.state import (
     IncidentTrigger,
     MessageContext,
 )
+from regnal.messages.availability import ServiceObserved
 from regnal.messages.base import Instant, MemberName, Message, Seconds
 from regnal.messages.cluster import (
     ClusterObserved,
@@ -78,6 +79,10 @@ def _find_resume_time(
             return now
         case BackendCrashSurvived() if state.was_primary:
             return now
+        case ServiceObserved(silent_for=silent_for) if silent_for > 0:
+            return None
+        case ServiceObserved() if state.is_unresponsive and state.phase == "primary":
+            return now
         case _:
             return state.resumed_at
 
@@ -119,6 +124,8 @@ def _apply_other_message(state: Incidents, message: Message, now: Instant) -> In
             state.silent_since is None
         ):
             return replace(state, silent_since=now - unanswered_for)
+        case ServiceObserved(silent_for=silent_for):
+            return replace(state, is_unresponsive=state.was_primary and silent_for > 0)
         case LeaderHandedOver():
             return replace(state, handed_over=True)
         case PostmasterExited(expected=False):
@@ -226,6 +233,11 @@ def _trigger_from(state: Incidents, message: Message) -> IncidentTrigger | None:
             how = "was killed by the OOM killer" if message.oom_killed else "crashed"
             text = f"a process of the PostgreSQL primary {how}; all connections were closed"
             return IncidentTrigger("backend_crashed", text, lasted=lasted)
+        case ServiceObserved(silent_for=silent_for) if (
+            silent_for > 0 and state.was_primary and not state.is_unresponsive
+        ):
+            text = "the PostgreSQL primary stopped responding to clients"
+            return IncidentTrigger("primary_unresponsive", text, lasted=silent_for)
         case GuardFenced(postmaster_pid=pid):
             return IncidentTrigger("fenced", f"the guard killed PostgreSQL (pid {pid})")
         case StallNoticed(missing=missing) if missing >= state.loop_wait:

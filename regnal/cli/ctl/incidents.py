@@ -33,6 +33,7 @@ INCIDENT_DESCRIPTIONS = {
     "primary_interrupted": "PostgreSQL of {member} exited while primary",
     "primary_stopped": "PostgreSQL of {member} was shut down",
     "backend_crashed": "a PostgreSQL process on {member} crashed",
+    "primary_unresponsive": "PostgreSQL of {member} did not respond",
     "fenced": "the guard fenced {member}",
     "store_outage": "{member} could not reach the DCS",
     "stall": "the daemon of {member} stalled",

@@ -15,6 +15,7 @@ from regnal.actors.incidents.history import (
 )
 from regnal.actors.incidents.open_rules import PIN_BEFORE
 from regnal.actors.incidents.update import FAILURES_FOR_INCIDENT
+from regnal.messages.availability import ServiceObserved
 from regnal.messages.base import Message
 from regnal.messages.cluster import FailoverRequest, StoreAnswered, StoreUnreachable
 from regnal.messages.daemon import ActorFailed
@@ -676,3 +677,29 @@ def test_failed_start_after_a_clean_stop_is_not_called_a_foreign_shutdown():
     failed = exited(clean=True).model_copy(update={"exit_status": 1, "signal": None})
     opened = only(leader().receive(failed).of(IncidentOpened))
     assert opened.text == "PostgreSQL exited with status 1, probably in a failed start"
+
+
+HANGS = ServiceObserved(silent_for=5.0, waits_for="connection")
+SERVES = ServiceObserved(silent_for=0.0, waits_for=None)
+
+
+def test_hung_primary_is_an_outage_until_it_responds_again() -> None:
+    harness = leader().receive(HANGS, at=105.0)
+    opened = only(harness.of(IncidentOpened))
+    assert (opened.what, opened.weight) == ("primary_unresponsive", "outage")
+    assert opened.began_at == 100.0
+    harness = harness.receive(HANGS.model_copy(update={"silent_for": 25.0}), at=125.0)
+    assert not harness.emitted
+    harness = harness.receive(SERVES, at=126.0).receive(WAKE, at=137.0)
+    assert only(harness.of(IncidentSettled)).lasted == 26.0
+
+
+def test_failover_includes_the_hang_that_caused_it() -> None:
+    hung = leader().receive(HANGS, at=105.0)
+    (first,) = incidents(hung)
+    harness = hung.receive(held_by("pg3", 50), at=130.0)
+    assert only(harness.of(IncidentOpened)).includes == (first,)
+
+
+def test_hung_standby_is_no_outage() -> None:
+    assert not incidents(standby(HANGS))
