@@ -12,6 +12,7 @@ from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import StoreUnreachable
 from regnal.messages.dcs_changes import LeaderElected, MemberLeft
 from regnal.messages.frozen import replace
+from regnal.messages.observer import POLL_INTERVAL
 from regnal.messages.postgres import PostgresPromoted, ReplicationEnded
 from regnal.messages.probes import PeersProbed
 from regnal.messages.takeover import LeaderFellSilent, TakeoverDue
@@ -218,8 +219,12 @@ def _find_stream_loss_after(
     evidence: Evidence, leader: MemberName, key_lost: Timestamp
 ) -> Timestamp | None:
     """Return when the standbys lost their streams between the loss of the key and the
-    promotion of another member, or None. A primary can outlive its key.
+    promotion of another member, or None. A primary can outlive its key. If the leader had
+    released the key because PostgreSQL was stopped, an observer sees the loss just after that.
     """
+    soon = key_lost + POLL_INTERVAL
+    status = evidence.last_status(leader, soon)
+    is_stopped = status is not None and status.state == "stopped"
     promoted = min(
         (
             span.since
@@ -228,7 +233,7 @@ def _find_stream_loss_after(
             for span in evidence.spans_of(member, "postgres")
             if span.state == "primary" and 0 < span.since - key_lost < DEFAULT_TTL
         ),
-        default=key_lost,
+        default=soon if is_stopped else key_lost,
     )
     if any(
         elected.content.member == leader

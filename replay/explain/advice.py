@@ -141,7 +141,7 @@ def advise_immediate_failover(inputs: AdviceInput) -> Iterator[Advice]:
     timeout = inputs.settings.get("primary_start_timeout")
     is_same = inputs.context.outage.successor == inputs.context.member
     took = inputs.context.end - inputs.context.writes_ended
-    if inputs.root not in RESTART_CAUSES or timeout == 0 or _was_paused(inputs.context):
+    if inputs.root not in RESTART_CAUSES or timeout == 0 or inputs.context.was_paused:
         return
     term = inputs.context.outage.term
     if is_same and term and term.ended is not None and term.ended < inputs.context.end:
@@ -177,15 +177,6 @@ RESTART_CAUSES = (
 """The causes after which `primary_start_timeout` decides between a restart and a failover."""
 
 
-def _was_paused(context: OutageContext) -> bool:
-    """Return True if automatic failover was off at any time during the outage."""
-    return bool(context.settings.get("paused")) or any(
-        context.evidence.overlapping(
-            context.member, "paused", "paused", context.writes_ended, context.end
-        )
-    )
-
-
 def advise_synchronous_mode(inputs: AdviceInput) -> Iterator[Advice]:
     """Recommend synchronous or strict mode if acknowledged transactions may have been
     lost.
@@ -218,7 +209,7 @@ def advise_failsafe_mode(inputs: AdviceInput) -> Iterator[Advice]:
     """Recommend `failsafe_mode` if a DCS problem caused the outage."""
     if inputs.root not in ("dcs_down", "dcs_slow", "leader_cut_off_from_dcs"):
         return
-    if inputs.settings.get("failsafe_mode") or _was_paused(inputs.context):
+    if inputs.settings.get("failsafe_mode") or inputs.context.was_paused:
         return
     yield Advice(
         setting="failsafe_mode",

@@ -4,6 +4,7 @@
 """
 
 from collections.abc import Iterator
+from itertools import pairwise
 from typing import Literal
 
 from regnal.messages.base import MemberName
@@ -64,6 +65,8 @@ def extract_journal_symptoms(context: OutageContext) -> Iterator[Symptom | None]
     yield None if context.stall is None else read_stall(context.stall)
     yield _find_dcs_failure(context)
     yield _find_fencing(context)
+    if context.run is None:
+        yield find_published_restart_failure(context)
     yield (published := _find_published_reason(context))
     if context.run is None and published is None:
         yield _find_without_journal(context)
@@ -198,6 +201,21 @@ def _describe_exit(exited: PostmasterExited) -> str:
     return (
         "unknown" if exited.exit_status is None else f"exit status {exited.exit_status}"
     )
+
+
+def find_published_restart_failure(context: OutageContext) -> Symptom | None:
+    """Find that the leader published the failure of a requested restart. It first publishes
+    the exit of the new postmaster as a crash, and other members may see only that.
+    """
+    states = [
+        status.state
+        for status in context.evidence.published.get(context.member, ())
+        if context.just_before <= status.timestamp <= context.end
+    ]
+    has_failed = "restart failed" in states or ("restarting", "crashed") in pairwise(
+        states
+    )
+    return symptoms.FailedStart(was_restart_requested=True) if has_failed else None
 
 
 def _find_published_reason(context: OutageContext) -> Symptom | None:

@@ -17,6 +17,7 @@ from regnal.replay.explain.journal_symptoms import (
     find_daemon_restart,
     find_disk_shortage,
     find_hang,
+    find_published_restart_failure,
     read_request,
     report_no_record,
 )
@@ -41,7 +42,7 @@ def extract_observed_symptoms(context: OutageContext) -> Iterator[Symptom | None
     yield find_change_request(context)
     yield find_hang(context) or find_resumed_hang(context)
     yield find_disk_shortage(context)
-    yield find_unclean_exit(context)
+    yield find_unclean_exit(context) or find_published_restart_failure(context)
     yield find_backend_crash(context)
     # The runs are the observer's. They show the fate of the host, but not of the daemon.
     restart = find_daemon_restart(context)
@@ -181,7 +182,10 @@ def find_shutdown(context: OutageContext) -> Symptom | None:
         )
         if one.timestamp - one.content.took <= after
     )
-    is_back = context.outage.successor == context.member
+    # During a requested restart, even a paused leader keeps its key.
+    is_back = context.outage.successor == context.member and not (
+        context.was_paused and context.has_term_ended
+    )
     # No key shows a restart request, and some observers cannot read the failover key.
     sees_request = (
         context.evidence.histories[context.member].sees_requests and not is_back

@@ -6,7 +6,7 @@ from typing import Literal
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import StoreUnreachable
 from regnal.messages.daemon import ShutdownRequested
-from regnal.messages.dcs_changes import LeaderLost
+from regnal.messages.dcs_changes import LeaderElected, LeaderLost
 from regnal.messages.fencing import GuardFenced
 from regnal.messages.host import StallNoticed
 from regnal.messages.lease import LeaderAcquired, LeaseRefused, LeaseUnconfirmed
@@ -173,7 +173,12 @@ def _is_loss_polled(context: OutageContext) -> bool:
 def _find_known_end(context: OutageContext, certainty: str) -> Timestamp:
     """Return the end of the outage, or the last time at which it is known to have lasted."""
     if context.outage.unseen_successors:
-        return max(context.writes_ended, find_end_of_watch(context.evidence))
+        since, until = context.writes_ended, find_end_of_watch(context.evidence)
+        # A member that has the key can be promoted at any time.
+        elections = context.evidence.between(since, until, LeaderElected)
+        unseen = context.outage.unseen_successors
+        taken = (one.timestamp for one in elections if one.content.member in unseen)
+        return max(since, min(taken, default=until))
     if certainty == "at_least" and _is_restart_seen_in_dcs(context):
         down = (
             status.timestamp
@@ -274,14 +279,14 @@ def is_resumption_unrecorded(context: OutageContext) -> bool:
 
 def _is_restart_seen_in_dcs(context: OutageContext) -> bool:
     """Return True if the outage ends when other members saw the same leader publish that
-    PostgreSQL runs again, which can be several HA cycles after it did.
+    PostgreSQL runs again, which can be several HA cycles after it did. In a paused cluster,
+    the leader also acquires the key again only then.
     """
-    term = context.outage.term
     return (
         context.outage.successor == context.member
         and not context.evidence.covers(context.member, context.end)
-        and term is not None
-        and (term.ended is None or term.ended > context.end)
+        and context.outage.term is not None
+        and (context.was_paused or not context.has_term_ended)
     )
 
 

@@ -204,6 +204,21 @@ class OutageContext:
                 return exited
         return None
 
+    @property
+    def was_paused(self) -> bool:
+        """True if automatic failover was off at any time during the outage."""
+        return bool(self.settings.get("paused")) or any(
+            self.evidence.overlapping(
+                self.member, "paused", "paused", self.writes_ended, self.end
+            )
+        )
+
+    @property
+    def has_term_ended(self) -> bool:
+        """True if the former leader was without the leader key before the outage ended."""
+        term = self.outage.term
+        return term is not None and term.ended is not None and term.ended <= self.end
+
     @cached_property
     def step_down_reason(self) -> StepDownReason | None:
         """The reason that the former leader published for stepping down, or None."""

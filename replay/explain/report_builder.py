@@ -7,6 +7,7 @@ from typing import Literal
 from regnal.messages.base import MemberName, Timeline
 from regnal.replay.evidence.evidence import Timestamp
 from regnal.replay.evidence.incidents import IncidentSeverity
+from regnal.replay.explain.clauses import describe_caveats
 from regnal.replay.explain.findings import CauseAnalysis, SourceRecord
 from regnal.replay.explain.message_text import describe_record
 from regnal.replay.explain.report import (
@@ -88,6 +89,8 @@ def build_list_entry(
         outage = None  # A bound from an excerpt can be far from the duration.
     elif outage and incident.source == "logs" and outage.is_approximate:
         outage = None  # The sentence gives it with the precision that it has.
+    elif outage and (not outage.seconds or describe_caveats(outage, incident.member)):
+        outage = None  # The number is misleading without the rest of the sentence.
     return IncidentTold(
         name=incident.name,
         kind=incident.kind,

@@ -248,6 +248,8 @@ def _describe_takeover(context: OutageContext, analysis: CauseAnalysis) -> str:
             why = f", because {outage.member} still has the leader key"
         return f"no member took over{why}"
     timeline = context.promotion.content.timeline if context.promotion else None
+    if analysis.cause.code == "paused":
+        why = " after a delay, because automatic failover had been paused"
     return describe_successor(outage.member, outage.successor, timeline) + why
 
 

@@ -372,3 +372,26 @@ def test_leader_whose_journal_ends_is_lost_before_its_key_expires() -> None:
     peer = {"name": "pg1", "answered": False, "error": REFUSED}
     scenario.mark("pg2", 51.0, "peers_probed", peers=[peer])
     assert scenario.gap().before.until == WALL + 50.0
+
+
+@pytest.mark.parametrize(
+    "states", [("restarting", "crashed"), ("starting", "restart failed")]
+)
+def test_failed_restart_is_not_taken_for_a_crash(states: tuple[str, str]) -> None:
+    scenario = Scenario("pg1", "pg2").publishes("pg1", 20.0, 48.0).streams_end(50.0)
+    reason = '{"code": "POSTGRES_CRASHED", "status": 1}'
+    scenario.publishes("pg1", 50.1, state=states[0])
+    scenario.publishes("pg1", 50.5, state=states[1], last_words=reason)
+    scenario = scenario.leads("pg2", 53.0, key_gone=52.9).without("pg1")
+    context = OutageContext(scenario.evidence(), scenario.gap())
+    assert find_root_cause(extract_symptoms(context))[1].code == "restart_failed"
+
+
+def test_paused_leader_can_resume_before_it_has_the_key_again() -> None:
+    scenario = Scenario("pg1", "pg2").configures(10.0, paused=True)
+    scenario.publishes("pg1", 20.0, 48.0).key(None, 50.0).streams_end(50.2)
+    scenario.publishes("pg1", 50.1, state="stopped")
+    scenario = scenario.key("pg1", 62.0).publishes("pg1", 62.1).without("pg1")
+    found = measure_outage(OutageContext(scenario.evidence(), scenario.gap()))
+    assert (found.certainty, round(found.seconds)) == ("at_most", 12)
+    assert found.excludes_shutdown
