@@ -181,7 +181,8 @@ def _start(outage: Any) -> WallTime:
 
 def _accuracy(outage: Any) -> OutageAccuracy:
     certainty: OutageAccuracy = outage["certainty"]
-    return "approximate" if outage.get("is_approximate") else certainty
+    is_rounded = certainty == "measured" and outage.get("is_approximate")
+    return "approximate" if is_rounded else certainty
 
 
 def _author(author: Any) -> str | None:

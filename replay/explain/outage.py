@@ -336,7 +336,11 @@ def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
     There are none if the journals do not show whether a member took over, or when the
     outage can have begun.
     """
-    if context.outage.unseen_successors or _is_last_sign_unseen(context):
+    if (
+        context.outage.unseen_successors
+        or _is_last_sign_unseen(context)
+        or context.is_smart_shutdown
+    ):
         return ()
     started, end = context.writes_ended, context.end
     noticed = min(max(_find_detection_time(context), started), end)

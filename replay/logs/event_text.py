@@ -9,7 +9,7 @@ DESCRIPTIONS: Mapping[LogKind, str] = {
     "leads": "its daemon holds the leader key",
     "follows": "it follows {leader}",
     "turns": "its daemon sees that {leader} holds the leader key",
-    "paused": "automatic failover is off (pause)",
+    "paused": "automatic failover was off (pause)",
     "promotes": "it acquired the leader key and promotes PostgreSQL",
     "raced_in_vain": "it tried to acquire the leader key, but did not get it",
     "not_promoted": "it does not promote PostgreSQL, because it could not renew the leader key",

@@ -180,6 +180,17 @@ def _may_run_without_key(incident: LogIncident, outage: LogOutage) -> bool:
     )
 
 
+def has_pause_ended(incident: LogIncident) -> bool:
+    """Return True if the cause is a pause, and a later HA cycle was not paused."""
+    events = incident.log_timeline.events
+    paused = [one.until for one in events if one.kind == "paused"]
+    return incident.analysis.cause.code == "paused" and any(
+        one.kind in ("leads", "follows")
+        and one.until > max(paused, default=inf) + SAME_CYCLE / 2
+        for one in events
+    )
+
+
 def _describe_minor_outcome(incident: LogIncident) -> str:
     """Return what is known about a failover if no log shows that writes stopped."""
     log_timeline, until = incident.log_timeline, incident.until + SEARCH_WINDOW
@@ -189,6 +200,8 @@ def _describe_minor_outcome(incident: LogIncident) -> str:
         return "there is no failover in these logs, and no error or warning of Patroni or PostgreSQL"
     if incident.kind == "bootstrap_unfinished":
         return "no log shows a primary yet"
+    if has_pause_ended(incident):
+        return "the cluster was resumed later"
     failure = log_timeline.last(incident.since, incident.until, "start_error")
     if failure is not None and failure not in incident.analysis.shown_by:
         return describe_source_record(failure)

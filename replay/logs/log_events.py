@@ -51,6 +51,18 @@ REPEATING_KINDS: frozenset[LogKind] = frozenset({
 a duration.
 """
 
+EXCLUSIVE_KINDS: dict[LogKind, str] = {
+    "turns": "lock owner",
+    "leads": "result",
+    "follows": "result",
+    "unhealthy": "result",
+    "awaits_leader": "result",
+    "raced_in_vain": "result",
+}
+"""The repeating kinds by group. An HA cycle logs one line of each group, so a different line
+ends the repetition of the previous one.
+"""
+
 RESETTING_KINDS: frozenset[LogKind] = frozenset({
     "stopped_postgres", "postgres_silent", "demotes", "promotes", "restarts",
     "starts", "starts_primary", "starting", "stop_asked", "child_died",
@@ -151,6 +163,8 @@ class Log:
     """True if this holds the lines that report trouble but match no pattern."""
 
     _latest: dict[tuple[str, ...], Occurrence] = field(default_factory=dict)
+    _current_of: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    """The key in `_latest` of the last line of each group in `EXCLUSIVE_KINDS`."""
 
     @property
     def is_irrelevant(self) -> bool:
@@ -188,6 +202,9 @@ class Log:
                 return before
             if len(self._latest) > MAX_OCCURRENCES:
                 self._latest.clear()
+            if group := EXCLUSIVE_KINDS.get(new.kind):
+                self._latest.pop(self._current_of.get(group, ()), None)
+                self._current_of[group] = key
             self._latest[key] = new
         elif new.kind in RESETTING_KINDS:
             self._latest.clear()

@@ -188,6 +188,9 @@ MINOR_RULES = (
 RESTARTING = "and restarting in progress"
 """Text of an unrequested restart of a standby, which disconnects its clients."""
 
+NOT_HEALTHIEST = "not the healthiest"
+"""Text with which a running standby leaves a free leader key to another member."""
+
 LAST_RESORT_RULES = (
     MinorRule(("bootstrapping",), "bootstrap_unfinished", ("bootstrap",)),
     MinorRule(("paused",), "paused", ("paused",)),
@@ -205,6 +208,13 @@ LAST_RESORT_RULES = (
         "warning_logged",
         ("lease_not_renewed", "daemon_stalled", "dcs_key_deleted"),
         headline="probably the leader key of {member} had expired or was deleted",
+    ),
+    MinorRule(
+        ("unhealthy",),
+        "warning_logged",
+        ("dcs_key_deleted", "lease_not_renewed", "daemon_stalled", "host_lost"),
+        NOT_HEALTHIEST,
+        headline="probably the leader key had expired or was deleted",
     ),
     MinorRule(
         ("unreached", "failsafe_failed"),
@@ -310,6 +320,10 @@ def _list_trouble(
     for event in lines:
         is_over = event.until <= healthy_at.get(event.member, -inf)
         is_temporary = event.kind in TEMPORARY_KINDS and RESTARTING not in event.text
+        if NOT_HEALTHIEST in event.text and log_timeline.first(
+            -inf, event.timestamp, "follows", member=event.member
+        ):
+            is_temporary = False  # The cluster had a leader before.
         if event.kind in ROUTINE_KINDS or (is_temporary and is_over):
             continue
         if not _is_part_of_a_normal_start(log_timeline, event):

@@ -262,7 +262,11 @@ def _find_between(
             ]
         if first is None:
             first = _infer_former_leader(events, signs, last)
-        elif not signs and first.end == "open" and not _is_takeover(first, last):
+        elif (
+            first.end == "open"
+            and not _is_takeover(first, last)
+            and (not signs or _is_key_recreated(log_timeline, first, last, signs))
+        ):
             continue
         if first is not None:
             outage = _build_outage(log_timeline, first, last, events, signs)
@@ -349,6 +353,33 @@ def _shows_no_primary(event: TimedLogEvent, before: LogWriteInterval | None) -> 
 
 def _is_takeover(before: LogWriteInterval, after: LogWriteInterval | None) -> bool:
     return after is not None and (after.member != before.member or after.was_promoted)
+
+
+LOSS_KINDS: Kinds = ("stream_ended", "stream_broke", "no_primary", "unreached")
+"""The messages with which a standby fails to reach another member."""
+
+
+def _is_key_recreated(
+    log_timeline: LogTimeline,
+    before: LogWriteInterval,
+    after: LogWriteInterval | None,
+    signs: Sequence[TimedLogEvent],
+) -> bool:
+    """Return True if the same leader soon had its key again, and only the free key suggests
+    that it was interrupted. A primary whose key is deleted keeps running.
+    """
+    if after is None or after.has_own_log:
+        return False
+    until = after.since + MAX_REPORT_DELAY
+    last = log_timeline.last(
+        before.until - LONGEST_TTL, before.until, "streams", *LOSS_KINDS
+    )
+    return (
+        after.since - signs[0].timestamp < MAX_REPORT_DELAY
+        and all(sign.shows_free_key or sign.kind == "raced_in_vain" for sign in signs)
+        and (last is None or last.kind == "streams")
+        and not log_timeline.first(before.until, until, *LOSS_KINDS, "new_timeline")
+    )
 
 
 def _infer_former_leader(

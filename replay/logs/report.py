@@ -31,6 +31,7 @@ from regnal.replay.logs.event_text import describe_log_event
 from regnal.replay.logs.gaps import MAX_CYCLE_GAP
 from regnal.replay.logs.incident import (
     LogIncident,
+    has_pause_ended,
     is_change_of_standby_leader,
     is_former_still_primary,
     measure_log_outage,
@@ -166,6 +167,8 @@ def _get_remedy(incident: LogIncident) -> str:
             remedy = WITHOUT_DATA_REMEDY
         elif busy := next((one for one in refusals if "busy" in one.facts), None):
             remedy, member = BUSY_REMEDY, busy.member
+    if has_pause_ended(incident):
+        remedy = "none; the cluster is no longer paused"
     if code == "unknown" and incident.outage is None:
         remedy = QUIET_REMEDY if incident.kind == NO_INCIDENT else UNKNOWN_ERROR_REMEDY
     since = incident.since - MAX_CYCLE_GAP

@@ -19,7 +19,7 @@ def format_outcome(outcome: Outcome) -> tuple[str, str]:
         loss = outcome.recorded_loss or "no other member was promoted"
         return f"Outage: {outage}, as recorded.", f"Data loss, as recorded: {loss}."
     if outcome.outage is None or outcome.loss is None:
-        reason = f"The recording no longer applies, and {outcome.reason}."
+        reason = f"The change may affect the outcome, and {outcome.reason}."
         return f"Outage: unknown; recorded: {outage}. {reason}", "Data loss: unknown."
     length, loss = _describe_range(outcome.outage), _LOSSES[outcome.loss]
     if outcome.lasting_outage is not None and outcome.lasting_outage != outcome.outage:

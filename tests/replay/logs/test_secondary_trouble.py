@@ -171,3 +171,30 @@ def test_later_promotion_is_not_attributed_to_an_earlier_restart(tmp_path):
         "streamed again at 10:00:15.000, and learned of a promotion to timeline 2 at 10:00:40.000"
     )
     assert failover.verdict.sentence.endswith("leads on timeline 3")
+
+
+def test_leader_that_recreates_its_key_was_not_interrupted(tmp_path):
+    script = f"""
+        0-50 {FOLLOWS}
+        52 following a different leader because i am not the healthiest node
+        53-300 {FOLLOWS}
+    """
+    (report,) = reports(tmp_path, fir=log(script))
+    assert (report.kind, report.verdict.root) == ("warning_logged", "dcs_key_deleted")
+
+
+def test_leader_that_returns_within_seconds_has_two_terms(tmp_path):
+    script = f"""
+        0-50 {FOLLOWS}
+        52 {FOLLOWS.replace("ash", "oak")}
+        60-300 {FOLLOWS}
+    """
+    found = reports(tmp_path, fir=log(script))
+    assert [one.leader for one in found] == ["oak", "ash"]
+
+
+@pytest.mark.parametrize("is_resumed", [False, True])
+def test_pause_is_current_only_until_a_normal_cycle(tmp_path, is_resumed):
+    script = f"0-50 PAUSE: {FOLLOWS}" + (f"\n52-60 {FOLLOWS}" if is_resumed else "")
+    (report,) = reports(tmp_path, fir=log(script))
+    assert ("patronictl resume" in report.verdict.remedy) != is_resumed
