@@ -38,6 +38,7 @@ def test_no_module_was_imported_under_a_bare_name() -> None:
     assert bare == set()
 
 
+@pytest.mark.heavy
 def test_no_source_imports_a_bare_or_relative_name() -> None:
     wrong = [
         f"{path.relative_to(ROOT)}:{line} imports {name}"
@@ -48,6 +49,7 @@ def test_no_source_imports_a_bare_or_relative_name() -> None:
     assert wrong == []
 
 
+@pytest.mark.heavy
 def test_no_source_uses_what_a_newer_python_will_refuse() -> None:
     """OPS-11, P-OPS-11: older Python versions warn about such syntax when they compile
     it.

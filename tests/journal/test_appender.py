@@ -316,6 +316,7 @@ def test_a_tail_torn_at_any_byte_is_cut_and_noted(
         shutil.rmtree(directory)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     "garbage",
     [
@@ -386,6 +387,7 @@ def test_a_torn_write_of_held_records_is_completed(
         shutil.rmtree(directory)
 
 
+@pytest.mark.heavy
 @AT_BYTES
 def test_torn_quiet_file_loses_only_the_torn_entry(tmp_path: Path, step: int) -> None:
     original = tmp_path / "original"

@@ -221,6 +221,7 @@ def test_retained_steps_are_complete_and_omitted_records_are_counted(
     assert omitted == sum(r.fields.get("repeats", 0) for r in found)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("hours", slow_after([4, 24], 1))
 def test_idle_day_produces_few_records(tmp_path: Path, hours: int) -> None:
     scenario = Scenario(tmp_path, replace(JournalOptions(), segment_age=1e9))

@@ -251,6 +251,7 @@ def test_only_requested_window_is_read(whole: Path) -> None:
         assert 0 < len(found) < len(everything)
 
 
+@pytest.mark.heavy
 def test_a_follower_sees_every_record_once_while_segments_come_and_go(
     tmp_path: Path,
 ) -> None:
@@ -278,6 +279,7 @@ def test_a_follower_sees_every_record_once_while_segments_come_and_go(
     assert seen == list(range(1, verify(tmp_path).head.number + 1))
 
 
+@pytest.mark.heavy
 def test_reading_uses_bounded_memory(tmp_path: Path) -> None:
     member = Member(tmp_path).open()
     for _ in range(4000):

@@ -25,6 +25,8 @@ from regnal.replay.playback.player import JournalReplayer, SnapshotRestored
 from regnal.replay.playback.verify import Verification, Verifier, verify_journal
 from regnal.replay.rendering.verify_diff import format_differences
 
+pytestmark = pytest.mark.heavy
+
 RECORDED_JOURNALS = Path(__file__).parents[1] / "journals"
 
 BUNDLES = sorted(

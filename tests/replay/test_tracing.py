@@ -95,6 +95,7 @@ def test_a_failover_shows_detection_decision_promotion_and_rejoin_in_order(
     ]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", NAMES)
 @pytest.mark.parametrize(
     ("code", "tolerance"), [("decision", 0.1), ("promotion", 0.001)]

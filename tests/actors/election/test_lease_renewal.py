@@ -259,6 +259,7 @@ ANYTHING: tuple[Message, ...] = (
 )
 
 
+@pytest.mark.heavy
 @given(
     inputs=st.lists(
         st.tuples(st.sampled_from(ANYTHING), st.floats(0, 15)), max_size=40

@@ -121,6 +121,7 @@ def test_commands_are_serialized_and_writes_require_an_intent(
     assert supervisor.phase == (machine.role if machine.running else stopped)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("seed", range(5))
 def test_long_event_sequences_complete_all_intents(seed: int) -> None:
     """Long random sequences check the supervisor's invariants in states that take many

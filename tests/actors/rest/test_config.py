@@ -243,6 +243,7 @@ def test_merge_is_idempotent(current: dict[str, Any], change: dict[str, Any]) ->
     assert merge(once, change) == once
 
 
+@pytest.mark.heavy
 @given(OBJECTS)
 def test_merge_copies_new_values_unchanged(change: dict[str, Any]) -> None:
     assert merge({}, change) == {k: v for k, v in change.items() if v is not None}

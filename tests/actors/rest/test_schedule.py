@@ -78,6 +78,7 @@ def test_time_without_date_uses_date_of_given_clock() -> None:
     )
 
 
+@pytest.mark.heavy
 @given(st.text(max_size=40))
 def test_arbitrary_text_is_parsed_or_rejected(text: str) -> None:
     with suppress(BadSchedule):

@@ -2,6 +2,7 @@
 
 import random
 
+import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
@@ -66,6 +67,7 @@ def test_every_possible_winner_has_all_acknowledged_commits(seed: int) -> None:
     simulate(seed)
 
 
+@pytest.mark.heavy
 @given(SEEDS)
 @example(18).via("commits are held while the only standby's name is shared")
 @examples(30)

@@ -390,6 +390,7 @@ VALUES = (
 )
 
 
+@pytest.mark.heavy
 @given(st.dictionaries(st.sampled_from(KEY_NAMES), VALUES))
 def test_no_value_makes_reading_fail(values: dict[str, str]) -> None:
     """Values written by other clients never raise, and the view can always be

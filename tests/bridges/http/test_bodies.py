@@ -63,6 +63,7 @@ def test_sixty_four_levels_are_enough() -> None:
     assert parse_object(b'{"a":' * 64 + b"1" + b"}" * 64)
 
 
+@pytest.mark.heavy
 @given(st.dictionaries(TEXT, VALUES))
 def test_valid_json_object_is_accepted_unchanged(document: dict[str, Any]) -> None:
     assert parse_object(json.dumps(document).encode()) == document

@@ -33,6 +33,7 @@ def list_poolers(api: RunningApi) -> list[dict[str, object]]:
     return poolers
 
 
+@pytest.mark.heavy
 def test_all_poolers_hold_their_clients_before_postgres_stops() -> None:
     """Covers requirement POOL-02."""
     with serving() as api, ThreadPoolExecutor() as pool:

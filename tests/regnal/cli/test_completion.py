@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.heavy
+
 BIN = Path(sys.executable).parent
 
 # Each script runs the setup line from the manual, types the words, and presses Tab.

@@ -92,6 +92,7 @@ def test_the_version_is_printed(program: str, text: str) -> None:
     assert re.fullmatch(text, result.stdout.strip())
 
 
+@pytest.mark.heavy
 @pytest.mark.extended_cases
 @pytest.mark.parametrize(
     ("arguments", "text"),
@@ -142,6 +143,7 @@ def test_patroni_names_package_provides_all_patroni_program_names() -> None:
     assert project["scripts"].keys() == {"regnal", "regnalctl"}
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", PATRONI_PROGRAMS)
 def test_helper_program_can_be_invoked_by_its_patroni_name(
     name: str, tmp_path: Path
@@ -225,6 +227,7 @@ LOADED = [
 ]
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(("needed", "unneeded"), LOADED)
 def test_unneeded_modules_are_not_imported(
     needed: tuple[str, ...], unneeded: tuple[str, ...]

@@ -40,6 +40,7 @@ def test_an_unknown_section_lists_the_known_ones(section: str | None) -> None:
     assert all(name in str(problem.value) for name in BRIDGES)
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("section", sorted(BRIDGES))
 def test_only_the_chosen_dcs_backend_is_imported(
     section: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

@@ -76,6 +76,7 @@ os.kill(os.getpid(), signal.SIGKILL)
     assert (result.returncode, result.stderr) == (128 + 9, "")
 
 
+@pytest.mark.heavy
 def test_daemon_runs_as_a_child_of_pid_1(tmp_path: Path) -> None:
     """OPS-05: the daemon's exit status becomes that of the container."""
     configuration = tmp_path / "regnal.yml"

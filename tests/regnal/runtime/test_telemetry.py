@@ -137,6 +137,7 @@ def copy_journal(name: str, folder: Path) -> Path:
     return Path(shutil.copytree(DEMO_JOURNALS / name, folder / name))
 
 
+@pytest.mark.heavy
 def test_three_journals_become_one_trace_for_each_incident(
     collector: Collector, tmp_path: Path
 ) -> None:

@@ -38,6 +38,8 @@ from tests.replay.explain.excerpts import (
     write_journal,
 )
 
+pytestmark = pytest.mark.heavy
+
 RECORDING = "db97242/switchover_rest"
 OLD, NEW = NodeAddress(host="old", port=1), NodeAddress(host="new", port=1)
 

@@ -15,6 +15,8 @@ from regnal.replay.what_if.simulate_observed import simulate_under_regnal
 from tests.replay.explain.excerpts import investigate
 from tests.replay.explain.excerpts import recording as records_of
 
+pytestmark = pytest.mark.heavy
+
 OBSERVED = Path(__file__).parents[2] / "data" / "observed"
 
 

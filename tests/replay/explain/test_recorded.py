@@ -11,6 +11,8 @@ import pytest
 
 from regnal.replay.explain.investigation import Investigation
 
+pytestmark = pytest.mark.heavy
+
 RECORDED = Path(__file__).parents[2] / "data" / "explained"
 
 

@@ -32,6 +32,7 @@ def test_demotion_is_not_reported_as_an_immediate_detection() -> None:
     assert "noticed" not in entry.sentence
 
 
+@pytest.mark.heavy
 def test_heading_distinguishes_the_incident_from_its_outage() -> None:
     report = demo_report()
     assert report.outage is not None

@@ -110,6 +110,7 @@ LOG_SUBSETS: dict[str, LogFilter] = {
 }
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("part", LOG_SUBSETS)
 def test_subset_of_the_logs_never_proves_a_wrong_cause(part: str) -> None:
     for fault, (cause, _) in CAUSES.items():

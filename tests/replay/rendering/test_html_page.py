@@ -35,6 +35,8 @@ from tests.replay.rendering.reports import (
     without_a_successor,
 )
 
+pytestmark = pytest.mark.heavy
+
 VARIANTS = (
     demo_report,
     without_a_successor,
@@ -218,7 +220,6 @@ ATTACKS = (
 )
 
 
-@pytest.mark.heavy
 @given(
     st.one_of(
         st.sampled_from(ATTACKS),

@@ -16,6 +16,8 @@ from tests.scenarios.simulated.builders import (
     running,
 )
 
+pytestmark = pytest.mark.heavy
+
 
 @pytest.mark.parametrize("seed", slow_after(range(4), 2))
 def test_one_of_three_creates_the_cluster_and_the_others_join(seed: int) -> None:

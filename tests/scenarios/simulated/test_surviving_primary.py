@@ -8,6 +8,8 @@ from regnal.messages.settings import PROTOCOL
 from regnal.replay.simulation.faults import parse_fault, sort_faults
 from regnal.replay.simulation.run import RunSpec, simulate
 
+pytestmark = pytest.mark.heavy
+
 FAULTS = (
     "44 kill_daemon_and_guard @primary 40",
     "44 slow_follow @standby 40 0.5",

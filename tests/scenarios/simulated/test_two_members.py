@@ -3,6 +3,8 @@
 The DCS has its own quorum, with a third host.
 """
 
+import pytest
+
 from tests.scenarios.simulated.builders import (
     assert_stable,
     others,
@@ -10,6 +12,8 @@ from tests.scenarios.simulated.builders import (
     running,
     wait_for_another_primary,
 )
+
+pytestmark = pytest.mark.heavy
 
 
 def test_one_of_two_may_fail() -> None:

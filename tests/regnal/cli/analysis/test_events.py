@@ -247,6 +247,7 @@ def test_live_events_are_received_without_jetstream(tmp_path: Path) -> None:
             assert len(process.stdout.readlines()) == 2
 
 
+@pytest.mark.heavy
 def test_a_journal_on_this_host_is_followed(tmp_path: Path) -> None:
     live = GrowingJournal(tmp_path / "journal")
     live.member.enter(MemberJoined(member="before"))

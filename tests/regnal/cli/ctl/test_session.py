@@ -312,6 +312,7 @@ def encrypted(certificate: Path) -> Iterator[dict[str, FakeMember]]:
         yield members
 
 
+@pytest.mark.heavy
 def test_untrusted_certificate_is_rejected(
     tmp_path: Path, encrypted: dict[str, FakeMember]
 ) -> None:
@@ -322,6 +323,7 @@ def test_untrusted_certificate_is_rejected(
     assert "certificate" in result.stderr
 
 
+@pytest.mark.heavy
 def test_certificates_are_verified_by_the_configured_ca_or_not_at_all(
     tmp_path: Path, encrypted: dict[str, FakeMember], certificate: Path
 ) -> None:

@@ -10,6 +10,8 @@ import pytest
 
 from tests.servers.http_responder import Request, http_responder
 
+pytestmark = pytest.mark.heavy
+
 pytest.importorskip("boto3")
 
 VOLUMES = """\

@@ -106,6 +106,7 @@ def test_unavailable_api_has_its_own_exit_status(
     assert api.operations == []
 
 
+@pytest.mark.heavy
 def test_log_file_is_written_and_an_unwritable_one_does_not_block_the_restore(
     api: FakeBackupApi, tmp_path: Path
 ) -> None:

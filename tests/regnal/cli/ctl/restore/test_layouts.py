@@ -72,6 +72,7 @@ def is_interrupted(action: Callable[[], None], after: int) -> bool:
     return False
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize("is_mounted", [False, True])
 @pytest.mark.parametrize("interrupted", ["swap", "swap_back"])
 @pytest.mark.parametrize("resumed", ["swap", "swap_back"])

@@ -97,6 +97,7 @@ def assert_stopped(result: Result, reason: str) -> None:
     assert "Done" not in result.output
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     "fault", ["delayed", "key expired", "stale key", "not streaming", "no receiver"]
 )
@@ -244,6 +245,7 @@ def test_reboot_that_stops_writes_is_rejected(site: RollCluster, reason: str) ->
     assert site.touched == []
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     "name", ["x;touch ran", "$(touch ran)", "`touch ran`", "x'y", "x y", "-x", "x*"]
 )
@@ -269,6 +271,7 @@ def test_unsafe_host_never_reaches_the_command(site: RollCluster) -> None:
     assert_stopped(result, "$REGNAL_HOST")
 
 
+@pytest.mark.heavy
 def test_secrets_of_the_command_are_not_recorded(site: RollCluster) -> None:
     ending = "PGPASSWORD=hunter2 true"
     assert_stopped(site.roll(ending=ending), "n2 has not restarted")
@@ -302,6 +305,7 @@ def test_resumed_roll_reconsiders_skipped_members(
     assert site.touched == touched
 
 
+@pytest.mark.heavy
 def test_secrets_of_the_command_are_not_printed(site: RollCluster) -> None:
     result = site.roll(ending="PGPASSWORD=hunter2 false")
     assert_stopped(result, "exited with status 1")
