@@ -1,8 +1,8 @@
 """Derive `leader.suspected` and `leader.recovered`, and find the start of an outage.
 
 The key of a failed leader can last for another `ttl`. A standby notices the failure
-earlier, because its replication stream ends or the leader's heartbeats stop. A
-suspicion starts with the first such symptom. It ends when no symptom remains, or with
+earlier, because its replication stream ends, the leader's heartbeats stop, or the leader
+publishes that its PostgreSQL hangs. A suspicion starts with the first such symptom. It ends when no symptom remains, or with
 the leader's term.
 
 A restored stream does not show that the leader has recovered, because a leader that
@@ -21,8 +21,10 @@ from regnal.events.translator_state import (
     ObservedTerm,
     Suspicion,
     TranslatorState,
+    configured_seconds,
     configured_ttl,
 )
+from regnal.messages.availability import HANG_TROUBLES, report_delay
 from regnal.messages.base import LSN, Instant, MemberName, Message, Seconds
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.envelope import Envelope
@@ -51,6 +53,7 @@ _DOWN_PHASES: tuple[Phase, ...] = (
 
 _STREAM_SYMPTOMS = ("replication_ended", "postgres_exited")
 _HEARTBEAT_SYMPTOMS = ("heartbeat_timeout",)
+_HANG_SYMPTOM = "postgres_unresponsive"
 
 
 def suspicion_events(
@@ -93,6 +96,25 @@ def suspicion_events(
             return memory, []
 
 
+def hang_events(
+    memory: TranslatorState,
+    envelope: Envelope[Message],
+    cluster: ClusterView,
+    reporter: Reporter,
+) -> tuple[TranslatorState, list[EventDraft]]:
+    """Start or end the symptom that the leader's member key reports a hang."""
+    term, now = memory.current_term, envelope.at
+    if term is None or cluster.leader_name != term.leader:
+        return memory, []
+    leader = cluster.leader_member if term.leader != reporter.member else None
+    if leader is not None and leader.trouble in HANG_TROUBLES:
+        since = now - report_delay(configured_seconds(cluster.config, "frozen_after"))
+        return _add(memory, envelope, term.leader, _HANG_SYMPTOM, since)
+    if _HANG_SYMPTOM in _symptoms(memory) and _is_leading(leader):
+        return _conclude(_remove(memory, term.leader, (_HANG_SYMPTOM,)), now)
+    return memory, []
+
+
 def check_suspicion(
     memory: TranslatorState, view: ClusterView, now: Instant
 ) -> TranslatorState:
@@ -109,7 +131,7 @@ def check_suspicion(
     is_recent = memory.dcs_since is not None and now - memory.dcs_since > DCS_DELAY
     if is_recent and _status(new) != _status(old):
         suspicion = suspicion.model_copy(update={"has_published": True})
-    if old is not None and old.is_running:
+    if old is not None and old.is_running and _HANG_SYMPTOM not in suspicion.symptoms:
         has_written = (
             new is not None and _is_leading(new) and new.position > old.position
         )

@@ -30,8 +30,8 @@ class LeaderElected(Event):
 
 
 class LeaderSuspected(Event):
-    """This standby has lost contact with the leader, whose key still exists. The leader
-    might have failed, or only this standby might be disconnected.
+    """This standby has lost contact with the leader, whose key still exists, or has seen it
+    report a hang. The leader might have failed, or only this standby might be disconnected.
     """
 
     name: ClassVar[EventName] = "leader.suspected"
@@ -42,8 +42,8 @@ class LeaderSuspected(Event):
     """
 
     symptom: str
-    """`replication_ended`, `heartbeat_timeout`, or `postgres_exited` if the leader's
-    guard reported that.
+    """`replication_ended`, `heartbeat_timeout`, or `postgres_exited` or
+    `postgres_unresponsive` if the leader reported that.
     """
 
     def subject_member(self) -> MemberName:

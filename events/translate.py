@@ -32,6 +32,7 @@ from regnal.events.leader_key_events import apply_snapshot, elected_events, lost
 from regnal.events.leader_suspicion import (
     SUSPICION_MESSAGES,
     check_suspicion,
+    hang_events,
     suspicion_events,
 )
 from regnal.events.leadership_changes import (
@@ -158,7 +159,8 @@ def _draft_events(
             now = envelope.at
             memory, steps = upgrade_events(check_suspicion(memory, view, now), view)
             memory, elected = apply_snapshot(memory, view, now)
-            return memory, [*steps, *elected]
+            memory, suspected = hang_events(memory, envelope, view, reporter)
+            return memory, [*steps, *elected, *suspected]
         case dcs_changes.LeaderElected(member=member, previous=previous):
             return elected_events(memory, member, previous)
         case dcs_changes.LeaderLost(previous=former):

@@ -364,11 +364,16 @@ def is_paused(config: JsonText | None) -> bool:
     return _parse_object(config).get("pause") is True
 
 
-def configured_ttl(config: JsonText | None) -> Seconds:
+def configured_seconds(config: JsonText | None, name: str) -> Seconds | None:
+    """Return an option of the dynamic configuration, or None if it is not a number."""
     try:
-        return float(str(_parse_object(config).get("ttl")))
+        return float(str(_parse_object(config).get(name)))
     except ValueError:
-        return DEFAULT_TTL
+        return None
+
+
+def configured_ttl(config: JsonText | None) -> Seconds:
+    return configured_seconds(config, "ttl") or DEFAULT_TTL
 
 
 def unreceived_wal(

@@ -33,6 +33,14 @@ primary exists.
 
 MIN_REPORT_AFTER: Seconds = 2.0
 
+MIN_RECORDED_HANG: Seconds = 3.0
+"""Shortest hang that is reported afterward, if it ends before `REPORT_AFTER`."""
+
+HANG_TROUBLES = frozenset(
+    str(because("CLIENTS_WAIT", step=one)) for one in HANG_DESCRIPTIONS.values()
+)
+"""The values of `trouble` in the member key of a server that hangs."""
+
 
 def probe_interval_factor(frozen_after: Seconds) -> float:
     """Return the factor, at most 1, by which to scale the probe's intervals, so that a
@@ -41,6 +49,13 @@ def probe_interval_factor(frozen_after: Seconds) -> float:
     if frozen_after <= 0:
         return 1.0
     return min(max(frozen_after, MIN_REPORT_AFTER), REPORT_AFTER) / REPORT_AFTER
+
+
+def report_delay(frozen_after: Seconds | None) -> Seconds:
+    """Return how long a hang has lasted when it is first reported. None stands for the
+    default setting.
+    """
+    return REPORT_AFTER * probe_interval_factor(frozen_after or 0.0)
 
 
 class ServiceObserved(Observation):
@@ -62,6 +77,10 @@ class ServiceObserved(Observation):
     wal_idle_for: Seconds | None = None
     """How long the server has written no WAL; 0 if it wrote some recently, or if that could
     not be determined.  None in reports of `regnal observe` and of earlier releases."""
+
+    lasted: Seconds = 0.0
+    """The duration of a hang that has just ended and was too short to be reported while it
+    lasted, or 0 if there was none."""
 
     @property
     def hung_for(self) -> Seconds:

@@ -29,6 +29,16 @@ class LeaderLost(Decision):
     previous: MemberName
 
 
+class LeaderHangChanged(Decision):
+    """Another member, which leads, has begun or ceased to publish that its PostgreSQL hangs.
+
+    This record keeps the journal from omitting that snapshot as a repetition.
+    """
+
+    kind: Literal["leader_hang_changed"] = "leader_hang_changed"
+    is_hanging: bool
+
+
 class MemberJoined(Decision):
     kind: Literal["member_joined"] = "member_joined"
     report_template: ClassVar[str] = "{member} joined the cluster"

@@ -63,6 +63,7 @@ from regnal.messages.dcs_cache import ClusterRecalled, KeepClusterMemory
 from regnal.messages.dcs_changes import (
     ConfigurationKeyChanged,
     LeaderElected,
+    LeaderHangChanged,
     LeaderLost,
     MemberJoined,
     MemberLeft,
@@ -484,6 +485,7 @@ _MESSAGE_CLASSES: tuple[type[Message], ...] = (
     TimerFired,
     ConfigurationKeyChanged,
     LeaderElected,
+    LeaderHangChanged,
     LeaderLost,
     MemberJoined,
     MemberLeft,

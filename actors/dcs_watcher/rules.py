@@ -11,11 +11,13 @@ from regnal.actors.dcs_watcher.member_document import (
 from regnal.actors.dcs_watcher.state import DcsWatcher, ReportedCluster
 from regnal.actors.rule_list import RuleResult
 from regnal.actors.shared.wall_time import format_hlc
+from regnal.messages.availability import HANG_TROUBLES
 from regnal.messages.base import Instant, Message
 from regnal.messages.cluster import FailsafeMember
 from regnal.messages.dcs_changes import (
     ConfigurationKeyChanged,
     LeaderElected,
+    LeaderHangChanged,
     LeaderLost,
     MemberJoined,
     MemberLeft,
@@ -80,8 +82,10 @@ def tell_what_changed(watcher: DcsWatcher, now: Instant) -> OptionalResult:
             replace(watcher, told=ReportedCluster(leader, leader, members, view.config))
         )
     own = watcher.member
+    other = view.leader_member if leader != own else None
+    is_hanging = other is not None and other.trouble in HANG_TROUBLES
     current = ReportedCluster(
-        leader, leader or reported.last_leader, members, view.config
+        leader, leader or reported.last_leader, members, view.config, is_hanging
     )
     if current == reported:
         return None
@@ -94,6 +98,8 @@ def tell_what_changed(watcher: DcsWatcher, now: Instant) -> OptionalResult:
         ),
         *(MemberLeft(member=name) for name in reported.members if name not in members),
     ]
+    if is_hanging != reported.is_leader_hanging:
+        emitted.append(LeaderHangChanged(is_hanging=is_hanging))
     if view.config != reported.config:
         emitted.append(ConfigurationKeyChanged(removed=view.config is None))
     # Rewrite this member's key if it was deleted or has expired.

@@ -27,6 +27,8 @@ class ReportedCluster:
 
     members: tuple[MemberName, ...]
     config: JsonText | None
+    is_leader_hanging: bool = False
+    """True if another member leads, and has published that its PostgreSQL hangs."""
 
 
 @frozen

@@ -160,6 +160,7 @@ class RecordedSettings(TypedDict, total=False):
     loop_wait: Seconds
     retry_timeout: Seconds
     primary_start_timeout: Seconds
+    frozen_after: Seconds
     takeover_after: Seconds | None
     synchronous_mode: Literal["off", "on", "quorum"]
     synchronous_mode_strict: bool

@@ -87,6 +87,9 @@ class PublishedStatus(NamedTuple):
     step_down_reason: JsonText | None = None
     """The published reason why the member gave up leadership, or None if there is none."""
 
+    is_unresponsive: bool = False
+    """True if the member published that its PostgreSQL hangs."""
+
 
 def _iterate_from(first: int, numbers: Sequence[int]) -> Iterator[int]:
     """Yield the sorted `numbers` that are at least `first`, without copying the
@@ -446,6 +449,7 @@ def _collect_statuses(
                     status.state,
                     status.lsn,
                     status.step_down_reason,
+                    status.is_unresponsive,
                 )
             )
     return {member: tuple(_deduplicate(statuses)) for member, statuses in found.items()}

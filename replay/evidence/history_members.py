@@ -2,6 +2,7 @@
 clock alignment.
 """
 
+from regnal.messages.availability import HANG_TROUBLES
 from regnal.messages.base import JsonText, MemberName
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.replay.evidence.member_history import (
@@ -84,7 +85,13 @@ class MemberTracker:
         statuses, lsn = self.history.statuses, other.xlog_location
         statuses.append(
             ObservedStatus(
-                other.name, when, other.role, other.state, lsn, other.last_words
+                other.name,
+                when,
+                other.role,
+                other.state,
+                lsn,
+                other.last_words,
+                other.trouble in HANG_TROUBLES,
             )
         )
         if len(statuses) > MAX_STAMPS:

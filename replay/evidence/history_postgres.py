@@ -88,7 +88,10 @@ class ServerTracker:
                 # waited.
                 since = when._replace(at=when.at - silent_for)
                 history.record_change("service", since, "silent", number)
-            case ServiceObserved():
+            case ServiceObserved(lasted=lasted):
+                if lasted:
+                    since = when._replace(at=when.at - lasted)
+                    history.record_change("service", since, "silent", number)
                 history.record_change("service", when, "given", number)
             case ReplicationEnded() | ReceivingStopped():
                 history.record_change("replication", when, "ended", number)

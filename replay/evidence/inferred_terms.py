@@ -18,6 +18,7 @@ from regnal.messages.probes import PeersProbed
 from regnal.messages.takeover import LeaderFellSilent, TakeoverDue
 from regnal.replay.evidence.evidence import Evidence, Timestamp
 from regnal.replay.evidence.polled_roles import find_polled_interruptions
+from regnal.replay.evidence.published_hangs import exclude_published_hangs
 from regnal.replay.evidence.terms import LeadershipTerm
 from regnal.replay.evidence.write_interval import WriteInterval
 
@@ -31,7 +32,8 @@ def infer_write_intervals(
     if not _was_never_promoted(evidence, term):
         whole = _infer_whole_interval(evidence, term)
         for interval in _split_at_restarts(evidence, whole):
-            yield from _exclude_standby_leadership(evidence, interval)
+            for part in exclude_published_hangs(evidence, interval):
+                yield from _exclude_standby_leadership(evidence, part)
 
 
 def _exclude_standby_leadership(
@@ -99,7 +101,7 @@ def is_continued(
     evidence: Evidence, before: WriteInterval, after: WriteInterval
 ) -> bool:
     """Return True if nothing shows that the member's PostgreSQL stopped in between."""
-    if before.member != after.member or before.end_evidence == "standbys":
+    if before.member != after.member or before.end_evidence in ("standbys", "silent"):
         return False
     since, until = before.until, after.since
     if evidence.first(since, until, PostgresPromoted) is not None:

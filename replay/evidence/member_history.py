@@ -161,6 +161,7 @@ class ObservedStatus(NamedTuple):
     state: str
     lsn: LSN | None
     step_down_reason: JsonText | None = None
+    is_unresponsive: bool = False
 
 
 class ObservedStandbyNames(NamedTuple):

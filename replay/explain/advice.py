@@ -224,7 +224,7 @@ def advise_on_skipped_candidates(inputs: AdviceInput) -> Iterator[Advice]:
     for blocker in inputs.blockers:
         if blocker.code == "paused":
             gain = "a standby would have taken over"
-            if inputs.context.outage.ended is None:
+            if inputs.context.outage.ended is None and inputs.root != "postgres_frozen":
                 gain += (
                     f". First start PostgreSQL on {inputs.context.member} if possible, because "
                     "the others may lack its last transactions; then run `regnalctl resume`"

@@ -3,6 +3,7 @@
 import math
 from typing import Literal
 
+from regnal.messages.availability import report_delay
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import StoreUnreachable
 from regnal.messages.daemon import ShutdownRequested
@@ -123,6 +124,8 @@ def measure_outage(context: OutageContext) -> Outage:
         before.until, before.until, BackendCrashed, member=context.member
     )
     is_polled = crash is not None and certainty == "measured"
+    # A hang begins at some time between two probes.
+    is_polled |= evidence == "silent" and not context.is_observed
     # Without its journal, another member's promotion is known only approximately.
     successor = context.outage.successor
     is_end_inferred = (
@@ -386,6 +389,11 @@ def _find_detection_time(context: OutageContext) -> Timestamp:
     first = context.evidence.first(
         context.outage.started, context.end, *DETECTION_TYPES
     )
+    if context.outage.before.end_evidence == "silent" and not context.is_observed:
+        delay = report_delay(context.settings.get("frozen_after"))
+        return min(
+            context.writes_ended + delay, first.timestamp if first else context.end
+        )
     return context.writes_ended if first is None else first.timestamp
 
 

@@ -204,6 +204,7 @@ OUTAGE_KINDS = (
     "primary_interrupted",
     "primary_became_standby",
     "server_interrupted",
+    "shutdown_unfinished",
     "leaderless",
     "cluster_stopped",
 )

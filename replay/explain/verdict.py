@@ -206,6 +206,8 @@ def _describe_detection(context: OutageContext) -> list[str]:
         return []
     if measure_outage(context).certainty != "measured":
         return []
+    if context.outage.before.end_evidence == "silent":
+        return []  # These messages show the end of a hang, not its detection.
     # An observer cannot tell whether a clean shutdown was the daemon's reaction to a failure.
     if context.is_observed and context.exit and was_shut_down(context.exit.content):
         return []
@@ -248,7 +250,7 @@ def _describe_takeover(context: OutageContext, analysis: CauseAnalysis) -> str:
             why = f", because {outage.member} still has the leader key"
         return f"no member took over{why}"
     timeline = context.promotion.content.timeline if context.promotion else None
-    if analysis.cause.code == "paused":
+    if analysis.cause.code == "paused" and outage.successor != outage.member:
         why = " after a delay, because automatic failover had been paused"
     return describe_successor(outage.member, outage.successor, timeline) + why
 

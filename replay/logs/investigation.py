@@ -323,6 +323,8 @@ def _classify_outage(
         return "leader_changed" if outage.has_leader_changed else "primary_interrupted"
     if not outage.before.is_role_known and outage.leaderless is None:
         return "server_interrupted"
+    if outage.before.is_end_early and outage.leaderless is None:
+        return "shutdown_unfinished"  # The primary may still accept writes.
     if outage.duration is not None or analysis.blockers:
         return "leaderless"
     standby = log_timeline.last(outage.since, inf, *STANDBY_KINDS, member=outage.former)

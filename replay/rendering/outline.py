@@ -40,6 +40,7 @@ KINDS = {
     "primary_interrupted": "the primary was interrupted",
     "primary_became_standby": "the primary became a standby",
     "server_interrupted": "a PostgreSQL server was interrupted",
+    "shutdown_unfinished": "the primary had not finished stopping",
     "leaderless": "the cluster had no working leader",
     "standby_leader_changed": "the standby leader was lost or replaced",
     "leader_key_lost": "the leader key was lost, and came back",

@@ -126,15 +126,15 @@ def _describe(member: MemberName, rerun: Rerun, found: StepComparison) -> str:
     if emits(now, DemotePostgres) and not emits(then, DemotePostgres):
         if found.then_at is None:
             return (
-                f"{member} would stop accepting writes at {at}; "
+                f"{member} would demote PostgreSQL at {at}; "
                 "in the recording it continued"
             )
         sooner = found.then_at - found.timestamp
-        return f"{member} would stop accepting writes at {at}, {_format_shift(sooner)}"
+        return f"{member} would demote PostgreSQL at {at}, {_format_shift(sooner)}"
     if emits(then, DemotePostgres) and not emits(now, DemotePostgres):
         is_done = _emits_earlier(rerun, found, DemotePostgres)
         if not is_done:
-            return f"{member} would not stop accepting writes at {at}, as it did"
+            return f"{member} would not demote PostgreSQL at {at}, as it did"
     return ""
 
 

@@ -17,6 +17,7 @@ from regnal.messages.base import Command, Message, kind_of
 from regnal.messages.dcs_changes import (
     ConfigurationKeyChanged,
     LeaderElected,
+    LeaderHangChanged,
     LeaderLost,
     MemberJoined,
     MemberLeft,
@@ -56,6 +57,7 @@ _INSIGNIFICANT = (
     IncidentOpened,
     IncidentSettled,
     LeaderElected,
+    LeaderHangChanged,
     LeaderLost,
     LogicalSlotsInherited,
     LogicalSlotsJudged,

@@ -8,6 +8,7 @@ that arrives after the new command's deadline is dropped.
 from collections import OrderedDict
 from typing import Any
 
+from regnal.messages.availability import report_delay
 from regnal.messages.base import Instant, MemberName, Message, Outcome, Seconds
 from regnal.messages.cluster import (
     ClusterObserved,
@@ -44,6 +45,11 @@ MAX_CACHED = 4096
 """Maximum number of cached translations. Old ones can be dropped, because all actors
 receive a message at about the same time.
 """
+
+FROZEN_AFTER_WARNING = (
+    "frozen_after also changes how soon a hang is detected. The simulated outage includes that, "
+    "but the times of the listed decisions do not"
+)
 
 
 class InputRewriter:
@@ -112,6 +118,9 @@ class InputRewriter:
         applied, warnings = self._changes.apply(self._member, recorded)
         self.warnings |= dict.fromkeys(warnings)
         self.recorded_settings, self.settings = recorded.settings, applied.settings
+        delays = (self.recorded_settings.frozen_after, self.settings.frozen_after)
+        if len(set(map(report_delay, delays))) > 1:
+            self.warnings[FROZEN_AFTER_WARNING] = None
         if self.settings.tags != self.recorded_settings.tags:
             self._external.tags[self._member] = self.settings.tags
         return applied

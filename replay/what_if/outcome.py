@@ -16,6 +16,7 @@ from pathlib import Path
 from regnal.actors.shared.failover_forecast import UNCONFIRMED_COMMIT_LEVELS
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import StoreUnreachable
+from regnal.messages.postgres import PostmasterExited
 from regnal.messages.settings import ConfigurationApplied, Settings
 from regnal.replay.evidence.evidence import Evidence, StateSpan, Timestamp
 from regnal.replay.evidence.member_history import StateVariable
@@ -225,6 +226,8 @@ def _find_duration(fault: Fault, report: Story, evidence: Evidence) -> Seconds:
     """Return how long the fault lasted, or infinity if its end is not recorded."""
     if fault.kind == "freeze_daemon":
         return float(report.verdict.facts.get("missing") or math.inf)
+    if fault.kind == "freeze_postgres":
+        return _find_hang_duration(report, evidence)
     if fault.kind not in _FAULT_STATES:
         return math.inf
     variable, state = _FAULT_STATES[fault.kind]
@@ -235,6 +238,22 @@ def _find_duration(fault: Fault, report: Story, evidence: Evidence) -> Seconds:
             if span.until > report.began:
                 return round(span.until - _find_onset(span, evidence), 1)
     return math.inf
+
+
+def _find_hang_duration(report: Story, evidence: Evidence) -> Seconds:
+    """Return how long PostgreSQL hung, or infinity if the daemon had to end the hang. Raise
+    CannotSimulate if another program ended it.
+    """
+    outage = report.outage
+    if outage is None or outage.until is None or report.leader != report.former:
+        return math.inf
+    if evidence.first(
+        outage.since, outage.until, PostmasterExited, member=report.former
+    ):
+        raise CannotSimulate(
+            "the exit of PostgreSQL during its hang cannot be simulated"
+        )
+    return round(outage.seconds, 1)
 
 
 def _find_onset(span: StateSpan, evidence: Evidence) -> Timestamp:

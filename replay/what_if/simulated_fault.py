@@ -38,6 +38,7 @@ FAULT_KINDS: Mapping[str, FaultKind] = {
     "postgres_killed": "kill_postgres",
     "postgres_crashed": "kill_postgres",
     "postgres_oom_killed": "kill_postgres",
+    "postgres_frozen": "freeze_postgres",
     "postgres_stopped_by_hand": "stop_postgres",
     "backend_crashed": "kill_backend",
     "backend_oom_killed": "kill_backend",

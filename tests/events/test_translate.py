@@ -16,6 +16,7 @@ from regnal.events.translator_state import INITIAL_STATE, TranslatorState
 from regnal.journal.public_events import EventReader
 from regnal.journal.reader import JournalRecord, scan
 from regnal.messages.application_name import PLACEHOLDER
+from regnal.messages.availability import HANG_TROUBLES
 from regnal.messages.base import Message, kind_of
 from regnal.messages.cluster import (
     ClusterObserved,
@@ -684,3 +685,17 @@ def test_state_of_earlier_release_restores_leader_and_configuration() -> None:
 
 def test_unreadable_reader_state_is_ignored() -> None:
     assert read("pg1", (), "rubbish").saved_state == read("pg1", ()).saved_state
+
+
+HANGING = published(trouble=min(HANG_TROUBLES))
+
+
+def test_outage_of_a_hung_leader_starts_before_it_reports_the_hang() -> None:
+    suspected, *_, completed = translate_all(LED, HANGING, *REPLACED)
+    assert suspected.data["symptom"] == "postgres_unresponsive"
+    assert completed.data["outage_seconds"] == 17.0
+
+
+def test_leader_that_no_longer_hangs_has_recovered() -> None:
+    events = translate_all(LED, HANGING, HANGING, LEADING)
+    assert names(events) == ["leader.suspected", "leader.recovered"]

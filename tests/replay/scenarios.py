@@ -284,6 +284,7 @@ class Scenario:
         role: str = "primary",
         state: str = "running",
         last_words: str | None = None,
+        hangs: bool = False,
     ) -> "Scenario":
         """The member writes its key at these times, and all other members see it."""
         for name, track in self.tracks.items():
@@ -293,7 +294,7 @@ class Scenario:
                 when = BootTime(track.runs[-1].boot, at)
                 lsn = int(at * 100)
                 track.statuses.append(
-                    ObservedStatus(member, when, role, state, lsn, last_words)
+                    ObservedStatus(member, when, role, state, lsn, last_words, hangs)
                 )
         return self
 

@@ -29,6 +29,7 @@ from regnal.bridges.postgres.server.storage_watch import (
 )
 from regnal.messages.availability import (
     HANG_DESCRIPTIONS,
+    MIN_RECORDED_HANG,
     REPORT_AFTER,
     ServerKilled,
     ServiceObserved,
@@ -94,6 +95,9 @@ class HangDetector:
         self._storage = StorageMonitor(server, DISK_PROBE_INTERVAL)
         self._stopping = threading.Event()
         self._reported = HEALTHY
+        self._unreported_for: Seconds = 0.0
+        """Duration of the current hang at the last check, while it is too short to report."""
+
         self._is_slow = False
         """True if the current delay has been logged as one without evidence of a hang."""
 
@@ -138,6 +142,7 @@ class HangDetector:
         postmaster = self._server.postmaster()
         if postmaster is None or postmaster.stop_expected:
             self._stop_probe()
+            self._track_short_hang(0.0, elapsed)
             self._report(HEALTHY)
             if postmaster is not None:
                 self._report_if_killed(postmaster)
@@ -163,14 +168,25 @@ class HangDetector:
             # On a primary, only a commit shows whether a stalled disk matters.
             blocked_for, step = storage.disk_stalled_for, "disk"
         if blocked_for < threshold:
+            self._track_short_hang(blocked_for, elapsed)
             self._report(HEALTHY)
             return
+        self._unreported_for = 0.0
         idle_for = storage.wal_idle_for if storage.wal_idle_for >= threshold else 0.0
         self._report(
             ServiceObserved(
                 silent_for=blocked_for, waits_for=step, wal_idle_for=idle_for
             )
         )
+
+    def _track_short_hang(self, blocked_for: Seconds, elapsed: Seconds) -> None:
+        """Report a hang that has ended before it was due to be reported. It would otherwise be
+        missing from the outage of a server that then exits.
+        """
+        before, self._unreported_for = self._unreported_for, blocked_for
+        lasted = before + elapsed
+        if before and not blocked_for and lasted >= MIN_RECORDED_HANG:
+            self._emitter.emit(HEALTHY.model_copy(update={"lasted": lasted}))
 
     def _blocked_for(
         self, probe: PostmasterProbe, postmaster: PostmasterHandle, elapsed: Seconds

@@ -1,17 +1,12 @@
 """Derive a cluster's write availability from its DCS keys."""
 
-from regnal.messages.availability import HANG_DESCRIPTIONS
+from regnal.messages.availability import HANG_TROUBLES
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.reasons import because
 from regnal.messages.settings import Settings
 from regnal.runtime.console.trends import Writes
 
-_BLOCKING_TROUBLES = frozenset(
-    {
-        str(because("COMMITS_WAIT")),
-        *(str(because("CLIENTS_WAIT", step=one)) for one in HANG_DESCRIPTIONS.values()),
-    }
-)
+_BLOCKING_TROUBLES = HANG_TROUBLES | {str(because("COMMITS_WAIT"))}
 _UPGRADE_WAIT_PREFIX = str(because("UPGRADE_COMMITS_WAIT", seconds="\0")).partition(
     "\0"
 )[0]

@@ -218,3 +218,18 @@ def test_wal_disk_probe_leaves_no_files(tmp_path: Path) -> None:
     wal.mkdir(parents=True)
     assert probe_wal_disk(LocalServer(options))
     assert list(wal.iterdir()) == []
+
+
+@pytest.mark.extended
+def test_hang_that_ends_before_it_is_reported_is_recorded_afterward(
+    new_member: MemberFactory,
+) -> None:
+    member = new_member.make()
+    member.do(START_PRIMARY, PostgresStarted)
+    with suspended(member.observe().postmaster_pid):
+        time.sleep(8)  # The duration of the hang is the subject of the test.
+    observed, _ = member.emitter.wait_for(
+        ServiceObserved, lambda entry: True, "ServiceObserved message"
+    )
+    assert observed.silent_for == 0
+    assert 3 <= observed.lasted <= 10

@@ -395,3 +395,15 @@ def test_paused_leader_can_resume_before_it_has_the_key_again() -> None:
     found = measure_outage(OutageContext(scenario.evidence(), scenario.gap()))
     assert (found.certainty, round(found.seconds)) == ("at_most", 12)
     assert found.excludes_shutdown
+
+
+@pytest.mark.parametrize("recovers", [False, True])
+def test_published_hang_dates_the_outage(recovers: bool) -> None:
+    scenario = Scenario("pg1", "pg2").publishes("pg1", 20.0, 38.0)
+    scenario.publishes("pg1", 50.0, hangs=True).publishes("pg1", 60.0)
+    if not recovers:
+        scenario.streams_end(60.1).leads("pg2", 60.5, key_gone=60.4)
+    scenario = scenario.without("pg1")
+    context = OutageContext(scenario.evidence(), scenario.gap())
+    assert find_root_cause(extract_symptoms(context))[1].code == "postgres_frozen"
+    assert measure_outage(context).seconds == pytest.approx(20.0, abs=1.5)

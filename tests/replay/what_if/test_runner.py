@@ -201,8 +201,8 @@ def test_no_member_requests_the_key_if_all_candidates_are_down(takeover: Path) -
 @pytest.mark.parametrize(
     ("change", "text"),
     [
-        ("ttl=20", r"pg1 would stop accepting writes at 08:01:04\.\d+, 1.0 s earlier"),
-        ("fencing.margin=2", r"pg1 would not stop accepting writes at 08:01:05\.\d+"),
+        ("ttl=20", r"pg1 would demote PostgreSQL at 08:01:04\.\d+, 1.0 s earlier"),
+        ("fencing.margin=2", r"pg1 would not demote PostgreSQL at 08:01:05\.\d+"),
     ],
 )
 def test_leader_without_the_dcs_steps_down_according_to_the_changed_lease(
@@ -241,7 +241,7 @@ def test_required_watchdog_that_does_not_work_makes_the_leader_step_down(
     assert "check_watchdog" in {one.command for one in result.assumed}
     assert end_reasons(result)["pg1"] == "acts"
     assert any(
-        "pg1 would stop accepting writes at 08:00:40.0" in text
+        "pg1 would demote PostgreSQL at 08:00:40.0" in text
         for text in proven_consequences(result)
     )
 
