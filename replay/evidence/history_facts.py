@@ -40,6 +40,8 @@ from regnal.replay.evidence.sanitize import parse_valid_fields
 from regnal.replay.evidence.wall_clock import parse_wall_time
 
 RESET_ON_START: tuple[StateVariable, ...] = (
+    "service",
+    "hang",
     "phase",
     "postgres",
     "replication",

@@ -83,12 +83,15 @@ class ServerTracker:
                 self._record_external_shutdown(exited.pid, when, number)
             case BackendCrashSurvived() as survived:
                 self._record_backend_crash(survived, entry, when)
-            case ServiceObserved(silent_for=silent_for) if silent_for > 0:
+            case ServiceObserved(silent_for=silent_for) as hang if silent_for > 0:
                 # The report arrives late and states how long clients have already
                 # waited.
                 since = when._replace(at=when.at - silent_for)
                 history.record_change("service", since, "silent", number)
+                extent = "complete" if hang.hung_for > 0 else "partial"
+                history.record_change("hang", when, extent, number)
             case ServiceObserved(lasted=lasted):
+                history.record_change("hang", when, "partial", number)
                 if lasted:
                     since = when._replace(at=when.at - lasted)
                     history.record_change("service", since, "silent", number)

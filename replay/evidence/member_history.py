@@ -35,6 +35,7 @@ StateVariable = Literal[
     "leader",
     "paused",
     "service",
+    "hang",
 ]
 """The name of a state variable that is tracked for each member. The values are:
 
@@ -47,6 +48,7 @@ StateVariable = Literal[
 - `leader`: the holder of the leader key as this member sees it, or `nobody`.
 - `paused`: paused, automatic.
 - `service`: `silent` if PostgreSQL is unresponsive to clients, otherwise `given`.
+- `hang`: `complete` while an unresponsive server also writes no WAL, otherwise `partial`.
 """
 
 

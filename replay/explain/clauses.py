@@ -72,6 +72,8 @@ def describe_caveats(outage: Outage, former: MemberName) -> str:
         text += (
             f", not counting the time for which {former} may have been shutting down"
         )
+    if outage.excludes_open_sessions:
+        text += ", except possibly in sessions that were already open"
     if outage.is_unconfirmed:
         text += f", unless {former} kept running as a primary without the leader key"
     return text

@@ -154,7 +154,19 @@ def measure_outage(context: OutageContext) -> Outage:
         and certainty == "at_most"
         and _is_restart_seen_in_dcs(context)
         and (reason is None or reason.signal is None),
+        excludes_open_sessions=evidence == "silent" and not _was_hang_complete(context),
         commit_wait=_measure_commit_wait(context),
+    )
+
+
+def _was_hang_complete(context: OutageContext) -> bool:
+    """Return True if the journal of the hung server shows that it also stopped writing WAL. A
+    blocked postmaster only keeps new clients out.
+    """
+    spans = context.evidence.spans_of(context.member, "hang")
+    return any(
+        one.state == "complete" and context.writes_ended <= one.since <= context.end
+        for one in spans
     )
 
 

@@ -133,6 +133,11 @@ class Outage(ReportPart):
     writes at its start, and ends the streams last.
     """
 
+    excludes_open_sessions: bool = False
+    """True if PostgreSQL hung, and nothing shows that sessions that were already open stopped
+    writing too.
+    """
+
     is_unconfirmed: bool = False
     """True if only a free leader key indicates the outage. The former primary may have
     kept accepting writes without the key.

@@ -12,6 +12,7 @@ from regnal.replay.evidence.terms import LeadershipTerm
 from regnal.replay.evidence.wall_clock import format_clock
 from regnal.replay.evidence.write_interval import WriteInterval
 from regnal.replay.evidence.write_intervals import (
+    SplitBrain,
     close_recorded_intervals,
     find_split_brains,
 )
@@ -33,7 +34,7 @@ def warn_of_two_primaries(
             f"{' and '.join(overlap.members)} both accepted writes from "
             f"{format_clock(overlap.since)} for {overlap.until - overlap.since:.2f} s"
             f"{_qualify_period(evidence, overlap.members)}: "
-            f"{_advise_on_split_brain(evidence, overlap.members, overlap.until)}",
+            f"{_advise_on_split_brain(evidence, terms, overlap)}",
             _find_incident_at(overlap.since, incidents),
         )
         for overlap in find_split_brains(closed)
@@ -51,10 +52,12 @@ def warn_of_two_primaries(
 
 
 def _advise_on_split_brain(
-    evidence: Evidence, members: Sequence[MemberName], ended: Timestamp
+    evidence: Evidence, terms: Sequence[LeadershipTerm], overlap: SplitBrain
 ) -> str:
-    for member in members:
-        if _has_rejoined(evidence, member, ended):
+    """Return what becomes of the writes of the member that did not have the leader key."""
+    holders = [one.holder for one in terms if one.started <= overlap.until]
+    for member in overlap.members:
+        if holders[-1:] != [member] and _has_rejoined(evidence, member, overlap.until):
             return describe_stray_writes(member, has_rejoined=True)
     return "compare their data for that period before a rewind discards the difference"
 

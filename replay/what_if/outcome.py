@@ -245,6 +245,10 @@ def _find_hang_duration(report: Story, evidence: Evidence) -> Seconds:
     CannotSimulate if another program ended it.
     """
     outage = report.outage
+    if outage is not None and outage.excludes_open_sessions:
+        raise CannotSimulate(
+            "a hang that may have spared open sessions cannot be simulated"
+        )
     if outage is None or outage.until is None or report.leader != report.former:
         return math.inf
     if evidence.first(

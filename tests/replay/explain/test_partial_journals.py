@@ -181,3 +181,17 @@ def test_journal_that_ends_early_shows_neither_a_fencing_nor_protected_commits(
     assert "no acknowledged" not in render_text(
         part.build_report(part.find(LATEST)), width=999
     )
+
+
+@pytest.mark.extended
+def test_hang_ends_with_the_host_and_does_not_hide_a_later_one(tmp_path: Path) -> None:
+    journals = record(
+        tmp_path,
+        "40 freeze_postgres pg1 15",
+        "54 kill_host pg1 5",
+        "120 freeze_postgres pg1 15",
+    )
+    spans = Investigation(journals).evidence.spans_of("pg1", "service")
+    assert [
+        round(one.until - one.since) < 30 for one in spans if one.state == "silent"
+    ] == [True, True]
