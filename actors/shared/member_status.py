@@ -723,6 +723,8 @@ def _apply_phase_change(own: M, changed: PhaseChanged) -> M:
     server = own.server
     if changed.phase in ("primary", "standby"):
         server = "primary" if changed.phase == "primary" else "standby"
+    # A server that another program has started is adopted without `PostgresStarted`.
+    runs_again = changed.phase in ("primary", "standby") and own.state != "running"
     settled = changed.phase in ("standby", "absent")
     again = changed.phase == "primary" and changed.intent != "demote_postgres"
     ends = changed.phase == "stopping" and changed.intent == "demote_postgres"
@@ -731,6 +733,7 @@ def _apply_phase_change(own: M, changed: PhaseChanged) -> M:
         own,
         state=changed.state,
         server=server,
+        last_words=None if runs_again else own.last_words,
         # A failure's text may say that the data are kept.
         failure=None if changed.phase == "removing" else own.failure,
         demoting=demoting and not settled and not again,

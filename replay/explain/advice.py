@@ -225,9 +225,10 @@ def advise_on_skipped_candidates(inputs: AdviceInput) -> Iterator[Advice]:
         if blocker.code == "paused":
             gain = "a standby would have taken over"
             if inputs.context.outage.ended is None and inputs.root != "postgres_frozen":
+                tool = "patronictl" if inputs.context.is_led_by_patroni else "regnalctl"
                 gain += (
                     f". First start PostgreSQL on {inputs.context.member} if possible, because "
-                    "the others may lack its last transactions; then run `regnalctl resume`"
+                    f"the others may lack its last transactions; then run `{tool} resume`"
                 )
             yield Advice(setting="pause", now="true", try_="false", gain=gain)
         for step in blocker.shown_by:

@@ -221,13 +221,21 @@ class OutageContext:
 
     @cached_property
     def step_down_reason(self) -> StepDownReason | None:
-        """The reason that the former leader published for stepping down, or None."""
+        """The reason that the former leader published for stepping down, or None.
+
+        Earlier releases kept publishing a reason after PostgreSQL was started by hand.
+        """
+        before = self.evidence.last_status(self.member, self.just_before)
+        earlier = (
+            before.step_down_reason if before and before.state == "running" else None
+        )
         for status in self.evidence.published.get(self.member, ()):
-            if (
-                self.just_before <= status.timestamp <= self.end
-                and status.step_down_reason
-            ):
-                return decode_step_down_reason(status.step_down_reason)
+            text = status.step_down_reason
+            if text and self.just_before <= status.timestamp <= self.end:
+                reason = decode_step_down_reason(text)
+                # Only a shutdown of the daemon is announced while PostgreSQL runs.
+                if text != earlier or (reason and reason.code == "DAEMON_STOPS"):
+                    return reason
         return None
 
     @cached_property

@@ -364,6 +364,9 @@ class IncidentTold(ReportPart):
     """The IDs under which members recorded the incident (`regnalctl incidents`)."""
 
     outage_accuracy: OutageAccuracy | None = None
+    has_caveats: bool = False
+    """True if `outage` is misleading without the reservations in `sentence`."""
+
     commit_wait: Seconds | None = None
     """The `commit_wait` of the report's outage."""
 

@@ -89,8 +89,6 @@ def build_list_entry(
         outage = None  # A bound from an excerpt can be far from the duration.
     elif outage and incident.source == "logs" and outage.is_approximate:
         outage = None  # The sentence gives it with the precision that it has.
-    elif outage and (not outage.seconds or describe_caveats(outage, incident.member)):
-        outage = None  # The number is misleading without the rest of the sentence.
     return IncidentTold(
         name=incident.name,
         kind=incident.kind,
@@ -103,6 +101,7 @@ def build_list_entry(
         sentence=incident.sentence,
         outage=None if outage is None else outage.seconds,
         outage_accuracy=None if outage is None else outage.accuracy,
+        has_caveats=bool(outage and describe_caveats(outage, incident.member)),
         commit_wait=None if outage is None else outage.commit_wait,
         acknowledged_by=acknowledged_by,
         recorded_as=recorded_as,

@@ -72,6 +72,11 @@ def explain_incident(
     # A manual failover needs no remedy, so take the remedy from the failure that
     # prompted it.
     cause = analysis.root if analysis.cause.code in REQUESTED_CAUSES else analysis.cause
+    if cause.code == "paused" and not any(
+        evidence.state(member, "paused", evidence.end) == "paused"
+        for member in evidence.members
+    ):
+        cause = analysis.root  # The cluster has been resumed.
     remedy = CAUSES[cause.code].for_member(_find_subject(incident, cause)).remedy
     if is_observed(evidence):
         remedy = remedy.replace("regnalctl", "patronictl")

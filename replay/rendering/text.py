@@ -81,7 +81,7 @@ def _render_entry(
 ) -> Iterator[str]:
     kind = {"outage": "bad", "degraded": "heading"}.get(one.weight, "dim")
     outage = ""
-    if one.outage is not None:
+    if one.outage and not one.has_caveats:
         length = format_outage_duration(
             one.outage, one.outage_accuracy, one.commit_wait
         )

@@ -11,6 +11,7 @@ from regnal.actors.dcs_watcher.actor import DCS_WATCHER
 from regnal.actors.dcs_watcher.state import DcsWatcher
 from regnal.journal.hlc import parse_hlc
 from regnal.messages.application_name import PLACEHOLDER
+from regnal.messages.availability import HANG_TROUBLES
 from regnal.messages.backups import BackupsNotWatched, BackupsObserved
 from regnal.messages.base import Message
 from regnal.messages.candidacy import CandidacyJudged
@@ -27,6 +28,7 @@ from regnal.messages.daemon import JournalKept, ShutdownCompleted, ShutdownReque
 from regnal.messages.dcs_changes import (
     ConfigurationKeyChanged,
     LeaderElected,
+    LeaderHangChanged,
     LeaderLost,
     MemberJoined,
     MemberLeft,
@@ -81,6 +83,7 @@ from tests.actors.builders import (
     start_actor,
     tags,
 )
+from tests.actors.incidents.scenarios import exited
 
 LEADER = start_actor(
     DCS_WATCHER,
@@ -819,6 +822,12 @@ def test_member_key_reports_why_primary_steps_down() -> None:
     assert shown(harness)["last_words"] == {"code": "DAEMON_STOPS"}
 
 
+def test_reason_for_an_exit_is_withdrawn_when_a_running_server_is_adopted() -> None:
+    harness = LEADER.receive(exited())
+    assert "last_words" in shown(harness)
+    assert "last_words" not in shown(harness.receive(phase("primary"), primary()))
+
+
 def test_leader_key_reports_why_early_takeover_is_unavailable() -> None:
     """TAKE-10: only on the leader, and only while the reason applies."""
     peer = because("TAKEOVER_PEER", member="pg3")
@@ -843,3 +852,13 @@ def test_member_key_reports_invalid_data_directory() -> None:
     )
     harness = STANDBY.receive(phase("absent"), invalid)
     assert "reinitialize this member" in shown(harness)["trouble"]
+
+
+def test_hang_of_the_leader_is_recorded_when_it_begins_and_ends() -> None:
+    healthy = cluster_observed("pg1", "pg2", leader="pg2")
+    hung = cluster_observed(
+        "pg1", member("pg2", trouble=min(HANG_TROUBLES)), leader="pg2"
+    )
+    harness = start_actor(DCS_WATCHER, healthy).receive(hung)
+    assert harness.emitted == (LeaderHangChanged(is_hanging=True),)
+    assert harness.receive(healthy).emitted == (LeaderHangChanged(is_hanging=False),)

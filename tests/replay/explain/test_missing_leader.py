@@ -407,3 +407,13 @@ def test_published_hang_dates_the_outage(recovers: bool) -> None:
     context = OutageContext(scenario.evidence(), scenario.gap())
     assert find_root_cause(extract_symptoms(context))[1].code == "postgres_frozen"
     assert measure_outage(context).seconds == pytest.approx(20.0, abs=1.5)
+
+
+def test_reason_of_an_earlier_exit_is_not_the_cause() -> None:
+    reason = '{"code": "POSTGRES_CRASHED", "status": 0}'
+    scenario = Scenario("pg1", "pg2").publishes("pg1", 20.0, 50.0, last_words=reason)
+    scenario = (
+        scenario.streams_end(50.0).leads("pg2", 78.0, key_gone=77.9).without("pg1")
+    )
+    context = OutageContext(scenario.evidence(), scenario.gap())
+    assert context.step_down_reason is None
