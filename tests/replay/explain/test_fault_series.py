@@ -1,0 +1,100 @@
+"""Reports on a series of simulated faults agree with what the simulated clients saw.
+
+Each fault leaves state behind that must not affect the report on the next one. Each
+journal is also explained alone.
+"""
+
+from math import inf
+from random import Random
+
+import pytest
+
+from regnal.replay.explain.investigation import Investigation
+from regnal.replay.simulation.faults import parse_fault
+from regnal.replay.simulation.host import EPOCH_US
+from regnal.replay.simulation.run import RunSpec, simulate
+from tests.examples import slow_after
+
+pytestmark = [pytest.mark.heavy, pytest.mark.extended]
+
+NAMES = ("pg1", "pg2", "pg3")
+
+INTERVAL = 80
+"""Seconds between two faults, within which the cluster recovers."""
+
+TOLERANCE = 2.5
+"""Seconds by which a client can notice the ends of an outage later than a journal."""
+
+CAUSES = {
+    "kill_host @primary 40": {"host_lost"},
+    "kill_host @primary 8": {"host_lost"},
+    "kill_daemon @primary 40": {"daemon_killed", "fenced_by_guard"},
+    "freeze_daemon @primary 40": {"daemon_frozen", "daemon_stalled", "fenced_by_guard"},
+    "kill_postgres @primary": {"postgres_killed", "postgres_crashed"},
+    "kill_backend @primary": {"backend_crashed"},
+    "freeze_postgres @primary 15": {"postgres_frozen"},
+    "freeze_postgres @primary 40": {"postgres_frozen"},
+    "stop_postgres @primary": {"postgres_stopped_by_hand"},
+    "restart_postgres @primary": {"restart_requested"},
+    "stop_daemon @primary 20": {"leader_shut_down"},
+    "switchover @standby": {"switchover"},
+    "cut_from_store @primary 40": {"leader_cut_off_from_dcs"},
+    "store_down 40": {"dcs_down"},
+    "delete_leader_key": {"dcs_key_deleted"},
+}
+"""The root causes that are true of each fault."""
+
+MODES = (
+    {},
+    {"synchronous_mode": "on"},
+    {"synchronous_mode": "quorum", "takeover_after": 2},
+)
+
+
+def find_false_statement(report, fault, seen):
+    """Return what the report wrongly states as certain, or None. `seen` is the time for
+    which the clients could not write after the fault.
+    """
+    verdict, outage = report.verdict, report.outage
+    if verdict.certainty == "shown" and verdict.root not in CAUSES[fault]:
+        return "cause"
+    if outage.certainty != "at_most" and outage.seconds > seen + TOLERANCE:
+        return f"longer than {seen:.1f} s"
+    longest = outage.seconds + (outage.commit_wait or 0)
+    if outage.certainty == "at_least" or outage.excludes_shutdown:
+        longest = inf
+    return f"shorter than {seen:.1f} s" if longest < seen - TOLERANCE else None
+
+
+@pytest.mark.parametrize("seed", slow_after(range(30), 3))
+def test_reports_agree_with_the_clients(seed, tmp_path):
+    random = Random(seed)
+    faults = random.sample(sorted(CAUSES), 3)
+    starts = [INTERVAL * number + 40 for number in range(len(faults))]
+    schedule = tuple(map(parse_fault, map("{} {}".format, starts, faults)))
+    result = simulate(RunSpec(NAMES, seed, schedule, random.choice(MODES)), tmp_path)
+    assert not result.has_failed, result.reason
+    seen = [
+        sum(
+            one.duration
+            for one in result.outages
+            if -1 < one.started - at < INTERVAL - 1
+        )
+        for at in starts
+    ]
+    false = []
+    for members in (NAMES, *((name,) for name in NAMES)):
+        found = Investigation({name: tmp_path / name for name in members})
+        missed = {n for n, seconds in enumerate(seen) if seconds > TOLERANCE}
+        for incident in (one for one in found.incidents if one.outage):
+            report = found.build_report(incident, with_records=False)
+            # An upper bound can begin at the last sign of life before the fault.
+            number = int((report.began - EPOCH_US / 1e6 - starts[0] + 15) // INTERVAL)
+            missed.discard(number)
+            if what := find_false_statement(report, faults[number], seen[number]):
+                false.append(
+                    f"{members} {faults[number]}: {what}: {report.verdict.sentence}"
+                )
+        if members == NAMES:
+            false += [f"{faults[number]}: no outage" for number in missed]
+    assert not false, "\n".join(false)
