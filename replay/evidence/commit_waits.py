@@ -67,7 +67,8 @@ def measure_wait_after_promotion(
     evidence: Evidence, leader: MemberName, promoted_at: Timestamp
 ) -> Seconds | None:
     """Return for how long a new primary held commits until it had a synchronous standby
-    or stopped waiting for one. Return None if it held none, or the journals end first.
+    or stopped waiting for one. Return None if it held none. If the journals end first, the
+    wait lasts until their end.
     """
     until = promoted_at
     for wait in _find_waits_without_standby(evidence):
@@ -76,7 +77,7 @@ def measure_wait_after_promotion(
             and wait.since - OBSERVATION_DELAY <= until < wait.until
         ):
             until = wait.until
-    return until - promoted_at if promoted_at < until < evidence.end else None
+    return until - promoted_at if promoted_at < until else None
 
 
 def _build_minor_incident(

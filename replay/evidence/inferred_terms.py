@@ -438,6 +438,9 @@ def _find_last_sight(evidence: Evidence, key_lost: Timestamp) -> Timestamp:
     for member in evidence.members:
         if not evidence.covers(member, key_lost):
             continue
+        if earlier := _find_end_of_previous_run(evidence, member, key_lost):
+            sights.append(earlier)
+            continue
         outages = evidence.overlapping(
             member, "store", "unreachable", key_lost - KEY_EXPIRY_TOLERANCE, key_lost
         )
@@ -449,6 +452,16 @@ def _find_last_sight(evidence: Evidence, key_lost: Timestamp) -> Timestamp:
             report.timestamp - report.content.unanswered_for if report else key_lost
         )
     return max(sights, default=key_lost)
+
+
+def _find_end_of_previous_run(
+    evidence: Evidence, member: MemberName, at: Timestamp
+) -> Timestamp | None:
+    """Return the end of the member's previous run if the current one has only just started."""
+    for earlier, run in pairwise(evidence.runs[member]):
+        if 0 <= at - run.started <= KEY_EXPIRY_TOLERANCE:
+            return earlier.last
+    return None
 
 
 def _estimate_last_heartbeat(

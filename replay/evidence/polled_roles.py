@@ -49,3 +49,20 @@ def find_polled_interruptions(
         ):
             yield min(down_since, lost.timestamp), at
         ran, down_since = at, None
+
+
+def find_absent_members(
+    evidence: Evidence, since: Timestamp, until: Timestamp
+) -> set[MemberName]:
+    """Return the members whose daemons or observers were down for part of that period."""
+    polls = [
+        evidence.last(evidence.start, since, DaemonsAsked),
+        *evidence.between(since, until, DaemonsAsked),
+    ]
+    return evidence.restarted_between(since, until) | {
+        daemon.name
+        for poll in polls
+        if poll is not None
+        for daemon in poll.content.daemons
+        if daemon.port != "answers"
+    }

@@ -16,6 +16,7 @@ from regnal.replay.evidence.decoding import (
     RecordedSettings,
 )
 from regnal.replay.evidence.evidence import MemberEvent
+from regnal.replay.evidence.polled_roles import find_absent_members
 from regnal.replay.explain.findings import CauseFinding
 from regnal.replay.explain.outage_context import OutageContext
 from regnal.replay.explain.report import Advice, Loss
@@ -307,11 +308,11 @@ def advise_rewind(inputs: AdviceInput) -> Iterator[Advice]:
 
 def advise_regnal(inputs: AdviceInput) -> Iterator[Advice]:
     """For an observed Patroni cluster, report the simulated outage under Regnal."""
-    if (
-        not inputs.context.is_observed
-        or inputs.blockers
-        or inputs.context.restarted_others
-    ):
+    context = inputs.context
+    if not context.is_observed:
+        return
+    absent = find_absent_members(context.evidence, context.writes_ended, context.end)
+    if inputs.blockers or absent - {context.member} or context.outage.ended is None:
         return  # The simulation would lack what delayed the real failover.
     members = len(inputs.context.others_in_term) + 1
     instead = simulate_under_regnal(inputs.root, inputs.settings, members)

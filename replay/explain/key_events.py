@@ -8,6 +8,7 @@ from regnal.messages.host import StallNoticed
 from regnal.messages.lease import LeaderAcquired
 from regnal.messages.takeover import ReceivingStopped, TakeoverDue
 from regnal.replay.evidence.evidence import MemberEvent, Timestamp
+from regnal.replay.evidence.inferred_terms import KEY_EXPIRY_TOLERANCE
 from regnal.replay.explain.causes import REQUESTED_CAUSES
 from regnal.replay.explain.clauses import describe_blocker
 from regnal.replay.explain.findings import CauseAnalysis, CauseFinding, SourceRecord
@@ -102,7 +103,11 @@ def _generate_key_events(
         and term.ended <= context.end
         and not is_key_shown
     ):
-        yield _KeyEvent(5, term.ended, context.member, _END_DESCRIPTIONS["key"])
+        text = _END_DESCRIPTIONS["key"]
+        since = term.ended - KEY_EXPIRY_TOLERANCE
+        if context.evidence.restarted_between(since, term.ended):
+            text = "its leader key was gone by this time"
+        yield _KeyEvent(5, term.ended, context.member, text)
     acquired = context.evidence.last(
         outage.started, context.end, LeaderAcquired, member=outage.successor
     )

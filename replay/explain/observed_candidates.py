@@ -58,4 +58,6 @@ def _explain(context: OutageContext, member: MemberName, at: Timestamp) -> str:
         lag = leader.lsn - status.lsn
         if 0 < limit < lag:
             return f"{member} was {lag} bytes behind, and the limit is {limit}"
+    if context.settings.get("synchronous_mode") in ("on", "quorum"):
+        return f"{member} may not have been a synchronous standby"
     return f"{member} did not take the free leader key"

@@ -143,6 +143,8 @@ def measure_outage(context: OutageContext) -> Outage:
                 seconds + (SHUTDOWN_DETECTION_TIME if is_smart else POLL_INTERVAL)
             )
     reason = context.step_down_reason
+    wait = _measure_commit_wait(context)
+    is_waiting = wait is not None and context.end + wait >= context.evidence.end - 0.001
     return Outage(
         since=since,
         until=until,
@@ -155,7 +157,8 @@ def measure_outage(context: OutageContext) -> Outage:
         and _is_restart_seen_in_dcs(context)
         and (reason is None or reason.signal is None),
         excludes_open_sessions=evidence == "silent" and not _was_hang_complete(context),
-        commit_wait=_measure_commit_wait(context),
+        commit_wait=None if is_waiting else wait,
+        commits_still_wait=is_waiting,
     )
 
 

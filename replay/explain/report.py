@@ -148,6 +148,9 @@ class Outage(ReportPart):
     None if that was under a second or is not known.
     """
 
+    commits_still_wait: bool = False
+    """True if the journals end while commits wait for the first synchronous standby."""
+
     @property
     def accuracy(self) -> OutageAccuracy:
         is_rounded = self.is_approximate and self.certainty == "measured"

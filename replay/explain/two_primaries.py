@@ -31,7 +31,7 @@ def warn_of_two_primaries(
     closed = close_recorded_intervals(intervals, evidence)
     warnings = [
         _warn(
-            f"{' and '.join(overlap.members)} both accepted writes from "
+            f"{' and '.join(overlap.members)} {_describe_overlap(evidence, overlap)} from "
             f"{format_clock(overlap.since)} for {overlap.until - overlap.since:.2f} s"
             f"{_qualify_period(evidence, overlap.members)}: "
             f"{_advise_on_split_brain(evidence, terms, overlap)}",
@@ -49,6 +49,14 @@ def warn_of_two_primaries(
             )
             warnings.append(_warn(text, _find_incident_at(after.since, incidents)))
     return warnings
+
+
+def _describe_overlap(evidence: Evidence, overlap: SplitBrain) -> str:
+    """In synchronous mode, a primary that has lost its standbys acknowledges no commit."""
+    mode = evidence.settings(evidence.members[0], overlap.since).get("synchronous_mode")
+    if mode in ("on", "quorum"):
+        return "both ran as primaries, and may both have accepted writes,"
+    return "both accepted writes"
 
 
 def _advise_on_split_brain(

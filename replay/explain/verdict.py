@@ -167,6 +167,10 @@ def summarize_incident(
             parts.append(
                 f"commits then waited up to {wait:.2f} s for a synchronous standby"
             )
+        elif measured.commits_still_wait:
+            parts.append(
+                "commits then waited for a synchronous standby, and no journal shows the end of that wait"
+            )
     loss = calculate_loss(context, analysis.root.code)
     if loss is not None:
         parts.append(loss.sentence)

@@ -162,7 +162,10 @@ def lacks_a_journal(report: Story) -> bool:
 def _build_title(report: Story) -> str:
     """Return the kind of the incident, with the members whose names are known."""
     kind = KINDS.get(report.kind, report.kind)
-    if report.kind == "leaderless" and lacks_a_journal(report):
+    is_excerpt = report.source == "logs" and not (
+        report.outage or report.verdict.hindrances
+    )
+    if report.kind == "leaderless" and (is_excerpt or lacks_a_journal(report)):
         kind = "the leader failed or was stopped"  # Another member may have taken over.
     unknown = (None, UNNAMED, ANONYMOUS)
     former = "" if report.former in unknown else report.former

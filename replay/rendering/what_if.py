@@ -9,6 +9,7 @@ from pydantic_core import to_json
 
 from regnal.messages.base import Seconds
 from regnal.replay.evidence.wall_clock import format_clock
+from regnal.replay.explain.clauses import QUALIFIERS
 from regnal.replay.explain.message_text import BOOT_CLOCK_FIELDS, describe_reason
 from regnal.replay.playback.diff import ABSENT, diff_json
 from regnal.replay.rendering.text import MAX_WIDTH, Style, plain
@@ -89,10 +90,17 @@ def format_simulated_outage(
     """Format an observed outage's duration next to the simulated durations under
     Regnal.
     """
+    bound = QUALIFIERS.get(simulated.observed_accuracy or "", "")
     lines = (
-        ("as observed", simulated.observed),
-        ("under Regnal, with the same settings", simulated.as_configured),
-        (f"under Regnal, with {', '.join(simulated.changes)}", simulated.changed),
+        ("as observed", bound + _format_duration(simulated.observed)),
+        (
+            "under Regnal, with the same settings",
+            _format_duration(simulated.as_configured),
+        ),
+        (
+            f"under Regnal, with {', '.join(simulated.changes)}",
+            _format_duration(simulated.changed),
+        ),
     )
     width = max(len(name) for name, _ in lines)
     output = [
@@ -103,9 +111,7 @@ def format_simulated_outage(
         ),
         "",
     ]
-    output += (
-        f"  {name:{width}}  {_format_duration(seconds)}" for name, seconds in lines
-    )
+    output += (f"  {name:{width}}  {duration}" for name, duration in lines)
     how = f"was simulated with {simulated.members} members."
     return "\n".join((*output, "", f"Observers record no decisions: the fault {how}"))
 

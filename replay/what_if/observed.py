@@ -9,7 +9,9 @@ from pathlib import Path
 from typing import Literal
 
 from regnal.messages.base import MemberName, Seconds
+from regnal.messages.incidents import OutageAccuracy
 from regnal.replay.evidence.evidence import Evidence
+from regnal.replay.evidence.polled_roles import find_absent_members
 from regnal.replay.explain.report import Story
 from regnal.replay.what_if.overrides import ConfigOverrides
 from regnal.replay.what_if.recorded_configuration import find_configurations
@@ -37,6 +39,7 @@ class SimulatedIncident(ResultPart):
     observed: Seconds | None
     """The actual outage in the observed cluster, or None if it is unknown."""
 
+    observed_accuracy: OutageAccuracy | None = None
     as_configured: Seconds
     """The simulated outage with Regnal and the settings that were in effect."""
 
@@ -62,8 +65,12 @@ def simulate_observed(
         raise CannotSimulate(
             f"{cause} cannot be simulated; choose another incident (-i)"
         )
-    if evidence.restarted_between(report.began, report.ended) - {report.former}:
+    outage = report.outage
+    until = report.ended if outage is None else outage.since + outage.seconds
+    if find_absent_members(evidence, report.began, until) - {report.former}:
         raise CannotSimulate("other members were down too, which cannot be simulated")
+    if report.verdict.hindrances:
+        raise CannotSimulate(f"{report.verdict.hindrances[0]} cannot be simulated")
     if len(members) < 2:
         raise CannotSimulate("a cluster of one member cannot fail over")
     if changes.members:
@@ -84,7 +91,8 @@ def simulate_observed(
         cause=cause,
         changes=changes.texts,
         members=len(members),
-        observed=None if report.outage is None else round(report.outage.seconds, 1),
+        observed=None if outage is None else round(outage.seconds, 1),
+        observed_accuracy=None if outage is None else outage.accuracy,
         as_configured=as_configured,
         changed=simulate_outage(
             cause, copy_settings(before) | changed_settings, len(members)

@@ -95,11 +95,18 @@ def determine_outcome(
     outage = report.outage
     recorded = Outcome(
         basis="recorded",
-        recorded_outage=None if outage is None else round(outage.seconds, 1),
-        recorded_certainty=None if outage is None else outage.certainty,
+        recorded_outage=None,
+        recorded_certainty=None,
         recorded_loss=None if report.loss is None else report.loss.sentence,
     )
-    if outage is None and report.kind == "commits_waited":
+    if outage is not None:
+        # The simulated clients also wait for the first synchronous standby.
+        seconds = round(outage.seconds + (outage.commit_wait or 0.0), 1)
+        certainty = "at_least" if outage.commits_still_wait else outage.certainty
+        recorded = recorded.model_copy(
+            update={"recorded_outage": seconds, "recorded_certainty": certainty}
+        )
+    elif report.kind == "commits_waited":
         waited = round(report.ended - report.began, 1)
         has_ended = evidence.covers(report.former or "", report.ended + 0.001)
         certainty = "measured" if has_ended else "at_least"

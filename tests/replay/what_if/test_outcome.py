@@ -9,6 +9,8 @@ from click.testing import CliRunner
 
 from regnal.cli.main import regnal
 from regnal.messages.settings import Tags
+from regnal.replay.simulation.faults import parse_fault
+from regnal.replay.simulation.run import RunSpec, simulate
 from regnal.replay.what_if import assumed_results
 from tests.replay.recorded_cluster import RecordedCluster
 
@@ -267,3 +269,15 @@ def test_switchover_to_a_member_with_other_tags_is_not_simulated(tmp_path):
     outcome = outcome_of(journals, "--set", "pg2:tags.nofailover=true")
     assert outcome["basis"] == "unknown"
     assert "the tags of pg2" in outcome["reason"]
+
+
+@pytest.mark.extended
+def test_recorded_outage_includes_the_commit_wait_like_the_simulated_one(tmp_path):
+    faults = ("39 kill_host @standby 60", "60 kill_host @primary 60")
+    settings = {"synchronous_mode": "on", "synchronous_mode_strict": True}
+    simulate(
+        RunSpec(("pg1", "pg2", "pg3"), 1, tuple(map(parse_fault, faults)), settings),
+        tmp_path,
+    )
+    outcome = outcome_of(tmp_path, "--set", "primary_start_timeout=100")
+    assert outcome["recorded_outage"] == pytest.approx(39, abs=5)
