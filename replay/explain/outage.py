@@ -102,6 +102,7 @@ def measure_outage(context: OutageContext) -> Outage:
             since, evidence = min(term.ended, context.end), "key"
     if (
         until is None
+        or context.outage.is_overlap  # The former primary may have served no client.
         or _is_cut_off(context)
         or (evidence == "fenced" and _may_have_stalled_with_daemon(context))
         or (evidence == "standbys" and _may_have_stopped_before_streams(context))

@@ -20,6 +20,9 @@ from regnal.messages.postgres import PostmasterExited
 from regnal.messages.settings import ConfigurationApplied, Settings
 from regnal.replay.evidence.evidence import Evidence, StateSpan, Timestamp
 from regnal.replay.evidence.member_history import StateVariable
+from regnal.replay.evidence.outages import RELATED_WINDOW
+from regnal.replay.evidence.terms import find_terms
+from regnal.replay.evidence.write_intervals import find_write_intervals
 from regnal.replay.explain.report import Story
 from regnal.replay.simulation.cluster_spec import (
     ClusterSpec,
@@ -220,12 +223,24 @@ def _find_leader(report: Story) -> MemberName:
 
 def _reproduce_cause(report: Story, evidence: Evidence) -> Fault:
     fault = build_fault(report.verdict.root, report.former)
+    if fault.kind == "freeze_daemon" and _has_host_stalled(report, evidence):
+        raise CannotSimulate("a stall of the whole host cannot be simulated")
     for hindrance in report.verdict.hindrances:
         if hindrance != _SIMULATED_HINDRANCE:
             raise CannotSimulate(f"{hindrance} cannot be simulated")
     duration = _find_duration(fault, report, evidence)
     return (
         replace(fault, duration=duration) if duration <= MAX_FAULT_DURATION else fault
+    )
+
+
+def _has_host_stalled(report: Story, evidence: Evidence) -> bool:
+    """Return True if the guard and PostgreSQL stalled together with the leader's daemon."""
+    return any(
+        one.member == report.former
+        and one.end_evidence in ("still", "late", "last_record")
+        and report.began - RELATED_WINDOW <= one.until <= report.ended
+        for one in find_write_intervals(evidence, find_terms(evidence))
     )
 
 
@@ -319,6 +334,10 @@ def _check_baseline(report: Story, baseline: Sequence[FaultOutcome]) -> None:
         raise CannotSimulate(f"{_SIMULATED_HINDRANCE} cannot be simulated")
     if outage is not None and outage.until is not None and is_blocked:
         raise CannotSimulate("what ended the real outage cannot be simulated")
+    if report.kind == "leader_changed" and not (longest or _fails_over(baseline)):
+        raise CannotSimulate(
+            "the simulated fault has no effect, so the real one was different"
+        )
     if outage is None or outage.certainty == "at_most":
         return
     if outage.seconds > longest + BASELINE_TOLERANCE:

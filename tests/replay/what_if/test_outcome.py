@@ -9,8 +9,6 @@ from click.testing import CliRunner
 
 from regnal.cli.main import regnal
 from regnal.messages.settings import Tags
-from regnal.replay.simulation.faults import parse_fault
-from regnal.replay.simulation.run import RunSpec, simulate
 from regnal.replay.what_if import assumed_results
 from tests.replay.recorded_cluster import RecordedCluster
 
@@ -273,11 +271,43 @@ def test_switchover_to_a_member_with_other_tags_is_not_simulated(tmp_path):
 
 @pytest.mark.extended
 def test_recorded_outage_includes_the_commit_wait_like_the_simulated_one(tmp_path):
-    faults = ("39 kill_host @standby 60", "60 kill_host @primary 60")
-    settings = {"synchronous_mode": "on", "synchronous_mode_strict": True}
-    simulate(
-        RunSpec(("pg1", "pg2", "pg3"), 1, tuple(map(parse_fault, faults)), settings),
+    cluster = RecordedCluster(
         tmp_path,
+        ("pg1", "pg2"),
+        seed=1,
+        synchronous_mode="on",
+        synchronous_mode_strict=True,
     )
+    cluster.start_traffic()
+    cluster.start()
+    cluster.run(25)
+    (leader,) = cluster.primaries
+    cluster.kill_host(leader)
+    cluster.run(50)
+    cluster.start(leader)
+    cluster.run(30)
+    cluster.close()
     outcome = outcome_of(tmp_path, "--set", "primary_start_timeout=100")
-    assert outcome["recorded_outage"] == pytest.approx(39, abs=5)
+    assert 50 < outcome["recorded_outage"] < 65
+
+
+@pytest.mark.extended
+def test_stalled_host_is_not_simulated_as_a_stalled_daemon(tmp_path):
+    cluster = RecordedCluster(
+        tmp_path,
+        ("pg1", "pg2", "pg3"),
+        seed=1,
+        synchronous_mode="quorum",
+        takeover_after=2,
+    )
+    cluster.start_traffic()
+    cluster.start()
+    cluster.run(25)
+    (leader,) = cluster.primaries
+    cluster.suspend_host(leader)
+    cluster.run(7)
+    cluster.resume_host(leader)
+    cluster.run(20)
+    cluster.close()
+    outcome = outcome_of(tmp_path, "--set", "takeover_after=10")
+    assert "whole host" in outcome["reason"]
