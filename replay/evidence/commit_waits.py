@@ -15,7 +15,7 @@ from regnal.replay.evidence.minor_incident import MinorIncident, format_names
 from regnal.replay.evidence.terms import LeadershipTerm
 from regnal.replay.evidence.write_intervals import find_write_intervals
 
-OBSERVATION_DELAY: Seconds = 0.5
+OBSERVATION_DELAY: Seconds = 1.5
 """Time after a promotion within which the daemon first reads `synchronous_standby_names`."""
 
 CONFIRMATION_DELAY: Seconds = 2.0
