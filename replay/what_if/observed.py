@@ -77,6 +77,8 @@ def simulate_observed(
         raise CannotSimulate(
             "the simulated cluster has different members: set the option for all members"
         )
+    if outage is not None and outage.certainty == "at_least" and not outage.seconds:
+        outage = None  # The former primary kept running next to its successor.
     member, recorded = next(
         iter(find_configurations(directories, evidence, report.began).items())
     )
