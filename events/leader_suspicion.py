@@ -2,8 +2,8 @@
 
 The key of a failed leader can last for another `ttl`. A standby notices the failure
 earlier, because its replication stream ends, the leader's heartbeats stop, or the leader
-publishes that its PostgreSQL hangs. A suspicion starts with the first such symptom. It ends when no symptom remains, or with
-the leader's term.
+publishes that its PostgreSQL hangs. A suspicion starts with the first such symptom. It ends
+when no symptom remains, or with the leader's term.
 
 A restored stream does not show that the leader has recovered, because a leader that
 loses the DCS restarts PostgreSQL as a standby. The DCS must also show that it still leads.

@@ -353,7 +353,7 @@ def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
     upgrade has its own phases instead of the first.
 
     There are none if the journals do not show whether a member took over, or when the
-    outage can have begun.
+    outage can have begun, and none for a smart shutdown.
     """
     if (
         context.outage.unseen_successors

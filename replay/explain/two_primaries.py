@@ -52,7 +52,9 @@ def warn_of_two_primaries(
 
 
 def _describe_overlap(evidence: Evidence, overlap: SplitBrain) -> str:
-    """In synchronous mode, a primary that has lost its standbys acknowledges no commit."""
+    """Return what the two members did. In synchronous mode, a primary that has lost its
+    standbys acknowledges no commit.
+    """
     mode = evidence.settings(evidence.members[0], overlap.since).get("synchronous_mode")
     if mode in ("on", "quorum"):
         return "both ran as primaries, and may both have accepted writes,"
