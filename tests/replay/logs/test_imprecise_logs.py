@@ -135,7 +135,7 @@ def test_whole_seconds_give_an_approximate_duration(
         (f"0-20 {FREE_KEY}", "the cluster had no working leader"),
         (f"0 Lock owner: None; I am fir\n1 {PROMOTES}", "fir became the leader"),
         (TAKEOVER, "the leader changed (ash, then fir)"),
-        (STEPS_DOWN, "the cluster had no working leader"),
+        (STEPS_DOWN, "the leader failed or was stopped"),
         (
             "0 LOG:  server process (PID 9) was terminated by signal 11",
             "a PostgreSQL server was interrupted",
