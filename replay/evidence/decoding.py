@@ -172,3 +172,8 @@ class RecordedSettings(TypedDict, total=False):
     guard: bool
     watchdog_mode: Literal["off", "automatic", "required"]
     watchdog_safety_margin: Seconds
+
+
+def is_synchronous(settings: RecordedSettings) -> bool:
+    """Return True if the settings show that a synchronous mode was on."""
+    return settings.get("synchronous_mode") not in (None, "off")

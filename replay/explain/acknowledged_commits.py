@@ -19,6 +19,7 @@ from regnal.messages.base import LSN
 from regnal.messages.frozen import frozen, replace
 from regnal.messages.postgres import DivergenceChecked, PostgresCloned, PostgresRewound
 from regnal.replay.evidence.coverage import MAX_QUIET_TIME
+from regnal.replay.evidence.decoding import is_synchronous
 from regnal.replay.evidence.evidence import Timestamp
 from regnal.replay.evidence.member_history import ObservedStandbyNames
 from regnal.replay.explain.outage_context import OutageContext
@@ -57,7 +58,7 @@ def classify_lost_commits(
     """Classify the former leader's commits between the fork point `fork_lsn` and LSN
     `end`.
     """
-    if context.settings.get("synchronous_mode") in (None, "off"):
+    if not is_synchronous(context.settings):
         return ASYNCHRONOUS
     if fork_lsn is None or end is None or not _is_recorded_to_the_end(context):
         return UNKNOWN

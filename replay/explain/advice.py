@@ -14,6 +14,7 @@ from regnal.replay.evidence.decoding import (
     JudgedCandidate,
     RaceJudged,
     RecordedSettings,
+    is_synchronous,
 )
 from regnal.replay.evidence.evidence import MemberEvent
 from regnal.replay.evidence.polled_roles import find_absent_members
@@ -137,7 +138,7 @@ def advise_immediate_failover(inputs: AdviceInput) -> Iterator[Advice]:
     This applies only in synchronous mode, because a failover could otherwise lose
     commits.
     """
-    if inputs.settings.get("synchronous_mode") in (None, "off"):
+    if not is_synchronous(inputs.settings):
         return
     timeout = inputs.settings.get("primary_start_timeout")
     is_same = inputs.context.outage.successor == inputs.context.member
@@ -185,7 +186,7 @@ def advise_synchronous_mode(inputs: AdviceInput) -> Iterator[Advice]:
     loss = inputs.loss
     if loss is None or loss.acknowledged == 0 or loss.wal_bytes == 0:
         return
-    if inputs.settings.get("synchronous_mode") in (None, "off"):
+    if not is_synchronous(inputs.settings):
         modal = "could" if loss.certainty == "unknown" else "would"
         yield Advice(
             setting="synchronous_mode",

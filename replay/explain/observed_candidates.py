@@ -6,6 +6,7 @@ An observer does not record the elections, so the finding is always `probable`.
 from collections.abc import Iterator
 
 from regnal.messages.base import MemberName, Seconds
+from regnal.replay.evidence.decoding import is_synchronous
 from regnal.replay.evidence.evidence import Timestamp, is_observed
 from regnal.replay.explain.findings import CauseFinding
 from regnal.replay.explain.outage_context import OutageContext
@@ -58,6 +59,6 @@ def _explain(context: OutageContext, member: MemberName, at: Timestamp) -> str:
         lag = leader.lsn - status.lsn
         if 0 < limit < lag:
             return f"{member} was {lag} bytes behind, and the limit is {limit}"
-    if context.settings.get("synchronous_mode") in ("on", "quorum"):
+    if is_synchronous(context.settings):
         return f"{member} may not have been a synchronous standby"
     return f"{member} did not take the free leader key"

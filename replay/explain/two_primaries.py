@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
 from regnal.messages.base import MemberName, Seconds
+from regnal.replay.evidence.decoding import is_synchronous
 from regnal.replay.evidence.evidence import Evidence, Timestamp
 from regnal.replay.evidence.incidents import DetectedIncident
 from regnal.replay.evidence.inferred_terms import find_late_wal
@@ -55,8 +56,7 @@ def _describe_overlap(evidence: Evidence, overlap: SplitBrain) -> str:
     """Return what the two members did. In synchronous mode, a primary that has lost its
     standbys acknowledges no commit.
     """
-    mode = evidence.settings(evidence.members[0], overlap.since).get("synchronous_mode")
-    if mode in ("on", "quorum"):
+    if is_synchronous(evidence.settings(evidence.members[0], overlap.since)):
         return "both ran as primaries, and may both have accepted writes,"
     return "both accepted writes"
 

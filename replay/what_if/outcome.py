@@ -21,8 +21,8 @@ from regnal.messages.settings import ConfigurationApplied, Settings
 from regnal.replay.evidence.evidence import Evidence, StateSpan, Timestamp
 from regnal.replay.evidence.member_history import StateVariable
 from regnal.replay.evidence.outages import RELATED_WINDOW
-from regnal.replay.evidence.terms import find_terms
-from regnal.replay.evidence.write_intervals import find_write_intervals
+from regnal.replay.evidence.write_interval import WriteInterval
+from regnal.replay.explain.investigation import Investigation
 from regnal.replay.explain.report import Story
 from regnal.replay.simulation.cluster_spec import (
     ClusterSpec,
@@ -91,31 +91,12 @@ def determine_outcome(
     result: WhatIfResult,
     scenario: WhatIfScenario,
     report: Story,
-    evidence: Evidence,
+    investigation: Investigation,
     directories: Mapping[MemberName, Path],
 ) -> Outcome:
     """Return the outcome of the reported incident under the scenario's circumstances."""
-    outage = report.outage
-    recorded = Outcome(
-        basis="recorded",
-        recorded_outage=None,
-        recorded_certainty=None,
-        recorded_loss=None if report.loss is None else report.loss.sentence,
-    )
-    if outage is not None:
-        # The simulated clients also wait for the first synchronous standby.
-        seconds = round(outage.seconds + (outage.commit_wait or 0.0), 1)
-        certainty = "at_least" if outage.commits_still_wait else outage.certainty
-        recorded = recorded.model_copy(
-            update={"recorded_outage": seconds, "recorded_certainty": certainty}
-        )
-    elif report.kind == "commits_waited":
-        waited = round(report.ended - report.began, 1)
-        has_ended = evidence.covers(report.former or "", report.ended + 0.001)
-        certainty = "measured" if has_ended else "at_least"
-        recorded = recorded.model_copy(
-            update={"recorded_outage": waited, "recorded_certainty": certainty}
-        )
+    evidence = investigation.evidence
+    recorded = _describe_recording(report, evidence)
     # A parameter can change the outcome without changing any decision.
     parameters = scenario.changes.parameters
     if _recording_applies(result) and not parameters:
@@ -128,7 +109,7 @@ def determine_outcome(
         after = {
             name: scenario.changes.apply(name, one)[0] for name, one in before.items()
         }
-        cause = _reproduce_cause(report, evidence)
+        cause = _reproduce_cause(report, evidence, investigation.intervals)
         _check_settings(before, after)
         if cause.kind == "switchover":
             _check_candidate(report.leader, before, after)
@@ -171,6 +152,25 @@ def determine_outcome(
                 else None
             ),
         }
+    )
+
+
+def _describe_recording(report: Story, evidence: Evidence) -> Outcome:
+    """Return the outcome that the journals show."""
+    outage, seconds, certainty = report.outage, None, None
+    if outage is not None:
+        # The simulated clients also wait for the first synchronous standby.
+        seconds = outage.seconds + (outage.commit_wait or 0.0)
+        certainty = "at_least" if outage.commits_still_wait else outage.certainty
+    elif report.kind == "commits_waited":
+        seconds = report.ended - report.began
+        has_ended = evidence.covers(report.former or "", report.ended + 0.001)
+        certainty = "measured" if has_ended else "at_least"
+    return Outcome(
+        basis="recorded",
+        recorded_outage=None if seconds is None else round(seconds, 1),
+        recorded_certainty=certainty,
+        recorded_loss=None if report.loss is None else report.loss.sentence,
     )
 
 
@@ -221,9 +221,11 @@ def _find_leader(report: Story) -> MemberName:
     return leader
 
 
-def _reproduce_cause(report: Story, evidence: Evidence) -> Fault:
+def _reproduce_cause(
+    report: Story, evidence: Evidence, intervals: Sequence[WriteInterval]
+) -> Fault:
     fault = build_fault(report.verdict.root, report.former)
-    if fault.kind == "freeze_daemon" and _has_host_stalled(report, evidence):
+    if fault.kind == "freeze_daemon" and _has_host_stalled(report, intervals):
         raise CannotSimulate("a stall of the whole host cannot be simulated")
     for hindrance in report.verdict.hindrances:
         if hindrance != _SIMULATED_HINDRANCE:
@@ -234,13 +236,13 @@ def _reproduce_cause(report: Story, evidence: Evidence) -> Fault:
     )
 
 
-def _has_host_stalled(report: Story, evidence: Evidence) -> bool:
+def _has_host_stalled(report: Story, intervals: Sequence[WriteInterval]) -> bool:
     """Return True if the guard and PostgreSQL stalled together with the leader's daemon."""
     return any(
         one.member == report.former
         and one.end_evidence in ("still", "late", "last_record")
         and report.began - RELATED_WINDOW <= one.until <= report.ended
-        for one in find_write_intervals(evidence, find_terms(evidence))
+        for one in intervals
     )
 
 

@@ -254,9 +254,7 @@ def _analyze(
     if found is None:
         return result
     report = investigation.build_report(found, with_records=False)
-    outcome = determine_outcome(
-        result, question, report, investigation.evidence, directories
-    )
+    outcome = determine_outcome(result, question, report, investigation, directories)
     return result.model_copy(update={"outcome": outcome})
 
 
