@@ -355,7 +355,8 @@ def _format_settings(result: WhatIfResult, width: int) -> Iterator[str]:
             f"{one.path} {_abbreviate(one.recorded)} -> {_abbreviate(one.replayed)}"
             for name, (then, now) in member.settings.items()
             for one in diff_json(then, now, name)
-            if not one.path.endswith(".document")
+            # `no_takeover` is no option, and a note already states its value.
+            if not one.path.endswith(".document") and name != "no_takeover"
         )
         if changed:
             yield from _wrap_item(f"{member.member}  {changed}", width, 4)

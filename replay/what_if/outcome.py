@@ -32,7 +32,7 @@ from regnal.replay.simulation.cluster_spec import (
 from regnal.replay.simulation.faults import Fault
 from regnal.replay.what_if.recorded_configuration import find_configurations
 from regnal.replay.what_if.result import DataLoss, Outcome, SimulatedRange, WhatIfResult
-from regnal.replay.what_if.runner import WhatIfScenario
+from regnal.replay.what_if.scenario_run import WhatIfScenario
 from regnal.replay.what_if.simulated_fault import (
     CannotSimulate,
     FaultOutcome,

@@ -48,7 +48,8 @@ from regnal.replay.what_if.overrides import (
 )
 from regnal.replay.what_if.result import WhatIfProblem, WhatIfResult
 from regnal.replay.what_if.result_builder import build_result
-from regnal.replay.what_if.runner import WhatIfRunner, WhatIfScenario
+from regnal.replay.what_if.runner import WhatIfRunner
+from regnal.replay.what_if.scenario_run import WhatIfScenario
 from regnal.replay.what_if.simulated_fault import CannotSimulate
 from regnal.replay.what_if.steps import serialize_steps
 

@@ -8,7 +8,8 @@ from regnal.replay.explain.investigation import Investigation
 from regnal.replay.what_if.overrides import ConfigOverrides, parse_override
 from regnal.replay.what_if.result import DecisionDifference, WhatIfResult
 from regnal.replay.what_if.result_builder import build_result
-from regnal.replay.what_if.runner import WhatIfRunner, WhatIfScenario
+from regnal.replay.what_if.runner import WhatIfRunner
+from regnal.replay.what_if.scenario_run import WhatIfScenario
 
 DEMO_JOURNALS = Path(__file__).parents[2] / "journals" / "0.1.0-demo"
 

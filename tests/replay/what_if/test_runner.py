@@ -10,7 +10,8 @@ from regnal.journal.reader import scan
 from regnal.replay.explain.investigation import Investigation
 from regnal.replay.what_if.overrides import ConfigOverrides, parse_override
 from regnal.replay.what_if.result import WhatIfResult
-from regnal.replay.what_if.runner import WhatIfRunner, WhatIfScenario
+from regnal.replay.what_if.runner import WhatIfRunner
+from regnal.replay.what_if.scenario_run import WhatIfScenario
 from tests.replay.what_if.analysis import (
     DEMO_JOURNALS,
     inferred_consequences,
