@@ -7,7 +7,7 @@ from regnal.messages.base import LSN, Bytes, Timeline
 
 
 class PostgresCrashed(Event):
-    """The postmaster exited although the daemon was not stopping it."""
+    """The postmaster exited without a clean shutdown, and the daemon was not stopping it."""
 
     name: ClassVar[EventName] = "postgres.crashed"
     pid: int
@@ -84,7 +84,9 @@ class PostgresOperationFailed(Event):
 
 
 class SynchronousStandbysChanged(Event):
-    """The set of standbys for which commits on this primary wait has changed."""
+    """This member's `synchronous_standby_names` has changed. It also changes on a standby, which
+    sets it before a promotion and clears it after a demotion.
+    """
 
     name: ClassVar[EventName] = "synchronous_standbys.changed"
     names: str

@@ -271,13 +271,14 @@ def _member_events(
 
 
 def _is_crash(memory: TranslatorState, exited: PostmasterExited) -> bool:
-    """Return False if a server that was not the daemon's child shut down cleanly, or ran
+    """Return False if the server shut down cleanly, or if it was not the daemon's child and ran
     before the data directory was complete, as those of initdb do.
     """
-    if exited.exit_status is not None or exited.signal is not None:
+    if exited.exit_status or exited.signal is not None:
         return True
-    is_clean = exited.control is not None and exited.control.was_shut_down_cleanly
-    return not is_clean and memory.role != "uninitialized"
+    if exited.control is not None and exited.control.was_shut_down_cleanly:
+        return False
+    return exited.exit_status is not None or memory.role != "uninitialized"
 
 
 def _crash_event(memory: TranslatorState, exited: PostmasterExited) -> Event:

@@ -60,6 +60,7 @@ from regnal.messages.requests import (
 from regnal.messages.synchronous import StandbyNamesFound
 from regnal.messages.takeover import LeaderEnded, LeaderFellSilent, LeaderHeardAgain
 from tests.actors.builders import view
+from tests.actors.operator_model import control
 from tests.events.spans.test_tracer import CHANGED, STREAMING
 from tests.events.spans.test_tracer import PG2 as FROM_PG2
 
@@ -547,6 +548,22 @@ def test_only_unexpected_postmaster_exit_is_published_as_crash() -> None:
     )
     crash = ended.model_copy(update={"expected": False})
     assert names(translate_all(ended, crash)) == ["postgres.crashed"]
+
+
+@pytest.mark.parametrize(
+    ("status", "state", "count"),
+    [
+        (0, "shut down", 0),
+        (None, "shut down", 0),
+        (0, "in production", 1),
+        (1, "shut down", 1),
+    ],
+)
+def test_a_clean_manual_shutdown_is_no_crash(status, state, count):
+    exited = PostmasterExited(
+        pid=7, exit_status=status, signal=None, expected=False, control=control(state)
+    )
+    assert len(translate_all(exited)) == count
 
 
 def test_the_exit_of_a_server_of_initdb_is_no_crash() -> None:
