@@ -111,10 +111,11 @@ def open_when_a_reign_ends(
     severity: IncidentSeverity = "notice" if planned and not merged else "outage"
     instants = (former.left_at, state.context.gone_at, state.reigns.gone_at)
     since = next((instant for instant in instants if instant is not None), now)
+    # The text is kept with the incident, so it must remain true after later changes of leader.
     if state.leader is None:
-        text = f"{name} no longer holds the leader key, and there is no leader"
+        text = f"the leader key of {name} disappeared"
     else:
-        text = f"{state.leader} holds the leader key; the previous holder was {name}"
+        text = f"the leader key passed from {name} to {state.leader}"
     opened = _build_opened(
         state,
         now,

@@ -18,6 +18,7 @@ from regnal.cli.ctl.member_selection import cluster_argument, group_option
 from regnal.cli.ctl.rest import CtlMemberClient, report_rejection
 from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.cli.table import Format, Row, column, print_table
+from regnal.messages.cluster import ClusterView
 
 COLUMNS = (
     column("Name"),
@@ -75,11 +76,22 @@ def incidents_command(
     if cluster.members and not found.responded:
         raise click.ClickException("could not get the incidents from any member")
     shown = found.incidents if with_closed else open_incidents(found.incidents)
+    for name in _find_absent_members(shown, cluster):
+        text = f"{name} is not in the cluster, so incidents that only it recorded are missing"
+        click.echo(f"Warning: {text}", err=True)
     if output == "pretty":
         shown = _fold_outages(shown)
     rows = [_row(incident, pretty=output == "pretty") for incident in shown]
-    name = scope if handle.group is None else f"{scope} (group: {handle.group})"
-    print_table(COLUMNS, rows, output, title=f"Incidents: {name}")
+    title = scope if handle.group is None else f"{scope} (group: {handle.group})"
+    print_table(COLUMNS, rows, output, title=f"Incidents: {title}")
+
+
+def _find_absent_members(
+    incidents: Sequence[ServedIncident], cluster: ClusterView
+) -> list[str]:
+    """Return the members that the incidents concern and that have no key in the DCS."""
+    names = {str(one["member"]) for one in incidents if one.get("member")}
+    return sorted(names - {member.name for member in cluster.members})
 
 
 def _fold_outages(incidents: Sequence[ServedIncident]) -> list[ServedIncident]:
