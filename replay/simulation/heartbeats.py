@@ -36,7 +36,7 @@ from regnal.replay.simulation.environment import SimulatedEnvironment
 from regnal.replay.simulation.member import SimulatedDaemon, SimulatedMember
 
 CHECK_INTERVAL: Seconds = 0.2
-"""Interval between two checks by a guard whose standbys may take over."""
+"""Unused. It is kept because a release exported it."""
 
 
 @dataclass
@@ -49,6 +49,9 @@ class HeartbeatSession:
     last_report: StandbysHeard | None = None
     needed_at: Instant = 0.0
     """The last time at which the guard had a daemon, or a running server to fence."""
+
+    is_overdue: bool = False
+    """True if a heartbeat became due while the host was suspended."""
 
     def is_too_late(self, now: Instant) -> bool:
         """Return True if the guard's takeover deadline has passed, so that it must stop
@@ -133,12 +136,17 @@ class SimulatedHeartbeats:
         if listener is not None:
             listener.receive_final_notice(ended)
 
-    def check_deadline(self) -> None:
-        """Fence the primary if the takeover deadline passed while the guard was
-        suspended.
+    def resume(self) -> None:
+        """Fence the primary if the takeover deadline passed while the guard was suspended, and
+        send an overdue heartbeat at once.
         """
-        if self._session is not None:
-            self._fence_if_due(self._session)
+        session = self._session
+        if session is None:
+            return
+        self._fence_if_due(session)
+        if session.is_overdue:
+            session.is_overdue = False
+            self._send_heartbeats(session)
 
     def _start_sending(self, command: SendBeats) -> None:
         known = self._session
@@ -170,13 +178,12 @@ class SimulatedHeartbeats:
         if self._session is not session:
             return
         scheduler, me = self._cluster.scheduler, self._member.name
-        sends = self._cluster.hosts[me].is_running and not session.is_too_late(
-            scheduler.now
-        )
+        if not self._cluster.hosts[me].is_running:
+            session.is_overdue = True
+            return
+        sends = not session.is_too_late(scheduler.now)
         pause = session.standbys.next_interval if sends else session.standbys.interval
         scheduler.after(pause, lambda: self._send_heartbeats(session))
-        if not self._cluster.hosts[me].is_running:
-            return
         if self._member.daemon is None and not self._cluster.postgres[me].running:
             self.send_final_notice()
         if not self._is_needed(session):

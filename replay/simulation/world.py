@@ -290,7 +290,7 @@ class SimulatedCluster:
         deadline = self.guards.get(name)
         if deadline is not None and deadline <= self.scheduler.now:
             self._fence(name, deadline)
-        self.heartbeats[name].check_deadline()
+        self.heartbeats[name].resume()
         self.thaw(name, suspended=True)
         self.dcs_bridges[name].reconnect_soon()
 

@@ -349,3 +349,9 @@ def test_standby_without_space_for_a_promotion_leaves_the_takeover_to_another():
     world.kill_host(leader)
     wait_for_another_primary(world, leader, within=6)
     assert primary_of(world) == healthy
+
+
+@pytest.mark.parametrize("at", [44.0, 44.3, 44.6, 44.9])
+def test_leader_survives_a_host_stall_that_ends_before_the_guards_deadline(at):
+    result = run(f"{at} suspend_host @primary 6.9", takeover_after=10.0)
+    assert (result.ended_terms, result.promotions) == (0, 0)
