@@ -57,8 +57,8 @@ def member_problem(cluster: ClusterView, member: MemberView) -> str | None:
 def key_age(member: MemberView) -> Seconds | None:
     """Return the time since the timestamp in the member's key, or None if it has none.
 
-    The daemon was running at that time. It renews the key without a new timestamp
-    unless its state changes.
+    The daemon was running at that time. It renews the key, and updates its WAL positions, without
+    a new timestamp.
     """
     try:
         changed = parse_hlc(member.hlc or "")
@@ -113,9 +113,7 @@ def _describe_stale_status(cluster: ClusterView, member: MemberView) -> str:
 def _age_note(member: MemberView) -> str:
     age = key_age(member)
     return (
-        ""
-        if age is None
-        else f" (written {age:.0f} s ago, but the member may have run longer)"
+        "" if age is None else f" (unchanged for {age:.0f} s apart from WAL positions)"
     )
 
 

@@ -77,9 +77,11 @@ def find_decisive_cause(
         # decisive.
         return next((one for one in found if one.duration > outage / 2), None)
     timeout = context.settings.get("ttl", 30.0)
-    if not found or (outage < timeout and context.outage.successor is not None):
-        return None
-    return found[0]
+    if outage < timeout and context.outage.successor is not None:
+        # No failover was due yet, unless the lease was free for most of the outage.
+        unused = (one for one in found if one.code == "no_eligible_candidate")
+        return next((one for one in unused if one.duration > outage / 2), None)
+    return found[0] if found else None
 
 
 FAILED_PROMOTION_CAUSES = ("pre_promote_refused", "promotion_failed", "successor_lost")

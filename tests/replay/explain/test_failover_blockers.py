@@ -2,6 +2,8 @@
 
 from typing import Any
 
+import pytest
+
 from regnal.replay.evidence.incidents import DetectedIncident
 from regnal.replay.evidence.member_history import WalSample
 from regnal.replay.explain.advice import AdviceInput, collect_advice
@@ -100,6 +102,20 @@ def test_blocker_that_was_fixed_late_is_the_cause() -> None:
     assert judgement.cause.code == "no_eligible_candidate"
     # A lease that expired earlier would not have made pg2 eligible earlier.
     assert not {"ttl", "fencing.lease"} & set(settings_advised(scenario, "host_lost"))
+
+
+@pytest.mark.parametrize(
+    ("back_at", "cause"), [(66.0, "no_eligible_candidate"), (53.0, "postgres_killed")]
+)
+def test_free_lease_that_nobody_could_take_explains_an_outage_shorter_than_ttl(
+    back_at, cause
+):
+    scenario = Scenario("pg1", "pg2", "pg3")
+    scenario.exit("pg1", 50.0, signal=9).streams_end(50.0).key(None, 51.9)
+    own = {"member": "pg2", "verdict": NOFAILOVER}
+    scenario.mark("pg2", back_at - 1, "election/stay_out_of_the_race", candidates=[own])
+    scenario.leads("pg1", back_at)
+    assert incident_and_cause(scenario)[1].cause.code == cause
 
 
 def test_race_with_a_winner_has_no_blockers() -> None:

@@ -159,7 +159,7 @@ def test_age_of_a_stale_status_is_not_presented_as_the_time_of_the_failure(
     written = datetime.now(UTC) - timedelta(seconds=60)
     former = {"role": "primary", "hlc": f"{written:%Y-%m-%dT%H:%M:%S.%f}Z+0/n1"}
     ctl = Ctl(tmp_path, dcs_with({"n1": None, "n2": None}, leader="n2", n1=former))
-    assert " s ago, but the member may have run longer)" in ctl("list").stdout
+    assert " s apart from WAL positions)" in ctl("list").stdout
 
 
 @pytest.mark.parametrize(("ago", "is_named"), [(60, True), (1, False)])
