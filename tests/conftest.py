@@ -78,6 +78,11 @@ def _encodable(value: Any) -> Any:
     return value
 
 
+def pytest_configure() -> None:
+    """Collect garbage less often. This saves a fifth of the time of the test collection."""
+    gc.set_threshold(50_000)
+
+
 def pytest_collection_finish() -> None:
     """Exclude the collected tests, which live until the end, from garbage collection."""
     gc.collect()
