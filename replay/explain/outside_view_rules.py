@@ -94,7 +94,12 @@ def its_host_responded(seen: OutsideView) -> CauseFinding | None:
     if seen.has_lease_expired:
         causes = ("daemon_killed", "host_lost")
     elif has_vanished and seen.daemon == "refused":
-        causes = ("daemon_killed", "leader_shut_down", "host_lost")
+        # The end of the daemon alone would not have broken the streams.
+        detail = "its host responded, but refused connections"
+        finding = suggests(
+            seen, "host_lost", "daemon_killed", "leader_shut_down", detail=detail
+        )
+        return replace(finding, headline=PROCESSES_LOST)
     detail = "its host responded, but its daemon no longer did"
     return suggests(seen, *causes, detail=detail)
 

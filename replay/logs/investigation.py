@@ -25,6 +25,7 @@ from regnal.replay.logs.incident import LogIncident
 from regnal.replay.logs.kinds import DCS_ERROR_KINDS, STANDBY_KINDS
 from regnal.replay.logs.known_errors import SPECIFIC_ERRORS, VAGUE_ERRORS, diagnose
 from regnal.replay.logs.log_events import Log
+from regnal.replay.logs.lost_streams import warn_about_lost_streams
 from regnal.replay.logs.minor_incidents import (
     LogMinorIncident,
     describe_quiet_logs,
@@ -89,9 +90,11 @@ class LogInvestigation:
             for outage in find_log_outages(cluster, terms)
             if outage.until >= since and outage.since < until
         )
+        last_end = max((one.until for one in self._outages), default=inf)
         self.problems = (
             *problems,
             *mixed,
+            *warn_about_lost_streams(self._log_timeline.within(since, until), last_end),
             *_warn_about_split_brains(self._log_timeline, self.incidents),
             *_warn_about_primaries_without_key(self._log_timeline.within(since, until)),
             *dict.fromkeys(_warn_about_assumptions(self._log_timeline)),

@@ -56,7 +56,13 @@ def build_summary(report: Story) -> Outline:
     )
 
 
-URGENT_WARNINGS = ("TWO_PRIMARIES", "EQUAL_TIMELINES", "SEVERAL_CLUSTERS", "REGNAL_LOG")
+URGENT_WARNINGS = (
+    "TWO_PRIMARIES",
+    "EQUAL_TIMELINES",
+    "SEVERAL_CLUSTERS",
+    "REGNAL_LOG",
+    "NEWER_OUTAGE",
+)
 """Codes of the warnings that the administrator must see before taking any action."""
 
 

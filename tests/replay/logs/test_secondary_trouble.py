@@ -198,3 +198,21 @@ def test_pause_is_current_only_until_a_normal_cycle(tmp_path, is_resumed):
     script = f"0-50 PAUSE: {FOLLOWS}" + (f"\n52-60 {FOLLOWS}" if is_resumed else "")
     (report,) = reports(tmp_path, fir=log(script))
     assert ("patronictl resume" in report.verdict.remedy) != is_resumed
+
+
+@pytest.mark.parametrize(("last_cycle", "count"), [(95, 1), (150, 0)])
+def test_streams_lost_at_the_end_of_the_logs_are_a_warning(tmp_path, last_cycle, count):
+    leader = f"""
+        0-50 {LEADS}
+        55 LOG:  received fast shutdown request
+        58 LOG:  database system is ready to accept connections
+        60-{last_cycle} {LEADS}
+    """
+    standby = f"""
+        0-50 {FOLLOWS}
+        59 LOG:  started streaming WAL from primary at 0/4000000 on timeline 1
+        60-90 {FOLLOWS}
+        100 FATAL:  could not receive data from WAL stream: server closed the connection unexpectedly
+    """
+    (report,) = reports(tmp_path, ash=log(leader), fir=log(standby))
+    assert [one.code for one in report.troubles].count("NEWER_OUTAGE") == count
