@@ -40,7 +40,7 @@ function showMembers(overview) {
   const focused = document.activeElement?.dataset?.member;
   setChildren(body, overview.cluster.members.toSorted(byName).map((member) => {
     const row = createElement("tr");
-    const isStale = isUnresponsive(member);
+    const isStale = isUnresponsive(member) || staleness(overview) !== null;
     row.className = isStale ? "stale" : "";
     const name = createElement("th");
     name.scope = "row";

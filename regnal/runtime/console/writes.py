@@ -16,6 +16,8 @@ _DISK_FULL_SUFFIX = str(because("DISK_FULL", directory="\0")).partition("\0")[2]
 def write_availability(view: ClusterView, settings: Settings) -> Writes:
     leader = view.leader_member
     if view.leader is None:
+        if not view.initialize:
+            return "unknown"  # The cluster is being created, or its keys were removed.
         # In these modes, a primary can continue without the leader key.
         return "unknown" if settings.paused or settings.failsafe_mode else "refused"
     if leader is None or leader.state == "unknown":

@@ -216,6 +216,7 @@ class TestInABrowser:
 
         browser.wait("the headline to change", is_withdrawn)
         assert browser.count("body.stale") == 1
+        assert browser.count("#members tbody tr:not(.stale)") == 0
 
     def test_unresponsive_leader_is_the_headline(self, browser: Browser) -> None:
         with serving_page() as api:

@@ -80,6 +80,12 @@ def test_a_primary_knows_when_it_stopped_before_its_key_shows_it() -> None:
     assert periods(cluster) == [(120, 20, "accepted"), (20, 0, "refused")]
 
 
+def test_a_bootstrap_is_no_outage() -> None:
+    cluster = FixedCluster(LEADERLESS.model_copy(update={"initialize": ""}))
+    cluster.run_for(20)
+    assert periods(cluster) == []
+
+
 def test_blocked_commits_count_as_no_writes() -> None:
     cluster = FixedCluster(cluster_view(leader(trouble=str(because("COMMITS_WAIT")))))
     cluster.run_for(20, is_local_primary=True)
