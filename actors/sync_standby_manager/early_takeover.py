@@ -61,6 +61,12 @@ UNREADY_GRACE: Seconds = 2.0
 lost standby is removed from `sync` within this time.
 """
 
+MAX_TIMEOUT_REDUCTION = 1.5
+"""Largest factor by which the timeout of a bound guard is shortened. Its last acknowledgment can
+be half of the former timeout old, and the primary stops after three quarters of the new one. A
+larger change revokes the permission and grants it again.
+"""
+
 JOIN_GRACE: Seconds = 30.0
 """Time that standbys get to join `sync` after it changes before a problem is reported."""
 
@@ -374,8 +380,8 @@ def _preliminary_heartbeats(manager: SyncManager) -> SendBeats | None:
 
 
 def _covers_sync_key(manager: SyncManager, heartbeats: SendBeats | None) -> bool:
-    """Return True if a guard bound to `heartbeats` would fence the takeover that the key
-    permits.
+    """Return True if the guard can change to `heartbeats` while it stays bound, and would then
+    fence the takeover that the key permits.
     """
     key = manager.key.takeover_state if manager.key else None
     voters = voters_of(key, manager.member)
@@ -385,6 +391,9 @@ def _covers_sync_key(manager: SyncManager, heartbeats: SendBeats | None) -> bool
         or key.takeover_after is None
         or voters is None
     ):
+        return False
+    current = manager.takeover.order
+    if current is not None and current.after > MAX_TIMEOUT_REDUCTION * heartbeats.after:
         return False
     return covers(heartbeats, voters, key.takeover_after)
 

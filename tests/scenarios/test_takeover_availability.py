@@ -173,3 +173,29 @@ def test_list_reports_no_takeover_while_a_synchronous_standby_is_delayed(
     set_delay("0")
     wait_until_takeover_is_possible(proxied, proxied.leader(), before)
     assert proxied.writer.missing_rows() == []
+
+
+def test_shorter_timeout_does_not_fence_a_healthy_primary(proxied):
+    """TAKE-24: the last heartbeat can be older than the new timeout."""
+    leader = proxied.leader()
+    postmaster = postmaster_pid(leader)
+
+    def change_timeout(seconds):
+        before = last_record(leader)
+        proxied.ctl(
+            "edit-config", "--force", "-s", "ttl=240", "-s", f"takeover_after={seconds}"
+        )
+
+        def is_settled():
+            assert not journal_messages(leader, "guard_fenced")
+            judged = journal_messages(leader, "takeovers_judged", before)
+            return bool(judged) and judged[-1]["data"].get("after") == seconds
+
+        proxied.wait("the new timeout", is_settled)
+
+    for _ in range(3):
+        change_timeout(100)
+        proxied.wait_for_commits(400)  # The first heartbeats follow each other quickly.
+        change_timeout(2)
+    assert postmaster_pid(leader) == postmaster
+    assert proxied.writer.missing_rows() == []

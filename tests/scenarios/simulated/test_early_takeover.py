@@ -340,6 +340,19 @@ def test_timeout_grows_while_the_dcs_is_too_slow_to_forbid_a_takeover(latency):
     assert world.dcs.keys.sync.takeover_after == 3.0
 
 
+@pytest.mark.parametrize("wait", [20.0, 21.2])
+def test_shorter_timeout_does_not_fence_a_healthy_primary(wait):
+    """TAKE-24: the last heartbeat can be older than the new timeout."""
+    world = running("a", "b", "c", **{**SETTINGS, "takeover_after": 20.0})
+    leader = primary_of(world)
+    world.run(wait)
+    assert world.dcs.keys.sync.takeover_after == 20.0
+    world.configure(takeover_after=1.0)
+    world.run(5)
+    assert (world.fenced, world.primaries) == ([], {leader})
+    assert world.dcs.keys.sync.takeover_after == 1.0
+
+
 def test_standby_without_space_for_a_promotion_leaves_the_takeover_to_another():
     world = running("a", "b", "c", **SETTINGS)
     leader = primary_of(world)
