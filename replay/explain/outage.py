@@ -22,7 +22,10 @@ from regnal.replay.evidence.evidence import Timestamp
 from regnal.replay.evidence.history_postgres import SHUTDOWN_DETECTION_TIME
 from regnal.replay.evidence.inferred_terms import (
     DEFAULT_TTL,
+    KEY_EXPIRY_TOLERANCE,
+    MAX_PUBLISH_DELAY,
     estimate_last_alive,
+    find_late_wal,
     find_stopping_time,
 )
 from regnal.replay.evidence.outages import RELATED_WINDOW
@@ -106,6 +109,7 @@ def measure_outage(context: OutageContext) -> Outage:
         or _is_cut_off(context)
         or (evidence == "fenced" and _may_have_stalled_with_daemon(context))
         or (evidence == "standbys" and _may_have_stopped_before_streams(context))
+        or (evidence == "standbys" and _may_have_hung_before_streams(context))
     ):
         certainty = "at_least"
     elif certainty == "measured" and (is_resumption_unrecorded(context) or is_smart):
@@ -334,6 +338,22 @@ def _may_have_stopped_before_streams(context: OutageContext) -> bool:
             )
         )
         for member in context.others
+    )
+
+
+def _may_have_hung_before_streams(context: OutageContext) -> bool:
+    """Return True if the streams outlived the last renewal of a leader without a journal by more
+    than a cycle, and carried no WAL meanwhile. A hung PostgreSQL keeps its connections open.
+    """
+    evidence, term = context.evidence, context.outage.term
+    if context.run is not None or term is None:
+        return False
+    last_alive = estimate_last_alive(evidence, term)
+    cycle = context.settings.get("loop_wait") or MAX_PUBLISH_DELAY
+    return (
+        last_alive is not None
+        and context.writes_ended > last_alive + cycle + KEY_EXPIRY_TOLERANCE
+        and find_late_wal(evidence, term) is None
     )
 
 

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from itertools import pairwise
 
 from regnal.messages.base import MemberName, Seconds
+from regnal.messages.host import StallNoticed
 from regnal.replay.evidence.decoding import is_synchronous
 from regnal.replay.evidence.evidence import Evidence, Timestamp
 from regnal.replay.evidence.incidents import DetectedIncident
@@ -16,6 +17,7 @@ from regnal.replay.evidence.write_intervals import (
     SplitBrain,
     close_recorded_intervals,
     find_split_brains,
+    get_stall_duration,
 )
 from regnal.replay.explain.report import Trouble
 
@@ -172,4 +174,25 @@ def _find_sign_of_overlap(
             f"{before.member} was a primary until {until}, and {after.member} had taken over "
             f"by {format_clock(after.since)}"
         )
-    return None
+    return _find_primary_after_stall(evidence, before, after)
+
+
+def _find_primary_after_stall(
+    evidence: Evidence, before: WriteInterval, after: WriteInterval
+) -> str | None:
+    """Return a reason if `before` ends at a stall of its observer, and PostgreSQL may have
+    resumed with the observer after the failover. Otherwise return None.
+    """
+    member = before.member
+    if (
+        before.end_evidence != "last_record"
+        or not evidence.histories[member].is_observed
+    ):
+        return None
+    stall = evidence.first(after.since, evidence.end, StallNoticed, member=member)
+    if stall is None or stall.timestamp - get_stall_duration(stall) > after.since:
+        return None
+    return (
+        f"the observer on {member} did not run until {format_clock(stall.timestamp)}, after "
+        f"{after.member} had taken over, and the primary may have resumed with it"
+    )

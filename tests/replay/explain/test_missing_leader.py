@@ -105,6 +105,15 @@ def test_most_probable_cause_is_inferred_from_the_other_members(case: Case) -> N
     assert measure_outage(analysis).since - WALL == pytest.approx(case.writes_ended)
 
 
+@pytest.mark.parametrize(
+    ("streams_end", "certainty"), [(49.0, "measured"), (70.0, "at_least")]
+)
+def test_silent_streams_do_not_show_that_writes_continued(streams_end, certainty):
+    scenario = unresponsive_leader(NO_RESPONSE, streams_end=streams_end)
+    context = OutageContext(scenario.evidence(), scenario.gap())
+    assert measure_outage(context).certainty == certainty
+
+
 def test_one_timed_out_probe_during_a_dcs_outage_shows_no_frozen_daemon() -> None:
     scenario = unresponsive_leader(NO_RESPONSE, streams_end=65.0)
     scenario.cut_from_dcs("pg2", 55.0, 77.0).cut_from_dcs("pg3", 55.0, 77.0)
