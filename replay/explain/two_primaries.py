@@ -185,7 +185,7 @@ def _find_primary_after_stall(
     """
     member = before.member
     if (
-        before.end_evidence != "last_record"
+        before.end_evidence not in ("still", "last_record")
         or not evidence.histories[member].is_observed
     ):
         return None

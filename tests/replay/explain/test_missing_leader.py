@@ -10,6 +10,8 @@ import pytest
 
 from regnal.messages.cluster import FailoverRequest
 from regnal.replay.evidence.inferred_terms import estimate_last_alive
+from regnal.replay.evidence.terms import find_terms
+from regnal.replay.evidence.write_intervals import find_write_intervals
 from regnal.replay.explain.cause_rules import find_root_cause
 from regnal.replay.explain.classify import extract_symptoms
 from regnal.replay.explain.clauses import describe_cause
@@ -17,6 +19,7 @@ from regnal.replay.explain.failover_blockers import find_blockers
 from regnal.replay.explain.outage import measure_outage
 from regnal.replay.explain.outage_context import OutageContext
 from regnal.replay.explain.symptoms import OutsideView
+from regnal.replay.explain.two_primaries import warn_of_two_primaries
 from tests.replay.scenarios import WALL, Scenario
 
 REFUSED = "[Errno 111] Connection refused"
@@ -426,3 +429,15 @@ def test_reason_of_an_earlier_exit_is_not_the_cause() -> None:
     )
     context = OutageContext(scenario.evidence(), scenario.gap())
     assert context.step_down_reason is None
+
+
+def test_observed_primary_that_resumes_after_the_failover_causes_a_warning() -> None:
+    scenario = Scenario("pg1", "pg2").key(None, 77.9, seen_by=("pg2",))
+    scenario.tracks["pg1"].is_observed = True
+    scenario.leads("pg2", 78.0).mark("pg2", 78.0, "leader_elected", member="pg2")
+    scenario.mark("pg1", 95.0, "stall_noticed", missing=47.0)
+    evidence = scenario.lane("pg1", "postgres", 95.3, "absent").evidence()
+    terms = find_terms(evidence)
+    intervals = find_write_intervals(evidence, terms)
+    (warning,) = warn_of_two_primaries(evidence, terms, intervals, ())
+    assert "the primary may have resumed" in warning.text
