@@ -246,6 +246,8 @@ def follow_the_key_with_the_guard(manager: SyncManager, now: Instant) -> Optiona
         return None
     if not takeover.is_bound or takeover.heard == "few" or manager.writing is not None:
         return None
+    if takeover.is_late and takeover.order and desired.after < takeover.order.after:
+        return None  # A shorter timeout would leave no time to revoke the permission.
     command = desired.model_copy(update={"binding": True, "revision": key.revision})
     if key.revision == UNKNOWN_REVISION or command == takeover.order:
         return None

@@ -353,6 +353,22 @@ def test_shorter_timeout_does_not_fence_a_healthy_primary(wait):
     assert world.dcs.keys.sync.takeover_after == 1.0
 
 
+def test_timeout_is_not_shortened_while_acknowledgments_are_late():
+    world = running("a", "b", **{**SETTINGS, "takeover_after": 6.0})
+    leader = primary_of(world)
+    (other,) = others(world, leader)
+    world.network.slow[DCS_ENDPOINT] = 0.1
+    world.run(5)
+    standbys = world.heartbeats[leader]._session.standbys
+    last = standbys.quorum_acknowledged_at
+    run_until(world, lambda: standbys.quorum_acknowledged_at > last, 3, "a heartbeat")
+    world.kill_daemon(other)
+    world.run(4.4)
+    world.configure(takeover_after=4.0)
+    world.run(8)
+    assert "step_down_before_the_standbys_take_over" not in rules_of(world, leader)
+
+
 def test_standby_without_space_for_a_promotion_leaves_the_takeover_to_another():
     world = running("a", "b", "c", **SETTINGS)
     leader = primary_of(world)
