@@ -87,21 +87,21 @@ def its_host_responded(seen: OutsideView) -> CauseFinding | None:
         return None
     has_vanished = seen.postgres == "vanished"
     if seen.has_lease_expired and (has_vanished or seen.daemon != "refused"):
-        detail = "its host responded, but refused connections"
-        finding = suggests(seen, "host_lost", "daemon_killed", detail=detail)
-        return replace(finding, headline=PROCESSES_LOST)
-    causes: tuple[str, ...] = ("leader_shut_down", "daemon_killed")
+        return _suggest_lost_processes(seen)
+    if has_vanished and seen.daemon == "refused":
+        # The end of the daemon alone would not have broken the streams.
+        return _suggest_lost_processes(seen, "leader_shut_down")
+    causes = ("leader_shut_down", "daemon_killed")
     if seen.has_lease_expired:
         causes = ("daemon_killed", "host_lost")
-    elif has_vanished and seen.daemon == "refused":
-        # The end of the daemon alone would not have broken the streams.
-        detail = "its host responded, but refused connections"
-        finding = suggests(
-            seen, "host_lost", "daemon_killed", "leader_shut_down", detail=detail
-        )
-        return replace(finding, headline=PROCESSES_LOST)
     detail = "its host responded, but its daemon no longer did"
     return suggests(seen, *causes, detail=detail)
+
+
+def _suggest_lost_processes(seen: OutsideView, *others: str) -> CauseFinding:
+    detail = "its host responded, but refused connections"
+    finding = suggests(seen, "host_lost", "daemon_killed", *others, detail=detail)
+    return replace(finding, headline=PROCESSES_LOST)
 
 
 def its_host_did_not_respond(seen: OutsideView) -> CauseFinding:

@@ -91,12 +91,13 @@ class LogInvestigation:
             if outage.until >= since and outage.since < until
         )
         last_end = max((one.until for one in self._outages), default=inf)
+        in_range = self._log_timeline.within(since, until)
         self.problems = (
             *problems,
             *mixed,
-            *warn_about_lost_streams(self._log_timeline.within(since, until), last_end),
+            *warn_about_lost_streams(in_range, last_end),
             *_warn_about_split_brains(self._log_timeline, self.incidents),
-            *_warn_about_primaries_without_key(self._log_timeline.within(since, until)),
+            *_warn_about_primaries_without_key(in_range),
             *dict.fromkeys(_warn_about_assumptions(self._log_timeline)),
         )
 

@@ -18,9 +18,7 @@ from regnal.messages.frozen import frozen
 from regnal.messages.probes import PeerStatus, ProbePeers
 from regnal.replay.evidence.evidence import Timestamp
 from regnal.replay.playback.delivery_order import RecordedDelivery, UnusableRecord
-from regnal.replay.playback.player import (
-    Replayed,
-)
+from regnal.replay.playback.player import Replayed
 from regnal.replay.what_if.assumed_results import ProbeResponder
 from regnal.replay.what_if.divergence_point import OWN_COMMAND_REASONS, DivergencePoint
 from regnal.replay.what_if.external_state import DOWN, DownMember, ExternalState
