@@ -170,6 +170,10 @@ class Acknowledgments:
     ) -> None:
         self._needed = needed
         self._after = after
+        self._shortest_after = after
+        """The shortest timeout that a standby may still use. A standby that cannot reach the
+        DCS does not learn of a longer one.
+        """
         self._acknowledged_at = [acknowledged_at] * count
         self._timed_out = [False] * count
         self._is_ready = [True] * count
@@ -199,6 +203,11 @@ class Acknowledgments:
         return any(self._timed_out)
 
     @property
+    def takeover_at(self) -> float:
+        """Return the earliest time at which a standby may take over."""
+        return self.quorum_acknowledged_at + self._after
+
+    @property
     def fence_at(self) -> float:
         """Return the time at which PostgreSQL must be fenced, shortly before a standby
         may take over.
@@ -208,7 +217,7 @@ class Acknowledgments:
     @property
     def interval(self) -> float:
         """Return the regular heartbeat interval in seconds."""
-        return self._after / HEARTBEATS_PER_TIMEOUT
+        return self._shortest_after / HEARTBEATS_PER_TIMEOUT
 
     @property
     def next_interval(self) -> float:
@@ -233,6 +242,7 @@ class Acknowledgments:
         )
         self._timed_out[standby] = before._timed_out[previous_index]
         self._is_ready[standby] = before._is_ready[previous_index]
+        self._shortest_after = min(self._shortest_after, before._shortest_after)
 
     def record_readiness(self, standby: int, *, is_ready: bool) -> None:
         """Record whether a standby could take over. This does not affect fencing."""
@@ -586,7 +596,7 @@ class Guard:
         # Until the standbys acknowledge heartbeats again, a newly started server must
         # be fenced too.
         if self._find_postmaster():
-            self._lease_until = min(self._lease_until, fence_at + standbys.interval)
+            self._lease_until = min(self._lease_until, standbys.takeover_at)
             self._fence(fence_at)
         else:
             self._alarm.set(now() + POLL_INTERVAL)

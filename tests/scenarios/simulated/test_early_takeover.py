@@ -353,6 +353,22 @@ def test_shorter_timeout_does_not_fence_a_healthy_primary(wait):
     assert world.dcs.keys.sync.takeover_after == 1.0
 
 
+def test_standby_that_misses_a_longer_timeout_keeps_confirming_commits():
+    """Without the DCS, the standby still expects heartbeats within the former timeout."""
+    world = running("a", "b", **{**SETTINGS, "ttl": 60})
+    leader = primary_of(world)
+    (other,) = others(world, leader)
+    world.run(3)
+    world.partition(other, DCS_ENDPOINT)
+    world.run(0.5)
+    world.configure(takeover_after=20.0)
+    for _ in range(20):
+        acknowledged = len(world.acknowledged)
+        world.run(1)
+        assert len(world.acknowledged) > acknowledged
+    assert world.dcs.keys.sync.takeover_after == 30.0
+
+
 def test_timeout_is_not_shortened_while_acknowledgments_are_late():
     world = running("a", "b", **{**SETTINGS, "takeover_after": 6.0})
     leader = primary_of(world)
