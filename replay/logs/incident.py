@@ -247,11 +247,21 @@ def _describe_cause(incident: LogIncident, *, is_first: bool) -> str:
             return f"{member} logged “{shorten(line.text, MAX_QUOTATION)}”"
         return f"{member}: {describe_source_record(line)}"
     if root.code == "unknown":
+        if _was_standby(incident, incident.outage):
+            return f"the logs do not show why {member} stopped being the leader"
         return f"the logs do not show why {member} stopped accepting writes"
     text = describe_cause(root, member, is_first=is_first)
     if incident.successor == member:
         return text
     return text.removesuffix(", and PostgreSQL restarted itself")
+
+
+def _was_standby(incident: LogIncident, outage: LogOutage) -> bool:
+    """Return True if the former leader may never have accepted writes."""
+    released = incident.log_timeline.between(outage.since, outage.until, "gives_up")
+    return outage.before.is_standby_cluster or any(
+        "standby" in one.facts for one in released
+    )
 
 
 def _describe_outcome(incident: LogIncident, outage: LogOutage) -> Iterator[str]:
