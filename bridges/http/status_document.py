@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any, Literal
 
+from regnal.bridges.dcs.json_values import as_text
 from regnal.messages.base import MemberName
 from regnal.messages.probes import PeerStatus
 
@@ -29,8 +30,8 @@ def parse_status(name: MemberName, body: bytes) -> PeerStatus:
     return PeerStatus(
         name=name,
         answered=True,
-        role="primary" if role == "master" else _text(role),
-        state=_text(document.get("state")),
+        role="primary" if role == "master" else as_text(role),
+        state=as_text(document.get("state")),
         timeline=_larger(document.get("timeline"), wal_end.get("timeline")),
         position=_larger(_position(xlog), wal_end.get("location")),
         replayed_lsn=_number(xlog.get("replayed_location")),
@@ -92,10 +93,6 @@ def _larger(one: Any, other: Any) -> int | None:
 
 def _mapping(value: Any) -> Mapping[str, Any]:
     return value if isinstance(value, dict) else {}
-
-
-def _text(value: Any) -> str | None:
-    return value if isinstance(value, str) else None
 
 
 def _number(value: Any) -> int | None:

@@ -56,6 +56,7 @@ STATUS = objects(
 
 
 @many_examples
+@example(r'{"role": "\ud800"}')
 @given(json_texts(STATUS))
 def test_any_member_status_is_parsed_or_rejected(text: str) -> None:
     body = text.encode("utf-8", "surrogatepass")
