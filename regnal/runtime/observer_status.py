@@ -140,7 +140,9 @@ class ObserverStatusSource:
                     for severity in severities
                 ],
             ),
-            Measurement(_OUTAGE_START, [Sample(outage["began"] if outage else 0)]),
+            Measurement(
+                _OUTAGE_START, [Sample(outage["outage_began"] if outage else 0)]
+            ),
             Measurement(_OUTAGE_DURATION, [Sample(outage["outage"] if outage else 0)]),
             *self._measurements(),
         )
@@ -195,17 +197,22 @@ class ObserverStatusSource:
                 "open": False,
                 "member": one["member"],
                 "leader": one["successor"],
-                "began": format_wall_time(round(one["began"] * 1e6)),
-                "settled": format_wall_time(round(one["ended"] * 1e6)),
+                "began": _format_time(one["began"]),
+                "settled": _format_time(one["ended"]),
                 "text": one["kind"].replace("_", " "),
                 "includes": [],
                 "cause": one["cause"],
                 "sentence": one["sentence"],
                 "outage": one["outage"],
+                "outage_began": _format_time(one["outage_began"]),
                 "outage_accuracy": one.get("outage_accuracy"),
             }
             for one in self._listed()
         ]
+
+
+def _format_time(timestamp: float | None) -> str | None:
+    return None if timestamp is None else format_wall_time(round(timestamp * 1e6))
 
 
 def _member_sample(member: MemberName, is_set: bool) -> Sample:

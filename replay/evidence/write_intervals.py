@@ -368,14 +368,15 @@ def _build_observed_interval(
 
     The guard's fencing time takes precedence, because a frozen daemon notices the end
     late. Without it, a postmaster that has exited during a stall is known to have run only
-    until the stall began.
+    until the stall began. `_truncate_at_host_stall` handles an observer's stall.
     """
     if fenced := _build_fenced_interval(evidence, span, until):
         return fenced
     awake = until - MAX_FENCING_DELAY
     stall = evidence.first(awake, until, StallNoticed, member=span.member)
     exited = evidence.first(awake, until, PostmasterExited, member=span.member)
-    if stall and exited and not exited.content.expected:
+    is_observed = evidence.histories[span.member].is_observed
+    if stall and exited and not exited.content.expected and not is_observed:
         started = stall.timestamp - get_stall_duration(stall)
         if evidence.first(started, stall.timestamp, LeaderElected):
             return WriteInterval(

@@ -5,8 +5,9 @@ Each function in `ADVISERS` examines one outage for one setting. No adviser reco
 change that risks data loss, because the reader may act on the advice in a hurry.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
+from typing import Any
 
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.postgres import PostgresCloned
@@ -21,7 +22,10 @@ from regnal.replay.evidence.polled_roles import find_absent_members
 from regnal.replay.explain.findings import CauseFinding
 from regnal.replay.explain.outage_context import OutageContext
 from regnal.replay.explain.report import Advice, Loss
-from regnal.replay.what_if.simulate_observed import simulate_under_regnal
+from regnal.replay.what_if.simulate_observed import (
+    choose_simulated_cause,
+    simulate_under_regnal,
+)
 
 MIN_TTL: Seconds = 20.0
 """The minimum allowed `ttl`."""
@@ -51,6 +55,7 @@ class AdviceInput:
 
     context: OutageContext
     root: str
+    root_facts: Mapping[str, Any]
     blockers: tuple[CauseFinding, ...]
     loss: Loss | None
     settings: RecordedSettings
@@ -316,7 +321,8 @@ def advise_regnal(inputs: AdviceInput) -> Iterator[Advice]:
     if inputs.blockers or absent - {context.member} or context.outage.ended is None:
         return  # The simulation would lack what delayed the real failover.
     members = len(inputs.context.others_in_term) + 1
-    instead = simulate_under_regnal(inputs.root, inputs.settings, members)
+    cause = choose_simulated_cause(inputs.root, inputs.root_facts)
+    instead = simulate_under_regnal(cause, inputs.settings, members)
     if instead is not None:
         yield Advice(
             setting="led by",

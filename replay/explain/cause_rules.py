@@ -222,6 +222,11 @@ def the_daemon_was_away(stall: symptoms.DaemonStall) -> CauseFinding:
     return replace(cause, note=stall.diagnosis)
 
 
+def the_host_was_frozen(stall: symptoms.HostStall) -> CauseFinding:
+    cause = suggests(stall, "daemon_frozen", "daemon_stalled")
+    return replace(cause, headline="probably the host of {member} was frozen")
+
+
 def the_store_was_put_back(rollback: symptoms.DcsRollback) -> CauseFinding:
     if rollback.empty_for is None:
         return shows(rollback, "dcs_restored")
@@ -384,6 +389,7 @@ CAUSE_RULES: tuple[CauseRule[Any], ...] = (
     CauseRule(symptoms.DaemonRestart, everything_ended_together),
     CauseRule(symptoms.DaemonRestart, the_daemon_vanished_alone),
     CauseRule(symptoms.DaemonStall, the_daemon_was_away),
+    CauseRule(symptoms.HostStall, the_host_was_frozen),
     CauseRule(symptoms.DcsRollback, the_store_was_put_back),
     CauseRule(symptoms.KeyLoss, the_key_was_deleted),
     CauseRule(symptoms.SilentStandbys, its_standbys_did_not_hear_it),

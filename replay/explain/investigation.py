@@ -31,6 +31,7 @@ from regnal.replay.explain.minor_report import build_minor_report
 from regnal.replay.explain.outage_report import build_outage_report
 from regnal.replay.explain.report import IncidentTold, Story, Trouble
 from regnal.replay.explain.report_builder import build_list_entry
+from regnal.replay.explain.silent_leader import warn_of_silent_leader
 from regnal.replay.explain.two_primaries import warn_of_two_primaries
 from regnal.replay.explain.verdict import (
     ReportInput,
@@ -181,6 +182,8 @@ class Investigation:
         raise NoSuchIncident(f"there is no incident {selector!r}", "all of them")
 
     def _describe_gaps(self) -> str:
+        for warning in warn_of_silent_leader(self.evidence, self.intervals):
+            return f", but {warning.text}"
         missing = ", ".join(
             one for one in self.expected if one not in self.evidence.members
         )
@@ -308,6 +311,7 @@ class Investigation:
             for text in history.problems
         ]
         found += _warn_of_outdated_journals(self.evidence)
+        found += warn_of_silent_leader(self.evidence, self.intervals)
         found += warn_of_two_primaries(
             self.evidence, self.terms, self.intervals, self._all_incidents
         )

@@ -155,7 +155,8 @@ def _find_cause_event(context: OutageContext, root: CauseFinding) -> _KeyEvent |
     first = min(root.shown_by, key=lambda one: one.timestamp)
     if isinstance(first, MemberEvent) and isinstance(first.content, StallNoticed):
         started = first.timestamp - first.content.missing
-        return _KeyEvent(2, started, first.member, "the daemon stalled")
+        process = "observer" if context.is_observed else "daemon"
+        return _KeyEvent(2, started, first.member, f"the {process} stalled")
     return _KeyEvent(2, first.timestamp, first.member, describe_source_record(first))
 
 

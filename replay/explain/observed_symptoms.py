@@ -9,8 +9,9 @@ from collections.abc import Iterator
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import StoreAnswered, StoreUnreachable
 from regnal.messages.observer import StoreDelayed
-from regnal.replay.evidence.outages import CAUSE_WINDOW
+from regnal.replay.evidence.outages import CAUSE_WINDOW, find_related_stalls
 from regnal.replay.evidence.standbys import was_shut_down
+from regnal.replay.evidence.write_intervals import get_stall_duration
 from regnal.replay.explain import symptoms
 from regnal.replay.explain.journal_symptoms import (
     find_backend_crash,
@@ -48,6 +49,7 @@ def extract_observed_symptoms(context: OutageContext) -> Iterator[Symptom | None
     restart = find_daemon_restart(context)
     if restart is not None and (restart.reset or restart.postgres == "died"):
         yield restart
+    yield find_host_stall(context)
     yield find_dcs_failure(context)
     yield find_shutdown(context)
     yield find_unresponsive_daemon(context)
@@ -101,6 +103,20 @@ def find_resumed_hang(context: OutageContext) -> Symptom | None:
         ):
             return symptoms.PostgresHang(has_resumed=True, facts={"until": span.until})
     return None
+
+
+def find_host_stall(context: OutageContext) -> Symptom | None:
+    """Find that the observer on the leader's host did not run when the leader was replaced."""
+    stalls = find_related_stalls(context.evidence, context.outage.before)
+    stall = max(stalls, key=get_stall_duration, default=None)
+    if stall is None or context.outage.before.end_evidence != "still":
+        return None
+    seconds = get_stall_duration(stall)
+    return symptoms.HostStall(
+        facts={"observer_stall": seconds},
+        shown_by=(stall,),
+        detail=f"the observer on it did not run for {seconds:.1f} s",
+    )
 
 
 def find_unresponsive_daemon(context: OutageContext) -> Symptom | None:

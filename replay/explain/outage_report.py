@@ -32,6 +32,7 @@ def build_outage_report(inputs: ReportInput) -> Story:
     advice_input = AdviceInput(
         context=context,
         root=inputs.analysis.root.code,
+        root_facts=inputs.analysis.root.facts,
         blockers=inputs.analysis.blockers,
         loss=loss,
         settings=context.settings,

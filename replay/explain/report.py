@@ -366,6 +366,9 @@ class IncidentTold(ReportPart):
     recorded_as: tuple[str, ...] = ()
     """The IDs under which members recorded the incident (`regnalctl incidents`)."""
 
+    outage_began: Timestamp | None = None
+    """The time at which writes stopped, or None if `outage` is None."""
+
     outage_accuracy: OutageAccuracy | None = None
     has_caveats: bool = False
     """True if `outage` is misleading without the reservations in `sentence`."""

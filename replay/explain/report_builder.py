@@ -100,6 +100,7 @@ def build_list_entry(
         cause=incident.analysis.cause.code,
         sentence=incident.sentence,
         outage=None if outage is None else outage.seconds,
+        outage_began=None if outage is None else outage.since,
         outage_accuracy=None if outage is None else outage.accuracy,
         has_caveats=bool(outage and describe_caveats(outage, incident.member)),
         commit_wait=None if outage is None else outage.commit_wait,

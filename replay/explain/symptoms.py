@@ -96,6 +96,10 @@ HUNG_BEFORE_RESTART = "a request to it timed out, and it was restarted later"
 """The `detail` of a stall that only another member's probe shows."""
 
 
+class HostStall(Symptom):
+    """A period in which the observer on the leader's host did not run."""
+
+
 class FencingFailure(Symptom):
     """A demotion because the guard or a required watchdog did not work."""
 

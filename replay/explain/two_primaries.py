@@ -184,10 +184,7 @@ def _find_primary_after_stall(
     resumed with the observer after the failover. Otherwise return None.
     """
     member = before.member
-    if (
-        before.end_evidence not in ("still", "last_record")
-        or not evidence.histories[member].is_observed
-    ):
+    if before.end_evidence != "still" or not evidence.histories[member].is_observed:
         return None
     stall = evidence.first(after.since, evidence.end, StallNoticed, member=member)
     if stall is None or stall.timestamp - get_stall_duration(stall) > after.since:

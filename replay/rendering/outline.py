@@ -33,6 +33,9 @@ MAX_CHAIN_LINES = 40
 MIN_RECOVERY: Seconds = 0.05
 """Time between the ends of an outage and its incident from which the heading mentions it."""
 
+MIN_LEAD_TIME: Seconds = 1.0
+"""Time between the starts of an incident and its outage from which the heading gives both."""
+
 ROLES = {"former_leader": "former leader", "new_leader": "new leader", "other": ""}
 
 KINDS = {
@@ -144,6 +147,8 @@ def heading(report: Story) -> tuple[str, str]:
         one.text.endswith(SHOWN_AS_WRITTEN) for one in report.troubles
     )
     zone = "" if is_zone_unknown else " UTC"
+    if length and report.outage and report.outage.since - report.began >= MIN_LEAD_TIME:
+        length = f"; writes stopped at {format_clock(report.outage.since)}{length}"
     return (
         f"{report.name}: {_build_title(report)}",
         f"{cluster} {started}{zone}{length}"

@@ -88,8 +88,9 @@ def _render_entry(
         outage = f"  no writes for {length}"
     state = "" if one.acknowledged_by is None else "  acknowledged"
     group = "" if one.group is None else f"group {one.group}  "
+    started = one.began if one.outage_began is None else one.outage_began
     yield (
-        f"{number:4}  {format_clock(one.began, with_date=True)[:-4]}  {group}"
+        f"{number:4}  {format_clock(started, with_date=True)[:-4]}  {group}"
         + style(f"{one.name:<22} {one.cause:<24}", kind)
         + f" {KINDS.get(one.kind, one.kind)}{outage}{state}"
     )

@@ -36,8 +36,14 @@ def format_outcome(outcome: Outcome) -> tuple[str, str]:
         )
     elif outcome.lasting_loss == "none":
         loss = _LOSSES["none"]
+    caveat = ""
+    if outcome.assumes_working_postgres:
+        caveat = (
+            " This assumes that PostgreSQL kept working while its daemon was frozen, "
+            "which the journals do not show."
+        )
     return (
-        f"Outage: {length} (simulated); recorded: {outage}.",
+        f"Outage: {length} (simulated); recorded: {outage}.{caveat}",
         f"Data loss: {loss} (simulated).",
     )
 

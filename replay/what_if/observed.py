@@ -18,6 +18,7 @@ from regnal.replay.what_if.recorded_configuration import find_configurations
 from regnal.replay.what_if.result import WHAT_IF_FORMAT, ResultPart
 from regnal.replay.what_if.simulate_observed import (
     can_simulate,
+    choose_simulated_cause,
     copy_settings,
     simulate_outage,
 )
@@ -87,7 +88,8 @@ def simulate_observed(
     changed_settings = {
         name: value for name, value in after.items() if value != before[name]
     }
-    as_configured = simulate_outage(cause, copy_settings(before), len(members))
+    simulated = choose_simulated_cause(cause, report.verdict.facts)
+    as_configured = simulate_outage(simulated, copy_settings(before), len(members))
     return SimulatedIncident(
         incident=report.name,
         cause=cause,
@@ -97,6 +99,6 @@ def simulate_observed(
         observed_accuracy=None if outage is None else outage.accuracy,
         as_configured=as_configured,
         changed=simulate_outage(
-            cause, copy_settings(before) | changed_settings, len(members)
+            simulated, copy_settings(before) | changed_settings, len(members)
         ),
     )

@@ -138,6 +138,8 @@ def determine_outcome(
     return recorded.model_copy(
         update={
             "basis": "simulated",
+            "assumes_working_postgres": cause.kind == "freeze_daemon"
+            and recorded.recorded_certainty != "measured",
             "is_clean_stop": cause.kind in _CLEAN_STOPS,
             "outage": _summarize(changed),
             "baseline_outage": _summarize(baseline),
@@ -226,7 +228,7 @@ def _reproduce_cause(
 ) -> Fault:
     fault = build_fault(report.verdict.root, report.former)
     if fault.kind == "freeze_daemon" and _has_host_stalled(report, intervals):
-        raise CannotSimulate("a stall of the whole host cannot be simulated")
+        fault = replace(fault, kind="suspend_host")
     for hindrance in report.verdict.hindrances:
         if hindrance != _SIMULATED_HINDRANCE:
             raise CannotSimulate(f"{hindrance} cannot be simulated")
@@ -248,7 +250,7 @@ def _has_host_stalled(report: Story, intervals: Sequence[WriteInterval]) -> bool
 
 def _find_duration(fault: Fault, report: Story, evidence: Evidence) -> Seconds:
     """Return how long the fault lasted, or infinity if its end is not recorded."""
-    if fault.kind == "freeze_daemon":
+    if fault.kind in ("freeze_daemon", "suspend_host"):
         return float(report.verdict.facts.get("missing") or math.inf)
     if fault.kind == "freeze_postgres":
         return _find_hang_duration(report, evidence)

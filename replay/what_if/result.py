@@ -202,6 +202,11 @@ class Outcome(ResultPart):
     loss: DataLoss | None = None
     """Whether acknowledged commits would be lost, or None if nothing was simulated."""
 
+    assumes_working_postgres: bool = False
+    """True if only the daemon was simulated as frozen, although the journals do not show
+    that PostgreSQL kept working.
+    """
+
     is_clean_stop: bool = False
     """True if the simulated primary sent all of its WAL before it stopped."""
 

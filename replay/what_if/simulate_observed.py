@@ -77,6 +77,11 @@ def simulate_under_regnal(
     return outages if all(map(math.isfinite, outages)) else None
 
 
+def choose_simulated_cause(code: str, facts: Mapping[str, Any]) -> str:
+    """Return the cause to simulate for a finding. A frozen host acts like a lost one."""
+    return "host_lost" if "observer_stall" in facts else code
+
+
 def can_simulate(code: str) -> bool:
     """Return True if the fault with this cause code can be simulated."""
     return code in FAULTS

@@ -155,7 +155,7 @@ function showIncidents({ incidents, incidents_unknown: unknown }) {
     // Each member reports its own loss of the DCS, and `regnalctl ui` lists those of all members.
     const summary = one.sentence ?? (one.what === "store_outage" ? `${one.member}: ${one.text}` : one.text);
     text.append(href ? Object.assign(createElement("a", summary), { href, target: "_blank", rel: "noopener" }) : summary);
-    line.append(time(one.outage_began ?? one.began), text);
+    line.append(time(startOf(one)), text);
     if (one.open && !BASE) {
       const button = createElement("button", "Acknowledge");
       button.type = "button";

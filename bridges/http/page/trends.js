@@ -105,14 +105,15 @@ function drawLag({ values, color }, trends, x, y) {
   return createSvg("path", { d: steps.join(""), class: `lag ${color}` });
 }
 
-const incidentsIn = (trends) => (trends.incidents ?? state.overview?.incidents ?? []).filter((one) => Date.parse(one.began) / 1000 >= trends.since);
+const startOf = (incident) => incident.outage_began ?? incident.began;
+const incidentsIn = (trends) => (trends.incidents ?? state.overview?.incidents ?? []).filter((one) => Date.parse(startOf(one)) / 1000 >= trends.since);
 
 function drawIncidents(trends, x) {
   return incidentsIn(trends).map((one) => {
-    const [at, y] = [x(Date.parse(one.began) / 1000), CHART.incidents];
+    const [at, y] = [x(Date.parse(startOf(one)) / 1000), CHART.incidents];
     const href = reportAddress(one);
     return createSvg("a", { class: `incident ${["outage", "degraded"].includes(one.weight) ? one.weight : "notice"}`, ...(href && { href, target: "_blank", rel: "noopener" }) },
-      createSvg("title", {}, `${formatTime(one.began)}: ${one.sentence ?? one.text}`),
+      createSvg("title", {}, `${formatTime(startOf(one))}: ${one.sentence ?? one.text}`),
       createSvg("path", { d: `M${at},${y}V${CHART.writes}M${at},${CHART.writes + CHART.barHeight}V${CHART.bottom}` }),
       createSvg("circle", { cx: at, cy: y, r: 6 }));
   });
@@ -135,7 +136,7 @@ function showReadout(event) {
     createElement("b", formatTime(at * 1000, { withDate: false })),
     createElement("div", period ? `${WRITE_STATES[period.state]}${outage ? ` for ${outageLength([outage])}` : ` (${period.leader})`}` : "write availability unknown"),
     ...lags.slice(0, COLORED_MEMBERS).map((one) => createElement("div", `${one.name}: ${size(one.lag)}`, `key ${one.color}`)),
-    ...incidentsIn(trends).filter((one) => Math.abs(Date.parse(one.began) / 1000 - at) < 7 * perPixel).map((one) => createElement("p", one.sentence ?? one.text)));
+    ...incidentsIn(trends).filter((one) => Math.abs(Date.parse(startOf(one)) / 1000 - at) < 7 * perPixel).map((one) => createElement("p", one.sentence ?? one.text)));
   const tip = $("readout").offsetWidth;
   $("readout").style.left = `${Math.max(0, offset + 12 + tip > width ? offset - 12 - tip : offset + 12)}px`;
 }

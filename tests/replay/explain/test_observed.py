@@ -9,10 +9,11 @@ from click.testing import CliRunner
 from regnal.cli.analysis.events import events_command
 from regnal.cli.analysis.explain import explain_command
 from regnal.cli.analysis.replay_what_if import what_if_command
+from regnal.replay.evidence.wall_clock import format_clock
 from regnal.replay.explain.investigation import Investigation
 from regnal.replay.sources.journal_set import open_journals
 from regnal.replay.what_if.simulate_observed import simulate_under_regnal
-from tests.replay.explain.excerpts import investigate
+from tests.replay.explain.excerpts import investigate, read_records
 from tests.replay.explain.excerpts import recording as records_of
 
 pytestmark = pytest.mark.heavy
@@ -264,3 +265,33 @@ def test_slow_dcs_request_belongs_to_the_shutdown_that_it_spans():
     listed = explained("standby/restart_after_dcs_outage", "--list")
     assert "write-b-125 dcs_slow" in listed
     assert "write-b-158 restart_requested" in listed
+
+
+def test_host_whose_observer_stalled_during_the_failover_was_frozen() -> None:
+    output = explained("frozen/host", "-i", "reign-92")
+    assert (
+        "the host of b was frozen (the observer on it did not run for 28.4 s)" in output
+    )
+    # A frozen daemon alone would cost Regnal about 3 s.
+    assert "in a simulation, 19.8 s without writes" in output
+
+
+@pytest.mark.parametrize(("end", "count"), [("20:38:15", 0), ("20:38:34", 1)])
+def test_journals_that_end_before_a_silent_leaders_key_expires(end, count) -> None:
+    path = str(OBSERVED / "frozen" / "host.tar.gz")
+    with open_journals([path]) as case:
+        journals = {
+            records[0]["member"]: [one for one in records if one["hlc"][11:19] < end]
+            for records in (read_records(one.directory) for one in case.journals)
+        }
+    found, _ = investigate(journals)
+    assert [one.code for one in found.problems].count("NEWER_OUTAGE") == count
+
+
+def test_list_and_heading_give_the_time_at_which_writes_stopped() -> None:
+    listed = json.loads(explained("dcs_slow", "--list", "-f", "json"))
+    (one,) = (one for one in listed if one["cause"] == "dcs_slow")
+    assert one["outage_began"] > one["began"] + 1
+    stopped = format_clock(one["outage_began"])
+    assert f"{stopped[:8]} {one['name']}" in explained("dcs_slow", "--list")
+    assert f"writes stopped at {stopped}" in explained("dcs_slow", "-i", one["name"])

@@ -310,4 +310,22 @@ def test_stalled_host_is_not_simulated_as_a_stalled_daemon(tmp_path):
     cluster.run(20)
     cluster.close()
     outcome = outcome_of(tmp_path, "--set", "takeover_after=10")
-    assert "whole host" in outcome["reason"]
+    assert outcome["loss"] == "no_failover"
+    assert outcome["outage"]["longest"] == pytest.approx(7, abs=1)
+    assert 10 < outcome["lasting_outage"]["longest"] < 12
+    assert not outcome["assumes_working_postgres"]
+
+
+@pytest.mark.extended
+def test_simulation_of_a_frozen_daemon_states_its_assumption(tmp_path):
+    cluster = RecordedCluster(tmp_path, ("pg1", "pg2"), seed=1)
+    cluster.start()
+    cluster.run(25)
+    (leader,) = cluster.primaries
+    cluster.freeze(leader)
+    cluster.run(40)
+    cluster.thaw(leader)
+    cluster.run(20)
+    cluster.close()
+    text = " ".join(what_if(tmp_path, "--set", "ttl=90").split())
+    assert "This assumes that PostgreSQL kept working" in text
