@@ -2,7 +2,8 @@
 
 With `--resume FILE`, each test file whose selected tests have all passed is recorded in
 FILE, and a later run skips it. The unit is the file, because the tests of a file may
-share servers and depend on their order.
+share servers and depend on their order. Each failure is appended to FILE.failures at once,
+because pytest prints it only at the end of a run that can take hours.
 """
 
 import os
@@ -59,6 +60,9 @@ class Resumption:
         file = _file_of(report.nodeid)
         if report.failed:
             self._failed.add(file)
+        if report.failed and not self._is_worker:
+            with Path(f"{self._record}.failures").open("a") as failures:
+                failures.write(f"FAILED {report.nodeid}\n{report.longreprtext}\n\n")
         if report.when != "teardown" or self._is_worker:
             return
         self._remaining[file] -= 1

@@ -45,6 +45,8 @@ def test_only_files_that_did_not_pass_run_again(tmp_path: Path, workers: int) ->
 
     (tmp_path / "test_b.broken").touch()
     assert run() == (1, ["test_a", "test_b"])
+    failures = (tmp_path / "passed.failures").read_text()
+    assert failures.count("FAILED test_b.py::test_second") == 1
     (tmp_path / "test_b.broken").unlink()
     assert run() == (0, ["test_b"])
     assert run() == (0, [])
