@@ -230,7 +230,7 @@ def advise_on_skipped_candidates(inputs: AdviceInput) -> Iterator[Advice]:
     """Recommend changing the settings that prevented a candidate from taking over."""
     for blocker in inputs.blockers:
         if blocker.code == "paused":
-            gain = "a standby would have taken over"
+            gain = "the primary would have been restarted or replaced automatically"
             if inputs.context.outage.ended is None and inputs.root != "postgres_frozen":
                 tool = "patronictl" if inputs.context.is_led_by_patroni else "regnalctl"
                 gain += (

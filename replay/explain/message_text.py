@@ -126,6 +126,8 @@ def _describe_exit(data: Data) -> str:
     control = data.get("control")
     if (
         not data.get("expected")
+        # A postmaster that fails to start leaves the control file as it was.
+        and not (data.get("signal") or data.get("exit_status"))
         and isinstance(control, dict)
         and control.get("state") == "shut down"
     ):

@@ -111,7 +111,7 @@ def its_host_did_not_respond(seen: OutsideView) -> CauseFinding:
         causes = ("host_lost", CUT_OFF, "daemon_killed", "daemon_frozen")
         return suggests(seen, *causes, detail=detail)
     if seen.has_lease_expired:
-        detail = "no contact with it is recorded before the failover"
+        detail = "no contact with it is recorded before its key expired"
         return suggests(
             seen, "host_lost", "daemon_killed", "daemon_frozen", CUT_OFF, detail=detail
         )

@@ -140,6 +140,9 @@ def _describe_phase(phase: Phase, report: Story) -> str:
     if phase.code == "decision" and report.leader is None:
         return "no member took over"
     if phase.code == "decision" and all(p.code != "promotion" for p in report.phases):
+        outage = report.outage
+        if outage is not None and phase.seconds > outage.seconds + START_TOLERANCE:
+            return "until the first sign that writes had resumed"
         return "until writes resumed"
     if phase.code == "decision" and report.leader == report.former:
         return "until the promotion began"  # The member may have kept its lease.

@@ -136,8 +136,13 @@ def summarize_what_if(result: WhatIfResult) -> str:
     if certain:
         return f"{certain[0].text}."
     inferred = f", but {result.consequences[0].text}" if result.consequences else ""
+    if first is None and result.end is not None:
+        until = format_clock(result.end.moment)
+        return f"No decision would differ until the recording stops applying at {until}{inferred}."
+    if first is None and inferred:
+        return f"The recorded messages would lead to the same decisions{inferred}."
     if first is None:
-        return f"Every decision would be the same{inferred or _WITHIN_RECORDING}."
+        return "Every decision would be the same, as far as the recording goes."
     now = first.now.rule if first.now is not None else None
     then = first.then.rule if first.then is not None else None
     how = "with another result" if now == then else f"instead of {then or 'no rule'}"
@@ -145,9 +150,6 @@ def summarize_what_if(result: WhatIfResult) -> str:
         f"{first.actor} of {first.member} would apply {now or 'no rule'} at "
         f"{format_clock(first.moment)} {how}{inferred}."
     )
-
-
-_WITHIN_RECORDING = ", as far as the recording goes"
 
 
 def _format_title(result: WhatIfResult) -> str:
@@ -287,6 +289,8 @@ def _format_ends(result: WhatIfResult, width: int, style: Style) -> Iterator[str
     if all(member.end.why == "recording" for member in result.members):
         last = max((m.end.moment for m in result.members), default=0.0)
         text = f"nowhere: the recording is valid up to its end at {format_clock(last)}"
+        if result.consequences:
+            text += ", apart from the effects of the consequences above"
         yield from _wrap_item(text, width, 4)
         return
     for member in result.members:

@@ -47,7 +47,7 @@ def derive_consequences(
     found = [
         *_from_decisions(runner),
         *_from_demotion_deadlines(runner),
-        *_from_leases(runner, outage),
+        *_from_leases(runner),
     ]
     found.sort(key=lambda one: one.moment or 0.0)
     return (*found, *_from_leader_race(runner, outage))
@@ -224,9 +224,7 @@ def _find_first_request(
     return member, timestamp
 
 
-def _from_leases(
-    runner: WhatIfRunner, outage: WriteOutage | None
-) -> Iterator[Consequence]:
+def _from_leases(runner: WhatIfRunner) -> Iterator[Consequence]:
     for member, rerun in runner.reruns.items():
         then, now = rerun.inputs.recorded_settings, rerun.inputs.settings
         if then is None or now is None or abs(now.ttl - then.ttl) < MIN_TTL_CHANGE:
@@ -239,7 +237,7 @@ def _from_leases(
             if not is_later and _is_seen_gone(
                 runner, member, lease.recorded_until + offset
             ):
-                yield _from_lease(rerun, lease, offset, outage)
+                yield _from_lease(rerun, lease, offset)
 
 
 def _get_clock_offset(
@@ -269,9 +267,7 @@ def _is_seen_gone(runner: WhatIfRunner, member: MemberName, until: Timestamp) ->
     )
 
 
-def _from_lease(
-    rerun: Rerun, lease: RecordedLease, offset: Seconds, outage: WriteOutage | None
-) -> Consequence:
+def _from_lease(rerun: Rerun, lease: RecordedLease, offset: Seconds) -> Consequence:
     member, then, now = (
         rerun.member,
         rerun.inputs.recorded_settings,
@@ -285,18 +281,6 @@ def _from_lease(
         f"the lease of {member}, last renewed at {format_clock(lease.granted + offset)}, "
         f"would end at {format_clock(ends_at)}, {_format_shift(sooner)}"
     )
-    if (
-        outage is not None
-        and outage.member == member
-        and outage.ended is not None
-        and outage.before.until - then.ttl < lease.granted + offset < outage.ended
-    ):
-        was = outage.ended - outage.before.until
-        text += (
-            f"; a replica can take over from then on: unless {member} returns first, "
-            "writes would be unavailable for about "
-            f"{max(was - sooner, 0.0):.1f} s instead of {was:.1f} s"
-        )
     if now.loop_wait < then.loop_wait:
         text += (
             f"; but with a heartbeat every {now.loop_wait:g} s the last renewal may be "

@@ -73,7 +73,7 @@ def build_provisional_end(
         why = "acts_otherwise"
         text = f"{kind} differs from the recorded command, so the recorded result does not apply"
     elif isinstance(message, ProbePeers):
-        text += "; the journals of all probed members are needed"
+        text += "; not every probed member has a journal of that time"
     return UnrecordedCommand(
         message, DivergencePoint(timestamp, record, why, kind, text)
     )

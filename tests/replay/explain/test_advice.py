@@ -15,6 +15,7 @@ def recommendations(scenario: Scenario, root: str = "host_lost") -> dict[str, st
     advice_input = AdviceInput(
         context=analysis,
         root=root,
+        root_facts={},
         blockers=find_blockers(analysis),
         loss=calculate_loss(analysis, root),
         settings=analysis.settings,

@@ -88,7 +88,8 @@ def test_a_shorter_ttl_brings_an_earlier_takeover(takeover: Path) -> None:
     (text,) = inferred_consequences(result)
     assert "the lease of pg1" in text
     assert "10.0 s earlier" in text
-    assert "writes would be unavailable for about 20.6 s instead of 30.6 s" in text
+    # Only the outcome states the outage, which can depend on more than the lease.
+    assert "unavailable" not in text
     assert set(end_reasons(result).values()) == {"recording"}
 
 
@@ -280,7 +281,7 @@ def test_analysis_ends_at_a_probe_of_a_member_without_a_journal(
     result = run_what_if(takeover, downs={"pg1": 25}, without=("pg3",))
     assert result.end is not None
     assert result.end.command == "probe_peers"
-    assert "the journals of all probed members are needed" in result.end.text
+    assert "not every probed member has a journal" in result.end.text
 
 
 @pytest.mark.slow
