@@ -347,7 +347,8 @@ def assert_consumer_has_all(
 ) -> None:
     """Assert that every acknowledged row arrived, and that duplicates were announced."""
     acknowledged = {*cluster.writer.acknowledged, *(others or ())}
-    first = min(consumer.rows, default=0)
+    # The consumer of an earlier test has confirmed the writer's earlier rows.
+    first = min((row for row in consumer.rows if row > 0), default=0)
     expected = {row for row in acknowledged if row >= first or row < 0}
     cluster.wait("the rest", lambda: not expected - consumer.rows)
     reported = resume_positions(cluster)
