@@ -16,6 +16,18 @@ from regnal.replay.evidence.evidence import (
 from regnal.replay.evidence.inferred_terms import DEFAULT_TTL
 
 
+def find_onset(evidence: Evidence, span: StateSpan) -> Timestamp:
+    """Return when the fault behind a recorded state began.
+
+    A member reports an unreachable DCS only after a timeout, so that fault is dated from
+    the last response.
+    """
+    noticed = evidence.first(
+        span.since, span.since, StoreUnreachable, member=span.member
+    )
+    return span.since - (0.0 if noticed is None else noticed.content.unanswered_for)
+
+
 def had_no_response_since(
     evidence: Evidence, member: MemberName, since: Timestamp
 ) -> bool:

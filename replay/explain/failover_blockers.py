@@ -12,6 +12,7 @@ from regnal.messages.operations import BecomePrimary, IntentFailed
 from regnal.messages.postgres import PostgresStarted
 from regnal.messages.reasons import because
 from regnal.messages.requests import RestartRequested
+from regnal.replay.evidence.dcs_contact import find_onset
 from regnal.replay.evidence.decoding import (
     CrashLimitReached,
     FailoverPostponed,
@@ -19,6 +20,7 @@ from regnal.replay.evidence.decoding import (
     RaceJudged,
 )
 from regnal.replay.evidence.evidence import MemberEvent, Timestamp
+from regnal.replay.evidence.member_history import StateVariable
 from regnal.replay.evidence.minor_incident import get_span_end
 from regnal.replay.explain.cause_rules import find_cause
 from regnal.replay.explain.causes import CAUSES, REQUESTED_CAUSES
@@ -112,21 +114,23 @@ def _find_manual_failover(context: OutageContext) -> CauseFinding | None:
 def _find_pause(context: OutageContext) -> Iterator[CauseFinding]:
     for member in (*context.others, context.member):
         if context.evidence.state(member, "paused", context.writes_ended) == "paused":
-            duration = _measure_pause(context, member)
+            duration = _measure_state(context, member, "paused", "paused")
             yield CauseFinding("paused", {"member": member}, duration=duration)
             return
 
 
-def _measure_pause(context: OutageContext, member: MemberName) -> Seconds:
-    """Return how much of the outage the member spent in pause mode."""
+def _measure_state(
+    context: OutageContext, member: MemberName, variable: StateVariable, state: str
+) -> Seconds:
+    """Return how much of the outage the member spent in that state."""
     return sum(
         max(
             0.0,
             min(get_span_end(context.evidence, span), context.end)
-            - max(span.since, context.writes_ended),
+            - max(find_onset(context.evidence, span), context.writes_ended),
         )
-        for span in context.evidence.spans_of(member, "paused")
-        if span.state == "paused"
+        for span in context.evidence.spans_of(member, variable)
+        if span.state == state
     )
 
 
@@ -379,18 +383,27 @@ def _has_eligible_candidate(race: MemberEvent[RaceJudged]) -> bool:
 
 def _find_dcs_outage(context: OutageContext) -> Iterator[CauseFinding]:
     """Detect that the DCS was unreachable from all other members at the end of the
-    outage.
+    outage, or for part of it.
     """
-    cut_off = [
-        member
-        for member in context.others
-        if context.evidence.state(member, "store", context.end) == "unreachable"
-    ]
-    if cut_off and len(cut_off) == len(context.others):
+    others = list(context.others)
+    duration = min(
+        (_measure_state(context, member, "store", "unreachable") for member in others),
+        default=0.0,
+    )
+    is_ongoing = all(
+        context.evidence.state(member, "store", context.end) == "unreachable"
+        for member in others
+    )
+    if others and (is_ongoing or duration >= MIN_DCS_DELAY):
         unseen = [name for name in context.outage.unrecorded if name != context.member]
         yield CauseFinding(
             "dcs_down",
-            {"members": cut_off},
+            {"members": others},
             certainty="probable" if unseen else "shown",
             missing=tuple(f"the journal of {name}" for name in unseen),
+            duration=0.0 if is_ongoing else duration,
         )
+
+
+MIN_DCS_DELAY: Seconds = 1.0
+"""Shortest DCS outage during a failover that is reported as a blocker."""

@@ -43,7 +43,9 @@ def extract_observed_symptoms(context: OutageContext) -> Iterator[Symptom | None
     yield find_change_request(context)
     yield find_hang(context) or find_resumed_hang(context)
     yield find_disk_shortage(context)
-    yield find_unclean_exit(context) or find_published_restart_failure(context)
+    unclean = find_unclean_exit(context)
+    yield unclean or find_published_restart_failure(context)
+    yield unclean and find_failed_start(context, unclean)
     yield find_backend_crash(context)
     # The runs are the observer's. They show the fate of the host, but not of the daemon.
     restart = find_daemon_restart(context)
@@ -82,6 +84,18 @@ def find_unclean_exit(context: OutageContext) -> Symptom | None:
         shown_by=(exited, *refused),
         missing=(MISSING_SERVER_LOG,),
     )
+
+
+def find_failed_start(context: OutageContext, exited: Symptom) -> Symptom | None:
+    """Find that the daemon published a failed start after that exit of PostgreSQL."""
+    has_failed = any(
+        status.state == "start failed"
+        and context.writes_ended <= status.timestamp <= context.end
+        for status in context.evidence.published.get(context.member, ())
+    )
+    if not has_failed:
+        return None
+    return symptoms.FailedStart(was_restart_requested=False, shown_by=exited.shown_by)
 
 
 MISSING_SERVER_LOG = (

@@ -78,6 +78,10 @@ def explain_incident(
     ):
         cause = analysis.root  # The cluster has been resumed.
     remedy = CAUSES[cause.code].for_member(_find_subject(incident, cause)).remedy
+    if cause.code == "dcs_down" and cause is not analysis.root:
+        remedy = remedy.rpartition(";")[
+            0
+        ]  # Failsafe mode does not help a failed leader.
     if is_observed(evidence):
         remedy = remedy.replace("regnalctl", "patronictl")
     return ExplainedIncident(

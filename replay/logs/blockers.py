@@ -78,7 +78,10 @@ def find_log_blockers(context: LogOutageContext) -> Iterator[CauseFinding]:
         if event.member == context.former and is_failure:
             text = f"{event.member} could not start PostgreSQL"
             if event.kind == "gives_up":
-                text = f"{event.member} gave up the leader key"
+                failed = (
+                    "could not start PostgreSQL and " if "failing" in event.text else ""
+                )
+                text = f"{event.member} {failed}gave up the leader key"
             yield _build_blocker("start_failed_after_crash", text, event)
     if outage.after is None and not during(*END_OF_START_KINDS):
         starting = [event for event in during("starts_primary") if event.shows_renewal]

@@ -85,6 +85,14 @@ def find_shutdown(context: LogOutageContext) -> Symptom | None:
     )
 
 
+def _shows_failed_primary(response: TimedLogEvent) -> bool:
+    """Return True if the status is that of a server that is down, and not just demoted."""
+    state = response.facts.get("down")
+    return state in ("crashed", "start failed") or (
+        state is not None and response.shows_other_primary
+    )
+
+
 def find_outside_view(context: LogOutageContext) -> Symptom | None:
     """Find what the other members logged about the former leader."""
     failed, answer = context.about_former("unreached"), context.about_former("reached")
@@ -118,9 +126,7 @@ def find_outside_view(context: LogOutageContext) -> Symptom | None:
         and not answer
         and context.outage.seconds >= SHORT_OUTAGE,
         claims_to_be_primary=answer is not None and answer.shows_other_primary,
-        reports_postgres_down=answer is not None
-        and answer.shows_other_primary
-        and "down" in answer.facts,
+        reports_postgres_down=answer is not None and _shows_failed_primary(answer),
         dcs_lost_by=None if dcs_error is None else dcs_error.member,
         shown_by=shown_by,
         missing=(f"the logs of {context.former} from that time",),

@@ -2,8 +2,12 @@
 
 from collections.abc import Mapping
 
+from regnal.messages.base import Seconds
 from regnal.replay.explain.clauses import QUALIFIERS
 from regnal.replay.what_if.result import DataLoss, Outcome, SimulatedRange
+
+MAX_SHORTFALL: Seconds = 2.0
+"""Time by which the recorded outage may exceed its simulation without a caveat."""
 
 _LOSSES: Mapping[DataLoss, str] = {
     "none": "none of the commits that waited for a standby",
@@ -41,6 +45,17 @@ def format_outcome(outcome: Outcome) -> tuple[str, str]:
         caveat = (
             " This assumes that PostgreSQL kept working while its daemon was frozen, "
             "which the journals do not show."
+        )
+    baseline = outcome.baseline_outage
+    longest = None if baseline is None else baseline.longest
+    if (
+        longest is not None
+        and (outcome.recorded_outage or 0.0) > longest + MAX_SHORTFALL
+        and outcome.recorded_certainty != "at_most"
+    ):
+        caveat += (
+            " The simulation misses some of the real delays: without the change, it gives "
+            f"only {longest:.1f} s."
         )
     return (
         f"Outage: {length} (simulated); recorded: {outage}.{caveat}",

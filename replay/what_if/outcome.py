@@ -15,10 +15,10 @@ from pathlib import Path
 
 from regnal.actors.shared.failover_forecast import UNCONFIRMED_COMMIT_LEVELS
 from regnal.messages.base import MemberName, Seconds
-from regnal.messages.cluster import StoreUnreachable
 from regnal.messages.postgres import PostmasterExited
 from regnal.messages.settings import ConfigurationApplied, Settings
-from regnal.replay.evidence.evidence import Evidence, StateSpan, Timestamp
+from regnal.replay.evidence.dcs_contact import find_onset
+from regnal.replay.evidence.evidence import Evidence
 from regnal.replay.evidence.member_history import StateVariable
 from regnal.replay.evidence.outages import RELATED_WINDOW
 from regnal.replay.evidence.write_interval import WriteInterval
@@ -262,7 +262,7 @@ def _find_duration(fault: Fault, report: Story, evidence: Evidence) -> Seconds:
             if span.until is None:
                 break
             if span.until > report.began:
-                return round(span.until - _find_onset(span, evidence), 1)
+                return round(span.until - find_onset(evidence, span), 1)
     return math.inf
 
 
@@ -284,18 +284,6 @@ def _find_hang_duration(report: Story, evidence: Evidence) -> Seconds:
             "the exit of PostgreSQL during its hang cannot be simulated"
         )
     return round(outage.seconds, 1)
-
-
-def _find_onset(span: StateSpan, evidence: Evidence) -> Timestamp:
-    """Return when the fault behind a recorded state began.
-
-    A member reports an unreachable DCS only after a timeout, so that fault is dated from
-    the last response.
-    """
-    noticed = evidence.first(
-        span.since, span.since, StoreUnreachable, member=span.member
-    )
-    return span.since - (0.0 if noticed is None else noticed.content.unanswered_for)
 
 
 def _reproduce_downs(result: WhatIfResult, report: Story) -> tuple[Fault, ...]:

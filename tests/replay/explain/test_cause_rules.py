@@ -638,6 +638,7 @@ SYMPTOM_CASES = {
         "upgrade_abandoned",
     ),
     "the_daemon_was_killed": (symptoms.DaemonKill(by_watchdog=True), "watchdog"),
+    "the_host_was_frozen": (symptoms.HostStall(), "daemon_frozen"),
     "postgres_died_alone": (
         symptoms.PostgresAbsence(state="timing_out"),
         "postgres_frozen",

@@ -38,6 +38,7 @@ def settings_advised(scenario: Scenario, root: str, **settings: Any) -> dict[str
     advice_input = AdviceInput(
         context=analysis,
         root=root,
+        root_facts={},
         blockers=find_blockers(analysis),
         loss=None,
         settings={**SETTINGS, **settings},
@@ -153,7 +154,7 @@ def test_setting_is_advised_once_even_if_several_races_suggest_it() -> None:
     analysis = OutageContext(scenario.evidence(), scenario.gap())
     found = find_blockers(analysis)
     advice_input = AdviceInput(
-        analysis, "host_lost", found * 2, None, analysis.settings
+        analysis, "host_lost", {}, found * 2, None, analysis.settings
     )
     assert [one.setting for one in collect_advice(advice_input)].count(
         "synchronous_node_count"
@@ -216,6 +217,18 @@ def test_crash_loop_ended_by_a_failover_is_reported_in_addition_to_the_cause() -
     _, judgement = outage_and_cause(scenario)
     assert judgement.cause.code == "postgres_killed"
     assert [one.code for one in judgement.blockers] == ["crash_loop"]
+
+
+@pytest.mark.parametrize(
+    ("cut_off", "cause"), [(("pg2", "pg3"), "dcs_down"), (("pg3",), "postgres_killed")]
+)
+def test_dcs_outage_during_a_failover_is_the_cause(cut_off, cause) -> None:
+    scenario = Scenario("pg1", "pg2", "pg3").exit("pg1", 50.0, signal=9)
+    for name in cut_off:
+        scenario.cut_from_dcs(name, 60.0, 150.0)
+    scenario.key(None, 150.1).leads("pg2", 151.0)
+    _, judgement = outage_and_cause(scenario)
+    assert (judgement.cause.code, judgement.root.code) == (cause, "postgres_killed")
 
 
 def test_pause_is_the_cause_even_if_a_failover_followed_it() -> None:

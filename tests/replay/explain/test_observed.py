@@ -295,3 +295,9 @@ def test_list_and_heading_give_the_time_at_which_writes_stopped() -> None:
     stopped = format_clock(one["outage_began"])
     assert f"{stopped[:8]} {one['name']}" in explained("dcs_slow", "--list")
     assert f"writes stopped at {stopped}" in explained("dcs_slow", "-i", one["name"])
+
+
+def test_failed_restart_is_not_compared_with_a_successful_one() -> None:
+    output = explained("pair/start_failed", "-i", "reign-58")
+    assert "PostgreSQL on b crashed and could not be restarted" in output
+    assert "in a simulation" not in output

@@ -113,6 +113,16 @@ def test_leader_that_reports_a_stopped_server_after_a_clean_end_of_stream(tmp_pa
     assert not any("still the primary" in step.text for step in report.steps)
 
 
+def test_demoted_leader_that_reports_a_failed_start(tmp_path):
+    script = f"""
+        0-50 {FOLLOWS}
+        60 Got response from ash http://ash:8008/patroni: {{"state": "start failed", "role": "demoted"}}
+        60.1 promoted self to leader by acquiring session lock
+    """
+    (report,) = reports(tmp_path, fir=log(script))
+    assert report.verdict.root == "start_failed_after_crash"
+
+
 def test_log_of_regnal_refers_to_the_journals(tmp_path):
     script = f"""
         0-50 {LEADS}
