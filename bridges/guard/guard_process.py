@@ -635,7 +635,7 @@ class Guard:
                 sender.inherit(self._heartbeats)
             self._stop_heartbeats()
             self._heartbeats = sender
-        self._is_bound = binding == "1"
+        self._set_bound(is_bound=binding == "1")
         self._heartbeats.revision = revision
         return b"ok"
 
@@ -646,8 +646,13 @@ class Guard:
     def _stop_heartbeats(self) -> None:
         if self._heartbeats is not None:
             self._heartbeats.close()
-        self._heartbeats, self._is_bound = None, False
-        if self._deadline is not None:
+        self._heartbeats = None
+        self._set_bound(is_bound=False)
+
+    def _set_bound(self, *, is_bound: bool) -> None:
+        self._is_bound = is_bound
+        # An alarm for the heartbeats would fire, and then wake the guard continuously.
+        if not is_bound and self._deadline is not None:
             self._alarm.set(max(self._deadline, 0.001))
 
     def has_nothing_to_fence(self, timeout: float) -> bool:

@@ -3,6 +3,8 @@ their absence (TAKE-01, TAKE-06).
 """
 
 import math
+import os
+import select
 import socket
 import subprocess
 import threading
@@ -12,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from regnal.bridges.guard import guard_process
 from regnal.bridges.guard.bridge import GuardBridge
 from regnal.bridges.guard.guard_process import (
     Acknowledgments,
@@ -567,3 +570,19 @@ def test_guard_is_released_without_dns(
         wait_for("the release", is_last(emitted, ENOUGH))
     finally:
         is_over.set()
+
+
+@pytest.mark.server
+def test_unbound_guard_cancels_its_alarm_for_the_heartbeats(data: Path) -> None:
+    """An alarm that has fired and is not set again makes the guard's loop spin."""
+    guard, now = guard_process.Guard(str(data), os.devnull), guard_process.now()
+    rest = f"{now!r} - {'ab' * 32} 61 none/0"
+    try:
+        for command in (f"arm {now + 600} {now + 600} 0", f"beats 0.2 1 1 {rest}"):
+            assert guard.execute(command.encode()) == b"ok"
+        guard.check_deadlines()
+        guard.execute(f"beats 0.2 1 0 {rest}".encode())
+        assert select.select([guard.alarm_fd], [], [], 0.5)[0] == []
+    finally:
+        guard.execute(b"silence")
+        os.close(guard.alarm_fd)
