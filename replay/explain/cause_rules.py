@@ -138,7 +138,9 @@ def the_disk_was_full(disk: symptoms.FullDisk) -> CauseFinding:
 def postgres_could_not_be_started_again(start: symptoms.FailedStart) -> CauseFinding:
     if start.was_restart_requested:
         return shows(start, "restart_failed")
-    return shows(start, "start_failed_after_crash")
+    cause = shows(start, "start_failed_after_crash")
+    text = "PostgreSQL on {member} exited without a clean shutdown and could not be restarted"
+    return cause if start.is_exit_status_known else replace(cause, headline=text)
 
 
 def postgres_ended(exited: symptoms.PostmasterExit) -> CauseFinding:

@@ -267,7 +267,9 @@ def _explain_unknown_loss(context: OutageContext) -> str:
         for status in evidence.published.get(member, ())
     )
     if is_back:
-        return f" ({member} is back, but these journals do not show what it discarded)"
+        return (
+            f" ({member} came back, but these journals do not show what it discarded)"
+        )
     return " until the former leader is back"
 
 

@@ -12,6 +12,7 @@ from regnal.messages.operations import BecomePrimary, IntentFailed
 from regnal.messages.postgres import PostgresStarted
 from regnal.messages.reasons import because
 from regnal.messages.requests import RestartRequested
+from regnal.messages.takeover import TakeoverDue
 from regnal.replay.evidence.dcs_contact import find_onset
 from regnal.replay.evidence.decoding import (
     CrashLimitReached,
@@ -20,6 +21,7 @@ from regnal.replay.evidence.decoding import (
     RaceJudged,
 )
 from regnal.replay.evidence.evidence import MemberEvent, Timestamp
+from regnal.replay.evidence.inferred_terms import DEFAULT_TTL
 from regnal.replay.evidence.member_history import StateVariable
 from regnal.replay.evidence.minor_incident import get_span_end
 from regnal.replay.explain.cause_rules import find_cause
@@ -114,20 +116,25 @@ def _find_manual_failover(context: OutageContext) -> CauseFinding | None:
 def _find_pause(context: OutageContext) -> Iterator[CauseFinding]:
     for member in (*context.others, context.member):
         if context.evidence.state(member, "paused", context.writes_ended) == "paused":
-            duration = _measure_state(context, member, "paused", "paused")
+            since = context.writes_ended
+            duration = _measure_state(context, member, "paused", "paused", since)
             yield CauseFinding("paused", {"member": member}, duration=duration)
             return
 
 
 def _measure_state(
-    context: OutageContext, member: MemberName, variable: StateVariable, state: str
+    context: OutageContext,
+    member: MemberName,
+    variable: StateVariable,
+    state: str,
+    since: Timestamp,
 ) -> Seconds:
-    """Return how much of the outage the member spent in that state."""
+    """Return how much of the outage after `since` the member spent in that state."""
     return sum(
         max(
             0.0,
             min(get_span_end(context.evidence, span), context.end)
-            - max(find_onset(context.evidence, span), context.writes_ended),
+            - max(find_onset(context.evidence, span), since),
         )
         for span in context.evidence.spans_of(member, variable)
         if span.state == state
@@ -383,11 +390,11 @@ def _has_eligible_candidate(race: MemberEvent[RaceJudged]) -> bool:
 
 def _find_dcs_outage(context: OutageContext) -> Iterator[CauseFinding]:
     """Detect that the DCS was unreachable from all other members at the end of the
-    outage, or for part of it.
+    outage, or when the failover was due.
     """
-    others = list(context.others)
+    others, due = list(context.others), _find_failover_due(context)
     duration = min(
-        (_measure_state(context, member, "store", "unreachable") for member in others),
+        (_measure_state(context, one, "store", "unreachable", due) for one in others),
         default=0.0,
     )
     is_ongoing = all(
@@ -403,6 +410,17 @@ def _find_dcs_outage(context: OutageContext) -> Iterator[CauseFinding]:
             missing=tuple(f"the journal of {name}" for name in unseen),
             duration=0.0 if is_ongoing else duration,
         )
+
+
+def _find_failover_due(context: OutageContext) -> Timestamp:
+    """Return a time from which the failover needed only the DCS. That is the end of the
+    outage if no other member took over.
+    """
+    if context.outage.successor in (None, context.member):
+        return context.end
+    takeover = context.evidence.first(context.writes_ended, context.end, TakeoverDue)
+    expired = context.writes_ended + (context.settings.get("ttl") or DEFAULT_TTL)
+    return expired if takeover is None else min(takeover.timestamp, expired)
 
 
 MIN_DCS_DELAY: Seconds = 1.0

@@ -95,7 +95,11 @@ def find_failed_start(context: OutageContext, exited: Symptom) -> Symptom | None
     )
     if not has_failed:
         return None
-    return symptoms.FailedStart(was_restart_requested=False, shown_by=exited.shown_by)
+    return symptoms.FailedStart(
+        was_restart_requested=False,
+        is_exit_status_known=False,
+        shown_by=exited.shown_by,
+    )
 
 
 MISSING_SERVER_LOG = (

@@ -169,6 +169,7 @@ class FailedStart(Symptom):
     """A failure to start PostgreSQL again after it exited."""
 
     was_restart_requested: bool
+    is_exit_status_known: bool = True
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -78,6 +78,8 @@ def explain_incident(
     ):
         cause = analysis.root  # The cluster has been resumed.
     remedy = CAUSES[cause.code].for_member(_find_subject(incident, cause)).remedy
+    if cause.code == "postgres_stopped_by_hand" and analysis.cause.code == "paused":
+        remedy = "none; the cluster is no longer paused"
     if cause.code == "dcs_down" and cause is not analysis.root:
         remedy = remedy.rpartition(";")[
             0

@@ -4,11 +4,11 @@ their absence (TAKE-01, TAKE-06).
 
 import math
 import os
-import select
 import socket
 import subprocess
 import threading
 from collections.abc import Callable, Iterator
+from multiprocessing.connection import wait as wait_until_readable
 from pathlib import Path
 from typing import Any
 
@@ -582,7 +582,7 @@ def test_unbound_guard_cancels_its_alarm_for_the_heartbeats(data: Path) -> None:
             assert guard.execute(command.encode()) == b"ok"
         guard.check_deadlines()
         guard.execute(f"beats 0.2 1 0 {rest}".encode())
-        assert select.select([guard.alarm_fd], [], [], 0.5)[0] == []
+        assert not wait_until_readable([guard.alarm_fd], 0.5)
     finally:
         guard.execute(b"silence")
         os.close(guard.alarm_fd)

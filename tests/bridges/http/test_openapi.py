@@ -148,6 +148,7 @@ def test_a_flag_may_have_the_value_that_generated_clients_send(api: RunningApi) 
 
 @pytest.mark.extended
 @pytest.mark.heavy
+@pytest.mark.timeout(1200)  # The thorough case needs minutes of CPU time.
 @pytest.mark.parametrize(
     "extent", slow_after([BRIEF, THOROUGH], 1), ids=["brief", "thorough"]
 )

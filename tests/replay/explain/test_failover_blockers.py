@@ -231,6 +231,17 @@ def test_dcs_outage_during_a_failover_is_the_cause(cut_off, cause) -> None:
     assert (judgement.cause.code, judgement.root.code) == (cause, "postgres_killed")
 
 
+def test_dcs_outage_that_ends_before_the_lease_does_not_delay_the_failover() -> None:
+    scenario = Scenario("pg1", "pg2", "pg3").vanish("pg1", 48.0).streams_end(50.0)
+    for name in ("pg2", "pg3"):
+        scenario.cut_from_dcs(name, 53.0, 76.0)
+    scenario.key(None, 77.9).leads("pg2", 78.0)
+    _, judgement = outage_and_cause(scenario)
+    assert judgement.blockers == ()
+    # A shorter lease would have expired while no member could acquire it.
+    assert "ttl" not in settings_advised(scenario, "host_lost")
+
+
 def test_pause_is_the_cause_even_if_a_failover_followed_it() -> None:
     scenario = Scenario("pg1", "pg2")
     for name in ("pg1", "pg2"):

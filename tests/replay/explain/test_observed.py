@@ -299,5 +299,8 @@ def test_list_and_heading_give_the_time_at_which_writes_stopped() -> None:
 
 def test_failed_restart_is_not_compared_with_a_successful_one() -> None:
     output = explained("pair/start_failed", "-i", "reign-58")
-    assert "PostgreSQL on b crashed and could not be restarted" in output
+    assert (
+        "PostgreSQL on b exited without a clean shutdown and could not be restarted"
+        in output
+    )
     assert "in a simulation" not in output
