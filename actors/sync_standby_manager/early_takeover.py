@@ -96,7 +96,7 @@ def forbid_the_takeover(manager: SyncManager, now: Instant) -> OptionalResult:
     is_silent = takeover.order is not None and takeover.heard == "few"
     if is_silent and permits_takeover and not takeover.store_answers:
         return _check_dcs_responds(manager, now)
-    if is_silent:
+    if takeover.heard == "few":
         takeover = replace(takeover, rest_until=now + TAKEOVER_COOLDOWN)
     if manager.is_primary and manager.value is not None and not manager.is_protected:
         voters = NO_VOTERS  # the parameter was changed externally; list no standby
@@ -172,7 +172,11 @@ def stop_the_beats(manager: SyncManager, now: Instant) -> OptionalResult:
         may_be_sending = is_used and (is_standby or (is_down and manager.has_lease))
     if not may_be_sending:
         return None
-    if not is_standby and (takeover.may_be_taken or _unbound_heartbeats(manager, now)):
+    if not is_standby and (
+        takeover.may_be_taken
+        or desired_heartbeats(manager)
+        or _preliminary_heartbeats(manager)
+    ):
         return None
     stopped = replace(manager, takeover=TakeoverPermission(may_beat=False))
     return RuleResult(stopped, emitted=(StopBeats(),))
@@ -207,12 +211,11 @@ def send_beats_to_the_standbys(manager: SyncManager, now: Instant) -> OptionalRe
     takeover = manager.takeover
     if takeover.may_be_taken:
         return None
-    desired = _unbound_heartbeats(manager, now)
+    desired = desired_heartbeats(manager) or _preliminary_heartbeats(manager)
     if desired is None:
         return None
     is_current = takeover.order is not None and desired == takeover.order.unbound
-    may_stay_bound = takeover.heard == "all" and desired_heartbeats(manager) is not None
-    if is_current and (may_stay_bound or not _is_binding(takeover)):
+    if is_current and not (_is_binding(takeover) and takeover.heard != "all"):
         return None
     return _send_heartbeat_command(manager, desired, now)
 
@@ -364,15 +367,6 @@ def desired_heartbeats(manager: SyncManager) -> SendBeats | None:
     return heartbeats if heartbeats is not None and manager.is_protected else None
 
 
-def _unbound_heartbeats(manager: SyncManager, now: Instant) -> SendBeats | None:
-    """Return the heartbeats to send while `sync` permits no takeover, or None."""
-    return (
-        desired_heartbeats(manager)
-        or _preliminary_heartbeats(manager)
-        or _heartbeats_after_revocation(manager, now)
-    )
-
-
 def _preliminary_heartbeats(manager: SyncManager) -> SendBeats | None:
     """Return heartbeats for the streaming standbys while `sync` lists none of them yet.
 
@@ -381,33 +375,6 @@ def _preliminary_heartbeats(manager: SyncManager) -> SendBeats | None:
     voters, after = manager.voters, effective_takeover_after(manager)
     if after is None or voters is None or voters.names or not manager.is_primary:
         return None
-    return _heartbeats_for_streaming_standbys(manager, after)
-
-
-def _heartbeats_after_revocation(
-    manager: SyncManager, now: Instant
-) -> SendBeats | None:
-    """Return the heartbeats that a running primary continues for `ttl` after a change of `sync`.
-
-    A standby that has lost the DCS does not see the revocation. Without heartbeats, it
-    would stop receiving WAL until the DCS is back, and commits would wait for it.
-    """
-    takeover, settings = manager.takeover, manager.settings
-    if settings is None or not manager.is_primary or not takeover.may_beat:
-        return None
-    if now >= manager.key_written_at + settings.ttl:
-        return None
-    if takeover.order is not None:
-        return takeover.order.unbound
-    # The guard keeps the rate that the previous daemon run gave it.
-    return _heartbeats_for_streaming_standbys(
-        manager, settings.takeover_after or settings.ttl
-    )
-
-
-def _heartbeats_for_streaming_standbys(
-    manager: SyncManager, after: Seconds
-) -> SendBeats | None:
     targets = targets_among(manager, sorted(one.key for one in manager.standbys))
     if not targets:
         return None

@@ -369,57 +369,6 @@ def test_standby_that_misses_a_longer_timeout_keeps_confirming_commits():
     assert world.dcs.keys.sync.takeover_after == 30.0
 
 
-def restart_daemon(world, name):
-    world.kill_daemon(name)
-    world.start(name)
-
-
-def lengthen_timeout_and_restart(world, name):
-    world.configure(takeover_after=20.0)
-    world.run(1)
-    restart_daemon(world, name)
-
-
-@pytest.mark.parametrize(
-    "action",
-    [
-        lambda world, _: world.configure(takeover_after=None),
-        restart_daemon,
-        lengthen_timeout_and_restart,
-    ],
-    ids=["unset", "restart", "lengthen and restart"],
-)
-def test_standby_that_misses_a_revocation_keeps_confirming_commits(action):
-    world = running("a", "b", **{**SETTINGS, "ttl": 60}, synchronous_mode_strict=True)
-    leader = primary_of(world)
-    (other,) = others(world, leader)
-    world.run(3)
-    world.partition(other, DCS_ENDPOINT)
-    world.run(0.5)
-    action(world, leader)
-    for _ in range(20):
-        acknowledged = len(world.acknowledged)
-        world.run(1)
-        assert len(world.acknowledged) > acknowledged
-
-
-def test_heartbeats_end_a_lease_after_the_revocation():
-    world = running("a", "b", **{**SETTINGS, "ttl": 30})
-    guard = world.heartbeats[primary_of(world)]
-    world.configure(takeover_after=None)
-    world.run(0.5)
-    assert not guard._session.command.binding
-    world.run(45)
-    assert guard._session is None
-
-
-def test_takeover_is_permitted_again_just_after_a_restart_of_the_daemon():
-    world = running("a", "b", **SETTINGS)
-    restart_daemon(world, primary_of(world))
-    world.run(1)
-    assert world.dcs.keys.sync.takeover_after == 3.0
-
-
 def test_timeout_is_not_shortened_while_acknowledgments_are_late():
     world = running("a", "b", **{**SETTINGS, "takeover_after": 6.0})
     leader = primary_of(world)
