@@ -126,10 +126,16 @@ class IntervalPair:
         for event in self.log_timeline.between(
             since, until, "stream_broke", "stream_ended"
         ):
-            resumed = self.log_timeline.first(
-                event.timestamp, self.disconnected_at, "streams", member=event.member
+            # After a lost leader race, a new stream comes from the winner.
+            following = self.log_timeline.first(
+                event.timestamp,
+                self.disconnected_at,
+                "streams",
+                "raced_in_vain",
+                member=event.member,
             )
-            if event.member != self.before.member and resumed is None:
+            has_resumed = following is not None and following.kind == "streams"
+            if event.member != self.before.member and not has_resumed:
                 return WritesEnd(
                     event.timestamp, STREAM_LOSS_TEXT, self._judge_stream_loss(event)
                 )

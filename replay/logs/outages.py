@@ -457,7 +457,7 @@ def _build_outage(
     # A free leader key does not stop a primary whose daemon is stalled.
     alive = max((e.until for e in events if e.shows_other_primary), default=-inf)
     periods = [
-        (max(sign.timestamp, alive), min(until, sign.until))
+        (max(sign.timestamp, alive), min(until, _find_end_of_sign(sign)))
         for sign in signs
         if sign.until > alive + TOLERANCE and not _may_be_in_checkpoint(before, sign)
     ]
@@ -519,6 +519,17 @@ def _shows_primary_between(
         ):
             return True
     return False
+
+
+def _find_end_of_sign(sign: TimedLogEvent) -> Timestamp:
+    """Return the last time at which the line shows that there was no primary.
+
+    A lost race is logged again at the end of the cycle, which can follow the winner's promotion.
+    """
+    is_one_race = (
+        sign.kind == "raced_in_vain" and sign.until - sign.timestamp < SAME_CYCLE
+    )
+    return sign.timestamp if is_one_race else sign.until
 
 
 def _find_last_period(

@@ -140,7 +140,7 @@ def summarize_what_if(result: WhatIfResult) -> str:
         until = format_clock(result.end.moment)
         return f"No decision would differ until the recording stops applying at {until}{inferred}."
     if first is None and inferred:
-        return f"The recorded messages would lead to the same decisions{inferred}."
+        return f"No decision would differ at first{inferred}."
     if first is None:
         return "Every decision would be the same, as far as the recording goes."
     now = first.now.rule if first.now is not None else None
@@ -290,7 +290,7 @@ def _format_ends(result: WhatIfResult, width: int, style: Style) -> Iterator[str
         last = max((m.end.moment for m in result.members), default=0.0)
         text = f"nowhere: the recording is valid up to its end at {format_clock(last)}"
         if result.consequences:
-            text += ", apart from the effects of the consequences above"
+            text = "where the first of the consequences above takes effect"
         yield from _wrap_item(text, width, 4)
         return
     for member in result.members:

@@ -286,6 +286,8 @@ def _from_lease(rerun: Rerun, lease: RecordedLease, offset: Seconds) -> Conseque
             f"; but with a heartbeat every {now.loop_wait:g} s the last renewal may be "
             f"up to {then.loop_wait - now.loop_wait:g} s later"
         )
+    valid_until = min(ends_at, lease.recorded_until + offset)
+    text += f"; the recorded decisions apply only until {format_clock(valid_until)}"
     return Consequence(certainty="inferred", member=member, moment=ends_at, text=text)
 
 

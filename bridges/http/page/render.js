@@ -152,8 +152,7 @@ function showIncidents({ incidents, incidents_unknown: unknown }) {
     const line = createElement("li");
     const text = createElement("span", null, one.open ? "unread" : "");
     const href = reportAddress(one);
-    // Each member reports its own loss of the DCS, and `regnalctl ui` lists those of all members.
-    const summary = one.sentence ?? (one.what === "store_outage" ? `${one.member}: ${one.text}` : one.text);
+    const summary = summarizeIncident(one);
     text.append(href ? Object.assign(createElement("a", summary), { href, target: "_blank", rel: "noopener" }) : summary);
     line.append(time(startOf(one)), text);
     if (one.open && !BASE) {

@@ -106,6 +106,15 @@ function drawLag({ values, color }, trends, x, y) {
 }
 
 const startOf = (incident) => incident.outage_began ?? incident.began;
+
+function summarizeIncident({ sentence, what, member, text }) {
+  if (sentence) return sentence;
+  // Each member reports its own loss of the DCS, and `regnalctl ui` lists those of all members.
+  if (what === "store_outage") return `${member}: ${text}`;
+  // Only the leader of the time has the diagnosis, and what a standby saw first may not be the cause.
+  return what === "reign_ended" ? `Observed, not diagnosed here: ${text}` : text;
+}
+
 const incidentsIn = (trends) => (trends.incidents ?? state.overview?.incidents ?? []).filter((one) => Date.parse(startOf(one)) / 1000 >= trends.since);
 
 function drawIncidents(trends, x) {
@@ -113,7 +122,7 @@ function drawIncidents(trends, x) {
     const [at, y] = [x(Date.parse(startOf(one)) / 1000), CHART.incidents];
     const href = reportAddress(one);
     return createSvg("a", { class: `incident ${["outage", "degraded"].includes(one.weight) ? one.weight : "notice"}`, ...(href && { href, target: "_blank", rel: "noopener" }) },
-      createSvg("title", {}, `${formatTime(startOf(one))}: ${one.sentence ?? one.text}`),
+      createSvg("title", {}, `${formatTime(startOf(one))}: ${summarizeIncident(one)}`),
       createSvg("path", { d: `M${at},${y}V${CHART.writes}M${at},${CHART.writes + CHART.barHeight}V${CHART.bottom}` }),
       createSvg("circle", { cx: at, cy: y, r: 6 }));
   });
@@ -136,7 +145,7 @@ function showReadout(event) {
     createElement("b", formatTime(at * 1000, { withDate: false })),
     createElement("div", period ? `${WRITE_STATES[period.state]}${outage ? ` for ${outageLength([outage])}` : ` (${period.leader})`}` : "write availability unknown"),
     ...lags.slice(0, COLORED_MEMBERS).map((one) => createElement("div", `${one.name}: ${size(one.lag)}`, `key ${one.color}`)),
-    ...incidentsIn(trends).filter((one) => Math.abs(Date.parse(startOf(one)) / 1000 - at) < 7 * perPixel).map((one) => createElement("p", one.sentence ?? one.text)));
+    ...incidentsIn(trends).filter((one) => Math.abs(Date.parse(startOf(one)) / 1000 - at) < 7 * perPixel).map((one) => createElement("p", summarizeIncident(one))));
   const tip = $("readout").offsetWidth;
   $("readout").style.left = `${Math.max(0, offset + 12 + tip > width ? offset - 12 - tip : offset + 12)}px`;
 }

@@ -123,6 +123,20 @@ def test_demoted_leader_that_reports_a_failed_start(tmp_path):
     assert report.verdict.root == "start_failed_after_crash"
 
 
+def test_stream_from_the_winner_does_not_undo_the_loss_of_the_leader(tmp_path):
+    script = f"""
+        0-50 {FOLLOWS}
+        31 FATAL:  could not receive data from WAL stream: server closed the connection unexpectedly
+        51.0 Could not take out TTL lock
+        51.3 LOG:  started streaming WAL from primary at 0/5000000 on timeline 2
+        51.6 following new leader after trying and failing to obtain lock
+        51.7 Lock owner: oak; I am fir
+    """
+    (report,) = reports(tmp_path, fir=log(script))
+    assert report.verdict.root == "host_lost"
+    assert (report.outage.certainty, report.outage.seconds) == ("at_least", 20)
+
+
 def test_log_of_regnal_refers_to_the_journals(tmp_path):
     script = f"""
         0-50 {LEADS}

@@ -39,7 +39,7 @@ def test_first_differing_decision_is_reported_with_its_consequences() -> None:
 def test_changed_lease_expiry_is_reported_even_if_decisions_are_the_same() -> None:
     result = run(DEMO_JOURNALS, "--set", "ttl=40", "-i", "reign-10")
     assert result.exit_code == 0
-    assert "would lead to the same decisions, but the lease of pg1" in result.stdout
+    assert "No decision would differ at first, but the lease of pg1" in result.stdout
     assert "about 36.9 s instead of 16.9 s" in " ".join(result.stdout.split())
 
 
