@@ -285,4 +285,5 @@ def run_stops_and_failures(day: ClusterComparison) -> None:
 
 
 def soon() -> str:
-    return (datetime.now(UTC) + timedelta(seconds=8)).isoformat(timespec="seconds")
+    """Return a time that is still in the future when the ctl program has started on a busy host."""
+    return (datetime.now(UTC) + timedelta(seconds=20)).isoformat(timespec="seconds")
