@@ -18,6 +18,7 @@ from regnal.replay.what_if.observed import SimulatedIncident
 from regnal.replay.what_if.result import (
     CodeComparison,
     DecisionDifference,
+    Outcome,
     RecordingEnd,
     RunDecision,
     WhatIfResult,
@@ -31,13 +32,22 @@ _MAX_FACTS = 8
 """Maximum number of differing facts shown for one decision."""
 
 
+def format_answer(outcome: Outcome, *, width: int, style: Style = plain) -> str:
+    """Format the outage and the data loss, and how they were simulated."""
+    width = min(width, MAX_WIDTH)
+    lines = [line for text in format_outcome(outcome) for line in _wrap(text, width)]
+    if (method := describe_simulation(outcome)) is not None:
+        lines += ["", *(style(line, "dim") for line in _wrap(method, width))]
+    return "\n".join((*lines, ""))
+
+
 def format_what_if(
     result: WhatIfResult, *, width: int, style: Style = plain, is_full: bool = False
 ) -> str:
-    """Format a what-if result.
+    """Format the decisions of a what-if result.
 
-    It shows the outage and the data loss, the first differing decision, its consequences,
-    and the point up to which the recording supports the result. Decisions are omitted if
+    It shows the first differing decision, its consequences, and the point up
+    to which the recording supports the result. Decisions are omitted if
     that point precedes the incident, unless `is_full` is set.
     """
     width = min(width, MAX_WIDTH)
@@ -45,15 +55,6 @@ def format_what_if(
     lines = [style(line, "heading") for line in _wrap(_format_title(result), width)]
     lines += [style(line, "dim") for line in _wrap(_format_period(result), width)]
     lines += [""]
-    if result.outcome is not None:
-        lines += [
-            line
-            for text in format_outcome(result.outcome)
-            for line in _wrap(text, width)
-        ]
-        lines += [""]
-        if (method := describe_simulation(result.outcome)) is not None:
-            lines += [*(style(line, "dim") for line in _wrap(method, width)), ""]
     for note in result.warnings if result.verdict != "unchanged" else ():
         lines += [*_wrap(f"Note: {note}.", width), ""]
     if not is_full and result.verdict == "unchanged":

@@ -1,7 +1,7 @@
 """Determine the outage and the data loss of an incident under other circumstances.
 
-If the replay shows that nothing would differ, the recorded outcome applies. Otherwise
-the incident's cause is simulated with the members' changed settings.
+The incident's cause is simulated with the members' changed settings. If that does not change the
+outage, and the replay shows that nothing would differ, the recorded outcome applies instead.
 """
 
 import json
@@ -54,6 +54,9 @@ MAX_FAULT_DURATION: Seconds = 600.0
 BASELINE_TOLERANCE: Seconds = 10.0
 """Time by which a recorded outage may exceed the simulated one, whose servers start at once."""
 
+MIN_EFFECT: Seconds = 1.0
+"""Smallest difference between two simulated outages that is not attributed to chance."""
+
 _FAULT_STATES: Mapping[str, tuple[StateVariable, str]] = {
     "kill_host": ("daemon", "absent"),
     "kill_daemon": ("daemon", "absent"),
@@ -87,22 +90,44 @@ _SIMULATED_HINDRANCE = "no_eligible_candidate"
 """The only obstacle to a failover that can follow from the simulated settings."""
 
 
-def determine_outcome(
-    result: WhatIfResult,
+def is_decisive(simulated: Outcome) -> bool:
+    """Return True if the simulation alone shows that the change alters the outage."""
+    if simulated.outage is None or simulated.baseline_outage is None:
+        return False
+    changed, baseline = simulated.outage.longest, simulated.baseline_outage.longest
+    if changed is None or baseline is None:
+        return changed != baseline
+    return abs(changed - baseline) >= MIN_EFFECT
+
+
+def choose_outcome(
+    result: WhatIfResult, scenario: WhatIfScenario, simulated: Outcome
+) -> Outcome:
+    """Return the simulated outcome, or the recorded one if the replay shows that it applies."""
+    # A parameter can change the outcome without changing any decision.
+    if (
+        is_decisive(simulated)
+        or scenario.changes.parameters
+        or not _recording_applies(result)
+    ):
+        return simulated
+    recorded = {
+        name: value for name, value in simulated if name.startswith("recorded_")
+    }
+    return Outcome(basis="recorded", **recorded)
+
+
+def simulate_outcome(
     scenario: WhatIfScenario,
     report: Story,
     investigation: Investigation,
     directories: Mapping[MemberName, Path],
 ) -> Outcome:
-    """Return the outcome of the reported incident under the scenario's circumstances."""
+    """Simulate the reported incident under the scenario's circumstances."""
     evidence = investigation.evidence
     recorded = _describe_recording(report, evidence)
-    # A parameter can change the outcome without changing any decision.
-    parameters = scenario.changes.parameters
-    if _recording_applies(result) and not parameters:
-        return recorded
     try:
-        for name in parameters:
+        for name in scenario.changes.parameters:
             if name not in _SIMULATED_PARAMETERS:
                 raise CannotSimulate(f"the effect of {name} cannot be simulated")
         before = find_configurations(directories, evidence, report.began)
@@ -114,9 +139,9 @@ def determine_outcome(
         if cause.kind == "switchover":
             _check_candidate(report.leader, before, after)
         leader = _find_leader(report)
-        downs = _reproduce_downs(result, report)
+        downs = _reproduce_downs(scenario, report)
         absences = tuple(_reproduce_absences(report, evidence))
-        assumed = {down.member for down in result.downs}
+        assumed = {member for member, _ in scenario.downs}
         downs += tuple(one for one in absences if assumed.isdisjoint(one.targets))
         spec = _describe_cluster(report, leader, after)
         baseline, changed = _simulate(
@@ -286,15 +311,19 @@ def _find_hang_duration(report: Story, evidence: Evidence) -> Seconds:
     return round(outage.seconds, 1)
 
 
-def _reproduce_downs(result: WhatIfResult, report: Story) -> tuple[Fault, ...]:
+def _reproduce_downs(scenario: WhatIfScenario, report: Story) -> tuple[Fault, ...]:
     """Return a host loss for each member that is assumed to be down."""
-    if any(down.member == report.former for down in result.downs):
+    if any(member == report.former for member, _ in scenario.downs):
         raise CannotSimulate(f"the incident needs {report.former} to be running")
     return tuple(
         build_fault(
-            "host_lost", down.member, at=max(-MAX_LEAD_TIME, down.since - report.began)
+            "host_lost",
+            member,
+            at=max(
+                -MAX_LEAD_TIME, (since or scenario.since or -math.inf) - report.began
+            ),
         )
-        for down in result.downs
+        for member, since in scenario.downs
     )
 
 

@@ -202,7 +202,11 @@ def guards_of(member: DemoMember) -> list[psutil.Process]:
 
 
 def get(cluster: ScenarioCluster, member: DemoMember, path: str) -> bytes:
-    with urllib3.PoolManager(retries=False, timeout=TIMEOUT) as http:
+    # `GET /explain` responds with 503 while the daemon runs an explanation of its own.
+    busy = urllib3.Retry(
+        8, connect=0, read=0, status_forcelist=[503], backoff_factor=0.5
+    )
+    with urllib3.PoolManager(retries=busy, timeout=TIMEOUT) as http:
         response = http.request("GET", cluster.cluster.url(member, path))
     assert response.status == 200, response.data
     return response.data

@@ -1,6 +1,7 @@
 """`regnal replay what-if`: replay recorded inputs under hypothetical circumstances."""
 
 import shutil
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NoReturn
 
@@ -17,7 +18,6 @@ from regnal.cli.analysis.sources import (
 )
 from regnal.cli.progress import show_progress
 from regnal.configuration.problems import ConfigurationError
-from regnal.journal.progress import Progress
 from regnal.journal.reader import JournalWindow
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.frozen import frozen
@@ -26,6 +26,7 @@ from regnal.replay.evidence.incidents import DetectedIncident
 from regnal.replay.evidence.wall_clock import parse_wall_time
 from regnal.replay.explain.investigation import LATEST, Investigation, NoSuchIncident
 from regnal.replay.rendering.what_if import (
+    format_answer,
     format_code_comparison,
     format_simulated_outage,
     format_what_if,
@@ -40,13 +41,13 @@ from regnal.replay.what_if.other_version import (
     compare_steps,
     run_other_version,
 )
-from regnal.replay.what_if.outcome import determine_outcome
+from regnal.replay.what_if.outcome import choose_outcome, is_decisive, simulate_outcome
 from regnal.replay.what_if.overrides import (
     ConfigOverride,
     ConfigOverrides,
     parse_override,
 )
-from regnal.replay.what_if.result import WhatIfProblem, WhatIfResult
+from regnal.replay.what_if.result import Outcome, WhatIfProblem, WhatIfResult
 from regnal.replay.what_if.result_builder import build_result
 from regnal.replay.what_if.runner import WhatIfRunner
 from regnal.replay.what_if.scenario_run import WhatIfScenario
@@ -162,15 +163,22 @@ def what_if_command(
     if incident is not None and (options.since or options.until):
         raise click.UsageError("give --incident, or --since and --until, not both")
     request = WhatIfRequest(changes, downs, incident)
+    width = shutil.get_terminal_size((100, 24)).columns
+
+    def print_answer(outcome: Outcome) -> None:
+        if not as_json:
+            click.echo(format_answer(outcome, width=width, style=colorize))
+
     with open_sources(options) as case:
-        with show_progress() as progress:
-            found = _analyze(case, request, options, progress)
+        try:
+            found = _analyze(case, request, options, print_answer)
+        except ConfigurationError as error:
+            _reject(str(error))
         if as_json:
             click.echo(found.model_dump_json(indent=2))
         elif isinstance(found, SimulatedIncident):
             click.echo(format_simulated_outage(found, style=colorize))
         else:
-            width = shutil.get_terminal_size((100, 24)).columns
             text = format_what_if(found, width=width, style=colorize, is_full=is_full)
             click.echo(text)
         print_source_warnings(case)
@@ -219,13 +227,19 @@ class WhatIfRequest:
 
 
 def _analyze(
-    case: JournalSet, request: WhatIfRequest, options: SourceOptions, progress: Progress
+    case: JournalSet,
+    request: WhatIfRequest,
+    options: SourceOptions,
+    announce: Callable[[Outcome], None],
 ) -> WhatIfResult | SimulatedIncident:
-    investigation = Investigation(
-        {journal.member: journal.directory for journal in case.journals},
-        expected=case.expected,
-        progress=progress,
-    )
+    """Run the analysis, and pass the incident's outcome to `announce` as soon as it is known.
+    That is before the replay, which takes longest, if the simulation is decisive.
+    """
+    directories = {journal.member: journal.directory for journal in case.journals}
+    with show_progress() as progress:
+        investigation = Investigation(
+            directories, expected=case.expected, progress=progress
+        )
     found = _find_incident(investigation, request, options)
     if is_observed(investigation.evidence):
         return _simulate_observed(case, investigation, request, found)
@@ -242,20 +256,24 @@ def _analyze(
         since=since,
         until=until,
     )
-    directories = {journal.member: journal.directory for journal in case.journals}
-    try:
+    simulated = None
+    if found is not None:
+        report = investigation.build_report(found, with_records=False)
+        simulated = simulate_outcome(question, report, investigation, directories)
+        if is_decisive(simulated):
+            announce(simulated)
+    with show_progress() as progress:
         analysis = WhatIfRunner(directories, investigation.evidence, question, progress)
         analysis.run()
-    except ConfigurationError as error:
-        _reject(str(error))
     problems = tuple(
         WhatIfProblem(code=one.code.upper(), text=str(one)) for one in case.problems
     )
     result = build_result(analysis, found, problems)
-    if found is None:
+    if simulated is None:
         return result
-    report = investigation.build_report(found, with_records=False)
-    outcome = determine_outcome(result, question, report, investigation, directories)
+    outcome = choose_outcome(result, question, simulated)
+    if not is_decisive(simulated):
+        announce(outcome)
     return result.model_copy(update={"outcome": outcome})
 
 
@@ -278,7 +296,7 @@ def _simulate_observed(
             ConfigOverrides(request.changes),
             evidence=investigation.evidence,
         )
-    except (CannotSimulate, ConfigurationError) as error:
+    except CannotSimulate as error:
         _reject(str(error))
 
 

@@ -10,6 +10,7 @@ from click.testing import CliRunner
 from regnal.cli.main import regnal
 from regnal.messages.settings import Tags
 from regnal.replay.what_if import assumed_results
+from regnal.replay.what_if.runner import WhatIfRunner
 from tests.replay.recorded_cluster import RecordedCluster
 
 pytestmark = pytest.mark.heavy
@@ -50,6 +51,17 @@ def outcome_of(place, *options):
     return json.loads(what_if(place, "--json", *options))["outcome"]
 
 
+def test_decisive_answer_is_printed_before_the_replay(quorum, monkeypatch):
+    def interrupt(runner):
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr(WhatIfRunner, "run", interrupt)
+    arguments = ["replay", "what-if", str(quorum), "--set", "takeover_after=5"]
+    output = CliRunner().invoke(regnal, arguments).stdout
+    assert output.startswith("Outage: ")
+    assert "What if" not in output
+
+
 def test_longer_takeover_delay_lengthens_the_outage(quorum):
     outcome = outcome_of(quorum, "--set", "takeover_after=5")
     assert (outcome["basis"], outcome["loss"]) == ("simulated", "none")
@@ -68,16 +80,16 @@ def test_without_takeover_the_outage_lasts_until_the_lease_expires(quorum):
 
 def test_asynchronous_mode_is_answered_in_two_lines(quorum):
     lines = what_if(quorum, "--set", "synchronous_mode=off").splitlines()
-    assert lines[3].startswith("Outage: 2")
-    assert "(simulated); recorded: " in lines[3]
-    assert lines[4].startswith(
+    assert lines[0].startswith("Outage: 2")
+    assert "(simulated); recorded: " in lines[0]
+    assert lines[1].startswith(
         "Data loss: any acknowledged commits that the new leader"
     )
 
 
 @pytest.mark.extended
 def test_host_that_returns_early_does_not_hide_the_risk_of_asynchronous_mode():
-    lines = what_if(QUORUM_DEMO, "--set", "synchronous_mode=off").split("\n\n")[1]
+    lines = what_if(QUORUM_DEMO, "--set", "synchronous_mode=off").split("\n\n")[0]
     outage, loss = " ".join(lines.split()).split(" Data loss: ")
     assert re.search(
         r"if the fault ends after [\d.]+ s as recorded, otherwise \d", outage

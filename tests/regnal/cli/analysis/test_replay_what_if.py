@@ -40,7 +40,7 @@ def test_changed_lease_expiry_is_reported_even_if_decisions_are_the_same() -> No
     result = run(DEMO_JOURNALS, "--set", "ttl=40", "-i", "reign-10")
     assert result.exit_code == 0
     assert "No decision would differ at first, but the lease of pg1" in result.stdout
-    assert "about 36.9 s instead of 16.9 s" in " ".join(result.stdout.split())
+    assert "the recorded decisions apply only until" in " ".join(result.stdout.split())
 
 
 @pytest.mark.extended
