@@ -173,6 +173,15 @@ def _explain_lost_replica(
     }
     leader = next(iter(leaders)) if len(leaders) == 1 else None
     if leader is None or not evidence.covers(leader, started):
+        if leader in evidence.members_at(started) and len(minor_incident.members) > 1:
+            return CauseFinding(
+                "host_lost",
+                {"member": leader},
+                headline="probably the leader {member} was down or unreachable for a time",
+                missing=(f"the journal of {leader}: whether writes stopped",),
+                certainty="probable",
+                alternatives=("postgres_crashed", "leader_cut_off_from_members"),
+            )
         return CauseFinding(
             "replica_failed",
             {"member": minor_incident.member},

@@ -343,3 +343,14 @@ def test_emptied_dcs_is_the_cause_of_a_leaderless_cluster() -> None:
         track.leader_keys.append(gone)
     _, judgement = incident_and_cause(scenario)
     assert judgement.cause.code == "dcs_emptied"
+
+
+@pytest.mark.parametrize(
+    ("standbys", "cause"), [(("pg2", "pg3"), "host_lost"), (("pg2",), "replica_failed")]
+)
+def test_standbys_that_lose_their_streams_together_point_to_the_leader(standbys, cause):
+    scenario = Scenario("pg1", "pg2", "pg3").streams_end(50.0, *standbys)
+    for name in standbys:
+        scenario.lane(name, "replication", 69.0, "streaming")
+    _, judgement = incident_and_cause(scenario.without("pg1"))
+    assert (judgement.cause.code, judgement.cause.certainty) == (cause, "probable")
