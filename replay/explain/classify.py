@@ -26,9 +26,8 @@ def analyze_incident(evidence: Evidence, incident: DetectedIncident) -> CauseAna
     found = find_blockers(context)
     if root.code in REQUESTED_CAUSES:  # a pause does not block a requested change
         found = tuple(one for one in found if one.code != "paused")
-    if root.code.startswith(
-        "dcs_"
-    ):  # a DCS outage that has ended is the root cause itself
+    if root.code.startswith("dcs_"):
+        # A DCS outage that has ended is then the root cause itself.
         found = tuple(
             one for one in found if one.code != "dcs_down" or not one.duration
         )

@@ -81,9 +81,8 @@ def explain_incident(
     if cause.code == "postgres_stopped_by_hand" and analysis.cause.code == "paused":
         remedy = "none; the cluster is no longer paused"
     if cause.code == "dcs_down" and cause is not analysis.root:
-        remedy = remedy.rpartition(";")[
-            0
-        ]  # Failsafe mode does not help a failed leader.
+        # Failsafe mode, which the second clause recommends, does not help a failed leader.
+        remedy = remedy.rpartition(";")[0]
     if is_observed(evidence):
         remedy = remedy.replace("regnalctl", "patronictl")
     return ExplainedIncident(
