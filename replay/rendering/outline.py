@@ -48,7 +48,7 @@ KINDS = {
     "standby_leader_changed": "the standby leader was lost or replaced",
     "leader_key_lost": "the leader key was lost, and came back",
     "store_outage": "the DCS did not respond",
-    "replica_lost": "a standby was lost",
+    "replica_lost": "replication was interrupted",
     "replica_rebuilt": "a standby was rebuilt",
     "daemon_interrupted": "a daemon was interrupted",
     "stall": "a daemon stalled",

@@ -15,6 +15,7 @@ from regnal.replay.playback.diff import ABSENT, diff_json
 from regnal.replay.rendering.text import MAX_WIDTH, Style, plain
 from regnal.replay.rendering.what_if_outcome import describe_simulation, format_outcome
 from regnal.replay.what_if.observed import SimulatedIncident
+from regnal.replay.what_if.outcome import is_decisive
 from regnal.replay.what_if.result import (
     CodeComparison,
     DecisionDifference,
@@ -62,6 +63,13 @@ def format_what_if(
         summary = _wrap(summarize_what_if(result), width)
         lines += [style(line, "good") for line in summary]
         return "\n".join((*lines, *_format_warnings(result, width)))
+    if _misses_simulated_effect(result):
+        text = (
+            "The replay does not show which decisions would differ. They may depend on a "
+            "member whose journal is missing, or on events that are not in the recording."
+        )
+        lines += [style(line, "dim") for line in _wrap(text, width)]
+        return "\n".join((*lines, *_format_warnings(result, width)))
     if not is_full and (end := _end_before_incident(result)) is not None:
         text = (
             f"The recorded decisions stop applying at {format_clock(end.moment)}, before "
@@ -78,6 +86,13 @@ def format_what_if(
         if body:
             lines += ["", style(title.upper(), "heading"), *body]
     return "\n".join(lines)
+
+
+def _misses_simulated_effect(result: WhatIfResult) -> bool:
+    """Return True if the simulated outage changes, although the replay finds no reason."""
+    if result.first or result.end or result.consequences or result.outcome is None:
+        return False
+    return is_decisive(result.outcome)
 
 
 def _end_before_incident(result: WhatIfResult) -> RecordingEnd | None:

@@ -315,6 +315,12 @@ def _reproduce_downs(scenario: WhatIfScenario, report: Story) -> tuple[Fault, ..
     """Return a host loss for each member that is assumed to be down."""
     if any(member == report.former for member, _ in scenario.downs):
         raise CannotSimulate(f"the incident needs {report.former} to be running")
+    for member, since in scenario.downs:
+        # The simulated election has its own timing, so the order of events could differ.
+        if since is not None and since > report.began:
+            raise CannotSimulate(
+                f"the loss of {member} after the start of the incident cannot be simulated"
+            )
     return tuple(
         build_fault(
             "host_lost",

@@ -75,7 +75,7 @@ Journals from `regnal observe` contain no decisions. For them, the incident's fa
 simulated in a Regnal cluster instead.
 
 {SOURCES_HELP}
-Exit status: 0 if all decisions are the same, 1 if they differ, 2 if the request is invalid
+Exit status: 0 if no replayed decision differs, 1 if one does, 2 if the request is invalid
 or no journal was found.
 
 \b

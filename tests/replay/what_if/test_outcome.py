@@ -2,6 +2,8 @@
 
 import json
 import re
+import shutil
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -60,6 +62,41 @@ def test_decisive_answer_is_printed_before_the_replay(quorum, monkeypatch):
     output = CliRunner().invoke(regnal, arguments).stdout
     assert output.startswith("Outage: ")
     assert "What if" not in output
+
+
+@pytest.fixture(scope="module")
+def survivors(tmp_path_factory):
+    """The journals of the standbys that replaced a lost leader, and the new leader."""
+    path = tmp_path_factory.mktemp("survivors")
+    cluster = RecordedCluster(path, ("pg1", "pg2", "pg3"), seed=1)
+    cluster.start()
+    cluster.run(25)
+    (leader,) = cluster.primaries
+    cluster.kill_host(leader)
+    cluster.run(45)
+    (successor,) = cluster.primaries
+    cluster.close()
+    shutil.rmtree(path / leader)
+    return path, successor
+
+
+@pytest.mark.extended
+def test_replay_without_the_leaders_journal_does_not_claim_the_same_decisions(
+    survivors,
+):
+    text = " ".join(what_if(survivors[0], "--set", "ttl=60").split())
+    assert "The replay does not show which decisions would differ" in text
+    assert "valid up to its end" not in text
+
+
+@pytest.mark.extended
+def test_loss_of_the_successor_after_its_promotion_is_not_simulated(survivors):
+    path, successor = survivors
+    report = CliRunner().invoke(regnal, ["explain", "-f", "json", str(path)]).stdout
+    after = datetime.fromtimestamp(json.loads(report)["outage"]["until"] + 1, UTC)
+    outcome = outcome_of(path, "--down", f"{successor}@{after.isoformat()}")
+    assert outcome["basis"] == "unknown"
+    assert "after the start of the incident" in outcome["reason"]
 
 
 def test_longer_takeover_delay_lengthens_the_outage(quorum):
