@@ -87,6 +87,8 @@ def take_the_next_step(manager: SyncManager, now: Instant) -> OptionalResult:
         return None
     if not manager.is_primary or manager.cluster is None or manager.is_waiting:
         return None
+    if not manager.may_change_key(now):
+        return None
     situation = manager.situation()
     facts = {
         "key": manager.key,
@@ -162,7 +164,7 @@ def delete_the_key_when_the_mode_is_off(
     settings = manager.settings
     if settings is None or settings.is_synchronous or manager.is_waiting:
         return None
-    if not manager.are_settings_confirmed:
+    if not manager.are_settings_confirmed or not manager.may_change_key(now):
         return None
     if not manager.has_lease or manager.key is None or not manager.key_exists:
         return None

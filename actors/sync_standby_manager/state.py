@@ -286,6 +286,19 @@ class SyncManager(Facts):
             and self.postgres.in_recovery is False
         )
 
+    def may_change_key(self, now: Instant) -> bool:
+        """Return True if `sync` names this member as the leader, or this member may claim it.
+
+        A daemon that was suspended still believes that it has the lease, and can read the
+        key of a later leader before it learns otherwise. Overwriting that key would make
+        this member eligible again, although it lacks the commits of that leader.
+        """
+        holder = self.key.leader if self.key else None
+        if holder == self.member:
+            return True
+        is_valid = self.lease.until is not None and now < self.lease.until
+        return is_valid and (not holder or self.leader == self.member)
+
     @property
     def is_stepping_down(self) -> bool:
         """Return True if the leader's PostgreSQL is stopping or stopped, as in a

@@ -366,3 +366,19 @@ def test_saved_settings_release_no_commit_before_the_config_key_is_applied(
 
 def test_saved_settings_apply_if_there_is_no_config_key() -> None:
     assert sets(restarted_without_standbys(None)) == ""
+
+
+@pytest.mark.parametrize(
+    ("leader", "sync", "at"),
+    [
+        (None, key("pg3", leader="pg2", at=9), 200.0),
+        ("pg2", key("pg3", leader="pg2", at=9), 105.0),  # an early takeover
+        ("pg1", key("pg3", leader="pg2", at=9), 200.0),
+        (None, None, 200.0),
+    ],
+)
+def test_resumed_leader_does_not_claim_the_sync_key(leader, sync, at) -> None:
+    """SYNC-26: the snapshot can arrive before the loss of the lease is reported."""
+    harness = leading("pg2", sync=key("pg2"), value="pg2")
+    seen = cluster_observed(*MEMBERS, leader=leader, sync=sync)
+    assert writes(harness.receive(seen, at=at)) is None
