@@ -297,7 +297,8 @@ class SyncManager(Facts):
         if holder == self.member:
             return True
         is_valid = self.lease.until is not None and now < self.lease.until
-        return is_valid and (not holder or self.leader == self.member)
+        is_unclaimed = not holder and self.leader is None
+        return is_valid and (is_unclaimed or self.leader == self.member)
 
     @property
     def is_stepping_down(self) -> bool:

@@ -375,6 +375,7 @@ def test_saved_settings_apply_if_there_is_no_config_key() -> None:
         ("pg2", key("pg3", leader="pg2", at=9), 105.0),  # an early takeover
         ("pg1", key("pg3", leader="pg2", at=9), 200.0),
         (None, None, 200.0),
+        ("pg2", None, 105.0),
     ],
 )
 def test_resumed_leader_does_not_claim_the_sync_key(leader, sync, at) -> None:
