@@ -373,8 +373,10 @@ def _build_observed_interval(
     if fenced := _build_fenced_interval(evidence, span, until):
         return fenced
     awake = until - MAX_FENCING_DELAY
-    stall = evidence.first(awake, until, StallNoticed, member=span.member)
-    exited = evidence.first(awake, until, PostmasterExited, member=span.member)
+    # A resumed daemon can start a demotion before it records the exit and its stall.
+    noticed_by = until + MAX_FENCING_DELAY
+    stall = evidence.first(awake, noticed_by, StallNoticed, member=span.member)
+    exited = evidence.first(awake, noticed_by, PostmasterExited, member=span.member)
     is_observed = evidence.histories[span.member].is_observed
     if stall and exited and not exited.content.expected and not is_observed:
         started = stall.timestamp - get_stall_duration(stall)

@@ -200,3 +200,12 @@ def test_promotion_of_an_earlier_term_does_not_date_a_later_one():
     assert evidence.promoted_at("pg2", start + 70, start + 71) == start + 30
     promotions[3] = ("pg1", start + 50)
     assert evidence.promoted_at("pg2", start + 70, start + 71) is None
+
+
+def test_postmaster_that_exited_during_a_stall_is_no_second_primary() -> None:
+    """The resumed daemon starts to demote it before it learns of the exit and the stall."""
+    scenario = Scenario("pg1", "pg2").leads("pg2", 53.0, key_gone=52.9)
+    scenario.lane("pg1", "postgres", 80.0, "stopping").exit("pg1", 80.02, signal=9)
+    scenario.mark("pg1", 80.06, "stall_noticed", missing=30.06)
+    member, _, until, _ = intervals(scenario)[0]
+    assert (member, round(until, 2)) == ("pg1", 50.0)
