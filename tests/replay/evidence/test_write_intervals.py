@@ -205,6 +205,7 @@ def test_promotion_of_an_earlier_term_does_not_date_a_later_one():
 def test_postmaster_that_exited_during_a_stall_is_no_second_primary() -> None:
     """The resumed daemon starts to demote it before it learns of the exit and the stall."""
     scenario = Scenario("pg1", "pg2").leads("pg2", 53.0, key_gone=52.9)
+    scenario.mark("pg2", 53.01, "leader_elected", member="pg2")
     scenario.lane("pg1", "postgres", 80.0, "stopping").exit("pg1", 80.02, signal=9)
     scenario.mark("pg1", 80.06, "stall_noticed", missing=30.06)
     member, _, until, _ = intervals(scenario)[0]
