@@ -33,7 +33,8 @@ def render_text(
     content = build_outline(report, is_full=True) if is_full else build_summary(report)
     width = min(width, MAX_WIDTH)
     kind = "bad" if report.weight == "outage" else "heading"
-    lines = [style(content.title, kind), style(content.when, "dim"), ""]
+    when = (style(line, "dim") for line in textwrap.wrap(content.when, width))
+    lines = [style(content.title, kind), *when, ""]
     lines += [style(line, kind) for line in textwrap.wrap(content.verdict, width)]
     for section in content.sections:
         lines += ["", style(section.title.upper(), "heading")]
