@@ -77,7 +77,7 @@ def collect_advice(inputs: AdviceInput) -> tuple[Advice, ...]:
     return tuple(found.values())
 
 
-def _was_dcs_unreachable(context: OutageContext) -> bool:
+def _did_successor_lose_dcs(context: OutageContext) -> bool:
     """Return True if the successor could not reach the DCS at some time in the outage."""
     spans = context.evidence.overlapping(
         context.outage.successor or "",
@@ -100,7 +100,7 @@ def advise_shorter_lease(inputs: AdviceInput) -> Iterator[Advice]:
         return  # no other member took over anyway
     if any(one.code in ("paused", "no_eligible_candidate") for one in inputs.blockers):
         return  # no member could have used a lease that expired earlier
-    if _was_dcs_unreachable(inputs.context):
+    if _did_successor_lose_dcs(inputs.context):
         return
     term = inputs.context.outage.term
     if term is None or term.ended is None or term.ended > inputs.context.end:

@@ -125,9 +125,11 @@ def find_resumed_hang(context: OutageContext) -> Symptom | None:
 
 def find_host_stall(context: OutageContext) -> Symptom | None:
     """Find that the observer on the leader's host did not run when the leader was replaced."""
+    if context.outage.before.end_evidence != "still":
+        return None
     stalls = find_related_stalls(context.evidence, context.outage.before)
     stall = max(stalls, key=get_stall_duration, default=None)
-    if stall is None or context.outage.before.end_evidence != "still":
+    if stall is None:
         return None
     seconds = get_stall_duration(stall)
     return symptoms.HostStall(

@@ -40,7 +40,9 @@ def test_changed_lease_expiry_is_reported_even_if_decisions_are_the_same() -> No
     result = run(DEMO_JOURNALS, "--set", "ttl=40", "-i", "reign-10")
     assert result.exit_code == 0
     assert "No decision would differ at first, but the lease of pg1" in result.stdout
-    assert "the recorded decisions apply only until" in " ".join(result.stdout.split())
+    text = " ".join(result.stdout.split())
+    assert "20.0 s later; the recorded decisions apply only until" in text
+    assert "otherwise 37.4 to 42.2 s (simulated); recorded: 16.9 s" in text
 
 
 @pytest.mark.extended
