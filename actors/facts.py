@@ -30,6 +30,7 @@ from regnal.messages.cluster import (
 )
 from regnal.messages.fencing import DisableWatchdog, WatchdogActivated, WatchdogFailed
 from regnal.messages.frozen import frozen, replace
+from regnal.messages.lease import AcquireLeader, LeaderRenewed
 from regnal.messages.operations import Phase, PhaseChanged
 from regnal.messages.postgres import (
     PostgresObserved,
@@ -92,6 +93,11 @@ class Facts:
     """Timeout of the hardware watchdog, or None if no watchdog is active."""
 
     last_promotion_at: Instant | None = None
+    is_lease_provisional: bool = False
+    """True if a running primary requested the lease during a pause, until a renewal finds
+    that it has not been replaced. The request can rest on a snapshot that a suspended daemon
+    received long ago.
+    """
 
     def is_releasing_commits(self, now: Instant) -> bool:
         """Return True while the first commits after a promotion wait for a standby.
@@ -128,6 +134,42 @@ class Facts:
     def paused(self) -> bool:
         return self.settings is not None and self.settings.paused
 
+    @property
+    def is_excluded_by_sync(self) -> bool:
+        """Return True if the `sync` key forbids this member to be the leader (SYNC-01)."""
+        if self.cluster is None or self.settings is None:
+            return False
+        sync = self.cluster.sync if self.settings.is_synchronous else None
+        return (
+            sync is not None
+            and sync.leader is not None
+            and not sync.allows(self.member)
+        )
+
+    @property
+    def is_replaced(self) -> bool:
+        """Return True if this primary is on an older timeline, and `sync` or `history` shows
+        that another member has led since.
+
+        A member that an administrator has promoted is not on an older timeline, and one that
+        has run pg_upgrade led last.
+        """
+        cluster, postgres = self.cluster, self.postgres
+        if cluster is None or postgres is None or not cluster.history:
+            return False
+        has_other_led = cluster.history[-1].leader not in (None, self.member)
+        is_older = 0 < postgres.timeline < cluster.timeline
+        return is_older and (has_other_led or self.is_excluded_by_sync)
+
+    @property
+    def has_leased_as_replaced_primary(self) -> bool:
+        """Return True if this primary requested the lease before it learned of its successor.
+
+        It must release the lease and leave `sync` and `history` unchanged. Otherwise, the
+        other members would be rewound to it (PAUSE-03).
+        """
+        return self.is_lease_provisional and self.is_replaced
+
 
 FACT_MESSAGES: tuple[type[Message], ...] = (
     ConfigurationApplied,
@@ -135,6 +177,7 @@ FACT_MESSAGES: tuple[type[Message], ...] = (
     StoreAnswered,
     StoreUnreachable,
     StoreWentBack,
+    AcquireLeader,
     *LEASE_MESSAGES,
     PostgresObserved,
     PostgresStarted,
@@ -176,7 +219,15 @@ def update_facts(facts: Facts, message: Message, now: Instant) -> Facts:
             return replace(facts, watchdog_timeout=timeout)
         case WatchdogFailed() | DisableWatchdog():
             return replace(facts, watchdog_timeout=None)
+        case AcquireLeader():
+            is_provisional = facts.paused and facts.phase == "primary"
+            return replace(facts, is_lease_provisional=is_provisional)
         case _ if isinstance(message, LEASE_MESSAGES):
+            is_observed = (
+                isinstance(message, LeaderRenewed) and facts.leader == facts.member
+            )
+            if facts.is_lease_provisional and is_observed and not facts.is_replaced:
+                facts = replace(facts, is_lease_provisional=False)
             lease = update_lease(facts.lease, message, facts.settings)
             return replace(facts, lease=lease)
         case PostgresPromoted():

@@ -129,7 +129,7 @@ def write_the_history(watcher: DcsWatcher, now: Instant) -> OptionalResult:
     settings, view = watcher.settings, watcher.cluster
     if settings is None or not _is_leader(watcher) or not watcher.may_write("history"):
         return None
-    if watcher.is_releasing_commits(now):
+    if watcher.is_releasing_commits(now) or watcher.has_leased_as_replaced_primary:
         return None
     lines = watcher.history
     if view is not None and _is_on_first_timeline(watcher):

@@ -54,7 +54,9 @@ def take_the_free_lease_in_pause(
         return None
     if state.has_unobserved_lease or now < state.race.stand_back_until:
         return None
-    if has_foreign_data(state) or _was_replaced(state):
+    if has_foreign_data(state) or state.is_replaced:
+        return None
+    if _may_have_unrecorded_successor(state):
         return None
     return RuleResult(
         replace(state, lease=replace(state.lease, asking="acquire")),
@@ -62,19 +64,40 @@ def take_the_free_lease_in_pause(
     )
 
 
-def _was_replaced(state: Election) -> bool:
-    """Return True if this primary is on an older timeline, and `sync` or `history` shows that
-    another member has led since.
+def _may_have_unrecorded_successor(state: Election) -> bool:
+    """Return True if `history` shows this member as the last leader, but `sync` excludes it.
 
-    The other members would be rewound to it after the pause. A member that an administrator
-    has promoted is not on an older timeline, and one that has run pg_upgrade led last.
+    A successor claims `sync` before its promotion, and can acknowledge commits before it
+    writes `history`.
     """
     cluster, postgres = state.cluster, state.postgres
-    if cluster is None or postgres is None or not cluster.history:
+    if cluster is None or postgres is None or not state.is_excluded_by_sync:
         return False
-    has_other_led = cluster.history[-1].leader not in (None, state.member)
-    is_older = 0 < postgres.timeline < cluster.timeline
-    return is_older and (has_other_led or state.is_excluded_by_sync)
+    if not cluster.history:
+        return postgres.timeline == 1
+    is_last = cluster.history[-1].leader == state.member
+    return is_last and postgres.timeline == cluster.timeline
+
+
+@logged_as("releasing the lease, because another member has led since this primary did")
+def release_the_lease_of_a_replaced_primary(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Release a lease that was requested during a pause by a primary that had been replaced.
+
+    A daemon that resumes after a suspension can acquire the lease before it receives the
+    snapshot that shows its successor (PAUSE-03).
+    """
+    if not state.has_lease or state.lease.asking or state.busy is not None:
+        return None
+    if not state.has_leased_as_replaced_primary:
+        return None
+    assert state.cluster is not None
+    return RuleResult(
+        replace(state, lease=replace(state.lease, asking="release")),
+        emitted=(release_lease_command(state, now),),
+        facts={"cluster_timeline": state.cluster.timeline},
+    )
 
 
 @logged_as("releasing the lease, because PostgreSQL is no longer a primary")

@@ -247,6 +247,7 @@ PAUSE_RULES: tuple[Rule[Election], ...] = (
     pause.take_the_free_lease_in_pause,
     pause.race_for_the_candidate_in_pause,
     pause.release_the_lease_in_pause,
+    pause.release_the_lease_of_a_replaced_primary,
 )
 """During a pause, keep the lease with the actual primary or the requested candidate."""
 

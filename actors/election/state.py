@@ -429,18 +429,6 @@ class Election(Facts):
         )
 
     @property
-    def is_excluded_by_sync(self) -> bool:
-        """Return True if the `sync` key forbids this member to be the leader (SYNC-01)."""
-        if self.cluster is None or self.settings is None:
-            return False
-        sync = self.cluster.sync if self.settings.is_synchronous else None
-        return (
-            sync is not None
-            and sync.leader is not None
-            and not sync.allows(self.member)
-        )
-
-    @property
     def rollback_witness(self) -> MemberName | None:
         """Return a member that reported having seen later keys than the DCS holds, or
         None (KNOW-06).

@@ -296,6 +296,8 @@ class SyncManager(Facts):
         holder = self.key.leader if self.key else None
         if holder == self.member:
             return True
+        if self.has_leased_as_replaced_primary:
+            return False
         is_valid = self.lease.until is not None and now < self.lease.until
         is_unclaimed = not holder and self.leader is None
         return is_valid and (is_unclaimed or self.leader == self.member)

@@ -5,12 +5,14 @@ import pytest
 from regnal.actors.facts import Facts, update_facts, update_facts_from_journal
 from regnal.messages.base import Message
 from regnal.messages.cluster import (
+    HistoryLine,
     StoreAnswered,
     StorePosition,
     StoreUnreachable,
     StoreWentBack,
 )
 from regnal.messages.lease import (
+    AcquireLeader,
     LeaderHandedOver,
     LeaderReleased,
     LeaderRenewed,
@@ -152,3 +154,24 @@ def test_journal_reader_accepts_older_dcs_snapshot_without_rollback_record() -> 
         update_facts_from_journal(Facts("pg1"), newer, 1.0), restored, 2.0
     )
     assert read.leader == "pg2"
+
+
+def test_lease_requested_in_a_pause_stays_provisional_until_it_is_checked() -> None:
+    """PAUSE-03: the pause can end before the snapshot that shows the successor arrives."""
+    requested = (
+        configured(paused=True),
+        phase("primary"),
+        primary(timeline=1),
+        AcquireLeader(member="pg1", ttl=30, deadline=110),
+        configured(),
+        acquired(),
+    )
+    renewed = LeaderRenewed(member="pg1", valid_until=140)
+    history = (HistoryLine(timeline=1, lsn=100, reason="", leader="pg2"),)
+    replaced = cluster_observed(leader="pg1", history=history)
+
+    assert facts_after(
+        *requested, renewed, replaced, renewed
+    ).has_leased_as_replaced_primary
+    checked = facts_after(*requested, cluster_observed(leader="pg1"), renewed)
+    assert not checked.is_lease_provisional

@@ -260,6 +260,21 @@ def test_replaced_asynchronous_primary_does_not_take_the_free_lease_in_a_pause()
     assert_nothing_happens(replaced=last_promoted("pg2"))
 
 
+def test_primary_that_sync_excludes_leaves_the_lease_free_in_a_pause() -> None:
+    """PAUSE-03: its successor was lost before it wrote `history`."""
+    given = with_lease_until(
+        with_settings(LEADER, synchronous_mode="on", paused=True), None
+    )
+    given = with_cluster(given, leader=None, sync=sync("pg2", "pg3"), history=())
+    led_last = (HistoryLine(timeline=1, lsn=100, reason="", leader="pg1"),)
+    promoted_manually = with_postgres(given, timeline=2)
+    assert steps_towards_promotion(promoted_manually) == [AcquireLeader]
+    assert_nothing_happens(
+        first_leader=with_postgres(given, timeline=1),
+        later_leader=with_cluster(promoted_manually, history=led_last),
+    )
+
+
 def test_switchover_candidate_without_votes_does_not_block_the_election() -> None:
     """P-QUORUM-03: pg3 can never win, because pg1 is ahead of it."""
     for given in (

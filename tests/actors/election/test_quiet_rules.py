@@ -12,7 +12,7 @@ from regnal.actors.election.state import Election
 from regnal.actors.election.substates import PendingReinitialize, PendingRestart
 from regnal.actors.rule_list import Rule, RuleResult
 from regnal.messages.base import Message
-from regnal.messages.cluster import FailoverRequest
+from regnal.messages.cluster import FailoverRequest, HistoryLine
 from regnal.messages.lease import AcquireLeader, ReleaseLeader
 from regnal.messages.operations import (
     BecomePrimary,
@@ -32,6 +32,8 @@ from tests.actors.election.views import (
     RACER,
     STANDBY,
     STOPPED,
+    with_cluster,
+    with_postgres,
     with_settings,
 )
 
@@ -123,6 +125,17 @@ RESTART = replace(
             id="PAUSE-03: a holder that is no primary gives it up",
         ),
         pytest.param(
+            pause.release_the_lease_of_a_replaced_primary,
+            with_cluster(
+                with_postgres(
+                    replace(paused(LEADER), is_lease_provisional=True), timeline=1
+                ),
+                history=(HistoryLine(timeline=1, lsn=100, reason="", leader="pg2"),),
+            ),
+            ReleaseLeader,
+            id="PAUSE-03: so does a primary that learns of its successor",
+        ),
+        pytest.param(
             replica.wait_no_longer_for_a_leader_that_is_gone,
             without_leader(WAITING),
             FollowLeader,
@@ -200,6 +213,11 @@ def test_rule_fires(
         ),
         pytest.param(
             pause.release_the_lease_in_pause, paused(LEADER), id="a primary keeps it"
+        ),
+        pytest.param(
+            pause.release_the_lease_of_a_replaced_primary,
+            replace(paused(LEADER), is_lease_provisional=True),
+            id="a primary without a successor keeps it",
         ),
         pytest.param(pause.keep_hands_off_in_pause, LEADER, id="not paused"),
         pytest.param(
