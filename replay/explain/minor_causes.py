@@ -57,6 +57,8 @@ DEFAULT_CAUSES = {
 }
 """The cause code for each minor incident kind that has a fixed or default cause."""
 
+RUNNING_STATES = ("primary", "standby")
+
 
 def find_minor_cause(evidence: Evidence, minor_incident: MinorIncident) -> CauseFinding:
     """Return the cause of a minor incident."""
@@ -249,8 +251,8 @@ def _explain_daemon_exit(
 ) -> CauseFinding:
     """Determine whether the host or only the daemon failed.
 
-    A new boot ID, or PostgreSQL not running when the daemon returned, points to the
-    host.
+    A new boot ID shows a failure of the host. A PostgreSQL server that ran until the daemon
+    exited, and no longer when it returned, suggests one.
     """
     member = minor_incident.member
     run = evidence.run_at(member, minor_incident.started)
@@ -259,18 +261,21 @@ def _explain_daemon_exit(
         return CauseFinding(
             "unknown", missing=(f"the later part of the journal of {member}",)
         )
-    states = (
-        span.state
-        for span in evidence.spans_of(member, "postgres")
-        if span.since >= following.started and span.state != "unknown"
+    spans = [
+        one for one in evidence.spans_of(member, "postgres") if one.state != "unknown"
+    ]
+    before = [one.state for one in spans if one.since < following.started]
+    after = [one.state for one in spans if one.since >= following.started]
+    restart = symptoms.DaemonRestart(
+        postgres="kept_running", reset=find_reset(run, following)
     )
-    has_died = next(states, None) not in ("primary", "standby", None)
-    return find_cause(
-        symptoms.DaemonRestart(
-            postgres="died" if has_died else "kept_running",
-            reset=find_reset(run, following),
-        )
-    )
+    if before and before[-1] not in RUNNING_STATES:
+        return find_cause(replace(restart, postgres="not_running"))
+    if after and after[0] not in RUNNING_STATES:
+        # Without a reboot, PostgreSQL may have ended at any time before the daemon returned.
+        is_certain = restart.reset is not None
+        return find_cause(replace(restart, postgres="died", is_certain=is_certain))
+    return find_cause(restart)
 
 
 def _explain_conversion(evidence: Evidence, conversion: MinorIncident) -> CauseFinding:

@@ -74,7 +74,7 @@ class DaemonKill(Symptom):
 class DaemonRestart(Symptom):
     """A new run of a daemon whose previous run did not record its end."""
 
-    postgres: Literal["fenced", "kept_running", "died", "shut_down"]
+    postgres: Literal["fenced", "kept_running", "died", "shut_down", "not_running"]
     """What became of PostgreSQL when the previous run ended."""
 
     reset: Literal["reboot", "watchdog"] | None = None

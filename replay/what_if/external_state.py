@@ -67,6 +67,9 @@ class ExternalState:
     """
 
     downs: dict[MemberName, DownMember] = field(default_factory=dict)
+    last_possible_sync: SyncState | None = None
+    """The last recorded `sync` key whose writer was not down at the time."""
+
     tags: dict[MemberName, Tags] = field(default_factory=dict)
     sync: SimulatedSyncKey | None = None
     """The simulated `sync` key, or None if the recorded one applies."""
@@ -188,6 +191,8 @@ class ExternalState:
         go down.
         """
         self.view = view
+        if not self._is_written_by_down_member(view.sync, timestamp):
+            self.last_possible_sync = view.sync
         for down in self.downs.values():
             if timestamp < down.since:
                 down.last_view = view.member(down.member)
@@ -205,14 +210,24 @@ class ExternalState:
             down = self.downs[leader.name]
             if not down.was_leader or _has_expired(down, timestamp):
                 leader = None
+        sync = view.sync
+        if self.sync is not None:
+            sync = self.sync.sync
+        elif self._is_written_by_down_member(sync, timestamp):
+            sync = self.last_possible_sync
         return view.model_copy(
             update={
                 "members": members,
                 "leader": leader,
-                "sync": view.sync if self.sync is None else self.sync.sync,
+                "sync": sync,
                 "failsafe": view.failsafe if self.failsafe is None else self.failsafe,
             }
         )
+
+    def _is_written_by_down_member(
+        self, sync: SyncState | None, timestamp: Timestamp
+    ) -> bool:
+        return sync is not None and self.is_down(sync.leader or "", timestamp)
 
     def _rewrite_member(
         self, member: MemberView, timestamp: Timestamp

@@ -98,3 +98,29 @@ def test_reports_agree_with_the_clients(seed, tmp_path):
         if members == NAMES:
             false += [f"{faults[number]}: no outage" for number in missed]
     assert not false, "\n".join(false)
+
+
+@pytest.mark.parametrize(
+    ("faults", "root", "certainty"),
+    [
+        (["40 kill_host pg3 20"], "host_lost", "shown"),
+        (["40 kill_daemon pg3 20"], "daemon_killed", "shown"),
+        (["40 kill_daemon pg3 20", "50 kill_postgres pg3"], "host_lost", "probable"),
+        (
+            ["30 pause 60", "35 stop_postgres pg3", "50 kill_daemon pg3 20"],
+            "daemon_killed",
+            "shown",
+        ),
+    ],
+)
+def test_host_of_a_standby_is_blamed_only_with_evidence(
+    faults, root, certainty, tmp_path
+):
+    schedule = tuple(map(parse_fault, faults))
+    assert not simulate(RunSpec(NAMES, 0, schedule, {}), tmp_path).has_failed
+    found = Investigation({name: tmp_path / name for name in NAMES})
+    reports = (found.build_report(one, with_records=False) for one in found.incidents)
+
+    (verdict,) = (one.verdict for one in reports if one.kind == "daemon_interrupted")
+
+    assert (verdict.root, verdict.certainty) == (root, certainty)

@@ -7,11 +7,14 @@ from pathlib import Path
 import pytest
 
 from regnal.journal.reader import scan
+from regnal.messages.cluster import SyncState
 from regnal.replay.explain.investigation import Investigation
+from regnal.replay.what_if.external_state import DownMember, ExternalState
 from regnal.replay.what_if.overrides import ConfigOverrides, parse_override
 from regnal.replay.what_if.result import WhatIfResult
 from regnal.replay.what_if.runner import WhatIfRunner
 from regnal.replay.what_if.scenario_run import WhatIfScenario
+from tests.actors.builders import view
 from tests.replay.what_if.analysis import (
     DEMO_JOURNALS,
     inferred_consequences,
@@ -327,3 +330,15 @@ def test_journals_are_not_replayed_after_the_recording_stops_applying() -> None:
     ).run()
     records = sum(1 for path in directories.values() for _ in scan(path))
     assert 0 < len(read) < records / 2
+
+
+def test_member_that_is_down_writes_no_sync_key() -> None:
+    external = ExternalState(downs={"pg2": DownMember("pg2", since=50)})
+    before = view(
+        sync=SyncState(leader="pg1", standbys=("pg2", "pg3"), quorum=0, revision=1)
+    )
+    claimed = view(sync=SyncState(leader="pg2", standbys=(), quorum=0, revision=2))
+    external.record_view(before, 40)
+    external.record_view(claimed, 60)
+
+    assert external.rewrite_view(claimed, 60).sync == before.sync
