@@ -93,10 +93,11 @@ class Facts:
     """Timeout of the hardware watchdog, or None if no watchdog is active."""
 
     last_promotion_at: Instant | None = None
-    is_lease_provisional: bool = False
-    """True if a running primary requested the lease during a pause, until a renewal finds
-    that it has not been replaced. The request can rest on a snapshot that a suspended daemon
-    received long ago.
+    provisional_timeline: int = 0
+    """Timeline of the primary when it requested the lease of an initialized cluster.
+
+    Such a request can rest on a snapshot that a suspended daemon received long ago. The value
+    returns to 0 once a renewal finds no successor, or the server runs as a standby.
     """
 
     def is_releasing_commits(self, now: Instant) -> bool:
@@ -148,18 +149,27 @@ class Facts:
 
     @property
     def is_replaced(self) -> bool:
-        """Return True if this primary is on an older timeline, and `sync` or `history` shows
-        that another member has led since.
+        """Return True if another member may have led since the running primary did."""
+        return self.postgres is not None and self._has_successor(self.postgres.timeline)
 
-        A member that an administrator has promoted is not on an older timeline, and one that
-        has run pg_upgrade led last.
+    def _has_successor(self, timeline: int) -> bool:
+        """Return True if `sync` or `history` shows that another member may have led since this
+        one was the primary on `timeline`.
+
+        A successor claims `sync` before its promotion, and can acknowledge commits before it
+        writes `history`. A member that an administrator has promoted is on a later timeline,
+        or on the same one as another member. One that has run pg_upgrade led last.
         """
-        cluster, postgres = self.cluster, self.postgres
-        if cluster is None or postgres is None or not cluster.history:
+        cluster = self.cluster
+        if cluster is None or not timeline:
             return False
-        has_other_led = cluster.history[-1].leader not in (None, self.member)
-        is_older = 0 < postgres.timeline < cluster.timeline
-        return is_older and (has_other_led or self.is_excluded_by_sync)
+        if not cluster.history:
+            return timeline == 1 and self.is_excluded_by_sync
+        last = cluster.history[-1].leader
+        if timeline == cluster.timeline:
+            return last == self.member and self.is_excluded_by_sync
+        has_other_led = last not in (None, self.member) or self.is_excluded_by_sync
+        return timeline < cluster.timeline and has_other_led
 
     @property
     def has_leased_as_replaced_primary(self) -> bool:
@@ -168,7 +178,7 @@ class Facts:
         It must release the lease and leave `sync` and `history` unchanged. Otherwise, the
         other members would be rewound to it (PAUSE-03).
         """
-        return self.is_lease_provisional and self.is_replaced
+        return self._has_successor(self.provisional_timeline)
 
 
 FACT_MESSAGES: tuple[type[Message], ...] = (
@@ -214,20 +224,18 @@ def update_facts(facts: Facts, message: Message, now: Instant) -> Facts:
             return replace(facts, settings=settings, are_settings_confirmed=confirmed)
         case PhaseChanged(phase=phase, intent=intent):
             runs = _ROLE_BY_PHASE.get(phase, facts.runs)
+            if facts.provisional_timeline and phase in ("standby", "absent"):
+                facts = replace(facts, provisional_timeline=0)
             return replace(facts, phase=phase, intent_kind=intent, runs=runs)
         case WatchdogActivated(timeout=timeout):
             return replace(facts, watchdog_timeout=timeout)
         case WatchdogFailed() | DisableWatchdog():
             return replace(facts, watchdog_timeout=None)
         case AcquireLeader():
-            is_provisional = facts.paused and facts.phase == "primary"
-            return replace(facts, is_lease_provisional=is_provisional)
+            return _mark_as_provisional(facts)
         case _ if isinstance(message, LEASE_MESSAGES):
-            is_observed = (
-                isinstance(message, LeaderRenewed) and facts.leader == facts.member
-            )
-            if facts.is_lease_provisional and is_observed and not facts.is_replaced:
-                facts = replace(facts, is_lease_provisional=False)
+            if isinstance(message, LeaderRenewed) and _is_lease_confirmed(facts):
+                facts = replace(facts, provisional_timeline=0)
             lease = update_lease(facts.lease, message, facts.settings)
             return replace(facts, lease=lease)
         case PostgresPromoted():
@@ -319,6 +327,20 @@ def _shared_fact_getter(
 ) -> tuple[tuple[str, ...], Callable[[Any], Any]]:
     names = shared_fact_names(state_class)
     return names, attrgetter(*names) if names else tuple
+
+
+def _mark_as_provisional(facts: Facts) -> Facts:
+    cluster, postgres = facts.cluster, facts.postgres
+    if cluster is None or not cluster.is_initialized or postgres is None:
+        return facts
+    timeline = postgres.timeline if facts.phase == "primary" else 0
+    return replace(facts, provisional_timeline=timeline) if timeline else facts
+
+
+def _is_lease_confirmed(facts: Facts) -> bool:
+    """Return True if a snapshot shows the provisional lease, and no successor."""
+    is_observed = facts.provisional_timeline > 0 and facts.leader == facts.member
+    return is_observed and not facts.has_leased_as_replaced_primary
 
 
 def _update_cluster(facts: Facts, view: ClusterView) -> Facts:

@@ -131,6 +131,12 @@ def write_the_history(watcher: DcsWatcher, now: Instant) -> OptionalResult:
         return None
     if watcher.is_releasing_commits(now) or watcher.has_leased_as_replaced_primary:
         return None
+    if watcher.is_replaced and watcher.leader != watcher.member:
+        return (
+            None  # a daemon that was suspended has yet to learn that its lease is gone
+        )
+    if watcher.is_excluded_by_sync:
+        return None  # `is_replaced` relies on the claim of `sync` coming first
     lines = watcher.history
     if view is not None and _is_on_first_timeline(watcher):
         lines = ()

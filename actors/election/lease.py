@@ -284,6 +284,30 @@ def release_what_was_taken_to_let_it_go(
     )
 
 
+@logged_as(
+    "giving up the lease, because another member may have led since this primary did"
+)
+def give_up_the_lease_of_a_replaced_primary(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Release a lease that a replaced primary has acquired. Unless the cluster is paused,
+    demote the primary first.
+
+    A daemon that resumes after a suspension can acquire the lease before it receives the
+    snapshot that shows its successor (PAUSE-03).
+    """
+    if not state.has_lease or not state.has_leased_as_replaced_primary:
+        return None
+    if state.lease.asking or state.stepping_down:
+        return RuleResult(state)
+    if state.is_writable and not state.paused:
+        return demote(state, "immediate", because("LEADER_REPLACED"))
+    return RuleResult(
+        replace(state, lease=replace(state.lease, asking="release", due_until=None)),
+        emitted=(release_lease_command(state, now),),
+    )
+
+
 def _release_stale_key(
     state: Election, now: Instant, facts: Mapping[str, Fact]
 ) -> RuleResult[Election]:

@@ -56,47 +56,9 @@ def take_the_free_lease_in_pause(
         return None
     if has_foreign_data(state) or state.is_replaced:
         return None
-    if _may_have_unrecorded_successor(state):
-        return None
     return RuleResult(
         replace(state, lease=replace(state.lease, asking="acquire")),
         emitted=(acquire_lease_command(state, now),),
-    )
-
-
-def _may_have_unrecorded_successor(state: Election) -> bool:
-    """Return True if `history` shows this member as the last leader, but `sync` excludes it.
-
-    A successor claims `sync` before its promotion, and can acknowledge commits before it
-    writes `history`.
-    """
-    cluster, postgres = state.cluster, state.postgres
-    if cluster is None or postgres is None or not state.is_excluded_by_sync:
-        return False
-    if not cluster.history:
-        return postgres.timeline == 1
-    is_last = cluster.history[-1].leader == state.member
-    return is_last and postgres.timeline == cluster.timeline
-
-
-@logged_as("releasing the lease, because another member has led since this primary did")
-def release_the_lease_of_a_replaced_primary(
-    state: Election, now: Instant
-) -> RuleResult[Election] | None:
-    """Release a lease that was requested during a pause by a primary that had been replaced.
-
-    A daemon that resumes after a suspension can acquire the lease before it receives the
-    snapshot that shows its successor (PAUSE-03).
-    """
-    if not state.has_lease or state.lease.asking or state.busy is not None:
-        return None
-    if not state.has_leased_as_replaced_primary:
-        return None
-    assert state.cluster is not None
-    return RuleResult(
-        replace(state, lease=replace(state.lease, asking="release")),
-        emitted=(release_lease_command(state, now),),
-        facts={"cluster_timeline": state.cluster.timeline},
     )
 
 
@@ -228,6 +190,19 @@ def _may_have_other_primary(state: Election) -> bool:
         and member.is_running
         for member in state.known_members
     )
+
+
+@logged_as(
+    "no action. I am ({me}), a primary that leaves the leader key free, because another "
+    "member may have led since; it will be demoted when the pause ends"
+)
+def report_a_replaced_primary_in_pause(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """During a pause, log why a running primary does not acquire the free lease (PAUSE-03)."""
+    if state.phase != "primary" or state.leader is not None or not state.is_replaced:
+        return None
+    return keep_hands_off_in_pause(state, now)
 
 
 @known_as("keep_hands_off_in_pause")

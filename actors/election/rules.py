@@ -201,6 +201,7 @@ OWNERSHIP_RULES: tuple[Rule[Election], ...] = (
     policy.stop_the_start_after_too_many_crashes,
     policy.give_the_lease_up_after_too_many_crashes,
     lease.release_what_was_taken_to_let_it_go,
+    lease.give_up_the_lease_of_a_replaced_primary,
     lease.let_an_ended_lease_go,
     lease.take_up_our_lease,
     lease.ask_whether_another_has_led,
@@ -247,7 +248,6 @@ PAUSE_RULES: tuple[Rule[Election], ...] = (
     pause.take_the_free_lease_in_pause,
     pause.race_for_the_candidate_in_pause,
     pause.release_the_lease_in_pause,
-    pause.release_the_lease_of_a_replaced_primary,
 )
 """During a pause, keep the lease with the actual primary or the requested candidate."""
 
@@ -311,6 +311,7 @@ The reasons to wait for another member precede the rules that acquire the lease.
 WAITING_RULES: tuple[Rule[Election], ...] = (
     replica.wait_no_longer_for_a_leader_that_is_gone,
     replica.wait_for_the_supervisor,
+    pause.report_a_replaced_primary_in_pause,
     pause.keep_hands_off_in_pause,
 )
 """Hold back the later groups during a PostgreSQL operation or a pause."""
@@ -401,6 +402,7 @@ LOG_TEXTS: Mapping[str, str] = {
 IDLE = names_of(
     replica.keep_leading,
     replica.keep_following,
+    pause.report_a_replaced_primary_in_pause,
     pause.keep_hands_off_in_pause,
     pitr.leave_the_data_to_a_restore,
     pitr.wait_after_a_restore_of_another_system,

@@ -160,6 +160,7 @@ def test_lease_requested_in_a_pause_stays_provisional_until_it_is_checked() -> N
     """PAUSE-03: the pause can end before the snapshot that shows the successor arrives."""
     requested = (
         configured(paused=True),
+        cluster_observed(leader=None),
         phase("primary"),
         primary(timeline=1),
         AcquireLeader(member="pg1", ttl=30, deadline=110),
@@ -174,4 +175,4 @@ def test_lease_requested_in_a_pause_stays_provisional_until_it_is_checked() -> N
         *requested, renewed, replaced, renewed
     ).has_leased_as_replaced_primary
     checked = facts_after(*requested, cluster_observed(leader="pg1"), renewed)
-    assert not checked.is_lease_provisional
+    assert checked.provisional_timeline == 0

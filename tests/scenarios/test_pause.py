@@ -46,7 +46,7 @@ def test_replaced_primary_does_not_lead_during_a_pause(dcs):
         assert cluster.sql(cluster.leader(), "SELECT id FROM kept") == [(1,)]
 
 
-@pytest.mark.parametrize("dcs_name", ["etcd3"])
+@pytest.mark.parametrize("dcs_name", ["etcd3"], scope="module")
 def test_resumed_former_leader_does_not_lead_during_a_pause(dcs):
     """PAUSE-03, SYNC-26: its daemon reads the changes of the DCS long after they happened."""
     with running_cluster(dcs, synchronous=True) as cluster:

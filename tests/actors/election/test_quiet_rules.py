@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from regnal.actors.election import pause, replica
+from regnal.actors.election import lease, pause, replica
 from regnal.actors.election.rules import RULES
 from regnal.actors.election.state import Election
 from regnal.actors.election.substates import PendingReinitialize, PendingRestart
@@ -125,10 +125,10 @@ RESTART = replace(
             id="PAUSE-03: a holder that is no primary gives it up",
         ),
         pytest.param(
-            pause.release_the_lease_of_a_replaced_primary,
+            lease.give_up_the_lease_of_a_replaced_primary,
             with_cluster(
                 with_postgres(
-                    replace(paused(LEADER), is_lease_provisional=True), timeline=1
+                    replace(paused(LEADER), provisional_timeline=1), timeline=1
                 ),
                 history=(HistoryLine(timeline=1, lsn=100, reason="", leader="pg2"),),
             ),
@@ -215,11 +215,16 @@ def test_rule_fires(
             pause.release_the_lease_in_pause, paused(LEADER), id="a primary keeps it"
         ),
         pytest.param(
-            pause.release_the_lease_of_a_replaced_primary,
-            replace(paused(LEADER), is_lease_provisional=True),
+            lease.give_up_the_lease_of_a_replaced_primary,
+            replace(paused(LEADER), provisional_timeline=1),
             id="a primary without a successor keeps it",
         ),
         pytest.param(pause.keep_hands_off_in_pause, LEADER, id="not paused"),
+        pytest.param(
+            pause.report_a_replaced_primary_in_pause,
+            paused(without_leader(LEADER)),
+            id="it led last",
+        ),
         pytest.param(
             replica.wait_no_longer_for_a_leader_that_is_gone,
             WAITING,
@@ -258,6 +263,14 @@ def test_rule_does_not_fire(rule: Rule[Election], given: Election) -> None:
     ("rule", "given"),
     [
         (pause.keep_hands_off_in_pause, paused(STANDBY)),
+        (
+            pause.report_a_replaced_primary_in_pause,
+            with_cluster(
+                with_postgres(paused(LEADER), timeline=1),
+                leader=None,
+                history=(HistoryLine(timeline=1, lsn=100, reason="", leader="pg2"),),
+            ),
+        ),
         (replica.wait_for_the_supervisor, replace(STANDBY, busy="clone_member")),
         (replica.keep_leading, LEADER),
         (replica.keep_following, STANDBY),

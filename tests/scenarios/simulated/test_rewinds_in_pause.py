@@ -4,13 +4,11 @@ import pytest
 
 from regnal.replay.simulation.world import SimulatedCluster
 from tests.scenarios.simulated.builders import (
-    ACTORS,
     assert_stable,
     clear_recorded_steps,
     others,
     phases_of,
     primary_of,
-    rules_of,
     run_until,
     running,
 )
@@ -120,54 +118,3 @@ def test_replaced_primary_does_not_lead_during_a_pause() -> None:
     world.run(90)
     assert_stable(world)
     assert primary_of(world) != former
-
-
-@pytest.mark.parametrize("synchronous_mode", ["on", "off"])
-def test_resumed_former_leader_does_not_lead_on_a_stale_snapshot(
-    synchronous_mode,
-) -> None:
-    """PAUSE-03, SYNC-26: its last snapshot shows a free lease and no successor."""
-    world = SimulatedCluster(
-        ("a", "b", "c"),
-        ACTORS,
-        seed=0,
-        synchronous_mode=synchronous_mode,
-        use_pg_rewind=True,
-    )
-    world.start()
-    world.start_traffic()
-    world.run(30)
-    former = primary_of(world)
-    sync = world.dcs.keys.sync
-    successor = sync.standbys[0] if sync else others(world, former)[0]
-    world.configure(paused=True)
-    world.run(1)
-    world.freeze(former)
-    world.run(32)
-    world.suspend_host(former)
-    world.request_switchover(None, successor)
-    run_until(
-        world, lambda: world.postgres[successor].role == "primary", 40, "a failover"
-    )
-    world.run(5)
-    kept = world.rows(successor)
-    assert kept - world.rows(former)
-    for name in others(world, former):
-        world.kill_host(name)
-    world.run(32)
-    before = world.dcs.keys
-
-    world.resume_host(former)
-    world.run(3)
-
-    assert "take_the_free_lease_in_pause" in rules_of(world, former)
-    assert (world.dcs.keys.sync, world.dcs.keys.history) == (
-        before.sync,
-        before.history,
-    )
-    assert world.dcs.keys.holder is None
-    world.start(*others(world, former))
-    world.configure(paused=False)
-    world.run(90)
-    assert_stable(world)
-    assert kept <= world.rows(primary_of(world))

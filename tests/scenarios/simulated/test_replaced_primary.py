@@ -1,0 +1,110 @@
+"""A former leader resumes after a manual failover during a pause (PAUSE-03, SYNC-26).
+
+Its last snapshot shows no successor, and the other members are down.
+"""
+
+import pytest
+
+from regnal.replay.simulation.world import SimulatedCluster
+from tests.scenarios.simulated.builders import (
+    ACTORS,
+    assert_stable,
+    others,
+    primary_of,
+    rules_of,
+    run_until,
+)
+
+pytestmark = pytest.mark.heavy
+
+
+def step_until(world, condition):
+    """Stop within a millisecond, before the next request to the DCS is answered."""
+    deadline = world.now + 40
+    while not condition():
+        assert world.now < deadline
+        world.run(0.0005)
+
+
+def replace_the_leader(mode, *, has_seen_expiry=True, has_history=True):
+    """Return the cluster, its suspended former leader, and the successor's rows."""
+    world = SimulatedCluster(
+        ("a", "b", "c"), ACTORS, seed=0, synchronous_mode=mode, use_pg_rewind=True
+    )
+    world.start()
+    world.start_traffic()
+    world.run(15)
+    former, sync = primary_of(world), world.dcs.keys.sync
+    successor = sync.standbys[0] if sync else others(world, former)[0]
+    world.configure(paused=True)
+    world.run(1)
+    # The socket of a frozen daemon still receives the changes of the DCS.
+    (world.freeze if has_seen_expiry else world.suspend_host)(former)
+    world.run(32)
+    world.suspend_host(former)
+    world.request_switchover(None, successor)
+    step_until(world, lambda: world.is_promoting(successor))
+    if has_history:
+        world.run(5)
+    else:
+        world.partition(successor, "store")
+
+    def kept():
+        return set(world.acknowledged) & world.rows(successor)
+
+    run_until(world, lambda: kept() - world.rows(former), 10, "a commit")
+    assert bool(world.dcs.keys.history) == has_history
+    rows = kept()
+    for name in others(world, former):
+        world.kill_host(name)
+    world.heal()
+    world.run(32)
+    return world, former, rows
+
+
+def assert_successor_prevails(world, former, rows, before):
+    world.run(3)
+    keys = world.dcs.keys
+    assert (keys.holder, keys.sync, keys.history) == (None, before.sync, before.history)
+    world.start(*others(world, former))
+    world.configure(paused=False)
+    world.run(60)
+    assert_stable(world)
+    assert rows <= world.rows(primary_of(world))
+
+
+@pytest.mark.parametrize(
+    ("mode", "has_history"), [("on", True), ("on", False), ("off", True)]
+)
+def test_it_releases_the_lease_that_it_acquired(mode, has_history):
+    world, former, rows = replace_the_leader(mode, has_history=has_history)
+    before = world.dcs.keys
+
+    world.resume_host(former)
+
+    assert_successor_prevails(world, former, rows, before)
+    assert "give_up_the_lease_of_a_replaced_primary" in rules_of(world, former)
+
+
+def test_it_keeps_the_history_while_it_believes_that_it_holds_the_lease():
+    world, former, rows = replace_the_leader("off", has_seen_expiry=False)
+    before = world.dcs.keys
+
+    world.resume_host(former)
+    world.dcs_bridges[former].reconnect()
+
+    assert_successor_prevails(world, former, rows, before)
+
+
+def test_its_next_daemon_does_not_keep_that_lease_after_the_pause():
+    world, former, rows = replace_the_leader("on")
+    before = world.dcs.keys
+    world.resume_host(former)
+    step_until(world, lambda: world.dcs.keys.holder == former)
+
+    world.kill_daemon(former)
+    world.configure(paused=False)
+    world.start(former)
+
+    assert_successor_prevails(world, former, rows, before)
+    assert "take_up_our_lease" in rules_of(world, former)
