@@ -100,6 +100,9 @@ class Facts:
     returns to 0 once a renewal finds no successor, or the server runs as a standby.
     """
 
+    claimed_timeline: int = 0
+    """Timeline of the primary when `sync` last named it as the leader, or 0 if it has not."""
+
     def is_releasing_commits(self, now: Instant) -> bool:
         """Return True while the first commits after a promotion wait for a standby.
 
@@ -163,13 +166,28 @@ class Facts:
         cluster = self.cluster
         if cluster is None or not timeline:
             return False
+        if timeline == self.claimed_timeline and self.is_excluded_by_sync:
+            return True
         if not cluster.history:
-            return timeline == 1 and self.is_excluded_by_sync
+            return (
+                timeline == 1 and self.is_excluded_by_sync and not self._was_renamed()
+            )
         last = cluster.history[-1].leader
         if timeline == cluster.timeline:
             return last == self.member and self.is_excluded_by_sync
         has_other_led = last not in (None, self.member) or self.is_excluded_by_sync
         return timeline < cluster.timeline and has_other_led
+
+    def _was_renamed(self) -> bool:
+        """Return True if the leader in `sync` is this server under an earlier name: the
+        standbys in that key stream from it, and that leader does not (P-SYNC-09).
+        """
+        sync = self.cluster.sync if self.cluster else None
+        if sync is None or not sync.standbys or self.postgres is None:
+            return False
+        streaming = {one.application_name.lower() for one in self.postgres.senders}
+        is_followed = streaming.issuperset(name.lower() for name in sync.standbys)
+        return is_followed and (sync.leader or "").lower() not in streaming
 
     @property
     def has_leased_as_replaced_primary(self) -> bool:
@@ -346,6 +364,11 @@ def _is_lease_confirmed(facts: Facts) -> bool:
 def _update_cluster(facts: Facts, view: ClusterView) -> Facts:
     if _is_stale(view.position, facts.store_position):
         return facts
+    postgres, sync = facts.postgres, view.sync
+    if facts.phase == "primary" and postgres and sync and sync.leader == facts.member:
+        timeline = postgres.timeline or facts.claimed_timeline
+        if timeline != facts.claimed_timeline:
+            facts = replace(facts, claimed_timeline=timeline)
     return replace(
         facts,
         cluster=view,

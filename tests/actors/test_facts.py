@@ -10,6 +10,7 @@ from regnal.messages.cluster import (
     StorePosition,
     StoreUnreachable,
     StoreWentBack,
+    SyncState,
 )
 from regnal.messages.lease import (
     AcquireLeader,
@@ -31,6 +32,7 @@ from tests.actors.builders import (
     configured,
     phase,
     primary,
+    sender,
     standby,
 )
 
@@ -176,3 +178,31 @@ def test_lease_requested_in_a_pause_stays_provisional_until_it_is_checked() -> N
     ).has_leased_as_replaced_primary
     checked = facts_after(*requested, cluster_observed(leader="pg1"), renewed)
     assert checked.provisional_timeline == 0
+
+
+def sync_key(leader, *standbys):
+    return SyncState(leader=leader, standbys=standbys, quorum=0, revision=1)
+
+
+def test_primary_that_loses_its_claim_of_sync_is_replaced() -> None:
+    """PAUSE-03: `history` lacks a timeline that was created by `pg_ctl promote`."""
+    promoted = configured(synchronous_mode="on"), phase("primary"), primary(timeline=2)
+    claimed = cluster_observed(leader="pg1", sync=sync_key("pg1", "pg2"))
+    excluded = cluster_observed(leader=None, sync=sync_key("pg2"))
+
+    assert not facts_after(*promoted, excluded).is_replaced
+    assert facts_after(*promoted, claimed, excluded).is_replaced
+
+
+@pytest.mark.parametrize(
+    ("streaming", "is_replaced"), [(["pg3"], False), ([], True), (["pg2", "pg3"], True)]
+)
+def test_renamed_leader_is_recognized_by_its_standbys(streaming, is_replaced) -> None:
+    """P-SYNC-09."""
+    facts = facts_after(
+        configured(synchronous_mode="on"),
+        primary(timeline=1, senders=tuple(map(sender, streaming))),
+        cluster_observed(leader=None, sync=sync_key("pg2", "pg3")),
+    )
+
+    assert facts.is_replaced == is_replaced

@@ -17,6 +17,11 @@ from tests.servers.members import (
 pytestmark = [pytest.mark.server, pytest.mark.slow]
 
 
+@pytest.fixture(scope="module")
+def dcs_name() -> str:
+    return "etcd3"  # embedded Raft has no quorum while two members are down
+
+
 def test_replaced_primary_does_not_lead_during_a_pause(dcs):
     """PAUSE-03: its successor would be rewound to it after the pause."""
     with running_cluster(dcs) as cluster:
@@ -46,7 +51,6 @@ def test_replaced_primary_does_not_lead_during_a_pause(dcs):
         assert cluster.sql(cluster.leader(), "SELECT id FROM kept") == [(1,)]
 
 
-@pytest.mark.parametrize("dcs_name", ["etcd3"], scope="module")
 def test_resumed_former_leader_does_not_lead_during_a_pause(dcs):
     """PAUSE-03, SYNC-26: its daemon reads the changes of the DCS long after they happened."""
     with running_cluster(dcs, synchronous=True) as cluster:
