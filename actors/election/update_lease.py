@@ -210,6 +210,9 @@ def _apply_rejection(
                     must_lead_by=min(step_down_at, now + state.settings.retry_timeout),
                 ),
             )
+        case "renew" if holder is None and state.lease.must_lead_by is not None:
+            # A renewal that was repeated because it was overdue gets the same rejection twice.
+            return state
         case "renew":
             return replace(
                 updated,

@@ -64,6 +64,7 @@ class Site:
     lab: Lab
     variations: tuple[Variation, ...]
     archive: Archive
+    dropped: DroppedTable | None = None
 
     @property
     def scenario(self) -> ScenarioCluster:
@@ -247,8 +248,13 @@ def test_roll_restarts_every_member(site: Site) -> None:
     assert postmasters.isdisjoint(map(postmaster_pid, site.scenario.members))
 
 
-def test_restore(site: Site) -> None:
-    """A restore discards rows, so only other restores may follow this test."""
+def restore_dropped_table(site: Site) -> DroppedTable:
+    """Drop a table, and restore the cluster to the time before, unless a test has done so.
+
+    A restore discards rows, so only other restores may follow.
+    """
+    if site.dropped is not None:
+        return site.dropped
     leader = site.scenario.leader()
     site.back_up(leader)
     dropped = DroppedTable(site.scenario)
@@ -258,6 +264,12 @@ def test_restore(site: Site) -> None:
     assert list(map(postmaster_pid, site.scenario.members)) == postmasters
     site.restore(leader, "--accept")
     site.scenario.wait_until_healthy()
+    site.dropped = dropped
+    return dropped
+
+
+def test_restore(site: Site) -> None:
+    dropped = restore_dropped_table(site)
     for member in site.scenario.members:
         dropped.assert_undone(site.scenario, member)
         site.assert_layout(member)
@@ -265,6 +277,7 @@ def test_restore(site: Site) -> None:
 
 @pytest.mark.slow
 def test_accepted_restore_is_reverted(site: Site) -> None:
+    restore_dropped_table(site)
     leader = site.scenario.leader()
     site.restore(leader, "--undo", "--force")
     site.restore(leader, "--accept")
@@ -276,6 +289,7 @@ def test_accepted_restore_is_reverted(site: Site) -> None:
 
 @pytest.mark.slow
 def test_clones_and_backups_work_after_a_restore(site: Site) -> None:
+    restore_dropped_table(site)
     leader, standby = site.scenario.leader(), site.scenario.replicas()[0]
     site.scenario.ctl("reinit", SCOPE, standby.name, "--force", "--wait")
     site.scenario.wait_until_healthy()

@@ -397,6 +397,20 @@ def test_rejected_renewal_of_deleted_key_does_not_stop_primary() -> None:
     )  # the lease had 7 s, the margin is 5
 
 
+def test_second_rejection_of_a_repeated_renewal_does_not_stop_primary() -> None:
+    """ELEC-21, P-FSAFE-02: two renewals are pending when a DCS without the key returns."""
+    retaking = decide(LEADER, LeaseRefused(action="renew", holder=None)).state
+
+    step = decide(retaking, LeaseRefused(action="renew", holder=None))
+
+    assert not step.state.stepping_down
+    assert step.state.lease == retaking.lease
+    taken = decide(retaking, LeaseRefused(action="renew", holder="pg2"))
+    assert decide(
+        taken.state, LeaseRefused(action="acquire", holder="pg2")
+    ).state.stepping_down
+
+
 def test_a_primary_that_is_refused_the_lease_stops() -> None:
     """ELEC-04: the primary requested a deleted leader key again, but another member
     acquired it first.
