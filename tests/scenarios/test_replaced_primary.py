@@ -51,5 +51,5 @@ def test_resumed_former_leader_does_not_lead_during_a_pause(dcs):
         cluster.cluster.start(successor)
         cluster.cluster.start(third)
         cluster.ctl("resume")
-        cluster.wait_until_healthy()
+        cluster.wait("two streaming standbys", cluster.cluster.is_complete)
         assert cluster.sql(cluster.leader(), "SELECT id FROM kept") == [(1,)]

@@ -195,20 +195,21 @@ class NatsConnection:
             try:
                 async with asyncio.timeout(remaining):
                     client = await self._get_connection()
-                remaining = max(0.0, deadline - self._clock())
-                ping_after = min(max(ping_after, self.response_timeout), remaining)
-                attempts.send(
-                    request(client.jetstream(timeout=remaining)), self._clock()
-                )
-                response = await attempts.wait_for_response(ping_after)
-                if response is None and not await _responds_to_ping(client, ping_after):
-                    self._drop_connection(client)
-                    await attempts.cancel_all()
-                    ping_after *= 2
-                elif response := response or await attempts.wait_for_response(
-                    min(remaining, RESEND_DELAY)
-                ):
-                    return response
+                    ping_after = max(ping_after, self.response_timeout)
+                    attempts.send(
+                        request(client.jetstream(timeout=remaining)), self._clock()
+                    )
+                    response = await attempts.wait_for_response(ping_after)
+                    if response is None and not await _responds_to_ping(
+                        client, ping_after
+                    ):
+                        self._drop_connection(client)
+                        await attempts.cancel_all()
+                        ping_after *= 2
+                    elif response := response or await attempts.wait_for_response(
+                        RESEND_DELAY
+                    ):
+                        return response
                 continue
             except nats.js.errors.ServiceUnavailableError as error:
                 reason = f"JetStream has no leader: {error.description}"
@@ -219,6 +220,7 @@ class NatsConnection:
                 if "authorization violation" in reason.lower():
                     message = "nats_kv: the server rejected the credentials"
                     raise DCSDenied(message) from error
+            remaining = deadline - self._clock()
             await asyncio.sleep(min(remaining, backoff * random.uniform(0.5, 1)))  # noqa: S311
             backoff = min(2 * backoff, MAX_BACKOFF)
         denial, self._denial = self._denial, None
