@@ -7,7 +7,7 @@ from regnal.messages.base import LSN, Bytes, Timeline
 
 
 class PostgresCrashed(Event):
-    """The postmaster exited without a clean shutdown, and the daemon was not stopping it."""
+    """The postmaster exited without a clean shutdown, and the daemon was not stopping it. This includes each start that fails."""
 
     name: ClassVar[EventName] = "postgres.crashed"
     pid: int

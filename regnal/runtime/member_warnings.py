@@ -97,6 +97,8 @@ def _describe_lone_leader(cluster: ClusterView, leader: MemberView) -> str | Non
         for one in standbys
     ):
         return None
+    if any(f"because {leader.name} refuses" in (one.trouble or "") for one in standbys):
+        return None  # its PostgreSQL responds, and the standby shows the error
     return (
         f"no standby streams from it, so its status may be stale{_age_note(leader)}; "
         "check whether its host is running"

@@ -102,6 +102,7 @@ EVENT_TYPES = frozenset(
         "intent_failed",
         "intent_refused",
         "login_checked",
+        "upstream_login_checked",
         "stop_for_shutdown",
         # Major version upgrades.
         "upgrade_primary",

@@ -465,6 +465,12 @@ CAUSES: Mapping[str, CauseDescription] = {
         "the member's own status checks showed this",
         "check the PostgreSQL log of {member}",
     ),
+    "replication_refused": CauseDescription(
+        "{member} refused replication connections",
+        "a standby recorded the error",
+        "correct the error: check the replication role, its password, pg_hba.conf and "
+        "max_wal_senders on {member}",
+    ),
     "standbys_changed": CauseDescription(
         "the synchronous standbys of {member} changed because standbys joined, "
         "left or fell behind",

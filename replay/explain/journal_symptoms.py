@@ -137,11 +137,16 @@ def find_disk_shortage(context: OutageContext) -> Symptom | None:
 
 
 def _find_failed_start(context: OutageContext) -> Symptom | None:
+    """Find a start that failed after a crash, or as part of a requested restart.
+
+    The shutdown of a restart can take any time, so no exit need mark the start of the outage.
+    """
     exited = context.exit
-    if exited is None or context.fenced is not None:
+    if context.fenced is not None:
         return None
+    since = context.writes_ended if exited is None else exited.timestamp
     failed = context.evidence.first(
-        exited.timestamp, context.end, IntentFailed, member=context.member
+        since, context.end, IntentFailed, member=context.member
     )
     if failed is None:
         return None
@@ -150,7 +155,9 @@ def _find_failed_start(context: OutageContext) -> Symptom | None:
         "START_FAILED",
         "START_REFUSED",
     )
-    if intent != "start_as_primary" and not is_restart:
+    if is_restart and exited is None and context.restart_step is not None:
+        exited = next(iter(context.exits), None)
+    if exited is None or (intent != "start_as_primary" and not is_restart):
         return None
     return symptoms.FailedStart(
         was_restart_requested=is_restart,

@@ -4,6 +4,7 @@ import json
 from collections.abc import Callable, Mapping
 from typing import Any
 
+from regnal.messages.availability import UpstreamLoginChecked
 from regnal.messages.base import Seconds, format_lsn
 from regnal.messages.reasons import Reason, format_reason
 from regnal.messages.registry import MESSAGE_TYPES
@@ -260,6 +261,11 @@ def _describe_daemons(data: Data) -> str:
     )
 
 
+def _describe_upstream_check(data: Data) -> str:
+    reason = UpstreamLoginChecked.model_validate(data).reason
+    return str(reason or f"its problem in connecting to {data['upstream']} has ended")
+
+
 FORMATTERS: Mapping[str, Callable[[Data], str]] = {
     "stance_heard": _describe_vote,
     "fencing_judged": _describe_fencing,
@@ -271,5 +277,6 @@ FORMATTERS: Mapping[str, Callable[[Data], str]] = {
     "daemons_asked": _describe_daemons,
     "upgrade_recorded": _describe_upgrade,
     "switchover_requested": _describe_request,
+    "upstream_login_checked": _describe_upstream_check,
 }
 """Formatters for the message types that need more than their `report_template` template."""

@@ -3,8 +3,8 @@
 import re
 from typing import Literal
 
-from regnal.messages.availability import LoginChecked
-from regnal.messages.base import Seconds
+from regnal.messages.availability import LoginChecked, UpstreamLoginChecked
+from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import StoreUnreachable
 from regnal.messages.daemon import ShutdownRequested
 from regnal.messages.frozen import replace
@@ -12,6 +12,7 @@ from regnal.messages.host import StallNoticed
 from regnal.messages.lease import LeaseRefused
 from regnal.messages.operations import DemotePostgres
 from regnal.messages.postgres import PostmasterExited
+from regnal.messages.probes import PeersProbed
 from regnal.messages.requests import RequestAnswered
 from regnal.replay.evidence.coverage import find_unrecorded_members
 from regnal.replay.evidence.decoding import (
@@ -35,6 +36,7 @@ from regnal.replay.explain.journal_symptoms import (
     read_request,
     read_stall,
 )
+from regnal.replay.explain.missing_leader import classify_connection_error
 
 RELATED_WINDOW: Seconds = 5.0
 
@@ -86,8 +88,40 @@ def find_minor_cause(evidence: Evidence, minor_incident: MinorIncident) -> Cause
         case "commits_waited" if len(minor_incident.members) > 1:
             leader, standby, *_ = minor_incident.members
             return CauseFinding("standby_silent", {"member": standby, "leader": leader})
+        case "commits_waited" if refusal := _find_refusal(evidence, minor_incident):
+            return refusal
         case _:
             return CauseFinding(DEFAULT_CAUSES[minor_incident.kind])
+
+
+def _find_upstream_errors(
+    evidence: Evidence, incident: MinorIncident
+) -> list[MemberEvent[UpstreamLoginChecked]]:
+    """Return the records in which standbys stated why they could not stream."""
+    checks = evidence.between(
+        incident.started - RELATED_WINDOW, incident.ended, UpstreamLoginChecked
+    )
+    is_about_leader = incident.kind == "commits_waited"
+    return [
+        one
+        for one in checks
+        if one.content.error is not None
+        and (one.content.upstream if is_about_leader else one.member)
+        in incident.members
+    ]
+
+
+def _find_refusal(evidence: Evidence, incident: MinorIncident) -> CauseFinding | None:
+    """Return the cause if the first error of a standby was a rejected replication login."""
+    first = next(iter(_find_upstream_errors(evidence, incident)), None)
+    if first is None or first.content.code != "REPLICATION_REFUSED":
+        return None
+    return CauseFinding(
+        "replication_refused",
+        {"member": first.content.upstream},
+        (first,),
+        detail=first.content.error or "",
+    )
 
 
 def _explain_dcs_outage(
@@ -159,8 +193,8 @@ def _explain_lost_replica(
 ) -> CauseFinding:
     """Determine why standbys stopped streaming.
 
-    If all of them stopped at once while the primary kept running, the leader was
-    partitioned from them.
+    If all of them stopped at once while the primary kept running, the leader was probably
+    partitioned from them. That is certain only if their connections to it timed out.
     """
     started = minor_incident.started
     if minor_incident.name.startswith("member-"):
@@ -169,6 +203,8 @@ def _explain_lost_replica(
         exited = find_unexpected_exit(evidence, member, started)
         if exited is not None and len(minor_incident.members) == 1:
             return replace(find_cause(read_failure(exited)), facts=dict(exited.data))
+    if refusal := _find_refusal(evidence, minor_incident):
+        return refusal
     leaders = {
         evidence.state(member, "leader", started + 1)
         for member in minor_incident.members
@@ -203,15 +239,41 @@ def _explain_lost_replica(
     finding = CauseFinding(
         "replica_failed", {"member": minor_incident.member, "leader": leader}
     )
-    other = "leader_cut_off_from_members"
+    errors = _find_upstream_errors(evidence, minor_incident)
+    if errors and errors[0].content.code == "UPSTREAM_LACKS_WAL":
+        return replace(
+            finding,
+            shown_by=(errors[0],),
+            note=f"{errors[0].member} is {errors[0].content.reason}",
+        )
+    other, missing = (
+        "leader_cut_off_from_members",
+        [f"the journal of {name}" for name in unseen],
+    )
     if may_be_all and len(standbys) > 1:
         finding, other = CauseFinding(other, {"leader": leader}), finding.code
-    if may_be_all and unseen:
-        missing = tuple(f"the journal of {name}" for name in unseen)
+        if not _was_unreachable(evidence, minor_incident, leader):
+            missing.append(
+                f"the PostgreSQL log of {leader}: why its WAL senders exited"
+            )
+    if may_be_all and missing:
         return replace(
-            finding, certainty="probable", missing=missing, alternatives=(other,)
+            finding, certainty="probable", missing=tuple(missing), alternatives=(other,)
         )
     return finding
+
+
+def _was_unreachable(
+    evidence: Evidence, incident: MinorIncident, leader: MemberName
+) -> bool:
+    """Return True if most probes of the leader's REST API got no response at all."""
+    results = [
+        not peer.answered and classify_connection_error(peer.error or "") != "refused"
+        for probe in evidence.between(incident.started, incident.ended, PeersProbed)
+        for peer in probe.content.peers
+        if peer.name == leader
+    ]
+    return 2 * sum(results) > len(results)
 
 
 def _explain_expired_member(
@@ -360,7 +422,12 @@ def _explain_lost_key(
         return CauseFinding(
             "leader_shut_down" if run.run.end == "stopped" else "daemon_killed"
         )
-    return CauseFinding("dcs_key_deleted")
+    return CauseFinding(
+        "dcs_key_deleted",
+        certainty="probable",
+        alternatives=("daemon_stalled", "leader_cut_off_from_dcs"),
+        missing=("the log of the DCS: whether the key was deleted or expired",),
+    )
 
 
 def _explain_failed_switchover(

@@ -79,6 +79,15 @@ def observe_missing_leader(context: OutageContext) -> Symptom | None:
     if not is_gone and (outage := detect_dcs_outage(context)):
         return outage
     postgres_port = _most_informative(_find_postgres_probes(context, last_alive))
+    # A DCS that returns from an outage can restart the TTL of every key.
+    is_lease_extended = last_alive > context.writes_ended and any(
+        any(
+            context.evidence.overlapping(
+                name, "store", "unreachable", context.writes_ended, term.ended
+            )
+        )
+        for name in context.others
+    )
     return symptoms.OutsideView(
         daemon=daemon,
         postgres=postgres,
@@ -86,7 +95,7 @@ def observe_missing_leader(context: OutageContext) -> Symptom | None:
         has_lease_expired=True,
         shown_by=tuple(shown),
         facts={
-            "last_sign_at": last_alive,
+            "last_sign_at": None if is_lease_extended else last_alive,
             "streams_ended_at": stopped_at,
             "rest_api": daemon,
             "postgres": postgres_port,

@@ -329,21 +329,22 @@ def build_candidate_section(
     None.
     """
     shown = report.candidates[:limit]
+    has_winner = any(one.taken for one in report.candidates)
     return ReportSection(
         "candidates",
         "The candidates",
         table=Table(
-            [_format_candidate(one) for one in shown],
+            [_format_candidate(one, has_winner=has_winner) for one in shown],
             heading=("member", "", "by", "position", "timeline", "why"),
         ),
         more=_format_omitted(len(report.candidates) - len(shown)),
     )
 
 
-def _format_candidate(one: Candidate) -> list[str]:
+def _format_candidate(one: Candidate, *, has_winner: bool) -> list[str]:
     return [
         one.member,
-        "chosen" if one.taken else "not chosen",
+        "chosen" if one.taken else "not chosen" if has_winner else "not promoted",
         one.judged_by,
         "" if one.position is None else format_lsn(one.position),
         "" if one.timeline is None else str(one.timeline),

@@ -121,6 +121,16 @@ def lacks_a_library() -> Scenario:
     return scenario.leads("pg2", 52.0)
 
 
+def lacks_a_library_after_a_long_shutdown() -> Scenario:
+    scenario = three_members().mark("pg1", 50.0, "election/restart_this_member")
+    scenario.lane("pg1", "postgres", 50.1, "absent").exit("pg1", 70.0, exit_status=1)
+    reason = because("START_REFUSED", error="x").model_dump(mode="json")
+    scenario.mark(
+        "pg1", 70.1, "intent_failed", intent="restart_in_place", reason=reason
+    )
+    return scenario.leads("pg2", 72.0)
+
+
 def frozen() -> Scenario:
     """The daemon freezes at 50, is fenced at 72.5, and resumes at 80, after pg2 took
     over.
@@ -413,6 +423,11 @@ CASES = [
         "start_failed_after_crash",
     ),
     Case("postgres_could_not_be_started_again", lacks_a_library, "restart_failed"),
+    Case(
+        "postgres_could_not_be_started_again",
+        lacks_a_library_after_a_long_shutdown,
+        "restart_failed",
+    ),
     Case("postgres_ended", lambda: crashed(signal=9), "postgres_killed"),
     Case(
         "postgres_ended",

@@ -162,3 +162,35 @@ def test_stall_of_the_leader_does_not_imply_that_writes_continued():
         evidence, incident, analyze_incident(evidence, incident)
     )
     assert sentence.endswith("writes were blocked if its PostgreSQL stalled too")
+
+
+@pytest.mark.parametrize(
+    ("code", "does_api_respond", "expected"),
+    [
+        ("REPLICATION_REFUSED", True, ("replication_refused", "shown")),
+        ("UPSTREAM_LACKS_WAL", True, ("replica_failed", "shown")),
+        (None, True, ("leader_cut_off_from_members", "probable")),
+        ("UPSTREAM_UNREACHABLE", False, ("leader_cut_off_from_members", "shown")),
+    ],
+)
+def test_partition_is_certain_only_if_the_leader_did_not_respond(
+    code, does_api_respond, expected
+):
+    scenario = Scenario("pg1", "pg2", "pg3").streams_end(50.0)
+    peer = {
+        "name": "pg1",
+        "answered": does_api_respond,
+        "error": "no response within 2.0 s",
+    }
+    scenario.mark("pg2", 52.0, "peers_probed", peers=[peer])
+    if code is not None:
+        scenario.mark(
+            "pg2", 53.0, "upstream_login_checked", upstream="pg1", error="x", code=code
+        )
+    for name in ("pg2", "pg3"):
+        scenario.lane(name, "replication", 70.0, "streaming")
+    (incident,) = scenario.incidents()
+
+    cause = analyze_incident(scenario.evidence(), incident).cause
+
+    assert (cause.code, cause.certainty) == expected

@@ -441,3 +441,19 @@ def test_observed_primary_that_resumes_after_the_failover_causes_a_warning() -> 
     intervals = find_write_intervals(evidence, terms)
     (warning,) = warn_of_two_primaries(evidence, terms, intervals, ())
     assert "the primary may have resumed" in warning.text
+
+
+@pytest.mark.parametrize("had_dcs_outage", [False, True])
+def test_last_sign_of_life_is_not_derived_from_a_lease_that_an_outage_extended(
+    had_dcs_outage,
+):
+    scenario = unresponsive_leader(
+        REFUSED, streams_end=45.0 if had_dcs_outage else 50.0
+    )
+    if had_dcs_outage:
+        scenario.cut_from_dcs("pg2", 40.0, 48.0)
+    context = OutageContext(scenario.evidence(), scenario.gap())
+
+    last_sign_at = find_root_cause(extract_symptoms(context))[1].facts["last_sign_at"]
+
+    assert last_sign_at == (None if had_dcs_outage else pytest.approx(WALL + 48.0))

@@ -138,6 +138,15 @@ def test_a_replaced_leader_is_not_listed_as_running(
         ({"replication_state": "in archive recovery"}, True),
         ({"replication_state": "streaming"}, False),
         ({"replication_state": None, "timeline": 1}, False),
+        (
+            {
+                "trouble": str(
+                    because("REPLICATION_REFUSED", upstream="n1", error="x")
+                ),
+                "replication_state": None,
+            },
+            False,
+        ),
     ],
 )
 def test_leader_from_which_no_standby_streams_may_have_failed(
