@@ -80,7 +80,7 @@ def consul(dcs: ConsulCluster) -> KeyReader:
 
 def kubernetes(account: ServiceAccount) -> KeyReader:
     """Read the annotations, and the labels that services select pods by. Regnal's
-    `session` is omitted.
+    `session` and `replaces` are omitted.
     """
 
     def read(path: str) -> Mapping[str, str]:
@@ -92,7 +92,7 @@ def kubernetes(account: ServiceAccount) -> KeyReader:
                 metadata = item["metadata"]
                 for part in ("annotations", "labels"):
                     for name, text in (metadata.get(part) or {}).items():
-                        if name != "session":
+                        if name not in ("session", "replaces"):
                             found[f"{kind}/{metadata['name']}/{part}/{name}"] = text
         return found
 

@@ -271,8 +271,12 @@ def run_standby_cluster(standby: ClusterComparison) -> None:
 
 
 def run_stops_and_failures(day: ClusterComparison) -> None:
+    # Either product may choose any of several equal standbys, so only one runs at first.
+    day.stop("a3")
     day.run_command("edit-config", "--force", "-s", "synchronous_mode=true")
     day.settle("synchronous mode", "a1")
+    day.start("a3")
+    day.settle("an asynchronous standby", "a1")
     day.stop("a3")
     day.settle("stop of a3", "a1")
     day.kill_host("a1")

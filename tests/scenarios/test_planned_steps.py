@@ -1,22 +1,18 @@
-"""Write downtime during planned operations in synchronous mode.
+"""Planned operations in synchronous mode do not make commits wait for a timeout."""
 
-Machine load only lengthens a pause, so the shortest of several attempts is used.
-"""
-
-import time
-from collections.abc import Callable
 
 import pytest
 
 from regnal.demo.cluster import SCOPE, DemoMember
 from tests.servers.etcd import needs_etcd
-from tests.servers.members import ScenarioCluster, postmaster_pid
+from tests.servers.members import (
+    ScenarioCluster,
+    journal_messages,
+    last_record,
+    postmaster_pid,
+)
 
 pytestmark = [pytest.mark.server, pytest.mark.slow, needs_etcd]
-
-TRIES = 4
-LONGEST_PAUSE = 0.5
-"""Maximum allowed interruption of writes, in seconds."""
 
 
 @pytest.fixture(scope="module")
@@ -55,21 +51,36 @@ def stop_the_standby(cluster: ScenarioCluster, standby: DemoMember) -> None:
     cluster.cluster.start(standby)
 
 
-@pytest.mark.parametrize(
-    "step", [switch_over, stop_the_leader, restart_the_standby, stop_the_standby]
-)
-def test_a_planned_step_stops_writes_for_less_than_half_a_second(
-    cluster: ScenarioCluster, step: Callable[[ScenarioCluster, DemoMember], None]
-) -> None:
-    """Covers requirements SYNC-13, P-SYNC-04, P-SYNC-14."""
-    pauses = []
-    for _ in range(TRIES):
-        since = time.monotonic()
-        step(cluster, synchronous_standby(cluster))
-        cluster.wait_until_healthy()
-        pauses.append(cluster.writer.longest_outage(since).seconds)
-    cluster.outages[step.__name__] = min(pauses)
-    assert min(pauses) < LONGEST_PAUSE, pauses
+@pytest.mark.parametrize("step", [switch_over, stop_the_leader])
+def test_leader_hands_its_lease_to_the_synchronous_standby(cluster, step):
+    """Covers requirement P-SYNC-14."""
+    leader, standby = cluster.leader(), synchronous_standby(cluster)
+    start = last_record(leader)
+
+    step(cluster, standby)
+
+    cluster.wait_until_healthy()
+    handovers = journal_messages(leader, "leader_handed_over", start)
+    assert [one["data"]["to"] for one in handovers] == [standby.name]
+    assert cluster.writer.missing_rows() == []
+
+
+@pytest.mark.parametrize("step", [restart_the_standby, stop_the_standby])
+def test_synchronous_standby_is_replaced_before_it_stops(cluster, step):
+    """Covers requirements SYNC-13, P-SYNC-04."""
+    leader, standby = cluster.leader(), synchronous_standby(cluster)
+    leader_start, standby_start = last_record(leader), last_record(standby)
+
+    step(cluster, standby)
+
+    cluster.wait_until_healthy()
+    exited = journal_messages(standby, "postmaster_exited", standby_start)[0]
+    replaced = next(
+        one
+        for one in journal_messages(leader, "synchronous_standbys_set", leader_start)
+        if standby.name not in one["data"]["value"]
+    )
+    assert replaced["hlc"] < exited["hlc"]
     assert cluster.writer.missing_rows() == []
 
 
