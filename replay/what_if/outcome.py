@@ -7,7 +7,7 @@ outage, and the replay shows that nothing would differ, the recorded outcome app
 import json
 import math
 import os
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import replace
 from multiprocessing import get_context
@@ -30,6 +30,13 @@ from regnal.replay.simulation.cluster_spec import (
     simulated_settings,
 )
 from regnal.replay.simulation.faults import Fault
+from regnal.replay.what_if.concurrent_faults import (
+    MAX_FAULT_DURATION,
+    MAX_LEAD_TIME,
+    check_replication,
+    reproduce_absences,
+    reproduce_dcs_faults,
+)
 from regnal.replay.what_if.recorded_configuration import find_configurations
 from regnal.replay.what_if.result import DataLoss, Outcome, SimulatedRange, WhatIfResult
 from regnal.replay.what_if.scenario_run import WhatIfScenario
@@ -45,14 +52,8 @@ CYCLE_POSITIONS = (0.0, 0.95)
 injected. The time until a lease expires depends on how recently it was renewed.
 """
 
-MAX_LEAD_TIME: Seconds = 120.0
-"""A member that went down earlier than this before the incident is stopped at this time."""
-
-MAX_FAULT_DURATION: Seconds = 600.0
-"""A fault that lasted longer than this is simulated as a permanent one."""
-
 BASELINE_TOLERANCE: Seconds = 10.0
-"""Time by which a recorded outage may exceed the simulated one, whose servers start at once."""
+"""Largest accepted difference between the recorded outage and the simulated one."""
 
 MIN_EFFECT: Seconds = 1.0
 """Smallest difference between two simulated outages that is not attributed to chance."""
@@ -140,18 +141,22 @@ def simulate_outcome(
             _check_candidate(report.leader, before, after)
         leader = _find_leader(report)
         downs = _reproduce_downs(scenario, report)
-        absences = tuple(_reproduce_absences(report, evidence))
+        absences = tuple(reproduce_absences(report, evidence))
+        faults = (*reproduce_dcs_faults(report, evidence, cause), cause)
         assumed = {member for member, _ in scenario.downs}
         downs += tuple(one for one in absences if assumed.isdisjoint(one.targets))
         spec = _describe_cluster(report, leader, after)
         baseline, changed = _simulate(
-            (_describe_cluster(report, leader, before), (*absences, cause)),
-            (spec, (*downs, cause)),
+            (_describe_cluster(report, leader, before), (*absences, *faults)),
+            (spec, (*downs, *faults)),
         )
         _check_baseline(report, baseline)
         lasting = None
         if math.isfinite(cause.duration) and not all(o.leader_changed for o in changed):
-            (lasting,) = _simulate((spec, (*downs, replace(cause, duration=math.inf))))
+            endless = replace(cause, duration=math.inf)
+            (lasting,) = _simulate((spec, (*downs, *faults[:-1], endless)))
+        if _fails_over(changed) and _is_shorter(changed, baseline):
+            check_replication(report, evidence)
     except CannotSimulate as error:
         return recorded.model_copy(update={"basis": "unknown", "reason": str(error)})
     settings = _settings_of(leader, after)
@@ -333,26 +338,8 @@ def _reproduce_downs(scenario: WhatIfScenario, report: Story) -> tuple[Fault, ..
     )
 
 
-def _reproduce_absences(report: Story, evidence: Evidence) -> Iterator[Fault]:
-    """Yield a host loss for each other member whose daemon was not running during the outage."""
-    for member in (one.member for one in report.members if one.member != report.former):
-        for span in evidence.spans_of(member, "daemon"):
-            until = math.inf if span.until is None else span.until
-            if (
-                span.state == "absent"
-                and span.since < report.ended
-                and until > report.began
-            ):
-                at = max(-MAX_LEAD_TIME, span.since - report.began)
-                duration = until - report.began - at
-                is_lasting = duration > MAX_FAULT_DURATION
-                yield build_fault(
-                    "host_lost", member, math.inf if is_lasting else duration, at
-                )
-
-
 def _check_baseline(report: Story, baseline: Sequence[FaultOutcome]) -> None:
-    """Raise CannotSimulate if the real outage was much longer than the simulated one, ended
+    """Raise CannotSimulate if the real outage differs much from the simulated one, ended
     although the simulated one does not, or had an obstacle that the simulated one lacks.
     """
     outage, longest = report.outage, max(one.outage for one in baseline)
@@ -365,9 +352,17 @@ def _check_baseline(report: Story, baseline: Sequence[FaultOutcome]) -> None:
         raise CannotSimulate(
             "the simulated fault has no effect, so the real one was different"
         )
-    if outage is None or outage.certainty == "at_most":
+    if outage is None:
         return
-    if outage.seconds > longest + BASELINE_TOLERANCE:
+    shortest = min(one.outage for one in baseline)
+    recorded = outage.seconds + (outage.commit_wait or 0.0)
+    has_upper_bound = outage.certainty != "at_least" and not outage.commits_still_wait
+    if has_upper_bound and shortest > recorded + BASELINE_TOLERANCE:
+        raise CannotSimulate(
+            f"without any change, the simulated outage lasts {shortest:.1f} s, so the real one "
+            "ended for reasons that cannot be simulated"
+        )
+    if outage.certainty != "at_most" and outage.seconds > longest + BASELINE_TOLERANCE:
         raise CannotSimulate(
             f"without any change, the simulated outage lasts only {longest:.1f} s, so the real one "
             "had causes that cannot be simulated"
@@ -431,6 +426,15 @@ def _summarize(outcomes: Sequence[FaultOutcome]) -> SimulatedRange:
 
 def _fails_over(outcomes: Sequence[FaultOutcome]) -> bool:
     return any(one.leader_changed for one in outcomes)
+
+
+def _is_shorter(
+    changed: Sequence[FaultOutcome], baseline: Sequence[FaultOutcome]
+) -> bool:
+    return any(
+        one.outage + MIN_EFFECT <= other.outage
+        for one, other in zip(changed, baseline, strict=True)
+    )
 
 
 def _classify_loss(

@@ -1,6 +1,5 @@
 """Planned operations in synchronous mode do not make commits wait for a timeout."""
 
-
 import pytest
 
 from regnal.demo.cluster import SCOPE, DemoMember
@@ -53,7 +52,7 @@ def stop_the_standby(cluster: ScenarioCluster, standby: DemoMember) -> None:
 
 @pytest.mark.parametrize("step", [switch_over, stop_the_leader])
 def test_leader_hands_its_lease_to_the_synchronous_standby(cluster, step):
-    """Covers requirement P-SYNC-14."""
+    """Covers requirements SYNC-19, SYNC-20."""
     leader, standby = cluster.leader(), synchronous_standby(cluster)
     start = last_record(leader)
 

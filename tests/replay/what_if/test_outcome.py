@@ -378,3 +378,44 @@ def test_simulation_of_a_frozen_daemon_states_its_assumption(tmp_path):
     cluster.close()
     text = " ".join(what_if(tmp_path, "--set", "ttl=90").split())
     assert "This assumes that PostgreSQL kept working" in text
+
+
+@pytest.mark.extended
+def test_takeover_gains_nothing_while_the_dcs_is_down(tmp_path):
+    cluster = RecordedCluster(
+        tmp_path, ("pg1", "pg2", "pg3"), seed=1, synchronous_mode="quorum"
+    )
+    cluster.start_traffic()
+    cluster.start()
+    cluster.run(25)
+    (leader,) = cluster.primaries
+    cluster.dcs.go_down()
+    cluster.run(1)
+    cluster.kill_host(leader)
+    cluster.run(25)
+    cluster.dcs.come_back()
+    cluster.run(50)
+    assert cluster.primaries - {leader}
+    cluster.close()
+    outcome = outcome_of(tmp_path, "--set", "takeover_after=2")
+    assert outcome["basis"] == "simulated"
+    assert outcome["outage"]["shortest"] > 20
+
+
+@pytest.mark.extended
+def test_takeover_is_not_promised_if_a_standby_was_not_streaming(tmp_path):
+    cluster = RecordedCluster(
+        tmp_path, ("pg1", "pg2", "pg3"), seed=1, synchronous_mode="quorum"
+    )
+    cluster.start_traffic()
+    cluster.start()
+    cluster.run(25)
+    (leader,) = cluster.primaries
+    cluster.partition(leader, min({"pg1", "pg2", "pg3"} - {leader}))
+    cluster.run(90)
+    cluster.kill_host(leader)
+    cluster.run(50)
+    cluster.close()
+    outcome = outcome_of(tmp_path, "--set", "takeover_after=2")
+    assert outcome["basis"] == "unknown"
+    assert "was not streaming" in outcome["reason"]

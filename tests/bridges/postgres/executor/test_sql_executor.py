@@ -2,6 +2,7 @@
 
 import os
 import signal
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
 
@@ -147,6 +148,30 @@ def test_read_only_default_does_not_prevent_setting_synchronous_standbys(
         "SELECT pg_reload_conf()",
     )
     assert primary.do(set_to("pg2"), SynchronousStandbysSet).commits_wait
+
+
+@pytest.mark.extended
+@pytest.mark.server
+def test_new_synchronous_standby_releases_a_waiting_commit(pair):
+    """P-SYNC-14: the standby has no new WAL to confirm, and sends no periodic reply."""
+    primary, standby = pair
+    for member, setting in (
+        (standby, "wal_receiver_status_interval = 3600"),
+        (primary, "wal_sender_timeout = 0"),
+    ):
+        sql(member.options, f"ALTER SYSTEM SET {setting}", "SELECT pg_reload_conf()")
+    primary.do(set_to("nobody"), SynchronousStandbysSet)
+    is_waiting = """
+        SELECT 1 FROM pg_stat_activity, pg_stat_replication
+        WHERE wait_event = 'SyncRep' AND replay_lsn = pg_current_wal_lsn()"""
+    with ThreadPoolExecutor() as pool:
+        commit = pool.submit(sql, primary.options, "CREATE TABLE waiting ()")
+        try:
+            wait_for("a waiting commit", lambda: sql(primary.options, is_waiting))
+            primary.do(set_to("pg2"), SynchronousStandbysSet)
+            commit.result(timeout=5)
+        finally:
+            primary.do(set_to(""), SynchronousStandbysSet)
 
 
 @pytest.mark.server
