@@ -1,13 +1,14 @@
 """Rules that schedule incident explanations, and the incident list of the REST API."""
 
 import json
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
+from itertools import pairwise
 from typing import Any
 
 from regnal.actors.incidents.open_rules import relevant_since
 from regnal.actors.incidents.state import Incidents, PendingExplanation
 from regnal.actors.rule_list import RuleResult
-from regnal.messages.base import Instant, JsonText
+from regnal.messages.base import Instant, JsonText, Seconds
 from regnal.messages.frozen import replace
 from regnal.messages.incidents import (
     DropExplanation,
@@ -22,6 +23,9 @@ from regnal.messages.timers import SetTimer
 
 MAXIMUM_UNEXPLAINED = 20
 """Limit on settled incidents that await an explanation. Older ones stay unexplained."""
+
+EXPLANATION_TIME: Seconds = 60.0
+"""A leader whose term was shorter may not have explained the failover that elected it."""
 
 WAKEUP_TIMER = "incidents:wake"
 
@@ -55,7 +59,7 @@ def _concerns_own_primary(incident: Incident | None) -> bool:
 def _queue(state: Incidents, names: Iterable[IncidentName]) -> Incidents:
     added = (
         name
-        for name in names
+        for name in dict.fromkeys(names)
         if name not in state.unexplained and _is_responsible(state, name)
     )
     waiting = (*state.unexplained, *added)[-MAXIMUM_UNEXPLAINED:]
@@ -74,7 +78,24 @@ def queue_settled_incidents(
         for incident in settled
         if incident.weight != "notice" or incident.what == "reign_ended"
     )
-    return _queue(state, names)
+    return _queue(state, (*names, *_find_abandoned(state, settled)))
+
+
+def _find_abandoned(
+    state: Incidents, settled: tuple[Incident, ...]
+) -> Iterator[IncidentName]:
+    """Yield the open, unexplained failover that began a short term whose end has just settled."""
+    changes = (one for one in state.memory.incidents if one.what == "reign_ended")
+    ends = {one.name for one in settled}
+    for start, end in pairwise(changes):
+        if (
+            end.name in ends
+            and start.is_open
+            and start.verdict is None
+            and start.changed_at is not None
+            and end.began_at - start.changed_at < EXPLANATION_TIME
+        ):
+            yield start.name
 
 
 def resume_explaining_after_a_restart(

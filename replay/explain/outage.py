@@ -92,6 +92,15 @@ NOTICEABLE_WAIT: Seconds = 1.0
 
 def measure_outage(context: OutageContext) -> Outage:
     before, until = context.outage.before, context.outage.ended
+    if context.outage.is_overlap:
+        # The former primary may have served no client, so 0 is only a lower bound.
+        return Outage(
+            since=context.end,
+            until=until,
+            seconds=MIN_DURATION,
+            certainty="at_least",
+            how="the next primary accepted writes before the former one stopped",
+        )
     since, evidence = before.until, before.end_evidence
     certainty, is_announced = _CERTAINTY[evidence], _is_dated_by_announcement(context)
     # In a smart shutdown, logins are rejected while open sessions can still write.
@@ -105,7 +114,6 @@ def measure_outage(context: OutageContext) -> Outage:
             since, evidence = min(term.ended, context.end), "key"
     if (
         until is None
-        or context.outage.is_overlap  # The former primary may have served no client.
         or _is_cut_off(context)
         or (evidence == "fenced" and _may_have_stalled_with_daemon(context))
         or (evidence == "standbys" and _may_have_stopped_before_streams(context))
@@ -373,12 +381,13 @@ def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
     upgrade has its own phases instead of the first.
 
     There are none if the journals do not show whether a member took over, or when the
-    outage can have begun, and none for a smart shutdown.
+    outage can have begun, and none for a smart shutdown or for overlapping primaries.
     """
     if (
         context.outage.unseen_successors
         or _is_last_sign_unseen(context)
         or context.is_smart_shutdown
+        or context.outage.is_overlap
     ):
         return ()
     started, end = context.writes_ended, context.end
@@ -417,7 +426,7 @@ def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
         if context.outage.unrecorded:
             what = "until a standby with a journal streamed again"
         ends["clients_back"] = streaming_at, what
-    # If both primaries overlapped, the next one's start precedes the end of writes.
+    # If both primaries overlapped briefly, the next one's start precedes the end of writes.
     return build_phases(min(started, end), ends)
 
 

@@ -227,9 +227,9 @@ def _describe_detection(context: OutageContext) -> list[str]:
         return []
     seconds = phases[0].seconds
     return [
-        f"{first.member} noticed immediately"
+        f"{first.member} noticed the outage immediately"
         if seconds < IMMEDIATE
-        else f"{first.member} noticed after {seconds:.2f} s"
+        else f"{first.member} noticed the outage after {seconds:.2f} s"
     ]
 
 

@@ -82,6 +82,11 @@ def find_log_blockers(context: LogOutageContext) -> Iterator[CauseFinding]:
                     "could not start PostgreSQL and " if "failing" in event.text else ""
                 )
                 text = f"{event.member} {failed}gave up the leader key"
+            errors = (
+                one for one in during("start_error") if one.member == event.member
+            )
+            if error := next(errors, None):
+                text, event = f"{text} ({error.facts['why']})", error
             yield _build_blocker("start_failed_after_crash", text, event)
     if outage.after is None and not during(*END_OF_START_KINDS):
         starting = [event for event in during("starts_primary") if event.shows_renewal]

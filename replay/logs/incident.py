@@ -247,6 +247,10 @@ def _describe_cause(incident: LogIncident, *, is_first: bool) -> str:
             return f"{member} logged “{shorten(line.text, MAX_QUOTATION)}”"
         return f"{member}: {describe_source_record(line)}"
     if root.code == "unknown":
+        if _gave_up_as_standby(incident, incident.outage):
+            return (
+                f"{member} gave up the leader key because its PostgreSQL is a standby"
+            )
         if _was_standby(incident, incident.outage):
             return f"the logs do not show why {member} stopped being the leader"
         return f"the logs do not show why {member} stopped accepting writes"
@@ -258,10 +262,14 @@ def _describe_cause(incident: LogIncident, *, is_first: bool) -> str:
 
 def _was_standby(incident: LogIncident, outage: LogOutage) -> bool:
     """Return True if the former leader may never have accepted writes."""
-    released = incident.log_timeline.between(outage.since, outage.until, "gives_up")
-    return outage.before.is_standby_cluster or any(
-        "standby" in one.facts for one in released
+    return outage.before.is_standby_cluster or _gave_up_as_standby(incident, outage)
+
+
+def _gave_up_as_standby(incident: LogIncident, outage: LogOutage) -> bool:
+    released = incident.log_timeline.between(
+        outage.since, outage.until, "gives_up", member=incident.member
     )
+    return any("standby" in one.facts for one in released)
 
 
 def _describe_outcome(incident: LogIncident, outage: LogOutage) -> Iterator[str]:

@@ -25,6 +25,7 @@ from regnal.replay.rendering.outline import (
     format_cause,
     heading,
 )
+from regnal.replay.rendering.summary import URGENT_WARNINGS
 
 FULL_SECTIONS = ("chain", "view", "episodes", "troubles")
 """Sections of the full report that `--full` appends."""
@@ -72,6 +73,8 @@ def _impact_rows(report: Story) -> Iterator[Sequence[str]]:
         yield ["Writes unavailable for", _format_outage(report, report.outage)]
     if report.loss is not None:
         yield ["Data", report.loss.sentence]
+    urgent = (one for one in report.troubles if one.code in URGENT_WARNINGS)
+    yield from (["Warning", one.text] for one in urgent)
     yield ["Cause", format_cause(verdict)]
     if verdict.note:
         yield ["Stall diagnosis", verdict.note]
@@ -88,6 +91,8 @@ def _impact_rows(report: Story) -> Iterator[Sequence[str]]:
 
 
 def _format_outage(report: Story, outage: Outage) -> str:
+    if outage.since == outage.until and outage.certainty == "at_least":
+        return f"no known time: {outage.how}"
     until = f"the end of the {report.source}"
     if outage.until is not None:
         until = f"{format_clock(outage.until)} UTC"

@@ -18,6 +18,14 @@ const isReplicating = (member) => member.state === "streaming" || member.state =
 
 const describeDelay = (failover) => `${failover.is_early ? "about" : "up to about"} ${duration(failover.within)}`;
 
+/* The key of a failed leader remains until it expires, so the key alone does not show that writes are possible. */
+function isLeaderConfirmed(overview, probeOf) {
+  const leader = leaderOf(overview);
+  const others = overview.cluster.members.filter((one) => one !== leader);
+  const hasStream = others.some((one) => one.state === "streaming" && probeOf(one.name)?.answered !== false);
+  return overview.store_answers && (leader.name === overview.name || hasStream || (!others.length && probeOf(leader.name)));
+}
+
 function headline(overview, probeOf) {
   const members = overview.cluster.members;
   const leader = leaderOf(overview);
@@ -33,11 +41,9 @@ function headline(overview, probeOf) {
   if (isSilent(leader)) return bad(`${leader.name} is the leader, but does not respond`);
   if (!HEALTHY.includes(leader.state)) return bad(`${leader.name} is the leader, but its PostgreSQL is: ${leader.state}`);
   if (leader.role === "standby_leader" && !isReplicating(leader)) return bad(`${leader.name} is the standby leader, but reports no replication from its source`);
-  // The key of a failed leader remains until it expires, so the key alone does not show that writes are possible.
-  const isConfirmed = overview.store_answers && (leader.name === overview.name || (streaming.length > 0 || (!others.length && probeOf(leader.name))));
   if (overview.writes === "refused" && leader.role === "leader") return bad(`${leader.name} is the leader, but does not report a writable primary`);
   if (overview.writes === "unknown" && overview.store_answers && entry(overview.problems, leader.name)) return bad(`${leader.name} is the leader, but writes may fail`);
-  const writes = !isConfirmed ? "holds the leader key" : leader.role === "leader" ? "is the primary" : "is the standby leader";
+  const writes = !isLeaderConfirmed(overview, probeOf) ? "holds the leader key" : leader.role === "leader" ? "is the primary" : "is the standby leader";
   // The key of a failed standby also remains, so its state counts only after a probe.
   const isProbed = replicating.every((one) => probeOf(one.name));
   const streams = others.length ? `${streaming.length} of ${others.length} standbys ${isProbed ? "stream" : "last reported streaming"}` : "no standby is registered";
@@ -50,7 +56,9 @@ function clusterWarnings(overview) {
   if (overview.error) warnings.push(overview.error);
   else if (!overview.store_answers) warnings.push(`${overview.name} cannot reach the DCS.`);
   if (overview.cluster.pause) warnings.push("The cluster is paused: automatic failover is disabled.");
-  for (const [name, problem] of Object.entries(overview.problems ?? {})) warnings.push(sentence(`${name}: ${problem}`));
+  // A problem of the leader can be the cause of the others.
+  const rank = ([name]) => (name === leaderOf(overview)?.name ? 0 : 1);
+  for (const [name, problem] of Object.entries(overview.problems ?? {}).toSorted((one, other) => rank(one) - rank(other))) warnings.push(sentence(`${name}: ${problem}`));
   const isRegistered = (name) => overview.cluster.members.some((one) => one.name === name);
   const lost = overview.incidents.filter((one) => one.open && one.member && !isRegistered(one.member));
   for (const name of new Set(lost.map((one) => one.member))) warnings.push(`${name} has an unacknowledged incident, and is no longer registered in the DCS.`);

@@ -24,7 +24,7 @@ function showTopology(overview) {
 
 /* Return the member's upstream and the kind of connection. Only a sender's report confirms one. */
 function linkOf(member, overview) {
-  if (isLeader(member)) return {};
+  if (isLeader(member)) return isLeaderConfirmed(overview, recentProbe) || recentProbe(member.name)?.answered ? {} : { kind: "unconfirmed" };
   const probed = recentProbe(member.name);
   // The member's key can be newer than the probe.
   if (probed?.upstream && member.state === "streaming") return { upstream: probed.upstream, kind: ["sync", "quorum"].includes(probed.sync_state) ? "sync" : "async", mode: probed.sync_state };
@@ -34,7 +34,7 @@ function linkOf(member, overview) {
 function memberNode(member, link, leader) {
   const isSilent = isUnresponsive(member);
   const isHealthy = !isSilent && (isLeader(member) ? HEALTHY.includes(member.state) : isReplicating(member));
-  const node = createElement("div", null, `node ${isLeader(member) ? "leader" : link.kind}${isHealthy ? "" : " unhealthy"}`);
+  const node = createElement("div", null, `node ${isLeader(member) ? "leader " : ""}${link.kind ?? ""}${isHealthy ? "" : " unhealthy"}`);
   const name = createElement("b", member.name);
   name.title = member.name;
   const lag = isSilent || !HEALTHY.includes(member.state) ? undefined : lagOf(member);
@@ -43,7 +43,7 @@ function memberNode(member, link, leader) {
   const source = link.upstream && link.upstream !== leader?.name ? ` from ${link.upstream}` : "";
   let status = member.state === "running" ? "not streaming" : member.state;
   if (isSilent) status = "does not respond";
-  else if (isLeader(member)) status = isHealthy ? ROLES[member.role] : `${ROLES[member.role]}, ${member.state}`;
+  else if (isLeader(member)) status = [ROLES[member.role], isHealthy ? link.kind : member.state].filter(Boolean).join(", ");
   else if (link.mode) status = mode + source;
   else if (link.kind === "unconfirmed") status = `unconfirmed${source}`;
   const detail = createElement("span", status, "status");

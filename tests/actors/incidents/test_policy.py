@@ -290,6 +290,15 @@ def test_uncertain_explanation_is_redone_when_member_returns(
     assert explained(harness.receive(unreachable, held_by("pg1", 33))) == []
 
 
+@pytest.mark.parametrize(("term", "count"), [(15.0, 2), (100.0, 1)])
+def test_leader_explains_the_failover_that_began_a_short_previous_term(term, count):
+    harness = after_failover(standby()).receive(WAKE, at=111.0)
+    assert harness.state.memory.unsettled == ()
+    harness = harness.receive(held_by("pg1", 50), phase("primary"), at=100.0 + term)
+    harness = harness.receive(WAKE, at=111.0 + term)
+    assert harness.state.unexplained == ("reign-33", "reign-10")[:count]
+
+
 def test_incidents_are_explained_one_at_a_time() -> None:
     harness = standby(stalled(20.0)).receive(held_by("pg1", 33), phase("primary"))
     harness = harness.receive(WAKE, at=110.0)

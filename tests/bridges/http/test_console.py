@@ -282,3 +282,15 @@ def test_member_that_is_gone_after_its_incident_is_named_in_the_headline(browser
         api.daemon.perform(PublishIncidents(document=json.dumps([incident])))
         open_console(browser, api)
         assert browser.text("#verdict.warn li").startswith("pg9 has an unacknowledged")
+
+
+@pytest.mark.extended
+def test_leader_that_nothing_confirms_is_not_drawn_as_healthy(browser):
+    with serving_cluster(small_cluster()) as api:
+        open_console(browser, api)
+        assert browser.text(".node.leader .status") == "Leader"
+        shown = browser.run("""
+            state.probeResults.clear();
+            show({...state.overview, store_answers: false});
+            return document.querySelector(".node.leader.unconfirmed .status").textContent""")
+    assert shown == "Leader, unconfirmed"

@@ -304,3 +304,14 @@ def test_failed_restart_is_not_compared_with_a_successful_one() -> None:
         in output
     )
     assert "in a simulation" not in output
+
+
+def test_overlap_is_reported_without_an_end_of_writes():
+    report = json.loads(explained("pair/split_brain", "-f", "json"))
+    outage = report["outage"]
+    assert (outage["since"], outage["seconds"]) == (outage["until"], 0)
+    assert report["phases"] == []
+    assert "writes stopped at" not in explained("pair/split_brain")
+    postmortem = explained("pair/split_brain", "-f", "markdown")
+    assert "| Warning | a and b both accepted writes from" in postmortem
+    assert "| Writes unavailable for | no known time" in postmortem

@@ -440,3 +440,18 @@ def test_late_line_of_a_finished_restart_is_no_second_outage(tmp_path: Path) -> 
     """
     (report,) = reports(tmp_path, pasted=log(script))
     assert report.outage.seconds == pytest.approx(3.0)
+
+
+def test_failover_after_a_failed_start_quotes_the_error(tmp_path):
+    ash = f"""
+        0-20 {LEADS}
+        21 Postgresql is not running.
+        21.5 starting primary after failure
+        22 FATAL:  data directory "/data" has invalid permissions
+        23 removed leader key after trying and failing to start postgres
+    """
+    (report,) = reports(
+        tmp_path, ash=log(ash), fir=log(f"0-20 {FOLLOWS}\n24 {PROMOTES}")
+    )
+    assert '(data directory "/data" has invalid permissions)' in report.verdict.sentence
+    assert "0700" in report.verdict.remedy

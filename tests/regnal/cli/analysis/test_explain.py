@@ -35,7 +35,7 @@ def test_latest_unplanned_incident_is_explained_by_default() -> None:
     result = run(DEMO_JOURNALS)
     assert result.exit_code == 0
     assert (
-        "The daemon and PostgreSQL on pg1 ended together; pg3 noticed immediately; pg2 took over"
+        "The daemon and PostgreSQL on pg1 ended together; pg3 noticed the outage immediately; pg2 took over"
         in " ".join(result.output.split())
     )
     for title in ("HOW LONG IT TOOK", "KEY EVENTS", "WHAT TO DO"):

@@ -86,7 +86,7 @@ def test_generated_docstring_describes_the_incident_and_decisions(
     text = written.read_text()
     docstring = ast.get_docstring(ast.parse(text)) or ""
     assert docstring.startswith(
-        "The daemon and PostgreSQL on pg2 ended together; pg1 noticed immediately"
+        "The daemon and PostgreSQL on pg2 ended together; pg1 noticed the outage immediately"
     )
     assert f"12:12:44.338  pg1  {TAKEOVER_RULE}: acquire_leader" in docstring
     assert max(map(len, text.splitlines())) <= 88
