@@ -51,7 +51,8 @@ IncidentType: TypeAlias = Literal[
 - `store_outage`: The DCS was unreachable for longer than a heartbeat.
 - `stall`: The daemon did not run for longer than a heartbeat.
 - `actor_failed`: An actor failed on several consecutive messages.
-- `second_primary`: In a paused cluster, PostgreSQL runs as a primary besides the leader's.
+- `second_primary`: PostgreSQL runs as a primary besides the leader's, in a paused cluster or
+  because another program promoted it.
 """
 
 IncidentSeverity: TypeAlias = Literal["outage", "degraded", "notice"]

@@ -270,10 +270,13 @@ def open_when_a_second_primary_runs(
 ) -> RuleResult[Incidents] | None:
     """Open an incident when the local server is a primary besides the leader's.
 
-    Only a pause lets this last, because the daemon otherwise demotes the server. The
-    incident is never merged with another, so that it cannot be overlooked.
+    Only a pause lets this last, because the daemon otherwise demotes the server. A standby
+    that another program has promoted can accept writes until then. The incident is never
+    merged with another, so that it cannot be overlooked.
     """
-    if not state.paused or state.phase != "primary" or state.has_lease:
+    if not (state.paused or state.context.was_promoted_outside):
+        return None
+    if state.phase != "primary" or state.has_lease:
         return None
     leader = state.cluster.leader_member if state.cluster else None
     if leader is None or leader.name == state.member or state.store_lost_at is not None:
@@ -282,8 +285,13 @@ def open_when_a_second_primary_runs(
         return None
     if any(incident.what == "second_primary" for incident in state.memory.unsettled):
         return None
+    what = (
+        "runs as a primary in a paused cluster"
+        if state.paused
+        else "was promoted outside the daemon's control"
+    )
     text = (
-        f"PostgreSQL on {state.member} runs as a primary in a paused cluster, although "
+        f"PostgreSQL on {state.member} {what}, although "
         f"{leader.name} holds the leader key and last reported a running primary"
     )
     opened = _build_opened(

@@ -67,6 +67,9 @@ class MessageContext:
     ended_unasked: bool = False
     """True if the message reports an unexpected exit of PostgreSQL, in any role."""
 
+    was_promoted_outside: bool = False
+    """True if the message reports a promotion that the daemon did not perform."""
+
     former: LastLeaderKey | None = None
     """The previous term's leader key, if the message shows that a new term has started."""
 

@@ -57,6 +57,8 @@ def update(
         and not message.reign.is_released
         else state.resumed_at,
         ended_unasked=isinstance(message, PostmasterExited) and not message.expected,
+        was_promoted_outside=isinstance(message, PhaseChanged)
+        and (message.previous, message.phase) == ("standby", "primary"),
     )
     resumed_at = _find_resume_time(state, message, now)
     state = replace(state, hearing=context, resumed_at=resumed_at)

@@ -16,7 +16,6 @@ from regnal.messages.daemon import ActorFailed
 from regnal.messages.dcs_commands import WriteSync
 from regnal.messages.frozen import replace
 from regnal.messages.host import ClockStepped, StallNoticed
-from regnal.messages.incidents import IncidentOpened
 from regnal.messages.postgres import DatabaseInitialised, PostgresStarted
 from regnal.replay.evidence.commit_waits import find_commit_waits
 from regnal.replay.evidence.evidence import Evidence, MemberEvent, Timestamp
@@ -35,6 +34,7 @@ from regnal.replay.evidence.minor_incident import (
     group_spans,
     is_shutting_down,
 )
+from regnal.replay.evidence.second_primaries import find_second_primaries
 from regnal.replay.evidence.standby_clusters import (
     find_conversions,
     find_standby_leader_changes,
@@ -204,31 +204,6 @@ def find_actor_failures(
                 f"repeatedly: {failed.content.error[:MAX_QUOTED_CHARS]}"
             )
             yield build_minor_incident(failed, "actor_failed", "degraded", text)
-
-
-def find_second_primaries(
-    evidence: Evidence, terms: Sequence[LeadershipTerm]
-) -> Iterator[MinorIncident]:
-    """Yield the periods in which a member ran a primary besides the leader's."""
-    for opened in evidence.between(evidence.start, evidence.end, IncidentOpened):
-        if opened.content.what != "second_primary":
-            continue
-        member, at = opened.member, opened.timestamp
-        ends = [
-            *(
-                s.until
-                for s in evidence.spans_of(member, "postgres")
-                if s.state == "primary"
-            ),
-            *(term.started for term in terms if term.holder == member),
-        ]
-        ended = min((end for end in ends if end and end > at), default=evidence.end)
-        text = (
-            f"PostgreSQL on {member} ran as a primary without the leader key for at "
-            f"least {min(ended, _last_record(evidence, opened)) - at:.1f} s while the cluster was paused"
-        )
-        found = build_minor_incident(opened, "second_primary", "degraded", text)
-        yield replace(found, ended=ended)
 
 
 def _is_requested_stop(evidence: Evidence, check: MemberEvent[LoginChecked]) -> bool:

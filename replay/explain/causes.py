@@ -494,9 +494,9 @@ CAUSES: Mapping[str, CauseDescription] = {
     ),
     "second_primary": CauseDescription(
         "PostgreSQL on {member} ran as a primary without the leader key",
-        "the cluster was paused, and the leader reported a running primary too",
-        "keep clients away from {member} and save what they wrote there, because "
-        "resuming the cluster discards it; see docs/operate.md",
+        "the cluster was paused or another program promoted it, and another member held the key",
+        "keep clients away from {member} and save what they wrote there, because its rewind "
+        "discards it; only a pause delays the rewind; see docs/operate.md",
     ),
     "replica_rebuilt": CauseDescription(
         "{member} was rewound or cloned",

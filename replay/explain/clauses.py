@@ -74,6 +74,9 @@ def describe_caveats(outage: Outage, former: MemberName) -> str:
         )
     if outage.excludes_open_sessions:
         text += ", except possibly in sessions that were already open"
+    if outage.stalled_since is not None:
+        earlier = outage.since - outage.stalled_since
+        text += f", and for {earlier:.0f} s before that if PostgreSQL was frozen too"
     if outage.is_unconfirmed:
         text += f", unless {former} kept running as a primary without the leader key"
     return text

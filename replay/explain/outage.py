@@ -112,10 +112,13 @@ def measure_outage(context: OutageContext) -> Outage:
         certainty, term = "at_least", context.outage.term
         if term is not None and term.ended is not None and term.ended > since:
             since, evidence = min(term.ended, context.end), "key"
+    stalled_since = (
+        _find_possible_joint_stall(context) if evidence == "fenced" else None
+    )
     if (
         until is None
         or _is_cut_off(context)
-        or (evidence == "fenced" and _may_have_stalled_with_daemon(context))
+        or stalled_since is not None
         or (evidence == "standbys" and _may_have_stopped_before_streams(context))
         or (evidence == "standbys" and _may_have_hung_before_streams(context))
     ):
@@ -172,6 +175,7 @@ def measure_outage(context: OutageContext) -> Outage:
         excludes_open_sessions=evidence == "silent" and not _was_hang_complete(context),
         commit_wait=None if is_waiting else wait,
         commits_still_wait=is_waiting,
+        stalled_since=stalled_since,
     )
 
 
@@ -256,20 +260,22 @@ def _is_last_sign_unseen(context: OutageContext) -> bool:
     )
 
 
-def _may_have_stalled_with_daemon(context: OutageContext) -> bool:
-    """Return True if the daemon did not run before the guard killed PostgreSQL, and the
-    standbys' WAL positions do not show that PostgreSQL kept working meanwhile.
+def _find_possible_joint_stall(context: OutageContext) -> Timestamp | None:
+    """Return when the daemon stalled before the guard killed PostgreSQL. Return None if it did
+    not, or if the standbys' WAL positions show that PostgreSQL kept working meanwhile.
     """
     evidence, fenced_at = context.evidence, context.writes_ended
     stall = evidence.first(fenced_at, evidence.end, StallNoticed, member=context.member)
     if stall is None:
-        return False
-    since = stall.timestamp - get_stall_duration(stall) + MAX_FENCING_DELAY
-    return since < fenced_at and not any(
+        return None
+    stalled_at = stall.timestamp - get_stall_duration(stall)
+    since = stalled_at + MAX_FENCING_DELAY
+    has_worked = any(
         len({one.lsn for one in statuses if since < one.timestamp < fenced_at} - {None})
         > 1
         for statuses in evidence.published.values()
     )
+    return stalled_at if since < fenced_at and not has_worked else None
 
 
 def _is_dated_by_announcement(context: OutageContext) -> bool:

@@ -151,6 +151,11 @@ class Outage(ReportPart):
     commits_still_wait: bool = False
     """True if the journals end while commits wait for the first synchronous standby."""
 
+    stalled_since: Timestamp | None = None
+    """Time before `since` from which the daemon did not run, if nothing shows that PostgreSQL
+    kept working meanwhile. Otherwise it is None.
+    """
+
     @property
     def accuracy(self) -> OutageAccuracy:
         is_rounded = self.is_approximate and self.certainty == "measured"

@@ -148,7 +148,10 @@ def heading(report: Story) -> tuple[str, str]:
     )
     zone = "" if is_zone_unknown else " UTC"
     if length and report.outage and report.outage.since - report.began >= MIN_LEAD_TIME:
-        length = f"; writes stopped at {format_clock(report.outage.since)}{length}"
+        when = {"at_least": "at or before", "at_most": "at or after"}.get(
+            report.outage.certainty, "at"
+        )
+        length = f"; writes stopped {when} {format_clock(report.outage.since)}{length}"
     return (
         f"{report.name}: {_build_title(report)}",
         f"{cluster} {started}{zone}{length}"

@@ -685,3 +685,11 @@
       749: null
       756: null
       761: null
+
+- why: >-
+    A leader also explains the failover that began the previous term, if that term was too short
+    for its leader to do so.
+  actor: incidents
+  records:
+    0.1.0-fencing/pg3:
+      626: null

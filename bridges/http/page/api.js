@@ -41,6 +41,8 @@ async function fetchDocument(path) {
 }
 
 async function poll() {
+  // The ages must also advance while a frozen member leaves the requests unanswered.
+  if (state.overview && Date.now() - state.at > 1.5 * POLL_INTERVAL) show(state.overview);
   try {
     state.overview = await fetchDocument("/overview");
     state.at = Date.now();

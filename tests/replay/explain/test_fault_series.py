@@ -124,3 +124,17 @@ def test_host_of_a_standby_is_blamed_only_with_evidence(
     (verdict,) = (one.verdict for one in reports if one.kind == "daemon_interrupted")
 
     assert (verdict.root, verdict.certainty) == (root, certainty)
+
+
+def test_report_says_that_postgres_may_have_frozen_with_its_daemon(tmp_path):
+    faults = ("40 freeze_daemon @primary 45", "40 freeze_postgres @primary 45")
+    schedule = tuple(map(parse_fault, faults))
+    assert not simulate(RunSpec(NAMES, 0, schedule, {}), tmp_path).has_failed
+    found = Investigation({name: tmp_path / name for name in NAMES})
+
+    report = found.build_report(found.find("latest"), with_records=False)
+
+    assert report.outage.stalled_since == pytest.approx(
+        EPOCH_US / 1e6 + 40, abs=TOLERANCE
+    )
+    assert "s before that if PostgreSQL was frozen too" in report.verdict.sentence

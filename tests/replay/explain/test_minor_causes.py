@@ -133,6 +133,23 @@ def test_second_primary_is_explained() -> None:
     assert "for at least 30.0 s" in summarize_incident(evidence, incident, analysis)
 
 
+@pytest.mark.parametrize("is_opened", [False, True])
+def test_promotion_by_another_program_is_one_second_primary(is_opened):
+    scenario = Scenario("pg1", "pg2").lane("pg2", "phase", 10.0, "standby")
+    for variable in ("postgres", "phase"):
+        scenario.lane("pg2", variable, 50.0, "primary")
+        scenario.lane("pg2", variable, 50.5, "standby")
+    if is_opened:
+        scenario.mark(
+            "pg2", 50.0, "incident_opened", what="second_primary", member="pg2"
+        )
+    evidence, (incident,) = scenario.evidence(), scenario.incidents()
+    summary = summarize_incident(
+        evidence, incident, analyze_incident(evidence, incident)
+    )
+    assert "0.5 s after a promotion outside the daemon's control" in summary
+
+
 def test_second_primary_soon_after_a_failover_is_the_latest_incident() -> None:
     scenario = Scenario("pg1", "pg2", "pg3").exit("pg1", 20.0).leads("pg2", 22.0)
     scenario.lane("pg3", "postgres", 150.0, "primary")

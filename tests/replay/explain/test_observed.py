@@ -311,7 +311,7 @@ def test_overlap_is_reported_without_an_end_of_writes():
     outage = report["outage"]
     assert (outage["since"], outage["seconds"]) == (outage["until"], 0)
     assert report["phases"] == []
-    assert "writes stopped at" not in explained("pair/split_brain")
+    assert "writes stopped" not in explained("pair/split_brain")
     postmortem = explained("pair/split_brain", "-f", "markdown")
     assert "| Warning | a and b both accepted writes from" in postmortem
     assert "| Writes unavailable for | no known time" in postmortem

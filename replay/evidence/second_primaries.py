@@ -1,0 +1,78 @@
+"""Find the periods in which a member ran a primary while another held the leader key."""
+
+from collections.abc import Iterator, Sequence
+from itertools import pairwise
+
+from regnal.messages.base import MemberName
+from regnal.messages.incidents import IncidentOpened
+from regnal.replay.evidence.evidence import Evidence, StateSpan, Timestamp
+from regnal.replay.evidence.minor_incident import MinorIncident
+from regnal.replay.evidence.outages import RELATED_WINDOW
+from regnal.replay.evidence.terms import LeadershipTerm
+
+
+def find_second_primaries(
+    evidence: Evidence, terms: Sequence[LeadershipTerm]
+) -> Iterator[MinorIncident]:
+    """Yield the second primaries of a pause, and the standbys that another program promoted."""
+    promotions = list(_find_outside_promotions(evidence, terms))
+    for span in promotions:
+        how = "after a promotion outside the daemon's control"
+        yield _build(evidence, terms, span.member, span.since, span.record, how)
+    for opened in evidence.between(evidence.start, evidence.end, IncidentOpened):
+        member, at = opened.member, opened.timestamp
+        if opened.content.what == "second_primary" and not any(
+            one.member == member and abs(one.since - at) < RELATED_WINDOW
+            for one in promotions
+        ):
+            how = "while the cluster was paused"
+            yield _build(evidence, terms, member, at, opened.record, how)
+
+
+def _find_outside_promotions(
+    evidence: Evidence, terms: Sequence[LeadershipTerm]
+) -> Iterator[StateSpan]:
+    """Yield the phases in which a standby had become a primary without the phase `promoting`.
+    During a pause, that is the way to fail over manually.
+    """
+    for member in evidence.members:
+        for before, span in pairwise(evidence.spans_of(member, "phase")):
+            at = span.since
+            if (
+                (before.state, span.state) == ("standby", "primary")
+                and evidence.state(member, "paused", at) != "paused"
+                and evidence.state(member, "lease", at) != "held"
+                and any(
+                    t.holder != member and t.is_held_by(t.holder, at) for t in terms
+                )
+            ):
+                yield span
+
+
+def _build(
+    evidence: Evidence,
+    terms: Sequence[LeadershipTerm],
+    member: MemberName,
+    at: Timestamp,
+    record: int,
+    circumstance: str,
+) -> MinorIncident:
+    spans = evidence.spans_of(member, "postgres")
+    ends = [
+        *(span.until for span in spans if span.state == "primary"),
+        *(term.started for term in terms if term.holder == member),
+    ]
+    ended = min((end for end in ends if end and end > at), default=evidence.end)
+    run = evidence.run_at(member, at)
+    seconds = min(ended, at if run is None else run.last) - at
+    length = f"at least {seconds:.1f} s" if seconds >= 0.1 else "a moment"
+    return MinorIncident(
+        kind="second_primary",
+        severity="degraded",
+        started=at,
+        ended=ended,
+        member=member,
+        members=(member,),
+        name=f"second-{member}-{record}",
+        text=f"PostgreSQL on {member} ran as a primary without the leader key for {length} {circumstance}",
+    )
