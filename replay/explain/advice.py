@@ -243,7 +243,11 @@ def advise_failsafe_mode(inputs: AdviceInput) -> Iterator[Advice]:
 def advise_on_skipped_candidates(inputs: AdviceInput) -> Iterator[Advice]:
     """Recommend changing the settings that prevented a candidate from taking over."""
     for blocker in inputs.blockers:
-        if blocker.code == "paused":
+        is_maintenance = (
+            inputs.root == "postgres_stopped_by_hand"
+            and inputs.context.outage.successor == inputs.context.member
+        )
+        if blocker.code == "paused" and not is_maintenance:
             gain = "the primary would have been restarted or replaced automatically"
             if inputs.context.outage.ended is None and inputs.root != "postgres_frozen":
                 tool = "patronictl" if inputs.context.is_led_by_patroni else "regnalctl"

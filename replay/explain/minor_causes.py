@@ -9,7 +9,7 @@ from regnal.messages.cluster import StoreUnreachable
 from regnal.messages.daemon import ShutdownRequested
 from regnal.messages.frozen import replace
 from regnal.messages.host import StallNoticed
-from regnal.messages.lease import LeaseRefused
+from regnal.messages.lease import LeaderReleased, LeaseRefused
 from regnal.messages.operations import DemotePostgres
 from regnal.messages.postgres import PostmasterExited
 from regnal.messages.probes import PeersProbed
@@ -422,12 +422,30 @@ def _explain_lost_key(
         return CauseFinding(
             "leader_shut_down" if run.run.end == "stopped" else "daemon_killed"
         )
+    if released := _find_release(evidence, minor_incident):
+        return released
     return CauseFinding(
         "dcs_key_deleted",
         certainty="probable",
         alternatives=("daemon_stalled", "leader_cut_off_from_dcs"),
         missing=("the log of the DCS: whether the key was deleted or expired",),
     )
+
+
+def _find_release(
+    evidence: Evidence, minor_incident: MinorIncident
+) -> CauseFinding | None:
+    """Return a finding if the leader released its key itself, or else None."""
+    member, at = minor_incident.member, minor_incident.started
+    released = evidence.first(
+        at - RELATED_WINDOW, minor_incident.ended, LeaderReleased, member=member
+    )
+    if released is None:
+        return None
+    if evidence.state(member, "paused", at) != "paused":
+        return CauseFinding("unknown", shown_by=(released,))
+    headline = "{member} released its leader key during a pause"
+    return CauseFinding("paused", shown_by=(released,), headline=headline)
 
 
 def _explain_failed_switchover(

@@ -13,7 +13,12 @@ from regnal.messages.host import StallNoticed
 from regnal.messages.lease import LeaderAcquired, LeaseRefused, LeaseUnconfirmed
 from regnal.messages.observer import POLL_INTERVAL
 from regnal.messages.operations import DemotePostgres
-from regnal.messages.postgres import PostmasterExited, ReplicationEnded
+from regnal.messages.postgres import (
+    PostgresPromoted,
+    PostgresStarted,
+    PostmasterExited,
+    ReplicationEnded,
+)
 from regnal.messages.takeover import LeaderEnded, LeaderFellSilent
 from regnal.replay.evidence.commit_waits import measure_wait_after_promotion
 from regnal.replay.evidence.coverage import find_end_of_watch
@@ -295,8 +300,8 @@ def is_resumption_unrecorded(context: OutageContext) -> bool:
     and another source may have shown it late.
 
     That is the case if the journal had ended, if the member that saw the promotion had just
-    stalled, if only its member key shows a restart, or if PostgreSQL was already a primary
-    when its daemon first looked.
+    stalled, if only its member key shows a restart, if another program started or promoted
+    PostgreSQL, or if PostgreSQL was already a primary when its daemon first looked.
     """
     run = context.evidence.run_at(context.outage.successor or "", context.end)
     if _is_restart_seen_in_dcs(context):
@@ -304,7 +309,7 @@ def is_resumption_unrecorded(context: OutageContext) -> bool:
     if run is None:
         since, until = context.end - RELATED_WINDOW, context.end + RELATED_WINDOW
         return context.evidence.first(since, until, StallNoticed) is not None
-    if run.last < context.end:
+    if run.last < context.end or _was_resumed_manually(context):
         return True
     state = "unknown"
     for span in context.evidence.spans_of(context.outage.successor or "", "postgres"):
@@ -312,6 +317,25 @@ def is_resumption_unrecorded(context: OutageContext) -> bool:
             return state == "unknown"
         state = span.state
     return False
+
+
+def _was_resumed_manually(context: OutageContext) -> bool:
+    """Return True if another program started or promoted PostgreSQL during a pause. The daemon
+    notices that only in its next HA cycle.
+    """
+    evidence, successor, end = context.evidence, context.outage.successor, context.end
+    if successor is None or evidence.histories[successor].is_observed:
+        return False
+    if context.crashed_backend or context.outage.before.end_evidence == "silent":
+        return False  # PostgreSQL recovered by itself.
+    by_daemon = evidence.first(
+        context.writes_ended,
+        end + RELATED_WINDOW,
+        PostgresStarted,
+        PostgresPromoted,
+        member=successor,
+    )
+    return evidence.state(successor, "paused", end) == "paused" and by_daemon is None
 
 
 def _is_restart_seen_in_dcs(context: OutageContext) -> bool:
@@ -414,6 +438,8 @@ def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
         )
     elif context.outage.ended is None:
         ends["decision"] = end, "no member accepted writes until the journals end"
+    elif _was_resumed_manually(context):
+        ends["decision"] = end, "until the daemon found PostgreSQL accepting writes"
     elif "upgrade" in ends and context.outage.successor == context.member:
         ends["startup"] = end, "from then until PostgreSQL accepted writes again"
     elif (

@@ -72,13 +72,17 @@ def explain_incident(
     # A manual failover needs no remedy, so take the remedy from the failure that
     # prompted it.
     cause = analysis.root if analysis.cause.code in REQUESTED_CAUSES else analysis.cause
-    if cause.code == "paused" and not any(
+    has_resumed = not any(
         evidence.state(member, "paused", evidence.end) == "paused"
         for member in evidence.members
-    ):
-        cause = analysis.root  # The cluster has been resumed.
+    )
+    if cause.code == "paused" and has_resumed:
+        cause = analysis.root
     remedy = CAUSES[cause.code].for_member(_find_subject(incident, cause)).remedy
-    if cause.code == "postgres_stopped_by_hand" and analysis.cause.code == "paused":
+    was_paused = analysis.cause.code == "paused" or bool(context and context.was_paused)
+    if cause.code == "postgres_stopped_by_hand" and was_paused:
+        remedy = "none if this was planned maintenance; the cluster was paused"
+    if cause.code == "paused" and has_resumed:
         remedy = "none; the cluster is no longer paused"
     if cause.code == "dcs_down" and cause is not analysis.root:
         # Failsafe mode, which the second clause recommends, does not help a failed leader.

@@ -143,7 +143,8 @@ def _describe_phase(phase: Phase, report: Story) -> str:
         outage = report.outage
         if outage is not None and phase.seconds > outage.seconds + START_TOLERANCE:
             return "until the first sign that writes had resumed"
-        return "until writes resumed"
+        is_bound = outage is not None and outage.certainty == "at_most"
+        return f"{'at most, ' if is_bound else ''}until writes resumed"
     if phase.code == "decision" and report.leader == report.former:
         return "until the promotion began"  # The member may have kept its lease.
     text = PHASES[phase.code]

@@ -5,6 +5,8 @@ import pytest
 from regnal.messages.application_name import PLACEHOLDER
 from regnal.replay.explain.classify import analyze_incident
 from regnal.replay.explain.investigation import LATEST, Investigation
+from regnal.replay.explain.outage import measure_outage
+from regnal.replay.explain.outage_context import OutageContext
 from regnal.replay.explain.verdict import summarize_incident
 from tests.actors.incidents.scenarios import stalled
 from tests.replay.scenarios import Scenario
@@ -211,3 +213,23 @@ def test_partition_is_certain_only_if_the_leader_did_not_respond(
     cause = analyze_incident(scenario.evidence(), incident).cause
 
     assert (cause.code, cause.certainty) == expected
+
+
+@pytest.mark.parametrize(
+    ("is_manual", "certainty"), [(True, "at_most"), (False, "measured")]
+)
+def test_manual_start_during_a_pause_gives_an_upper_bound(is_manual, certainty):
+    scenario = Scenario("pg1", "pg2").lane("pg1", "paused", 40.0, "paused")
+    scenario.exit("pg1", 50.0, exit_status=0).lane("pg1", "postgres", 61.0, "primary")
+    if not is_manual:
+        scenario.mark("pg1", 61.0, "postgres_started", role="primary")
+    outage = measure_outage(OutageContext(scenario.evidence(), scenario.gap()))
+    assert (outage.seconds, outage.certainty) == (pytest.approx(11), certainty)
+
+
+def test_key_that_the_leader_released_was_not_deleted():
+    scenario = Scenario("pg1", "pg2").lane("pg1", "paused", 40.0, "paused")
+    scenario.mark("pg1", 50.0, "leader_released", member="pg1")
+    scenario.key(None, 50.1).key("pg1", 50.3)
+    (incident,) = (one for one in scenario.incidents() if one.kind == "leader_key_lost")
+    assert analyze_incident(scenario.evidence(), incident).cause.code == "paused"
