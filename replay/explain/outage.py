@@ -324,7 +324,8 @@ def _was_resumed_manually(context: OutageContext) -> bool:
     notices that only in its next HA cycle.
     """
     evidence, successor, end = context.evidence, context.outage.successor, context.end
-    if successor is None or evidence.histories[successor].is_observed:
+    history = evidence.histories.get(successor or "")
+    if successor is None or history is None or history.is_observed:
         return False
     if context.crashed_backend or context.outage.before.end_evidence == "silent":
         return False  # PostgreSQL recovered by itself.

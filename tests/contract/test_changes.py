@@ -4,12 +4,14 @@ leader.
 
 import json
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from typing import Any
 
 import pytest
 
 from tests.contract.comparison import CommandOutput, assert_eventually_equal, run_both
-from tests.contract.product import ProductCluster, wait
+from tests.contract.product import ProductCluster, running
+from tests.servers.etcd import EtcdCluster
 
 pytestmark = pytest.mark.server
 
@@ -40,11 +42,31 @@ def outcome(printed: str) -> str:
     return line
 
 
+@pytest.fixture
+def own_clusters(environment, regnal_cluster, patroni_cluster):
+    """Another pair of clusters. Patroni starts a new timeline when its leader is started
+    again, so the shared pair would differ in later tests.
+    """
+    folder = environment / "own-dcs"
+    folder.mkdir()
+    with ExitStack() as stack:
+        dcs = stack.enter_context(EtcdCluster(folder, size=1))
+        clusters = (
+            ProductCluster(
+                side.name,
+                side.programs,
+                environment / f"{side.name}-own",
+                lambda _: {"etcd3": {"hosts": dcs.hosts}},
+            )
+            for side in (regnal_cluster, patroni_cluster)
+        )
+        yield [stack.enter_context(running(side)) for side in clusters]
+
+
 @pytest.mark.slow
-def test_a_leader_that_is_shut_down_is_not_shown_as_leader(
-    regnal_cluster: ProductCluster, patroni_cluster: ProductCluster
-) -> None:
+def test_a_leader_that_is_shut_down_is_not_shown_as_leader(own_clusters) -> None:
     """ELEC-16: even when no member can take over."""
+    regnal_cluster, patroni_cluster = own_clusters
     with ThreadPoolExecutor(2) as pool:
         for name in ("b", "a"):
             assert list(
@@ -58,11 +80,6 @@ def test_a_leader_that_is_shut_down_is_not_shown_as_leader(
     regnal_result, patroni_result = run_both(
         regnal_cluster, patroni_cluster, "list", "-f", "json"
     )
-    for side in (regnal_cluster, patroni_cluster):
-        side.start("a")
-        wait("a leads again", lambda side=side: side.is_led_by("a"))
-        side.start("b")
-        side.wait_until_healthy()
     assert (regnal_result.status, row_of_a(regnal_result)) == (
         patroni_result.status,
         row_of_a(patroni_result),

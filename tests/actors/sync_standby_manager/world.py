@@ -363,8 +363,10 @@ class World:
         if any((*under_way, self.unconfirmed_writes, self.late_values)):
             return
         for name, foreign_sender in sharing.items():
-            if foreign_sender.is_seen and self._is_safe_beside([*known, name], value):
+            is_new = foreign_sender.is_seen and name not in known
+            if is_new and self._is_safe_beside([*known, name], value):
                 foreign_sender.is_dealt_with = True
+                known.append(name)
 
     def _is_safe_beside(self, foreign_senders: list[str], value: StandbyNames) -> bool:
         counted = sum(name in value.names for name in foreign_senders)
