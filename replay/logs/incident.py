@@ -308,7 +308,7 @@ def _describe_outcome(incident: LogIncident, outage: LogOutage) -> Iterator[str]
         yield "the lines have no timestamps"
     elif outage.split_brain_seconds > 0:
         yield (
-            f"{outage.former} kept accepting writes for "
+            f"{outage.former} kept running as a primary for "
             f"{outage.split_brain_seconds:.1f} s alongside its successor"
         )
     elif duration is not None:

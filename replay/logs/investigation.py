@@ -372,8 +372,9 @@ def _warn_about_split_brains(
             continue
         if outage.split_brain_seconds > 0:
             fact = (
-                f"{both} both accepted writes from {format_clock(outage.until)} for "
-                f"{outage.split_brain_seconds:.2f} s, unless their clocks differ by that much"
+                f"{both} both ran as primaries from {format_clock(outage.until)} for "
+                f"{outage.split_brain_seconds:.2f} s, unless their clocks differ by that much, "
+                "and may both have accepted writes"
             )
         elif may_have_overlapped(log_timeline, outage):
             fact = f"{both} may both have accepted writes"

@@ -311,7 +311,7 @@ def test_overlap_is_not_measured_if_only_the_end_of_a_term_is_logged(
         oak=log("130 Demoting self (immediate-nolock)"),
     )
     assert not any(
-        "both accepted writes" in warning.text
+        "both ran as primaries" in warning.text
         for one in found
         for warning in one.troubles
     )
