@@ -61,6 +61,13 @@ class VerificationResult:
     end: JournalEnd = "unknown"
 
     @property
+    def is_start_missing(self) -> bool:
+        """True if earlier records are absent, and none says that retention removed them."""
+        return self.first > 1 and not any(
+            removed.first < self.first <= removed.last + 1 for removed in self.expired
+        )
+
+    @property
     def is_whole(self) -> bool:
         """True if the records are intact and nothing shows that later ones are missing."""
         return self.is_intact and self.end != "truncated"

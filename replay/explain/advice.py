@@ -5,7 +5,7 @@ Each function in `ADVISERS` examines one outage for one setting. No adviser reco
 change that risks data loss, because the reader may act on the advice in a hurry.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -258,8 +258,23 @@ def advise_on_skipped_candidates(inputs: AdviceInput) -> Iterator[Advice]:
             yield Advice(setting="pause", now="true", try_="false", gain=gain)
         for step in blocker.shown_by:
             if isinstance(step, MemberEvent) and isinstance(step.content, RaceJudged):
-                for one in step.content.candidates:
+                for one in _select_avoidable(step.content, inputs.context):
                     yield from _advise_on_candidate(one, inputs)
+
+
+def _select_avoidable(
+    race: RaceJudged, context: OutageContext
+) -> Iterable[JudgedCandidate]:
+    """Return the candidates, unless no standby was synchronous. A higher count of synchronous
+    standbys does not help a leader that has dropped them all.
+    """
+    rejected = {
+        one.member
+        for one in race.candidates
+        if one.verdict.code == "CANDIDATE_NOT_SYNCHRONOUS"
+    }
+    known = context.evidence.members_at(context.just_before) | set(context.others)
+    return () if known - {context.member} <= rejected else race.candidates
 
 
 def _advise_on_candidate(one: JudgedCandidate, inputs: AdviceInput) -> Iterator[Advice]:

@@ -186,6 +186,7 @@ PATTERNS = (
     _daemon("promotes", "promoted self to ", r"(?P<again>had the session lock)|$"),
     _daemon("promoting", "updated leader lock during promote"),
     _daemon("promoting", "promote in progress"),
+    _daemon("promoting", "Postgres is still running as a standby"),
     _daemon("promoting", "Could not register service: unknown role type promoted"),
     _daemon("promotion_refused", "Pre-promote script failed"),
     _daemon("promotion_refused", "pre_promote script", r"exited with (?!0)"),

@@ -58,7 +58,7 @@ def render_incident_list(
     minor: list[str] = []
     omitted = 0
     for number, one in enumerate(incidents, 1):
-        if one.kind in MAJOR_KINDS or one.recorded_as:
+        if one.kind in MAJOR_KINDS or one.recorded_as or one.weight == "outage":
             major += _render_entry(number, one, width, style)
         elif is_full or one.weight != "notice":
             minor += _render_entry(number, one, width, style)

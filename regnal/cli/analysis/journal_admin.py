@@ -84,7 +84,7 @@ def verify_command(
     that were saved elsewhere: in the manifest of an exported archive, and in the journals
     of other members. This detects a journal that was truncated or completely rewritten.
 
-    A journal whose end cannot be confirmed is reported as "unaltered", not as "whole".
+    A journal whose start or end cannot be confirmed is reported as "unaltered", not as "whole".
 
     Exit status: 0 intact, 1 damaged, truncated or only partly readable, 2 no readable
     journal.
@@ -330,11 +330,18 @@ def _report_lines(check: JournalCheck, *, is_alone: bool) -> Iterator[str]:
         state, end = END_DESCRIPTIONS[result.end]
         if result.end == "unknown":
             end += ADD_JOURNALS_ADVICE if is_alone else ADD_WITNESS_ADVICE
+        if result.is_start_missing and state == "whole":
+            state = "unaltered"
         state = state if result.is_intact else "DAMAGED"
         yield (
             f"{name}: {state}, {result.records} records ({result.first} to "
             f"{result.head.number}) in {result.segments} segments  ({origin})"
         )
+        if result.is_start_missing:
+            yield (
+                f"  start    records 1 to {result.first - 1} are missing, and no record "
+                "shows that retention removed them"
+            )
         yield f"  head     {result.head}"
         if not result.contradicted:
             yield f"  end      {end}"
@@ -390,6 +397,7 @@ def _to_json(check: JournalCheck) -> dict[str, Any]:
         "journal": check.journal.origin,
         "member": result.member,
         "is_whole": result.is_whole,
+        "is_start_missing": result.is_start_missing,
         "end": result.end,
         "is_masked_copy": check.journal.is_masked_copy,
         "records": result.records,

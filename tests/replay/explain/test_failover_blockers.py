@@ -148,6 +148,13 @@ def test_more_synchronous_standbys_are_advised_if_another_was_available() -> Non
     assert "synchronous_node_count" not in advised
 
 
+def test_higher_count_is_not_advised_if_no_standby_was_synchronous():
+    late = {"code": "CANDIDATE_NOT_SYNCHRONOUS", "parameters": []}
+    scenario = race(lost_leader(synchronous_mode="on"), late, late)
+    advised = settings_advised(scenario, "host_lost", synchronous_mode="on")
+    assert "synchronous_node_count" not in advised
+
+
 def test_setting_is_advised_once_even_if_several_races_suggest_it() -> None:
     late = {"code": "CANDIDATE_NOT_SYNCHRONOUS", "parameters": []}
     scenario = race(lost_leader(synchronous_mode="on"), late)

@@ -455,3 +455,14 @@ def test_failover_after_a_failed_start_quotes_the_error(tmp_path):
     )
     assert '(data directory "/data" has invalid permissions)' in report.verdict.sentence
     assert "0700" in report.verdict.remedy
+
+
+def test_warning_of_an_unfinished_promotion_outweighs_the_leaders_cycles(tmp_path):
+    fir = f"""
+        0 {FOLLOWS}
+        5 {PROMOTES}
+        10-50 Postgres is still running as a standby (in recovery), promotion has not completed
+        10.1-51 no action. I am (fir), the leader with the lock
+    """
+    (report,) = reports(tmp_path, fir=log(fir))
+    assert "the promotion of fir took at least 45 s" in report.verdict.sentence

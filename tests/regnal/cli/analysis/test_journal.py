@@ -196,6 +196,16 @@ def test_verify_asks_for_other_journals_only_if_none_is_given(tmp_path: Path) ->
     assert "add the journals" not in output
 
 
+def test_verify_reports_a_missing_first_segment(tmp_path):
+    source = RECORDED_JOURNALS.with_name("0.1.0-fencing") / "pg2"
+    journal = shutil.copytree(source, tmp_path / "pg2")
+    assert "\n  start " not in run("verify", journal).output
+    list_segments(journal)[0].path.unlink()
+    output = run("verify", journal).output
+    assert output.startswith("pg2: unaltered, ")
+    assert "records 1 to 201 are missing" in output
+
+
 def test_verify_trusts_only_the_seal_of_the_last_run(tmp_path: Path) -> None:
     journal = shutil.copytree(RECORDED_JOURNALS / "pg2", tmp_path / "pg2")
     assert run("verify", journal).output.startswith("pg2: whole, ")
