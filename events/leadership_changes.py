@@ -96,16 +96,21 @@ def _subtract(time: WallTime, seconds: Seconds) -> WallTime:
     return earlier.isoformat(timespec="microseconds")
 
 
-def settled_event(memory: TranslatorState, message: IncidentSettled) -> Event:
+def settled_event(
+    memory: TranslatorState, message: IncidentSettled, reporter: Reporter
+) -> Event:
     """Build `incident.settled`, whose duration starts at the published `began`."""
     change = memory.find_change(message.incident)
     backdated_by = None if change is None else change.backdated_by
+    # The former leader dates the incident by its own journal, not by the leader key.
+    is_own_term = change is not None and change.former == reporter.member
+    is_dated_by_key = backdated_by is None and not is_own_term
     return incidents.IncidentSettled(
         incident=message.incident,
         leader=message.leader,
         settled=message.settled,
         lasted_seconds=message.lasted + (backdated_by or 0.0),
-        is_lower_bound=backdated_by is None and is_term_incident(message.incident),
+        is_lower_bound=is_dated_by_key and is_term_incident(message.incident),
     )
 
 

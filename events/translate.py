@@ -204,7 +204,7 @@ def _draft_incident_events(
         case incidents.SuccessorNoted():
             return completion_events(record_successor(memory, message), reporter)
         case incidents.IncidentSettled(incident=name):
-            settled = settled_event(memory, message)
+            settled = settled_event(memory, message, reporter)
             return memory.without_incident(name), [EventDraft(settled, name, name)]
         case incidents.IncidentAcknowledged(incident=name, by=by, comment=comment):
             closed = IncidentAcknowledged(incident=name, by=by, comment=comment)

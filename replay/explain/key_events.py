@@ -12,7 +12,10 @@ from regnal.replay.evidence.inferred_terms import KEY_EXPIRY_TOLERANCE
 from regnal.replay.explain.causes import REQUESTED_CAUSES
 from regnal.replay.explain.clauses import describe_blocker
 from regnal.replay.explain.findings import CauseAnalysis, CauseFinding, SourceRecord
-from regnal.replay.explain.outage import is_resumption_unrecorded
+from regnal.replay.explain.outage import (
+    find_end_of_slow_shutdown,
+    is_resumption_unrecorded,
+)
 from regnal.replay.explain.outage_context import OutageContext
 from regnal.replay.explain.report import StepTold
 from regnal.replay.explain.report_builder import describe_source_record
@@ -70,8 +73,17 @@ def _generate_key_events(
     cause = _find_cause_event(context, analysis.root)
     if cause is not None:
         yield cause
+    if (stopped_at := find_end_of_slow_shutdown(context)) is not None:
+        yield _KeyEvent(
+            4, stopped_at, context.member, "PostgreSQL finished its shutdown"
+        )
     if cause is None or abs(cause.timestamp - context.writes_ended) > MERGE_WINDOW:
         text = _END_DESCRIPTIONS[outage.before.end_evidence]
+        if (
+            context.evidence.state(context.member, "postgres", context.writes_ended)
+            == "stopping"
+        ):
+            text = "PostgreSQL began to shut down"
         if context.is_smart_shutdown:
             text = "PostgreSQL was found in a shutdown, and rejected new sessions"
         yield _KeyEvent(1, context.writes_ended, context.member, text)

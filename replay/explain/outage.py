@@ -39,7 +39,7 @@ from regnal.replay.evidence.write_intervals import MAX_FENCING_DELAY, get_stall_
 from regnal.replay.explain.observed_symptoms import find_dcs_failure
 from regnal.replay.explain.outage_context import OutageContext
 from regnal.replay.explain.report import Outage, Phase, PhaseCode
-from regnal.replay.explain.report_builder import build_phases
+from regnal.replay.explain.report_builder import SLOW_SHUTDOWN, build_phases
 from regnal.replay.explain.upgrades import find_upgrade_phases
 
 DETECTION_TYPES = (
@@ -430,7 +430,11 @@ def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
     }
     if (stop := context.outage.upgrade) is not None and not stop.is_undo:
         ends = find_upgrade_phases(context)
-    if (decided := _find_decision_time(context)) is not None:
+    decided = _find_decision_time(context)
+    stopped = None if context.outage.upgrade else find_end_of_slow_shutdown(context)
+    if stopped is not None and noticed < stopped <= (decided or end):
+        ends["shutdown"] = stopped, f"until PostgreSQL on {context.member} had stopped"
+    if decided is not None:
         decided = min(max(decided, noticed), end)
         ends["decision"] = decided, _describe_decision_phase(context, noticed, decided)
         ends["promotion"] = (
@@ -461,6 +465,20 @@ def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
         ends["clients_back"] = streaming_at, what
     # If both primaries overlapped briefly, the next one's start precedes the end of writes.
     return build_phases(min(started, end), ends)
+
+
+def find_end_of_slow_shutdown(context: OutageContext) -> Timestamp | None:
+    """Return when the shutdown that ended writes finished, or None if there was none or it
+    was quick.
+    """
+    at = context.writes_ended
+    for span in context.evidence.overlapping(
+        context.member, "postgres", "stopping", at, at
+    ):
+        if span.until is not None and at + SLOW_SHUTDOWN <= span.until <= context.end:
+            state = context.evidence.state(context.member, "postgres", span.until)
+            return span.until if state == "absent" else None
+    return None
 
 
 def _find_detection_time(context: OutageContext) -> Timestamp:

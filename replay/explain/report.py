@@ -211,7 +211,9 @@ class Phase(ReportPart):
     @property
     def label(self) -> str:
         # The phase `clients_back` ends when a standby streams, and commits may wait longer.
-        return "replication" if self.code == "clients_back" else self.code
+        # The phase `startup` includes any wait before the start, such as for the DCS.
+        labels = {"clients_back": "replication", "startup": "restart"}
+        return labels.get(self.code, self.code)
 
 
 class Candidate(ReportPart):

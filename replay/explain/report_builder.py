@@ -4,7 +4,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Literal
 
-from regnal.messages.base import MemberName, Timeline
+from regnal.messages.base import MemberName, Seconds, Timeline
 from regnal.replay.evidence.evidence import Timestamp
 from regnal.replay.evidence.incidents import IncidentSeverity
 from regnal.replay.explain.clauses import describe_caveats
@@ -209,6 +209,10 @@ OUTAGE_KINDS = (
     "cluster_stopped",
 )
 """The kinds of incident in which a leader stopped accepting writes."""
+
+
+SLOW_SHUTDOWN: Seconds = 2.0
+"""Shortest shutdown that is reported as a phase of its own."""
 
 
 def build_phases(

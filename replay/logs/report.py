@@ -20,6 +20,7 @@ from regnal.replay.explain.report import (
     Trouble,
 )
 from regnal.replay.explain.report_builder import (
+    SLOW_SHUTDOWN,
     ExplainedIncident,
     ReportDetails,
     build_phases,
@@ -237,6 +238,13 @@ def _split_into_phases(incident: LogIncident) -> tuple[Phase, ...]:
         what = f"until {noticed.member} detected the failure: {describe_log_event(noticed)}"
     ends: dict[PhaseCode, tuple[Timestamp, str]] = {"detection": (detected, what)}
     acquired = log_timeline.last(detected, ended, "promotes", member=incident.successor)
+    until = ended if acquired is None else min(ended, acquired.timestamp)
+    down = log_timeline.first(started, until, "is_down", member=incident.member)
+    if down is not None and down.timestamp - detected >= SLOW_SHUTDOWN:
+        ends["shutdown"] = (
+            down.timestamp,
+            f"until PostgreSQL on {down.member} had stopped",
+        )
     if acquired is not None and acquired.timestamp < ended:
         ends["decision"] = (
             acquired.timestamp,

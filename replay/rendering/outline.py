@@ -135,7 +135,10 @@ def heading(report: Story) -> tuple[str, str]:
     seconds = report.ended - report.began
     length = f"; incident duration {seconds:.1f} s"
     resumed = None if report.outage is None else report.outage.until
-    if resumed is not None and report.ended - resumed >= MIN_RECOVERY:
+    if report.outage and resumed is not None:
+        ended = max(report.ended, resumed + (report.outage.commit_wait or 0.0))
+        seconds = ended - report.began
+    if resumed is not None and report.began + seconds - resumed >= MIN_RECOVERY:
         length = f"; {seconds:.1f} s including recovery"
     if report.source == "logs" and (
         report.outage is None

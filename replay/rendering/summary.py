@@ -31,7 +31,7 @@ MAX_CANDIDATES = 6
 
 PHASES = {
     "detection": "until the failure was detected",
-    "shutdown": "until the old version had stopped",
+    "shutdown": "until PostgreSQL had stopped",
     "upgrade": "until pg_upgrade had ended",
     "startup": "until PostgreSQL accepted writes",
     "decision": "until a member acquired the lease",

@@ -261,7 +261,7 @@ def _reproduce_cause(
         fault = replace(fault, kind="suspend_host")
     for hindrance in report.verdict.hindrances:
         if hindrance != _SIMULATED_HINDRANCE:
-            raise CannotSimulate(f"the obstacle {hindrance} cannot be simulated")
+            raise CannotSimulate(f"the obstacle `{hindrance}` cannot be simulated")
     duration = _find_duration(fault, report, evidence)
     return (
         replace(fault, duration=duration) if duration <= MAX_FAULT_DURATION else fault

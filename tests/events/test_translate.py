@@ -452,6 +452,11 @@ def test_an_incident_begins_with_the_first_symptom(
     assert settled.data["is_lower_bound"] == is_lower_bound
 
 
+def test_former_leader_does_not_call_its_duration_a_lower_bound():
+    settled = translate_all(LED, opened(), SETTLED, by="pg1")[-1]
+    assert settled.data["is_lower_bound"] is False
+
+
 def leader_is(state: str) -> ClusterObserved:
     """Return a snapshot with a requested switchover and this state of the leader."""
     members = (PG1.members[0].model_copy(update={"state": state}), *PG1.members[1:])

@@ -26,6 +26,7 @@ from regnal.messages.base import Message
 from regnal.messages.daemon import ActorFailed
 from regnal.messages.envelope import Envelope, HybridTime
 from regnal.messages.lease import LeaderRenewed
+from regnal.messages.masking import masked_text
 from regnal.messages.probes import ProbeTarget
 from regnal.messages.registry import MESSAGE_TYPES
 from regnal.messages.timers import TimerFired
@@ -127,7 +128,10 @@ def test_text_that_is_not_unicode_does_not_stop_the_journal() -> None:
     assert message_coalescing_key(envelope(message)) is None
 
 
-@given(st.recursive(st.integers() | st.text(), lambda x: st.lists(x).map(tuple)))
+WITHOUT_SECRETS = st.text().filter(lambda text: masked_text(text) == text)
+
+
+@given(st.recursive(st.integers() | WITHOUT_SECRETS, lambda x: st.lists(x).map(tuple)))
 def test_plain_preserves_json_values(value: object) -> None:
     assert from_json(_json(to_json_types(value))) == _json_like(value)
 

@@ -183,19 +183,19 @@ class ConsulAgent:
                 raise ConsulRejection(403, "Permission denied: token lacks permission")
             if not self.has_leader and not path.startswith("/v1/agent/"):
                 raise ConsulRejection(500, "No cluster leader")
-            status, response = self._execute(request.command, path, fields, body)
+            with self._changed:  # The index must belong to the response.
+                status, response = self._execute(request.command, path, fields, body)
+                index = self.state.index
             text = b"" if response is None else json.dumps(response).encode()
         except ConsulRejection as refusal:
             status, text = refusal.status, refusal.text.encode()
+            index = self.state.index
         request.send_response(status)
-        request.send_header("X-Consul-Index", str(self._index_of(path, fields)))
+        request.send_header("X-Consul-Index", str(index))
         request.send_header("Content-Length", str(len(text)))
         request.end_headers()
         with contextlib.suppress(OSError):  # the client has disconnected
             request.wfile.write(text)
-
-    def _index_of(self, path: str, fields: dict[str, str]) -> int:
-        return self.state.index
 
     def _execute(
         self, method: str, path: str, fields: dict[str, str], body: bytes

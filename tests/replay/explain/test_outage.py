@@ -34,6 +34,12 @@ def test_outage_after_a_lost_host_lasts_until_its_lease_expires() -> None:
     assert round(measure_outage(analyze(lost_host())).seconds, 2) == 28.1
 
 
+def test_slow_shutdown_is_a_phase_of_its_own():
+    scenario = Scenario("pg1", "pg2").lane("pg1", "postgres", 50.0, "stopping")
+    scenario.lane("pg1", "postgres", 66.0, "absent").restarts("pg1", 70.0)
+    assert phases(scenario) == {"detection": 0.0, "shutdown": 16.0, "startup": 4.0}
+
+
 def test_lost_host_is_detected_late_if_no_stream_closes() -> None:
     scenario = Scenario("pg1", "pg2").vanish("pg1", 48.0)
     scenario.mark("pg2", 77.9, "leader_lost", previous="pg1")

@@ -466,3 +466,16 @@ def test_warning_of_an_unfinished_promotion_outweighs_the_leaders_cycles(tmp_pat
     """
     (report,) = reports(tmp_path, fir=log(fir))
     assert "the promotion of fir took at least 45 s" in report.verdict.sentence
+
+
+def test_slow_shutdown_is_not_reported_as_part_of_the_restart(tmp_path):
+    ash = f"""
+        0-20 {LEADS}
+        25 {OFFLINE}
+        25.1 LOG:  received fast shutdown request
+        41.1 LOG:  database system is shut down
+        45.1 {READY}
+    """
+    (report,) = reports(tmp_path, ash=log(ash))
+    seconds = {one.code: round(one.seconds) for one in report.phases}
+    assert (seconds["shutdown"], seconds["startup"]) == (16, 4)
