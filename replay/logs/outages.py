@@ -14,7 +14,7 @@ from regnal.messages.frozen import frozen
 from regnal.replay.evidence.evidence import Timestamp
 from regnal.replay.evidence.wall_clock import format_clock
 from regnal.replay.logs.coverage import Coverage
-from regnal.replay.logs.gaps import LONG_SILENCE
+from regnal.replay.logs.gaps import LONG_SILENCE, MAX_CYCLE_GAP
 from regnal.replay.logs.kinds import DEMOTION_KINDS, STANDBY_KINDS, Kinds
 from regnal.replay.logs.outage_start import (
     LAST_COMMIT_TEXT,
@@ -258,7 +258,8 @@ def _find_between(
             signs = [
                 sign
                 for sign in signs
-                if sign.until > settled_at or sign.kind == "promotes"
+                if (sign.until > settled_at or sign.kind == "promotes")
+                and not _is_refuted(log_timeline, sign, first.member)
             ]
         if first is None:
             first = _infer_former_leader(events, signs, last)
@@ -276,6 +277,18 @@ def _find_between(
             ):
                 outage = replace(outage, start=outage.start._replace(accuracy=None))
             yield outage
+
+
+def _is_refuted(
+    log_timeline: LogTimeline, sign: TimedLogEvent, leader: MemberName
+) -> bool:
+    """Return True if a member failed to renew a key that it believed to hold, and another
+    member then still followed `leader`. The former had an outdated view of the DCS.
+    """
+    later = log_timeline.between(sign.until, sign.until + MAX_CYCLE_GAP, "follows")
+    return sign.kind == "not_promoted" and any(
+        one.leader == leader != sign.member and one.until > sign.until for one in later
+    )
 
 
 def _is_restart(

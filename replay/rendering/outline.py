@@ -178,6 +178,10 @@ def _build_title(report: Story) -> str:
     )
     if report.kind == "leaderless" and (is_excerpt or lacks_a_journal(report)):
         kind = "the leader failed or was stopped"  # Another member may have taken over.
+    elif report.kind == "leaderless" and report.source == "logs" and not report.outage:
+        kind = "the cluster probably had no working leader"
+    elif report.kind == "leader_key_lost" and report.source == "logs":
+        kind = "a member lost the leader key"  # The logs may not show its return.
     unknown = (None, UNNAMED, ANONYMOUS)
     former = "" if report.former in unknown else report.former
     if report.kind != "leader_changed" or report.leader in (*unknown, former):

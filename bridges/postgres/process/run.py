@@ -158,7 +158,10 @@ def run_program(
                 raise ProgramTimeout(
                     Path(argv[0]).name, timeout, collector.result(0).output
                 )
-        return collector.result(process.wait())
+        if process.wait() < 0:
+            # A killed program cannot stop its children, such as pg_basebackup's WAL streamer.
+            kill_group(process.pid)
+        return collector.result(process.returncode)
     finally:
         if process.poll() is None:
             kill_group(process.pid)

@@ -479,3 +479,16 @@ def test_slow_shutdown_is_not_reported_as_part_of_the_restart(tmp_path):
     (report,) = reports(tmp_path, ash=log(ash))
     seconds = {one.code: round(one.seconds) for one in report.phases}
     assert (seconds["shutdown"], seconds["startup"]) == (16, 4)
+
+
+@pytest.mark.parametrize("last_cycle", [20, 70])
+def test_failed_renewal_on_an_outdated_view_proves_no_outage(tmp_path, last_cycle):
+    oak = """
+        50 Lock owner: oak; I am oak
+        52 failed to update leader lock
+        52.1 not promoting because failed to update leader lock in DCS
+    """
+    found = reports(tmp_path, fir=log(f"0-{last_cycle} {FOLLOWS}"), oak=log(oak))
+    sentences = " ".join(one.verdict.sentence for one in found)
+    assert "The cluster has no primary" not in sentences
+    assert ("probably has no primary" in sentences) == (last_cycle == 20)

@@ -108,6 +108,15 @@ def test_cancelling_kills_the_program_and_its_children_at_once(tmp_path: Path) -
         wait_for("the killed process to exit", lambda pid=pid: has_exited(pid))
 
 
+def test_children_of_a_killed_program_are_killed_too():
+    script = f"sleep {FOREVER} & echo $!; kill -KILL $$"
+    with CancelToken() as cancel:
+        child = int(
+            run_program(["sh", "-c", script], cancel=cancel, timeout=None).stdout
+        )
+    wait_for("the end of the child", lambda: inspect_process(child) is None)
+
+
 def test_program_is_not_started_after_cancellation(tmp_path: Path) -> None:
     with CancelToken() as cancel:
         cancel.cancel("before")
