@@ -143,17 +143,22 @@ def find_unresponsive_daemon(context: OutageContext) -> Symptom | None:
     """Find a daemon whose REST API stopped responding, and whether its PostgreSQL outlived it."""
     until = context.end + MAX_POLL_DELAY
     since = max(context.outage.before.since, until - 60)
-    for poll, port in find_failed_polls(context, since, until):
-        # If the host was lost, PostgreSQL had ended before the first poll failed.
-        has_outlived = context.writes_ended > poll.timestamp + JOINT_FAILURE_TOLERANCE
-        return symptoms.OutsideView(
-            daemon=port,
-            postgres="kept_running" if has_outlived else "vanished",
-            has_lease_expired=not has_outlived,
-            facts={"port": port},
-            shown_by=(poll,),
-        )
-    return None
+    polls = find_failed_polls(context, since, until)
+    if not polls:
+        return None
+    failed_at = polls[0][0].timestamp
+    # If the host was lost, PostgreSQL had ended before the first poll failed.
+    has_outlived = context.writes_ended > failed_at + JOINT_FAILURE_TOLERANCE
+    # A poll that is under way when the daemon is killed gets no response.
+    soon = (one for one in polls if one[0].timestamp <= failed_at + MAX_POLL_DELAY)
+    poll, port = next((one for one in soon if one[1] == "refused"), polls[0])
+    return symptoms.OutsideView(
+        daemon=port,
+        postgres="kept_running" if has_outlived else "vanished",
+        has_lease_expired=not has_outlived,
+        facts={"port": port},
+        shown_by=(poll,),
+    )
 
 
 def find_dcs_failure(context: OutageContext) -> symptoms.DcsFailure | None:

@@ -294,7 +294,11 @@ def _describe_outcome(incident: LogIncident, outage: LogOutage) -> Iterator[str]
         return
     if after is None:
         last = incident.log_timeline.last(
-            outage.since, outage.until, "promotes", *NOT_PROMOTED_KINDS
+            outage.since,
+            outage.until,
+            "promotes",
+            "stopped_postgres",
+            *NOT_PROMOTED_KINDS,
         )
         is_promoting = last is not None and last.kind == "promotes"
         if last is not None and is_promoting and not incident.analysis.blockers:

@@ -469,18 +469,44 @@ def _build_outage(
         coverage = replace(coverage, lost_at=None)  # It may have been lost much later.
     # A free leader key does not stop a primary whose daemon is stalled.
     alive = max((e.until for e in events if e.shows_other_primary), default=-inf)
+    crashed_at = _find_exit_after_promotion(nearby, events)
+    alive = max(alive, crashed_at)
     periods = [
         (max(sign.timestamp, alive), min(until, _find_end_of_sign(sign)))
         for sign in signs
         if sign.until > alive + TOLERANCE and not _may_be_in_checkpoint(before, sign)
     ]
-    if periods and start.accuracy in ("measured", "at_least"):
+    if (
+        periods
+        and start.accuracy in ("measured", "at_least")
+        and start.at >= crashed_at
+    ):
         periods.append((start.at, start.at))
     if periods and after is not None and after.has_own_log and after.is_start_exact:
         periods.append((until, until))
     return LogOutage(
         before, after, start, until, _find_last_period(periods, coverage), is_continuous
     )
+
+
+def _find_exit_after_promotion(
+    log_timeline: LogTimeline, events: Sequence[TimedLogEvent]
+) -> Timestamp:
+    """Return when a daemon found PostgreSQL stopped in the cycle after the last promotion, or
+    minus infinity. Without its own log, the server may have accepted writes until then.
+    """
+    promotion = next((one for one in reversed(events) if one.kind == "promotes"), None)
+    if promotion is None:
+        return -inf
+    at, member = promotion.timestamp, promotion.member
+    stopped = log_timeline.first(
+        at, at + MAX_CYCLE_GAP, "stopped_postgres", member=member
+    )
+    if stopped is None or log_timeline.first(
+        at, stopped.timestamp, "promoted_by", "promotion_refused", member=member
+    ):
+        return -inf
+    return stopped.timestamp
 
 
 def _may_be_in_checkpoint(before: LogWriteInterval, sign: TimedLogEvent) -> bool:

@@ -89,8 +89,8 @@ OVER = "over"
 
 
 def _note_the_time(update: Any) -> Any:
-    def later(state: TakeoverState, message: Message) -> TakeoverState:
-        after: TakeoverState = update(state, message)
+    def later(state: TakeoverState, message: Message, now: Instant) -> TakeoverState:
+        after: TakeoverState = update(state, message, now)
         if isinstance(message, TimerFired) and message.name == "heartbeat":
             return replace(after, refused=OVER)
         return after

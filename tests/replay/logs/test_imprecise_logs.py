@@ -492,3 +492,15 @@ def test_failed_renewal_on_an_outdated_view_proves_no_outage(tmp_path, last_cycl
     sentences = " ".join(one.verdict.sentence for one in found)
     assert "The cluster has no primary" not in sentences
     assert ("probably has no primary" in sentences) == (last_cycle == 20)
+
+
+def test_lower_bound_starts_after_a_promotion_that_may_have_succeeded(tmp_path):
+    ash = """
+        0 promoted self to leader because i had the session lock
+        10-40 Postgresql is not running.
+        10.1-41 Lock owner: ash; I am ash
+        10.2-41 starting as readonly because i had the session lock
+    """
+    report = reports(tmp_path, ash=log(ash))[-1]
+    assert 19 < report.outage.seconds < 31
+    assert "being promoted" not in report.verdict.sentence

@@ -114,7 +114,7 @@ def test_children_of_a_killed_program_are_killed_too():
         child = int(
             run_program(["sh", "-c", script], cancel=cancel, timeout=None).stdout
         )
-    wait_for("the end of the child", lambda: inspect_process(child) is None)
+    wait_for("the end of the child", lambda: has_exited(child))
 
 
 def test_program_is_not_started_after_cancellation(tmp_path: Path) -> None:
