@@ -71,7 +71,9 @@ class IncidentAcknowledged(Event):
 
 
 class IncidentExplained(Event):
-    """The leader has determined the cause of an incident from the members' journals."""
+    """The leader has determined the cause of an incident from the members' journals. A
+    member's return or a new leader can cause another such event, which replaces the earlier one.
+    """
 
     name: ClassVar[EventName] = "incident.explained"
     incident: str
