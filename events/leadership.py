@@ -7,8 +7,8 @@ from regnal.messages.base import LSN, Bytes, MemberName, Seconds, Timeline, Wall
 
 
 class LeaderElected(Event):
-    """A different member now holds the leader key. Its PostgreSQL might not accept
-    writes until `postgres.promoted` follows.
+    """A member has acquired the leader key; it can be the previous leader. Its PostgreSQL might
+    not accept writes until `postgres.promoted` follows.
     """
 
     name: ClassVar[EventName] = "leader.elected"

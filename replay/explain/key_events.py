@@ -15,6 +15,7 @@ from regnal.replay.explain.findings import CauseAnalysis, CauseFinding, SourceRe
 from regnal.replay.explain.outage import (
     find_end_of_slow_shutdown,
     is_resumption_unrecorded,
+    is_successor_observed,
 )
 from regnal.replay.explain.outage_context import OutageContext
 from regnal.replay.explain.report import StepTold
@@ -134,7 +135,8 @@ def _generate_key_events(
         )
         yield _KeyEvent(3, acquired.timestamp, outage.successor, text)
     if outage.ended is not None and outage.successor is not None:
-        when = " by this time" if is_resumption_unrecorded(context) else ""
+        is_late = is_successor_observed(context) or is_resumption_unrecorded(context)
+        when = " by this time" if is_late else ""
         yield _KeyEvent(
             0, outage.ended, outage.successor, f"PostgreSQL accepted writes{when}"
         )

@@ -38,7 +38,7 @@ from regnal.replay.evidence.polled_roles import list_polled_roles
 from regnal.replay.evidence.write_intervals import MAX_FENCING_DELAY, get_stall_duration
 from regnal.replay.explain.observed_symptoms import find_dcs_failure
 from regnal.replay.explain.outage_context import OutageContext
-from regnal.replay.explain.report import Outage, Phase, PhaseCode
+from regnal.replay.explain.report import POLLED, Outage, Phase, PhaseCode
 from regnal.replay.explain.report_builder import SLOW_SHUTDOWN, build_phases
 from regnal.replay.explain.upgrades import find_upgrade_phases
 
@@ -319,13 +319,17 @@ def is_resumption_unrecorded(context: OutageContext) -> bool:
     return False
 
 
+def is_successor_observed(context: OutageContext) -> bool:
+    history = context.evidence.histories.get(context.outage.successor or "")
+    return history is not None and history.is_observed
+
+
 def _was_resumed_manually(context: OutageContext) -> bool:
     """Return True if another program started or promoted PostgreSQL during a pause. The daemon
     notices that only in its next HA cycle.
     """
     evidence, successor, end = context.evidence, context.outage.successor, context.end
-    history = evidence.histories.get(successor or "")
-    if successor is None or history is None or history.is_observed:
+    if successor is None or is_successor_observed(context):
         return False
     if context.crashed_backend or context.outage.before.end_evidence == "silent":
         return False  # PostgreSQL recovered by itself.
@@ -439,7 +443,8 @@ def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
         ends["decision"] = decided, _describe_decision_phase(context, noticed, decided)
         ends["promotion"] = (
             end,
-            "from acquiring the lease until PostgreSQL accepted writes",
+            "from acquiring the lease until PostgreSQL accepted writes"
+            + (POLLED if is_successor_observed(context) else ""),
         )
     elif context.outage.ended is None:
         ends["decision"] = end, "no member accepted writes until the journals end"

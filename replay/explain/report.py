@@ -199,6 +199,10 @@ PhaseCode = Literal[
 ]
 
 
+POLLED = ", as polled"
+"""The ending of the description of a phase whose end an observer saw up to a poll late."""
+
+
 class Phase(ReportPart):
     """One phase of an outage."""
 

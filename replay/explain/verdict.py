@@ -250,7 +250,10 @@ def _describe_restarted_standbys(context: OutageContext) -> list[str]:
     ):
         return []
     subject = "the daemon of {} was" if len(names) == 1 else "the daemons of {} were"
-    return [f"{subject.format(format_names(names))} down for part of the outage"]
+    period = "the outage"
+    if context.outage.before.end_evidence in ("last_record", "last_sign", "still"):
+        period = "the period in which writes may have stopped"
+    return [f"{subject.format(format_names(names))} down for part of {period}"]
 
 
 def _describe_takeover(context: OutageContext, analysis: CauseAnalysis) -> str:

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Sequence
 
 from regnal.replay.evidence.wall_clock import format_clock
 from regnal.replay.explain.causes import REQUESTED_CAUSES
-from regnal.replay.explain.report import Advice, Candidate, Phase, Story
+from regnal.replay.explain.report import POLLED, Advice, Candidate, Phase, Story
 from regnal.replay.logs.minor_incidents import NO_INCIDENT
 from regnal.replay.rendering.outline import (
     Outline,
@@ -124,6 +124,8 @@ def is_about_candidates(report: Story) -> bool:
 
 def _format_phase(phase: Phase, longest: float, report: Story) -> list[str]:
     digits = 0 if report.outage is not None and report.outage.is_approximate else 2
+    if digits == 0 and report.source == "journals" and longest < 1:
+        digits = 1
     bar = (
         "█" * min(BAR_WIDTH, round(round(phase.seconds, digits) / longest * BAR_WIDTH))
         or "▏"
@@ -152,6 +154,9 @@ def _describe_phase(phase: Phase, report: Story) -> str:
     is_bound = lacks_a_journal(report)
     if phase.code == "clients_back" and is_bound:
         return f"at most, {text}"
+    if phase.code in ("startup", "promotion") and report.outage is not None:
+        is_bound = phase.what.endswith(POLLED) or report.outage.certainty == "at_most"
+        return f"at most, {text}" if is_bound else text
     if phase.code != "detection":
         return text
     if report.verdict.root in REQUESTED_CAUSES:

@@ -8,6 +8,7 @@ or would have observed what it does instead.
 
 from collections import Counter
 from collections.abc import Callable
+from math import inf, nextafter
 
 from regnal.actors.election.rules import ELECTION
 from regnal.actors.election.state import Election
@@ -86,6 +87,9 @@ class ScenarioRun:
         self._last: dict[MemberName, Timestamp] = {}
         """The time of each member's latest event."""
 
+        self._observations: dict[tuple[MemberName, MemberName], list[Timestamp]] = {}
+        """The times at which the first member saw a recorded action of the second."""
+
     @property
     def first_end(self) -> tuple[MemberName, DivergencePoint] | None:
         """Return the first member whose own commands depart from the recording, and the
@@ -119,6 +123,7 @@ class ScenarioRun:
         if isinstance(replayed, Replayed):
             self._count_baseline_difference(member, replayed)
             if rerun.end is None:
+                self._note_observation(member, replayed, timestamp)
                 rerun.end_externally(
                     self._find_end_caused_by_others(member, replayed, timestamp)
                 )
@@ -147,7 +152,7 @@ class ScenarioRun:
         A departure from the recording is confirmed only after a grace period. The
         departing member's decisions during that period are discarded. The other
         members' decisions are kept up to the time at which they would have observed the
-        departure.
+        departure, or did observe a recorded action that followed it.
         """
         for rerun in self.reruns.values():
             if rerun.end is not None and rerun.end.why in ("acts", "acts_otherwise"):
@@ -156,19 +161,32 @@ class ScenarioRun:
         if first is None or first[1].why == "does_not_act":
             return
         member, end = first
-        until = end.timestamp + PROPAGATION_DELAY
         for name, rerun in self.reruns.items():
             if name == member or rerun.end is None:
                 continue
+            until = end.timestamp + PROPAGATION_DELAY
+            text = f"it would observe what {member} does"
+            for at in self._observations.get((name, member), ()):
+                if end.timestamp < at <= until:
+                    until = nextafter(at, -inf)
+                    text = f"it observes what {member} did in the recording"
             rerun.differences.truncate(until)
             if rerun.end.timestamp > until:
-                text = f"it would observe what {member} does"
                 rerun.end = DivergencePoint(until, 0, "hears_of_it", None, text)
 
     @property
     def _start(self) -> Timestamp:
         since = self.scenario.since
         return self.evidence.start if since is None else since
+
+    def _note_observation(
+        self, member: MemberName, replayed: Replayed, timestamp: Timestamp
+    ) -> None:
+        message, before = replayed.received.message, self.reruns[member].inputs.view
+        if isinstance(message, ClusterObserved):
+            for other in self.reruns:
+                if other != member and _reflects_action_of(other, before, message.view):
+                    self._observations.setdefault((member, other), []).append(timestamp)
 
     def _count_baseline_difference(
         self, member: MemberName, replayed: Replayed

@@ -419,3 +419,11 @@ def test_takeover_is_not_promised_if_a_standby_was_not_streaming(tmp_path):
     outcome = outcome_of(tmp_path, "--set", "takeover_after=2")
     assert outcome["basis"] == "unknown"
     assert "was not streaming" in outcome["reason"]
+
+
+@pytest.mark.extended
+def test_standby_does_not_act_on_a_release_that_would_not_happen():
+    bundle = QUORUM_DEMO.with_name("stopped_during_a_pause.tar.gz")
+    output = what_if(bundle, "--set", "pause=false")
+    assert "release_the_lease_in_pause" in output
+    assert "would request the leader key" not in output
