@@ -126,11 +126,10 @@ def summarize(incident: LogIncident) -> str:
         if is_urgent and (
             analysis.root.certainty != "shown" or analysis.root.code == "unknown"
         ):
-            state = "the cluster has no primary"
-            if _may_be_outdated(incident):
-                state = "the cluster probably has no primary"
-            if _may_run_without_key(incident, outage):
-                state = "the cluster has no leader"
+            # One HA cycle can show an outdated view, or an election that another member wins.
+            doubt = "probably " if outage.duration is None else ""
+            role = "leader" if _may_run_without_key(incident, outage) else "primary"
+            state = f"the cluster {doubt}has no {role}"
             if is_former_still_primary(incident):
                 state = f"the leader key is free, but {outage.former} still reports that it is the primary"
             parts = [_describe_cause(incident, is_first=False)]
@@ -166,18 +165,6 @@ def is_former_still_primary(incident: LogIncident) -> bool:
         incident.until - MAX_CYCLE_GAP, incident.until
     )
     return any(event.shows_other_primary for event in recent)
-
-
-def _may_be_outdated(incident: LogIncident) -> bool:
-    """Return True if the cause is another member's failure to renew the leader key, which it
-    may only have believed to hold.
-    """
-    return any(
-        isinstance(one, TimedLogEvent)
-        and one.kind == "not_promoted"
-        and one.member != incident.member
-        for one in incident.analysis.cause.shown_by
-    )
 
 
 def _may_run_without_key(incident: LogIncident, outage: LogOutage) -> bool:

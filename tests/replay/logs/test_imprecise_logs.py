@@ -504,3 +504,14 @@ def test_lower_bound_starts_after_a_promotion_that_may_have_succeeded(tmp_path):
     report = reports(tmp_path, ash=log(ash))[-1]
     assert 19 < report.outage.seconds < 31
     assert "being promoted" not in report.verdict.sentence
+
+
+@pytest.mark.parametrize(("cycles", "doubt"), [("30", "probably "), ("30-70", "")])
+def test_one_cycle_without_a_leader_may_be_an_election(tmp_path, cycles, doubt):
+    fir = f"""
+        0-20 {FOLLOWS}
+        {cycles} My wal position exceeds maximum replication lag
+        {cycles} {FREE_KEY}
+    """
+    (report,) = reports(tmp_path, fir=log(fir))
+    assert report.verdict.sentence.startswith(f"The cluster {doubt}has no leader")
