@@ -410,8 +410,8 @@ def _warn_of_outdated_journals(evidence: Evidence) -> Iterator[Trouble]:
             yield Trouble(
                 code="JOURNAL_ENDS_EARLY",
                 text=(
-                    f"the journal of {member} ends at {format_clock(runs[-1].last)}, although "
-                    "that member was running later; add a newer copy"
+                    f"the journal of {member} ends at {format_clock(runs[-1].last, with_date=True)}, "
+                    "although that member was running later; add a newer copy"
                 ),
             )
 

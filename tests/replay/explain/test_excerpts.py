@@ -107,11 +107,11 @@ def assert_traceable(report: Story, times: Sequence[float]) -> None:
         return index < len(times) and times[index] <= at + tolerance
 
     text = render_text(report.model_copy(update={"advice": ()}), width=200)
-    midnight = report.began // 86400 * 86400
+    midnights = {at // 86400 * 86400 for at in times}
     for clock in CLOCK.findall(text):
         hours, minutes, seconds = map(float, clock.split(":"))
         of_day = hours * 3600 + minutes * 60 + seconds
-        assert any(is_recorded(midnight + day + of_day) for day in (0, 86400)), (
+        assert any(is_recorded(midnight + of_day) for midnight in midnights), (
             f"invented time {clock}"
         )
     for number, fraction in SECONDS.findall(text):
