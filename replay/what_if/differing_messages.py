@@ -119,7 +119,9 @@ class MessageRouter:
         """
         if recorded.id not in self._replacements:
             return recorded
-        self._owed.pop(recorded.id, None)  # too late to emit it at this position
+        # The actors only note a request for the lease. The DCS can still answer a later one.
+        if not isinstance(recorded.message, AcquireLeader):
+            self._owed.pop(recorded.id, None)  # too late to emit it at this position
         replacement = self._replacements[recorded.id]
         return None if replacement is None else replace(recorded, message=replacement)
 

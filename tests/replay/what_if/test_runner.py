@@ -136,7 +136,7 @@ def test_in_synchronous_mode_the_other_standby_is_promoted() -> None:
     assert result.end.record == 327
 
 
-@pytest.mark.slow
+@pytest.mark.extended
 def test_lagging_candidate_does_not_request_the_key(lagging: Path) -> None:
     result = run_what_if(lagging, "maximum_lag_on_failover=1000", since=40)
     (text, *_) = proven_consequences(result)
