@@ -446,17 +446,19 @@ def test_a_write_does_not_return_the_revision_of_a_later_write(
     """Consul does not return the new index, so the key is read after the write."""
     with ConsulAgent() as agent:
         former, successor = open_dcs_on(agent, "pg1"), open_dcs_on(agent, "pg2")
-        read = agent._get_key
+        read = agent._handle
 
-        def read_after_a_takeover(*request: Any) -> Any:
-            monkeypatch.setattr(agent, "_get_key", read)
+        def read_after_a_takeover(request: Any) -> Any:
+            if request.command != "GET" or "/v1/kv/" not in request.path:
+                return read(request)
+            monkeypatch.setattr(agent, "_handle", read)
             current = successor.read(deadline_in(), consistent=True).sync
             successor.write_sync(
                 SyncDraft("pg2", (), 0), current.revision, deadline_in()
             )
-            return read(*request)
+            return read(request)
 
-        monkeypatch.setattr(agent, "_get_key", read_after_a_takeover)
+        monkeypatch.setattr(agent, "_handle", read_after_a_takeover)
         result = former.write_sync(SyncDraft("pg1", ("pg2",), 0), None, deadline_in())
 
         assert result.written
