@@ -484,10 +484,10 @@ def _last_error_line(result: ProgramResult) -> str:
     """Return the last error line. The output that follows it describes only
     pg_basebackup's cleanup.
     """
-    if result.exit_status < 0:
-        return f"it was terminated by signal {-result.exit_status}"
     lines = result.output.strip().splitlines()
     errors = [line for line in lines if "error: " in line]
+    if result.exit_status < 0 and not errors:
+        return f"it was terminated by signal {-result.exit_status}"
     return (errors or lines or [f"status {result.exit_status}"])[-1]
 
 
