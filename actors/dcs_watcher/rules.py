@@ -132,9 +132,8 @@ def write_the_history(watcher: DcsWatcher, now: Instant) -> OptionalResult:
     if watcher.is_releasing_commits(now) or watcher.has_leased_as_replaced_primary:
         return None
     if watcher.is_replaced and watcher.leader != watcher.member:
-        return (
-            None  # a daemon that was suspended has yet to learn that its lease is gone
-        )
+        # A daemon that was suspended has yet to learn that its lease is gone.
+        return None
     if watcher.is_excluded_by_sync:
         return None  # `is_replaced` relies on the claim of `sync` coming first
     lines = watcher.history

@@ -85,6 +85,14 @@ def get_span_end(evidence: Evidence, span: StateSpan) -> Timestamp:
     return evidence.end if span.until is None else span.until
 
 
+def find_last_record(
+    evidence: Evidence, member: MemberName, at: Timestamp
+) -> Timestamp:
+    """Return the time of the last record of the daemon run that was active at `at`."""
+    run = evidence.run_at(member, at)
+    return at if run is None else run.last
+
+
 def describe_length(seconds: Seconds, *, is_over: bool) -> str:
     """Return the duration of a condition, which is a lower bound if its end is not recorded."""
     if is_over:

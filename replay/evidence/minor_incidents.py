@@ -29,6 +29,7 @@ from regnal.replay.evidence.minor_incident import (
     MinorIncident,
     build_minor_incident,
     describe_length,
+    find_last_record,
     format_names,
     get_span_end,
     group_spans,
@@ -223,7 +224,10 @@ def find_failed_logins(
             continue
         if check.timestamp < reported_until.get(member, evidence.start):
             continue
-        ended, is_over = _last_record(evidence, check), False
+        ended, is_over = (
+            find_last_record(evidence, check.member, check.timestamp),
+            False,
+        )
         later: Iterator[MemberEvent[LoginChecked | PostgresStarted]] = evidence.between(
             check.timestamp, ended, LoginChecked, PostgresStarted, member=member
         )
@@ -247,12 +251,6 @@ def find_failed_logins(
         if is_primary and check.content.is_shutting_down:
             found = replace(found, severity="outage")
         yield replace(found, ended=ended)
-
-
-def _last_record(evidence: Evidence, event: MemberEvent[object]) -> Timestamp:
-    """Return the time of the last record of the daemon run that recorded the event."""
-    run = evidence.run_at(event.member, event.timestamp)
-    return event.timestamp if run is None else run.last
 
 
 def find_clock_steps(

@@ -6,7 +6,7 @@ from itertools import pairwise
 from regnal.messages.base import MemberName
 from regnal.messages.incidents import IncidentOpened
 from regnal.replay.evidence.evidence import Evidence, StateSpan, Timestamp
-from regnal.replay.evidence.minor_incident import MinorIncident
+from regnal.replay.evidence.minor_incident import MinorIncident, find_last_record
 from regnal.replay.evidence.outages import RELATED_WINDOW
 from regnal.replay.evidence.terms import LeadershipTerm
 
@@ -63,8 +63,7 @@ def _build(
         *(term.started for term in terms if term.holder == member),
     ]
     ended = min((end for end in ends if end and end > at), default=evidence.end)
-    run = evidence.run_at(member, at)
-    seconds = min(ended, at if run is None else run.last) - at
+    seconds = min(ended, find_last_record(evidence, member, at)) - at
     length = f"at least {seconds:.1f} s" if seconds >= 0.1 else "a moment"
     return MinorIncident(
         kind="second_primary",

@@ -142,19 +142,22 @@ def simulate_outcome(
         leader = _find_leader(report)
         downs = _reproduce_downs(scenario, report)
         absences = tuple(reproduce_absences(report, evidence))
-        faults = (*reproduce_dcs_faults(report, evidence, cause), cause)
+        dcs_faults = tuple(reproduce_dcs_faults(report, evidence, cause))
         assumed = {member for member, _ in scenario.downs}
         downs += tuple(one for one in absences if assumed.isdisjoint(one.targets))
         spec = _describe_cluster(report, leader, after)
         baseline, changed = _simulate(
-            (_describe_cluster(report, leader, before), (*absences, *faults)),
-            (spec, (*downs, *faults)),
+            (
+                _describe_cluster(report, leader, before),
+                (*absences, *dcs_faults, cause),
+            ),
+            (spec, (*downs, *dcs_faults, cause)),
         )
         _check_baseline(report, baseline)
         lasting = None
         if math.isfinite(cause.duration) and not all(o.leader_changed for o in changed):
             endless = replace(cause, duration=math.inf)
-            (lasting,) = _simulate((spec, (*downs, *faults[:-1], endless)))
+            (lasting,) = _simulate((spec, (*downs, *dcs_faults, endless)))
         if _fails_over(changed) and _is_shorter(changed, baseline):
             check_replication(report, evidence)
     except CannotSimulate as error:

@@ -380,14 +380,19 @@ def test_simulation_of_a_frozen_daemon_states_its_assumption(tmp_path):
     assert "This assumes that PostgreSQL kept working" in text
 
 
-@pytest.mark.extended
-def test_takeover_gains_nothing_while_the_dcs_is_down(tmp_path):
+def start_quorum_cluster(directory):
     cluster = RecordedCluster(
-        tmp_path, ("pg1", "pg2", "pg3"), seed=1, synchronous_mode="quorum"
+        directory, ("pg1", "pg2", "pg3"), seed=1, synchronous_mode="quorum"
     )
     cluster.start_traffic()
     cluster.start()
     cluster.run(25)
+    return cluster
+
+
+@pytest.mark.extended
+def test_takeover_gains_nothing_while_the_dcs_is_down(tmp_path):
+    cluster = start_quorum_cluster(tmp_path)
     (leader,) = cluster.primaries
     cluster.dcs.go_down()
     cluster.run(1)
@@ -404,12 +409,7 @@ def test_takeover_gains_nothing_while_the_dcs_is_down(tmp_path):
 
 @pytest.mark.extended
 def test_takeover_is_not_promised_if_a_standby_was_not_streaming(tmp_path):
-    cluster = RecordedCluster(
-        tmp_path, ("pg1", "pg2", "pg3"), seed=1, synchronous_mode="quorum"
-    )
-    cluster.start_traffic()
-    cluster.start()
-    cluster.run(25)
+    cluster = start_quorum_cluster(tmp_path)
     (leader,) = cluster.primaries
     cluster.partition(leader, min({"pg1", "pg2", "pg3"} - {leader}))
     cluster.run(90)
