@@ -358,7 +358,7 @@ def advise_regnal(inputs: AdviceInput) -> Iterator[Advice]:
     instead = simulate_under_regnal(cause, inputs.settings, members)
     if instead is not None:
         yield Advice(
-            setting="daemon",
+            setting="led by",
             now="Patroni",
             try_="Regnal",
             gain=(
