@@ -89,9 +89,11 @@ OVER = "over"
 
 
 def _note_the_time(update: Any) -> Any:
+    """Mark a promise as expired at the first timer that fires after it was made."""
+
     def later(state: TakeoverState, message: Message, now: Instant) -> TakeoverState:
         after: TakeoverState = update(state, message, now)
-        if isinstance(message, TimerFired) and message.name == "heartbeat":
+        if isinstance(message, TimerFired) and after.promise is not None:
             return replace(after, refused=OVER)
         return after
 
@@ -101,9 +103,7 @@ def _note_the_time(update: Any) -> Any:
 def _expire_promise(
     state: TakeoverState, now: Instant
 ) -> RuleResult[TakeoverState] | None:
-    """Let a standby resume receiving WAL in the next HA loop cycle, regardless of the
-    `sync` key.
-    """
+    """Let a standby resume receiving WAL after a timeout, regardless of the `sync` key."""
     if state.promise is None or state.refused != OVER:
         return rules.end_the_promise(state, now)
     revision = state.promise.revision
