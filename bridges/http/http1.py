@@ -7,7 +7,8 @@ limits, and responses in request order. It knows nothing about endpoints.
 import asyncio
 import logging
 from collections import deque
-from collections.abc import AsyncIterator, Coroutine
+from collections.abc import AsyncGenerator, Coroutine
+from contextlib import aclosing
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
@@ -64,7 +65,7 @@ class StreamedResponse:
     """A streamed response whose body is delimited by closing the connection."""
 
     head: Response
-    chunks: AsyncIterator[bytes]
+    chunks: AsyncGenerator[bytes, None]
 
 
 AnyResponse = bytes | RenderedResponse | Response | StreamedResponse
@@ -281,12 +282,14 @@ class HttpConnection(asyncio.Protocol):
         head = self._application.format.head(stream.head, None)
         self._write(head + b"Connection: close\r\n\r\n")
         try:
-            async for chunk in stream.chunks:
-                self._write(chunk)
-                if self._drained is not None:
-                    await self._drained
-                if not self._is_open:
-                    return
+            # Closing the generator frees the thread that produces the chunks.
+            async with aclosing(stream.chunks) as chunks:
+                async for chunk in chunks:
+                    self._write(chunk)
+                    if self._drained is not None:
+                        await self._drained
+                    if not self._is_open:
+                        return
         finally:
             self._close()
 

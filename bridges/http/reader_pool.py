@@ -7,7 +7,7 @@ import logging
 import queue
 import threading
 import time
-from collections.abc import AsyncIterator, Callable, Generator, Iterator
+from collections.abc import AsyncGenerator, Callable, Generator, Iterator
 
 from regnal.messages.base import Seconds
 
@@ -91,7 +91,7 @@ class ChunkTransfer:
         self._canceled.set()
         self._capacity.release()
 
-    async def chunks(self) -> AsyncIterator[bytes]:
+    async def chunks(self) -> AsyncGenerator[bytes, None]:
         try:
             while (chunk := await self._chunks.get()) is not None:
                 self._capacity.release()

@@ -29,6 +29,7 @@ from tests.journal.builders import (
     replay_state,
 )
 from tests.journal.member_writer import OPTIONS, SHORT_TIMEOUT, speaking
+from tests.started_threads import started_threads
 from tests.waiting import TIMEOUT, wait_for
 
 
@@ -245,13 +246,12 @@ def test_each_start_has_an_incarnation_of_its_own(tmp_path: Path) -> None:
 
 
 def test_all_threads_start_at_once_and_end_with_the_journal(tmp_path: Path) -> None:
-    before = set(threading.enumerate())
-    with speaking(tmp_path) as member:
-        started = {t.name for t in set(threading.enumerate()) - before}
+    with started_threads() as threads, speaking(tmp_path) as member:
+        started = threads()
         assert started == {"journal-writer", "journal-sync", "journal-retention"}
         member.order("acquire", durable=True)
-        assert {t.name for t in set(threading.enumerate()) - before} == started
-    assert set(threading.enumerate()) <= before
+        assert threads() == started
+    assert not threads()
 
 
 def test_reader_can_wait_for_new_records(tmp_path: Path) -> None:

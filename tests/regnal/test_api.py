@@ -3,7 +3,6 @@
 import json
 import runpy
 import sys
-import threading
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -26,6 +25,7 @@ from tests.bridges.http.api_harness import (
 from tests.bridges.http.test_events import GrowingJournal
 from tests.pages import ROOT, blocks
 from tests.servers.ports import free_port
+from tests.started_threads import started_threads
 from tests.waiting import wait_for
 
 DEMO = ROOT / "tests" / "journals" / "0.1.0-demo"
@@ -109,12 +109,13 @@ def test_a_closed_subscription_leaves_no_thread(tmp_path: Path) -> None:
     journal.record_joins("pg7", "pg8")
     with serving(events=journal.source) as member:
         member.publish(primary())
-        before = set(threading.enumerate())
-        events = api.subscribe(url_of(member), types="member.*", since=LONG_AGO)
-        assert [next(events).subject for _ in range(2)] == ["pg7", "pg8"]
-        events.close()
+        with started_threads() as threads:
+            events = api.subscribe(url_of(member), types="member.*", since=LONG_AGO)
+            assert [next(events).subject for _ in range(2)] == ["pg7", "pg8"]
+            assert threads()
+            events.close()
         journal.record_joins("pg9")
-        wait_for("the threads to exit", lambda: set(threading.enumerate()) <= before)
+        wait_for("the threads to exit", lambda: not threads())
 
 
 def test_past_events_are_filtered_and_returned_once() -> None:

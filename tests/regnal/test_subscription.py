@@ -17,6 +17,7 @@ from regnal.cli.analysis import event_sources
 from tests.bridges.http.api_harness import PLAIN, primary, serving
 from tests.bridges.http.test_events import GrowingJournal
 from tests.servers.ports import free_port
+from tests.started_threads import started_threads
 from tests.waiting import TIMEOUT, wait_for
 
 LAST = "last"
@@ -52,9 +53,9 @@ class FakeMember:
 def short_delays(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     monkeypatch.setattr(event_sources, "RECONNECT_DELAY", 0.05)
     monkeypatch.setattr(event_sources, "DISCOVERY_INTERVAL", 0.05, raising=False)
-    before = set(threading.enumerate())
-    yield
-    wait_for("the threads to exit", lambda: set(threading.enumerate()) <= before)
+    with started_threads() as threads:
+        yield
+    wait_for("the threads to exit", lambda: not threads())
 
 
 def subscribe(member: FakeMember) -> "queue.Queue[str]":

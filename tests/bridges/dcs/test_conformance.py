@@ -4,6 +4,7 @@ import json
 import threading
 import time
 from collections.abc import Callable
+from contextlib import ExitStack, closing
 from itertools import groupby
 from pathlib import Path
 from typing import Any, TypeVar, cast
@@ -23,6 +24,7 @@ from regnal.bridges.dcs.interface import (
 )
 from regnal.bridges.dcs.keys import fingerprint
 from regnal.cli.ctl.commands import ctl
+from regnal.cli.ctl.dcs_connect import open_cluster_dcs
 from regnal.configuration.dcs_types import DCS_TYPES
 from regnal.messages.cluster import (
     ClusterObserved,
@@ -886,9 +888,17 @@ def test_regnalctl_shows_changes_and_removes_a_cluster(
         file.write_text(yaml.safe_dump(section))
 
         def regnalctl(*arguments: str, typed: str = "") -> str:
-            result = CliRunner().invoke(
-                ctl, ["-c", str(file), *arguments], typed, catch_exceptions=False
-            )
+            # The program leaves its DCS clients open, because its process exits.
+            with ExitStack() as clients:
+                result = CliRunner().invoke(
+                    ctl,
+                    ["-c", str(file), *arguments],
+                    typed,
+                    catch_exceptions=False,
+                    obj=lambda given: clients.enter_context(
+                        closing(open_cluster_dcs(given))
+                    ),
+                )
             assert result.exit_code == 0, result.output
             return result.output
 

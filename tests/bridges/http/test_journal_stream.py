@@ -178,15 +178,21 @@ def test_reader_limit_does_not_affect_health_checks(
     wait_for("a free reader slot", lambda: api.status("/journal") == 200)
 
 
-def test_stalled_reader_uses_bounded_memory(record: FakeJournal) -> None:
-    """A slow client must not cause the whole journal to be read into memory."""
+def test_stalled_reader_uses_bounded_memory() -> None:
+    """A slow client must not cause the whole journal to be read into memory, and its
+    reader thread is freed when it disconnects.
+    """
     lines_read = 0
+    is_closed = threading.Event()
 
     def endless() -> Iterator[bytes]:
         nonlocal lines_read
-        while True:
-            lines_read += 1
-            yield b"x" * 1000
+        try:
+            while True:
+                lines_read += 1
+                yield b"x" * 1000
+        finally:
+            is_closed.set()
 
     with serving(journal=FixedJournal(endless)) as running:
         with socket.create_connection(("127.0.0.1", running.port), TIMEOUT) as client:
@@ -195,7 +201,7 @@ def test_stalled_reader_uses_bounded_memory(record: FakeJournal) -> None:
             # The limit covers both kernel socket buffers and a small buffer in the
             # server.
             assert lines_read < 30_000
-        wait_for("reading to stop", lambda: is_stable(lambda: lines_read))
+        wait_for("the journal to be closed", is_closed.is_set)
         assert running.status("/patroni") == 200
 
 

@@ -39,6 +39,7 @@ from tests.bridges.http.api_harness import (
     snapshot,
 )
 from tests.servers.ports import free_port
+from tests.started_threads import started_threads
 from tests.waiting import TIMEOUT, wait_for
 
 
@@ -485,19 +486,21 @@ def test_ipv6_client_is_identified_by_its_address(
         wait_for("the log line", lambda: "Lost the connection of ::1: " in caplog.text)
 
 
-def test_many_concurrent_clients_are_served(api: RunningApi) -> None:
+def test_many_concurrent_clients_are_served() -> None:
     """REST-45: clients do not need a thread each."""
-    api.publish(primary())
-    before = set(threading.enumerate())
-    clients = [
-        socket.create_connection(("127.0.0.1", api.port), TIMEOUT) for _ in range(300)
-    ]
-    for client in clients:
-        client.sendall(b"GET /primary HTTP/1.0\r\n\r\n")
-    for client in clients:
-        with client:
-            assert read_all(client).startswith(b"HTTP/1.1 200")
-    assert set(threading.enumerate()) <= before
+    with started_threads() as threads, serving() as api:
+        api.publish(primary())
+        before = threads()
+        clients = [
+            socket.create_connection(("127.0.0.1", api.port), TIMEOUT)
+            for _ in range(300)
+        ]
+        for client in clients:
+            client.sendall(b"GET /primary HTTP/1.0\r\n\r\n")
+        for client in clients:
+            with client:
+                assert read_all(client).startswith(b"HTTP/1.1 200")
+        assert threads() == before
 
 
 @pytest.mark.parametrize("sent", [b"", b"GET /pri", b"GET / HTTP/1.1\r\n\r\n"])
@@ -723,14 +726,17 @@ def test_other_options_apply_without_a_new_listener() -> None:
 
 def test_server_stops_with_clients_connected() -> None:
     """Covers requirements REST-44, REST-45."""
-    before = set(threading.enumerate())
-    with serving(journal=FixedJournal(lambda: iter(()))) as running:
+    with (
+        started_threads() as threads,
+        serving(journal=FixedJournal(lambda: iter(()))) as running,
+    ):
+        assert threads()
         idle = running.connect()
         idle.connect()
         waiting = running.connect()
         waiting.request("POST", "/reload")
         running.daemon.next_message()
-    assert set(threading.enumerate()) <= before
+    assert not threads()
     idle.close()
     waiting.close()
 
