@@ -192,16 +192,23 @@ def test_unreached_target_stops_the_restore_of_the_cluster(
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("target", ["name:typo", "xid:999999", "FF/0"])
+@pytest.mark.parametrize(
+    ("target", "error"),
+    [
+        ("name:typo", "not reach"),
+        ("xid:999999", "has not ended or does not exist"),
+        ("FF/0", "not reach"),
+    ],
+)
 def test_unreached_target_leaves_no_side_instance_running(
-    archived: ArchivedServer, tmp_path: Path, target: str
+    archived: ArchivedServer, tmp_path: Path, target: str, error: str
 ) -> None:
     side = archived.folder / "side"
     with restored_side_instance(
         ctl_for(archived, tmp_path), side, "--to", target
     ) as done:
         assert done.exit_code == 1
-        assert "not reach" in done.output
+        assert error in done.output
         assert not (side / "data" / "postmaster.pid").exists()
 
 
