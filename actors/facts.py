@@ -115,6 +115,20 @@ class Facts:
         return postgres.synchronous_standby_names == PLACEHOLDER
 
     @property
+    def blocks_commits(self) -> bool:
+        """Return True if commits block until a synchronous standby connects (SYNC-03)."""
+        found = self.postgres
+        return (
+            self.phase == "primary"
+            and self.settings is not None
+            # Otherwise the placeholder lasts for a second after a promotion, or until the
+            # deadline of an upgrade.
+            and self.settings.synchronous_mode_strict
+            and found is not None
+            and found.synchronous_standby_names == PLACEHOLDER
+        )
+
+    @property
     def has_lease(self) -> bool:
         return self.lease.is_held
 

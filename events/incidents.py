@@ -17,7 +17,7 @@ class IncidentOpened(Event):
     what: str
     """The incident type: `reign_ended`, `primary_interrupted`, `primary_stopped`,
     `backend_crashed`, `primary_unresponsive`, `fenced`, `store_outage`, `stall`,
-    `actor_failed` or `second_primary`.
+    `actor_failed`, `second_primary` or `commits_blocked`.
     """
 
     weight: str

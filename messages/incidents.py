@@ -38,6 +38,7 @@ IncidentType: TypeAlias = Literal[
     "stall",
     "actor_failed",
     "second_primary",
+    "commits_blocked",
 ]
 """The type of an incident.
 
@@ -53,6 +54,7 @@ IncidentType: TypeAlias = Literal[
 - `actor_failed`: An actor failed on several consecutive messages.
 - `second_primary`: PostgreSQL runs as a primary besides the leader's, in a paused cluster or
   because another program promoted it.
+- `commits_blocked`: The primary had no synchronous standby in strict synchronous mode.
 """
 
 IncidentSeverity: TypeAlias = Literal["outage", "degraded", "notice"]

@@ -46,10 +46,12 @@ RULES = (
     open_rules.open_when_the_store_stays_away,
     open_rules.open_when_a_reign_ends,
     open_rules.open_when_a_second_primary_runs,
+    open_rules.open_when_commits_are_blocked,
     open_rules.note_the_successor,
     # Acknowledging and settling.
     close_rules.acknowledge_on_request,
     close_rules.settle_what_is_over,
+    close_rules.settle_blocked_commits,
     close_rules.let_the_oldest_lapse,
     # Policy.
     policy.bar_the_leadership_after_too_many_crashes,

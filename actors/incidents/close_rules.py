@@ -103,6 +103,18 @@ def settle_what_is_over(state: Incidents, now: Instant) -> RuleResult[Incidents]
     return _settle(state, state.memory.unsettled, since, now)
 
 
+def settle_blocked_commits(
+    state: Incidents, now: Instant
+) -> RuleResult[Incidents] | None:
+    """Mark the incident of blocked commits as settled once the cluster has been healthy, and
+    the local server has blocked no commits, for `loop_wait`.
+    """
+    incident, due_at = state.memory.blocked_commits, state.settle_blocked_commits_at
+    if incident is None or due_at is None or now < due_at:
+        return None
+    return _settle(state, (incident,), due_at - state.loop_wait, now)
+
+
 def settle_before_another_failure(
     state: Incidents, now: Instant
 ) -> RuleResult[Incidents] | None:

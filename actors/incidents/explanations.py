@@ -37,6 +37,7 @@ _OWN_PRIMARY_TYPES: tuple[IncidentType, ...] = (
     "primary_unresponsive",
     "fenced",
     "second_primary",
+    "commits_blocked",
 )
 """The types of incident that concern the local primary. No other member records them."""
 
@@ -279,7 +280,11 @@ def set_wakeup_timer(
     state: Incidents, now: Instant
 ) -> tuple[Incidents, SetTimer | None]:
     """Set the wakeup timer to the earliest time at which a rule may start to apply."""
-    instants: list[Instant | None] = [state.held_until]
+    instants: list[Instant | None] = [
+        state.held_until,
+        state.open_blocked_commits_at,
+        state.settle_blocked_commits_at,
+    ]
     if state.reigns.gone_at is not None and not state.gone_told:
         instants.append(state.reigns.gone_at + SAME_TERM_WINDOW)
     if state.silent_since is not None and not state.store_told:

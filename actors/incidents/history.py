@@ -59,7 +59,18 @@ class IncidentHistory:
 
     @property
     def unsettled(self) -> tuple[Incident, ...]:
-        return tuple(i for i in self.incidents if not i.is_settled)
+        """Return the ongoing incidents, except for `blocked_commits`."""
+        return tuple(
+            i
+            for i in self.incidents
+            if not i.is_settled and i.what != "commits_blocked"
+        )
+
+    @property
+    def blocked_commits(self) -> Incident | None:
+        """Return the ongoing incident of type `commits_blocked`, or None."""
+        found = (i for i in self.incidents if i.what == "commits_blocked")
+        return next((i for i in found if not i.is_settled), None)
 
 
 HISTORY_MESSAGES: tuple[type[Message], ...] = (

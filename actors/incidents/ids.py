@@ -19,6 +19,7 @@ _ID_PREFIXES: dict[IncidentType, str] = {
     "stall": "stall",
     "actor_failed": "actor",
     "second_primary": "primary",
+    "commits_blocked": "commits",
 }
 
 

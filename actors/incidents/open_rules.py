@@ -6,7 +6,12 @@ incident. An unsettled incident is merged into a more severe one that follows it
 
 from regnal.actors.incidents.history import apply_event
 from regnal.actors.incidents.ids import local_incident_id, term_incident_id
-from regnal.actors.incidents.state import Incidents, IncidentTrigger, LastLeaderKey
+from regnal.actors.incidents.state import (
+    BLOCKED_COMMITS_LIMIT,
+    Incidents,
+    IncidentTrigger,
+    LastLeaderKey,
+)
 from regnal.actors.rule_list import RuleResult
 from regnal.actors.shared.pitr import parse_restore
 from regnal.actors.shared.upgrade import parse_upgrade
@@ -298,6 +303,29 @@ def open_when_a_second_primary_runs(
         state, now, "second_primary", "degraded", text, (), duration=0.0
     )
     return _open_incident(state, now, opened)
+
+
+def open_when_commits_are_blocked(
+    state: Incidents, now: Instant
+) -> RuleResult[Incidents] | None:
+    """Open an incident when the primary lacks a synchronous standby in strict mode.
+
+    It lasts until a standby returns, which can take hours. It is therefore independent of the
+    other incidents, which must be settled and explained meanwhile.
+    """
+    due_at = state.open_blocked_commits_at
+    if due_at is None or now < due_at:
+        return None
+    text = (
+        f"commits on {state.member} were blocked because it had no synchronous standby "
+        "(synchronous_mode_strict)"
+    )
+    duration = now - due_at + BLOCKED_COMMITS_LIMIT
+    opened = _build_opened(
+        state, now, "commits_blocked", "outage", text, (), duration=duration
+    )
+    result = _open_incident(state, now, opened)
+    return replace(result, state=replace(result.state, well_since=state.well_since))
 
 
 def _open_if_triggered(

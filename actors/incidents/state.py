@@ -27,6 +27,11 @@ LATEST_US = 253_402_300_799_000_000.0
 DEFAULT_LOOP_WAIT: Seconds = 10.0
 """The default `loop_wait`, used until the settings are known."""
 
+BLOCKED_COMMITS_LIMIT: Seconds = 5.0
+"""Time for which commits must be blocked to open an incident. A promotion or the restart of
+a standby blocks them for less.
+"""
+
 
 @frozen
 class LastLeaderKey:
@@ -130,6 +135,19 @@ class Incidents(Facts):
     is_unresponsive: bool = False
     """True while the local primary is running but does not serve clients."""
 
+    has_replicated: bool = False
+    """True once the local server has been a standby or has had a synchronous standby."""
+
+    blocked_since: Instant | None = None
+    """Time since which `blocks_commits` has been true, or None if it is false.
+
+    The actor does not handle every poll of PostgreSQL. It notices a change in the next DCS
+    snapshot, which follows at once because the member publishes that commits are blocked.
+    """
+
+    unblocked_at: Instant = 0.0
+    """Time at which `blocks_commits` last became false."""
+
     resumed_at: Instant | None = None
     """Time at which the local primary last began to accept writes, or None if it has
     exited, hung, been fenced or become a standby since then.
@@ -211,6 +229,25 @@ class Incidents(Facts):
             and _is_leader_healthy(cluster)
             and self._is_streaming
         )
+
+    @property
+    def open_blocked_commits_at(self) -> Instant | None:
+        """Return the time at which the blocked commits become an incident, or None.
+
+        A new cluster that waits for its first standby has no incident.
+        """
+        since = self.blocked_since
+        if since is None or not self.has_replicated or self.memory.blocked_commits:
+            return None
+        return since + BLOCKED_COMMITS_LIMIT
+
+    @property
+    def settle_blocked_commits_at(self) -> Instant | None:
+        """Return the time at which the incident of blocked commits settles, or None."""
+        since = self.well_since
+        if since is None or self.blocks_commits or not self.memory.blocked_commits:
+            return None
+        return max(since, self.unblocked_at) + self.loop_wait
 
     @property
     def _is_streaming(self) -> bool:

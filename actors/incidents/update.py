@@ -6,6 +6,7 @@ from regnal.actors.incidents.state import (
     IncidentTrigger,
     MessageContext,
 )
+from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.availability import ServiceObserved
 from regnal.messages.base import Instant, MemberName, Message, Seconds
 from regnal.messages.cluster import (
@@ -62,11 +63,24 @@ def update(
     )
     resumed_at = _find_resume_time(state, message, now)
     state = replace(state, hearing=context, resumed_at=resumed_at)
-    updated = _apply_message(before, state, message, now)
+    updated = _track_commits(_apply_message(before, state, message, now), now)
     if not updated.is_healthy:
         return replace(updated, well_since=None)
     since = now if updated.well_since is None else updated.well_since
     return replace(updated, well_since=now if context.happening else since)
+
+
+def _track_commits(state: Incidents, now: Instant) -> Incidents:
+    if state.blocks_commits and state.blocked_since is None:
+        state = replace(state, blocked_since=now)
+    elif not state.blocks_commits and state.blocked_since is not None:
+        state = replace(state, blocked_since=None, unblocked_at=now)
+    if state.has_replicated:
+        return state
+    names = state.postgres.synchronous_standby_names if state.postgres else None
+    if state.phase == "standby" or (names and names != PLACEHOLDER):
+        return replace(state, has_replicated=True)
+    return state
 
 
 def _find_resume_time(

@@ -290,7 +290,7 @@ class MemberStatus(Facts):
             return str(self.upstream_refusal)
         if self.refused_names is not None:
             return str(because("STANDBY_NAMES_NOT_SET", error=self.refused_names.error))
-        if self._blocks_commits:
+        if self.blocks_commits:
             return str(because("COMMITS_WAIT"))
         if (unprotected := self._missing_upgraded_standby) is not None:
             return str(unprotected)
@@ -423,20 +423,6 @@ class MemberStatus(Facts):
     def full_disk(self) -> str | None:
         """Return a directory of PostgreSQL whose volume is full, or None if there is none."""
         return self.postgres.full_disk if self.postgres is not None else None
-
-    @property
-    def _blocks_commits(self) -> bool:
-        """Return True if commits block until a synchronous standby connects (SYNC-03)."""
-        found = self.postgres
-        return (
-            self.phase == "primary"
-            and self.settings is not None
-            # Otherwise the placeholder lasts for a second after a promotion, or until the
-            # deadline of an upgrade.
-            and self.settings.synchronous_mode_strict
-            and found is not None
-            and found.synchronous_standby_names == PLACEHOLDER
-        )
 
     @property
     def _missing_upgraded_standby(self) -> Reason | None:

@@ -156,7 +156,7 @@ def parse_verdict(incident: IncidentName, report: bytes) -> Message:
     """
     try:
         document = from_json(report)
-        found, outage = document["verdict"], document.get("outage")
+        found, outage = document["verdict"], _outage(document)
         return IncidentJudged(
             incident=incident,
             cause=str(found["cause"]),
@@ -173,6 +173,16 @@ def parse_verdict(incident: IncidentName, report: bytes) -> Message:
         return ExplanationFailed(
             incident=incident, error=f"its report is malformed: {error}"
         )
+
+
+def _outage(document: Any) -> Any:
+    """Return the report's outage. A report of blocked commits has none, because the primary
+    kept running, so the outage is then the period of the report.
+    """
+    if (document.get("kind"), document.get("weight")) != ("commits_waited", "outage"):
+        return document.get("outage")
+    since, until = document["began"], document["ended"]
+    return {"since": since, "seconds": until - since, "certainty": "approximate"}
 
 
 def _start(outage: Any) -> WallTime:

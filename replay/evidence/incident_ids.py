@@ -66,12 +66,13 @@ def _find_owner(
         for term in terms:
             if opened.content.incident in [*map(term_incident_id, term.revisions)]:
                 return find_end_of_term(term, incidents)
-    if what in FAULT_KINDS:
+    kind = "commits_waited" if what == "commits_blocked" else what
+    if kind in (*FAULT_KINDS, "commits_waited"):
         return _last(
             one
             for one in incidents
             for minor in one.minor_incidents
-            if minor.kind == what
+            if minor.kind == kind
             and opened.member in minor.members
             and minor.started <= at <= minor.ended + OPENING_DELAY
         )

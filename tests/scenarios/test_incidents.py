@@ -10,11 +10,13 @@ import urllib3
 
 from regnal.demo.cluster import DemoMember
 from regnal.journal.paths import list_segments
+from tests.servers.etcd import needs_etcd
 from tests.servers.members import (
     TIMEOUT,
     ScenarioCluster,
     journal_messages,
     postmaster_pid,
+    synchronous_standbys,
 )
 
 pytestmark = pytest.mark.server
@@ -30,7 +32,7 @@ def test_incident_stays_open_until_acknowledged(
         "edit-config", "--set", "primary_start_timeout=0", "--set", limit, "--force"
     )
     former = cluster.leader()
-    cluster.wait("the settings", lambda: is_strict(former))
+    cluster.wait("the settings", lambda: has_crash_limit(former))
     os.kill(postmaster_pid(former), signal.SIGKILL)
     leader = cluster.wait_for_another_leader(former)
     cluster.wait_until_healthy()
@@ -94,7 +96,45 @@ def test_incident_stays_open_until_acknowledged(
     assert open_names(cluster) == {"nothing"}
 
 
-def is_strict(member: DemoMember) -> bool:
+@pytest.mark.slow
+@needs_etcd
+@pytest.mark.parametrize("dcs_name", ["etcd3"], scope="module")
+def test_blocked_commits_are_an_incident(cluster: ScenarioCluster) -> None:
+    """Covers requirement SYNC-03."""
+    strict = ("--set", "synchronous_mode=on", "--set", "synchronous_mode_strict=true")
+    cluster.ctl("edit-config", *strict, "--force")
+    cluster.wait("a synchronous standby", lambda: bool(synchronous_standbys(cluster)))
+    leader, standbys = cluster.leader(), cluster.replicas()
+    for standby in standbys:
+        cluster.cluster.stop_daemon(standby)
+
+    def blocked() -> list[dict[str, Any]]:
+        return [one for one in incidents(leader) if one["what"] == "commits_blocked"]
+
+    cluster.wait("the incident", lambda: bool(blocked()))
+    (incident,) = blocked()
+    assert incident["state"] == "ongoing, open"
+    assert "still waiting" in cluster.ctl("explain", incident["name"])
+
+    for standby in standbys:
+        cluster.cluster.start(standby)
+    cluster.wait("the verdict", lambda: blocked()[0]["cause"] is not None)
+    (incident,) = blocked()
+    assert incident["cause"] == "no_synchronous_standby"
+    (settled,) = [
+        one["data"]
+        for one in journal_messages(leader, "incident_settled")
+        if one["data"]["incident"] == incident["name"]
+    ]
+    assert incident["outage"] == pytest.approx(settled["lasted"], abs=2)
+        cluster.ctl("incidents"),
+        cluster.ctl("explain", incident["name"]),
+        cluster.ctl("explain", "--list"),
+    )
+    cluster.wait_for_commits()
+
+
+def has_crash_limit(member: DemoMember) -> bool:
     settings = journal_messages(member, "configuration_applied")[-1]["data"]["settings"]
     return bool(settings["crash_loop_limit"] == 1)
 

@@ -40,6 +40,7 @@ INCIDENT_DESCRIPTIONS = {
     "stall": "the daemon of {member} stalled",
     "actor_failed": "an actor of {member} failed",
     "second_primary": "{member} ran a second primary",
+    "commits_blocked": "{member} had no standby to confirm commits",
 }
 LEADER_CHANGE_DESCRIPTIONS = {
     "planned": "planned change of leader",

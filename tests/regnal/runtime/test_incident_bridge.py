@@ -206,3 +206,12 @@ def test_timestamps_are_converted_to_the_journal_format() -> None:
         "2026-11-23T07:31:02.114901Z"
     )
     assert journal_time("soon") == ""
+
+
+@pytest.mark.parametrize(("weight", "outage"), [("outage", 30.0), ("degraded", None)])
+def test_blocked_commits_are_an_outage_although_the_primary_ran(weight, outage):
+    period = {"kind": "commits_waited", "weight": weight, "began": 50.0, "ended": 80.0}
+    judged = parse_verdict(
+        "x", json.dumps({**REPORT, **period, "outage": None}).encode()
+    )
+    assert judged.outage == outage
