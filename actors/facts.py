@@ -212,6 +212,16 @@ class Facts:
         """
         return self._has_successor(self.provisional_timeline)
 
+    def may_publish_as_leader(self, now: Instant) -> bool:
+        """Return True if this member may overwrite the `status` and `failsafe` keys.
+
+        Both restrict the next election. A daemon that was suspended must therefore not write
+        them under an expired lease, or under a new one before it has seen the current keys.
+        """
+        if not self.has_lease or self.lease.until is None or now >= self.lease.until:
+            return False
+        return not self.provisional_timeline or _is_lease_confirmed(self)
+
 
 FACT_MESSAGES: tuple[type[Message], ...] = (
     ConfigurationApplied,

@@ -253,7 +253,7 @@ def list_the_members_for_failsafe(watcher: DcsWatcher, now: Instant) -> Optional
     settings, view = watcher.settings, watcher.cluster
     if settings is None or view is None or not settings.failsafe_mode:
         return None
-    if watcher.leads_by_promise:
+    if watcher.leads_by_promise or not watcher.may_publish_as_leader(now):
         return None
     if not _is_leader(watcher) or not watcher.may_write("failsafe"):
         return None

@@ -464,11 +464,11 @@ def handle(
 
 def _set_response_deadline(state: Election, emitted: tuple[Message, ...]) -> Election:
     deadline = _response_deadline(state, emitted)
-    return (
-        state
-        if deadline == state.lease.answer_by
-        else replace(state, lease=replace(state.lease, answer_by=deadline))
-    )
+    if deadline == state.lease.answer_by:
+        return state
+    is_for_primary = deadline is not None and state.phase == "primary"
+    lease = replace(state.lease, answer_by=deadline, is_for_primary=is_for_primary)
+    return replace(state, lease=lease)
 
 
 def _response_deadline(state: Election, emitted: tuple[Message, ...]) -> Instant | None:

@@ -121,7 +121,8 @@ class LeaseState(OwnLease):
     """True if the DCS reported that this member lost the key, and no snapshot shows
     that yet.
 
-    A snapshot that still names this member is then out of date.
+    A snapshot that still names this member is then out of date, unless a later acquisition
+    had an unknown result (`due_until`).
     """
 
     is_unseen: bool = False
@@ -161,6 +162,9 @@ class LeaseState(OwnLease):
 
     answer_by: Instant | None = None
     """Time after which the response to `asking` is considered lost."""
+
+    is_for_primary: bool = False
+    """True if PostgreSQL was a primary when `asking` was sent."""
 
     renewal_failed: bool = False
     """True if the last renewal got no response."""

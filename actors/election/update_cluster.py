@@ -93,7 +93,8 @@ def _update_lease(
         renewal_due=state.lease.renewal_due or (is_lost and not state.lease.is_unseen),
         disowned=state.lease.disowned
         and cluster.leader_name == state.member
-        and not has_come_back,
+        and not has_come_back
+        and state.lease.due_until is None,
         is_unseen=False,
         is_over=state.lease.is_over and cluster.leader_name == state.member,
         due_until=_due_until(state, cluster, memory, now),

@@ -114,7 +114,10 @@ def apply_lease_result(state: Election, message: Message, now: Instant) -> Elect
             given_up = state.has_lease and action in ("release", "hand_over")
             due_until = state.lease.due_until
             if action in ("acquire", "take_over") and not state.lease.is_vain:
-                due_until = now + state.settings.ttl if state.settings else None
+                # A primary asks without an election, so it may use the key only until it is
+                # demoted. Another member may have led meanwhile.
+                ttl = state.settings.ttl if state.settings else 0.0
+                due_until = now if state.lease.is_for_primary else now + ttl
             return replace(
                 state,
                 lease=replace(

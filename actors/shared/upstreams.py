@@ -48,7 +48,7 @@ def upstream_to_follow(cluster: ClusterView, settings: Settings) -> Upstream | N
     tag is ignored while it names a primary without the leader key, because the standby
     would confirm commits of a deposed primary.
     """
-    if settings.tags.nostream:
+    if settings.tags.nostream or is_led_by_replaced_primary(cluster, settings):
         return None
     leader = cluster.leader_member
     tagged = settings.tags.replicatefrom
@@ -62,12 +62,32 @@ def upstream_to_follow(cluster: ClusterView, settings: Settings) -> Upstream | N
     return upstream_from(leader, settings, is_leader=True)
 
 
+def is_led_by_replaced_primary(cluster: ClusterView, settings: Settings) -> bool:
+    """Return True if the leader key names a primary that, according to `sync` or `history`,
+    another member has replaced. Following it would discard that member's commits.
+
+    Its daemon acquired the key on a stale snapshot, and may fail before it releases the key
+    (PAUSE-03). A legitimate leader rewrites both keys, so the condition does not last.
+    """
+    leader = cluster.leader_member
+    if leader is None or leader.role != "primary":
+        return False
+    sync = cluster.sync if settings.is_synchronous else None
+    if sync is not None and sync.leader is not None and not sync.allows(leader.name):
+        return True
+    if not cluster.history or cluster.history[-1].leader in (None, leader.name):
+        return False
+    return 0 < (leader.timeline or 0) < cluster.timeline
+
+
 def leader_to_compare_with(cluster: ClusterView, settings: Settings) -> Upstream | None:
     """Return the leader for a member that does not normally stream from it and therefore has no
     slot there. Return None if no other member leads.
     """
     leader = cluster.leader_member
     if leader is None or leader.name == settings.name or not leader.conn_url:
+        return None
+    if is_led_by_replaced_primary(cluster, settings):
         return None
     source = upstream_from(leader, settings, is_leader=True)
     return source.model_copy(update={"slot": None})

@@ -209,7 +209,9 @@ def write_the_status(manager: SlotManager, now: Instant) -> OptionalResult:
     P-DCS-20).
     """
     settings = manager.settings
-    if settings is None or not manager.has_lease or manager.is_releasing_commits(now):
+    if settings is None or not manager.may_publish_as_leader(now):
+        return None
+    if manager.is_releasing_commits(now):
         return None
     if not manager.status_due and not manager.is_due(manager.status_at, now):
         return None

@@ -137,11 +137,14 @@ def run_program(
     cwd: Path | None = None,
     on_output: OnOutput | None = None,
     stdin: int = subprocess.DEVNULL,
+    kill_group_on_failure: bool = False,
 ) -> ProgramResult:
     """Run a program to completion, and return its exit status and output.
 
     `env` is added to the cleaned environment. Raises ProgramNotStarted, or raises
     Cancelled or ProgramTimeout after killing the program's whole process group.
+    `kill_group_on_failure` also kills the children that a failed program has left, such as the
+    WAL streamer of a killed `pg_basebackup`.
     """
     cancel.raise_if_cancelled()
     process = spawn(argv, env=env, cwd=cwd, stdin=stdin, pipes=True)
@@ -158,8 +161,7 @@ def run_program(
                 raise ProgramTimeout(
                     Path(argv[0]).name, timeout, collector.result(0).output
                 )
-        if process.wait() < 0:
-            # A killed program cannot stop its children, such as pg_basebackup's WAL streamer.
+        if process.wait() != 0 and kill_group_on_failure:
             kill_group(process.pid)
         return collector.result(process.returncode)
     finally:

@@ -395,6 +395,7 @@ def _run_base_backup(
                 "LC_ALL": "C",  # Its errors are parsed.
             },
             on_output=output.read,
+            kill_group_on_failure=True,
         )
         if result.exit_status == 0:
             if output.skipped is not None:
@@ -442,6 +443,7 @@ def _run_custom_method(
         timeout=None,
         env={**write_passfile(options, command.source), **method_environment(options)},
         on_output=OutputLog(method.name).read,
+        kill_group_on_failure=True,
     )
     if result.exit_status:
         raise _program_error(method.name, result)

@@ -36,6 +36,7 @@ from tests.actors.builders import (
     member,
     phase,
     primary,
+    renewed,
     slot,
     standby,
     start_actor,
@@ -223,7 +224,7 @@ def test_the_slot_of_an_absent_member_is_kept_for_a_while() -> None:
     """Covers requirements P-SLOT-01, P-SLOT-04."""
     held = (slot("pg2"),)
     harness = leader("pg2", held=held).receive(cluster_observed("pg1"), at=1000.0)
-    harness = harness.receive(primary(slots=held), at=2700.0)
+    harness = harness.receive(renewed(3000.0), primary(slots=held), at=2700.0)
     assert dropped(harness) == []
     assert published(harness).retain_slots == ("pg1", "pg2")
     harness = harness.receive(primary(slots=held), at=2900.0)

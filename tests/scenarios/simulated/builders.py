@@ -28,6 +28,14 @@ def others(world: SimulatedCluster, *names: MemberName) -> tuple[MemberName, ...
     return tuple(name for name in world.members if name not in names)
 
 
+def step_until(world, condition):
+    """Stop within a millisecond, before the next request to the DCS is answered."""
+    deadline = world.now + 40
+    while not condition():
+        assert world.now < deadline
+        world.run(0.0005)
+
+
 def run_until(
     world: SimulatedCluster,
     reached: Callable[[], bool],

@@ -17,6 +17,7 @@ from tests.scenarios.simulated.builders import (
     rules_of,
     run_until,
     running,
+    step_until,
     wait_for_another_primary,
 )
 
@@ -244,6 +245,30 @@ def test_a_deleted_leader_key_is_taken_back_by_the_primary() -> None:
     world.run(1)
     assert world.dcs.keys.holder == leader
     assert world.primaries == {leader}
+
+
+def test_key_is_not_left_unused_if_the_grant_of_its_reacquisition_is_lost() -> None:
+    """ELEC-21: on etcd v3, the member key would keep that leader key alive forever."""
+    world = running()
+    leader = primary_of(world)
+    world.freeze(leader)
+    world.run(10)  # a renewal is due
+    for name in others(world, leader):
+        world.partition(name, DCS_ENDPOINT)
+    world.dcs.watch_lag = 1  # the rejection of the renewal precedes the snapshot
+    world.dcs.delete_leader_key()
+    world.thaw(leader)
+    step_until(world, lambda: world.dcs.keys.holder == leader)
+    world.dcs.watch_lag = 0
+    world.heal()
+    world.partition(leader, DCS_ENDPOINT)
+    world.run(15)
+    assert not world.primaries
+
+    world.heal()
+    world.run(60)
+
+    assert_stable(world)
 
 
 @pytest.mark.parametrize("seed", range(3))

@@ -13,23 +13,21 @@ from tests.scenarios.simulated.builders import (
     primary_of,
     rules_of,
     run_until,
+    step_until,
 )
 
 pytestmark = pytest.mark.heavy
 
 
-def step_until(world, condition):
-    """Stop within a millisecond, before the next request to the DCS is answered."""
-    deadline = world.now + 40
-    while not condition():
-        assert world.now < deadline
-        world.run(0.0005)
-
-
-def replace_the_leader(mode, *, has_seen_expiry=True, has_history=True):
+def replace_the_leader(mode, *, has_seen_expiry=True, has_history=True, **settings):
     """Return the cluster, its suspended former leader, and the successor's rows."""
     world = SimulatedCluster(
-        ("a", "b", "c"), ACTORS, seed=0, synchronous_mode=mode, use_pg_rewind=True
+        ("a", "b", "c"),
+        ACTORS,
+        seed=0,
+        synchronous_mode=mode,
+        use_pg_rewind=True,
+        **settings,
     )
     world.start()
     world.start_traffic()
@@ -65,7 +63,9 @@ def replace_the_leader(mode, *, has_seen_expiry=True, has_history=True):
 def assert_successor_prevails(world, former, rows, before):
     world.run(3)
     keys = world.dcs.keys
-    assert (keys.holder, keys.sync, keys.history) == (None, before.sync, before.history)
+    assert keys.holder is None
+    for key in ("sync", "history", "failsafe", "status"):
+        assert getattr(keys, key) == getattr(before, key), key
     world.start(*others(world, former))
     world.configure(paused=False)
     world.run(60)
@@ -108,3 +108,59 @@ def test_its_next_daemon_does_not_keep_that_lease_after_the_pause():
 
     assert_successor_prevails(world, former, rows, before)
     assert "take_up_our_lease" in rules_of(world, former)
+
+
+@pytest.mark.parametrize("has_seen_expiry", [True, False])
+def test_it_does_not_remove_its_successor_from_the_failsafe_key(has_seen_expiry):
+    world, former, rows = replace_the_leader(
+        "on", has_seen_expiry=has_seen_expiry, failsafe_mode=True
+    )
+    before = world.dcs.keys
+
+    world.resume_host(former)
+    if not has_seen_expiry:
+        world.dcs_bridges[former].reconnect()
+
+    assert_successor_prevails(world, former, rows, before)
+
+
+@pytest.mark.parametrize("mode", ["on", "off"])
+def test_no_member_is_rewound_to_it_while_its_daemon_is_down(mode):
+    """The daemon exits before it can release the lease."""
+    world, former, rows = replace_the_leader(mode)
+    successor = world.dcs.keys.history[-1].leader
+    world.resume_host(former)
+    step_until(world, lambda: world.dcs.keys.holder == former)
+    world.kill_daemon(former)
+    # Nothing can stop that primary when the pause ends (docs/safety.md).
+    world.check_invariants = lambda: None
+
+    world.start(*others(world, former))
+    world.run(3)
+    world.configure(paused=False)
+    world.run(15)
+    assert world.dcs.keys.holder == former
+    assert rows <= world.rows(successor)
+
+    world.start(former)
+    world.run(60)
+    assert_stable(world)
+    assert rows <= world.rows(primary_of(world))
+
+
+@pytest.mark.parametrize("mode", ["on", "off"])
+def test_it_releases_a_lease_whose_grant_it_never_received(mode):
+    world, former, rows = replace_the_leader(mode)
+    world.resume_host(former)
+    step_until(world, lambda: world.dcs.keys.holder == former)
+    world.partition(former, "store")
+    world.start(*others(world, former))
+    world.run(3)
+    world.configure(paused=False)
+    world.run(15)
+
+    world.heal()
+    world.run(90)
+
+    assert_stable(world)
+    assert rows <= world.rows(primary_of(world))
