@@ -6,6 +6,7 @@ from regnal.actors.election.substates import SyncStandbyStop
 from regnal.actors.rule_list import RuleResult, known_as, logged_as
 from regnal.actors.shared.divergence import Lineage, local_lineage
 from regnal.actors.shared.upstreams import (
+    is_led_by_replaced_primary,
     leader_to_compare_with,
     remote_upstream,
     source_to_clone,
@@ -155,6 +156,8 @@ def reinitialize_this_member(
         state.cluster,
     )
     if request is None or settings is None or cluster is None or state.has_lease:
+        return None
+    if is_led_by_replaced_primary(cluster, settings):
         return None
     leader = cluster.leader_member
     source = source_to_clone(cluster, settings)
@@ -446,6 +449,20 @@ def compare_histories(
 def keep_leading(state: Election, now: Instant) -> RuleResult[Election] | None:
     """Do nothing: this member is the leader and no other rule applies."""
     return RuleResult(state) if state.has_lease else None
+
+
+@logged_as(
+    "no action. I am ({me}), a secondary, and not following {leader}, because the sync or "
+    "history key shows that another member has led since it did"
+)
+def ignore_a_replaced_leader(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Log why a standby does not follow the member that the leader key names (PAUSE-03)."""
+    cluster, settings = state.cluster, state.settings
+    if cluster is None or settings is None or state.leader == state.member:
+        return None
+    return RuleResult(state) if is_led_by_replaced_primary(cluster, settings) else None
 
 
 @known_as("keep_following")

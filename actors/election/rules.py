@@ -369,6 +369,7 @@ STEADY_STATE_RULES: tuple[Rule[Election], ...] = (
     replica.compare_histories_of_a_standby_that_does_not_stream,
     standby_cluster.compare_histories_with_the_remote,
     replica.keep_leading,
+    replica.ignore_a_replaced_leader,
     replica.keep_following,
 )
 """Keep a standby replicating, or do nothing. The last rule always applies."""
@@ -401,6 +402,7 @@ LOG_TEXTS: Mapping[str, str] = {
 
 IDLE = names_of(
     replica.keep_leading,
+    replica.ignore_a_replaced_leader,
     replica.keep_following,
     pause.report_a_replaced_primary_in_pause,
     pause.keep_hands_off_in_pause,

@@ -108,9 +108,17 @@ def settle_blocked_commits(
 ) -> RuleResult[Incidents] | None:
     """Mark the incident of blocked commits as settled once the cluster has been healthy, and
     the local server has blocked no commits, for `loop_wait`.
+
+    If commits are blocked again sooner, it is settled at once, because an explanation covers
+    only one wait.
     """
     incident, due_at = state.memory.blocked_commits, state.settle_blocked_commits_at
-    if incident is None or due_at is None or now < due_at:
+    if incident is None:
+        return None
+    ended_at = state.unblocked_at
+    if state.blocks_commits and ended_at is not None and ended_at > incident.began_at:
+        return _settle(state, (incident,), ended_at, now)
+    if due_at is None or now < due_at:
         return None
     return _settle(state, (incident,), due_at - state.loop_wait, now)
 

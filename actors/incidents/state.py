@@ -136,7 +136,7 @@ class Incidents(Facts):
     """True while the local primary is running but does not serve clients."""
 
     has_replicated: bool = False
-    """True once the local server has been a standby or has had a synchronous standby."""
+    """True once the local server has followed a leader or has had a synchronous standby."""
 
     blocked_since: Instant | None = None
     """Time since which `blocks_commits` has been true, or None if it is false.
@@ -145,7 +145,7 @@ class Incidents(Facts):
     snapshot, which follows at once because the member publishes that commits are blocked.
     """
 
-    unblocked_at: Instant = 0.0
+    unblocked_at: Instant | None = None
     """Time at which `blocks_commits` last became false."""
 
     resumed_at: Instant | None = None
@@ -247,7 +247,7 @@ class Incidents(Facts):
         since = self.well_since
         if since is None or self.blocks_commits or not self.memory.blocked_commits:
             return None
-        return max(since, self.unblocked_at) + self.loop_wait
+        return max(since, self.unblocked_at or since) + self.loop_wait
 
     @property
     def _is_streaming(self) -> bool:

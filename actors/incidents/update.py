@@ -78,7 +78,8 @@ def _track_commits(state: Incidents, now: Instant) -> Incidents:
     if state.has_replicated:
         return state
     names = state.postgres.synchronous_standby_names if state.postgres else None
-    if state.phase == "standby" or (names and names != PLACEHOLDER):
+    is_following = state.phase == "standby" and state.leader not in (None, state.member)
+    if is_following or (names and names != PLACEHOLDER):
         return replace(state, has_replicated=True)
     return state
 

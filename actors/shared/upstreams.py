@@ -67,10 +67,11 @@ def is_led_by_replaced_primary(cluster: ClusterView, settings: Settings) -> bool
     another member has replaced. Following it would discard that member's commits.
 
     Its daemon acquired the key on a stale snapshot, and may fail before it releases the key
-    (PAUSE-03). A legitimate leader rewrites both keys, so the condition does not last.
+    (PAUSE-03). A legitimate leader rewrites both keys, so the condition does not last. Patroni
+    is exempt, because before 4.1.1 it rewrites `sync` only after a standby has followed it.
     """
     leader = cluster.leader_member
-    if leader is None or leader.role != "primary":
+    if leader is None or leader.role != "primary" or not leader.runs_regnal:
         return False
     sync = cluster.sync if settings.is_synchronous else None
     if sync is not None and sync.leader is not None and not sync.allows(leader.name):
@@ -124,7 +125,10 @@ def source_to_clone(cluster: ClusterView, settings: Settings) -> Upstream | None
     ]
     leader = cluster.leader_member
     if leader is not None and (
-        leader.name == settings.name or not leader.conn_url or not leader.is_running
+        leader.name == settings.name
+        or not leader.conn_url
+        or not leader.is_running
+        or is_led_by_replaced_primary(cluster, settings)
     ):
         leader = None
     if settings.site is not None:

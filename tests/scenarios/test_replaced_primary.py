@@ -64,6 +64,7 @@ def write_leader_keys(cluster, member):
         "role": "primary",
         "state": "running",
         "timeline": 1,
+        "hlc": "1",  # identifies the member as Regnal
         "conn_url": f"postgres://127.0.0.1:{member.postgres_port}/postgres",
         "api_url": cluster.cluster.url(member, "patroni"),
     }
@@ -98,10 +99,11 @@ def test_successor_is_not_rewound_to_a_former_leader_that_has_the_key(dcs):
         cluster.resume_all()
         write_leader_keys(cluster, former)
 
-        cluster.ctl("resume")
         cluster.cluster.start(successor)
+        cluster.wait("its member key", lambda: successor.name in cluster.ctl("list"))
+        cluster.ctl("resume")
         cluster.wait("a standby", lambda: cluster.is_in_recovery(successor))
-        wait_for_three_cycles(cluster, successor, "no action")
+        wait_for_three_cycles(cluster, successor, f"not following {former.name}")
         assert cluster.sql(successor, "SELECT id FROM kept") == [(1,)]
 
         cluster.cluster.start(third)

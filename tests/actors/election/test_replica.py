@@ -9,7 +9,12 @@ import pytest
 
 from regnal.actors.election import replica as rules
 from regnal.actors.election.substates import TakeoverStatus
-from regnal.messages.cluster import ClusterObserved, LeaderStatus
+from regnal.actors.shared.upstreams import (
+    leader_to_compare_with,
+    source_to_clone,
+    upstream_to_follow,
+)
+from regnal.messages.cluster import ClusterObserved, LeaderStatus, SyncState
 from regnal.messages.lease import ReleaseLeader
 from regnal.messages.operations import (
     FollowLeader,
@@ -310,3 +315,16 @@ def test_standby_polls_postgres_when_leader_position_advances() -> None:
     step = decide(STANDBY, result)
     assert ObservePostgres() in step.emitted
     assert ObservePostgres() not in decide(step.state, result).emitted
+
+
+@pytest.mark.parametrize(("hlc", "is_followed"), [(None, True), ("1", False)])
+def test_primary_that_sync_excludes_is_a_source_only_if_it_runs_patroni(
+    hlc, is_followed
+):
+    """Covers requirement PAUSE-03."""
+    state = with_settings(STANDBY, synchronous_mode="on")
+    holder = member("pg2", role="primary", hlc=hlc)
+    sync = SyncState(leader="pg3", standbys=("pg1",), quorum=0, revision=5)
+    cluster = cluster_observed("pg1", holder, leader="pg2", sync=sync).view
+    for choose in (upstream_to_follow, source_to_clone, leader_to_compare_with):
+        assert (choose(cluster, state.settings) is not None) == is_followed

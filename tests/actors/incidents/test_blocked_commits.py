@@ -60,11 +60,12 @@ def test_expected_wait_is_no_incident(harness):
     assert not harness.state.memory.incidents
 
 
-def test_standby_that_returns_briefly_does_not_end_the_incident():
+def test_standby_that_returns_briefly_causes_an_incident_for_each_wait():
     harness = blocked_since_200().receive(WAKE, at=205.0).receive(*CONFIRMED, at=300.0)
-    harness = harness.receive(*BLOCKED, at=305.0).receive(WAKE, at=400.0)
-    (incident,) = harness.state.memory.incidents
-    assert not incident.is_settled
+    harness = harness.receive(*BLOCKED, at=305.0)
+    assert [one.lasted for one in harness.of(IncidentSettled)] == [100.0]
+    harness = harness.receive(WAKE, at=310.0).receive(WAKE, at=400.0)
+    assert harness.state.memory.blocked_commits.began_at == 305.0
 
 
 def test_failover_is_settled_and_explained_while_commits_are_blocked():

@@ -141,6 +141,7 @@ def test_no_member_is_rewound_to_it_while_its_daemon_is_down(mode):
     world.run(15)
     assert world.dcs.keys.holder == former
     assert rows <= world.rows(successor)
+    assert "ignore_a_replaced_leader" in rules_of(world, successor)
 
     world.start(former)
     world.run(60)
