@@ -127,10 +127,6 @@ def test_blocked_commits_are_an_incident(cluster: ScenarioCluster) -> None:
         if one["data"]["incident"] == incident["name"]
     ]
     assert incident["outage"] == pytest.approx(settled["lasted"], abs=2)
-        cluster.ctl("incidents"),
-        cluster.ctl("explain", incident["name"]),
-        cluster.ctl("explain", "--list"),
-    )
     cluster.wait_for_commits()
 
 

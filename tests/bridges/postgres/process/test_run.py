@@ -112,8 +112,12 @@ def test_cancelling_kills_the_program_and_its_children_at_once(tmp_path: Path) -
 def test_children_of_a_failed_program_are_killed_on_request(end):
     argv = ["sh", "-c", f"sleep {FOREVER} & echo $!; {end}"]
     with CancelToken() as cancel:
-        result = run_program(argv, cancel=cancel, timeout=None, kill_group_on_failure=True)
-    wait_for("the end of the child", lambda: inspect_process(int(result.stdout)) is None)
+        result = run_program(
+            argv, cancel=cancel, timeout=None, kill_group_on_failure=True
+        )
+    wait_for(
+        "the end of the child", lambda: inspect_process(int(result.stdout)) is None
+    )
 
 
 def test_program_is_not_started_after_cancellation(tmp_path: Path) -> None:
