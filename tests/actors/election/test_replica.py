@@ -91,7 +91,19 @@ PAUSED_REPLAY = replace(
 NO_UPSTREAM = with_postgres(STANDBY, primary_conninfo_host=None, server_version=150018)
 FOLLOWS_PG3 = with_postgres(STANDBY, primary_conninfo_host="pg3", server_version=150018)
 
+
+def led_by_excluded_primary(**fields):
+    """Return a standby whose leader key names pg2, although `sync` shows that pg3 has led."""
+    sync = SyncState(leader="pg3", standbys=("pg1",), quorum=0, revision=5)
+    holder = member("pg2", role="primary", **fields)
+    state = with_cluster(STANDBY, "pg1", holder, "pg3", sync=sync)
+    return with_settings(state, synchronous_mode="on")
+
+
 FIRING_CASES = {
+    "PAUSE-03: the leader key names a replaced primary": RuleCase(
+        rules.ignore_a_replaced_leader, led_by_excluded_primary(hlc="1")
+    ),
     "P-ELEC-18: it has not streamed for long": RuleCase(
         rules.compare_histories_of_a_standby_that_does_not_stream,
         DOES_NOT_STREAM,
@@ -158,6 +170,9 @@ FIRING_CASES = {
     ),
 }
 NON_FIRING_CASES = {
+    "PAUSE-03: the primary that sync excludes runs Patroni": RuleCase(
+        rules.ignore_a_replaced_leader, led_by_excluded_primary()
+    ),
     "REPL-29: it has just been paused": RuleCase(
         rules.let_replay_go_on,
         replace(
@@ -322,9 +337,6 @@ def test_primary_that_sync_excludes_is_a_source_only_if_it_runs_patroni(
     hlc, is_followed
 ):
     """Covers requirement PAUSE-03."""
-    state = with_settings(STANDBY, synchronous_mode="on")
-    holder = member("pg2", role="primary", hlc=hlc)
-    sync = SyncState(leader="pg3", standbys=("pg1",), quorum=0, revision=5)
-    cluster = cluster_observed("pg1", holder, leader="pg2", sync=sync).view
+    state = led_by_excluded_primary(hlc=hlc)
     for choose in (upstream_to_follow, source_to_clone, leader_to_compare_with):
-        assert (choose(cluster, state.settings) is not None) == is_followed
+        assert (choose(state.cluster, state.settings) is not None) == is_followed
