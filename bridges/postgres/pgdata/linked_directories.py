@@ -10,6 +10,7 @@ own.
 import contextlib
 import re
 import struct
+from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
@@ -130,7 +131,7 @@ def find_other_owner(
     local_identifier = None
     with contextlib.suppress(OSError):  # a damaged directory can still be reinitialized
         local_identifier = read_system_identifier(data_dir)
-    for other in _other_data_directories(data_dir, local_identifier):
+    for other in _other_data_directories(data_dir, local_identifier, location):
         with contextlib.suppress(OSError, ValueError):  # unreadable, or just removed
             major = int((other / "PG_VERSION").read_text())
             for link in links(other):
@@ -148,19 +149,26 @@ def find_other_owner(
     return None
 
 
-def _other_data_directories(data_dir: Path, local_identifier: str | None) -> list[Path]:
-    """Return the data directories of other running servers, and those of other clusters
-    next to `data_dir`. A stopped copy of the same cluster next to it is assumed to be a
-    backup.
+def _other_data_directories(
+    data_dir: Path, local_identifier: str | None, location: Path
+) -> list[Path]:
+    """Return the data directories of other running servers that could use `location`, and those
+    of other clusters next to `data_dir`. A stopped copy of the same cluster next to it is assumed
+    to be a backup.
     """
-    processes = (inspect_process(pid) for pid in pids())
+    users: dict[Path, list[int]] = defaultdict(list)
+    for pid in pids():
+        if (process := inspect_process(pid)) and process.directory:
+            users[process.directory].append(pid)
     found = set()
-    for directory in {one.directory for one in processes if one and one.directory}:
+    for directory, processes in users.items():
         with contextlib.suppress(OSError):
             # The same directory can have another path in another mount namespace.
-            if path_exists(directory / "postmaster.pid") and not (
+            if not path_exists(directory / "postmaster.pid") or (
                 path_exists(data_dir) and directory.samefile(data_dir)
             ):
+                continue
+            if not any(_sees_other_directory(pid, location) for pid in processes):
                 found.add(directory)
     with contextlib.suppress(OSError):
         for sibling in entries(data_dir.parent):
@@ -168,6 +176,16 @@ def _other_data_directories(data_dir: Path, local_identifier: str | None) -> lis
                 if read_system_identifier(sibling) not in (None, local_identifier):
                     found.add(sibling.resolve())
     return sorted(found - {data_dir})
+
+
+def _sees_other_directory(pid: int, path: Path) -> bool:
+    """Return True if `path` is a different directory in the process's mount namespace, as in a
+    container with its own volume. Return False if that is unknown.
+    """
+    try:
+        return not Path(f"/proc/{pid}/root{path}").samefile(path)
+    except OSError:
+        return False
 
 
 def _wal_identifiers(location: Path) -> set[str]:
