@@ -18,6 +18,11 @@ from typing import Any, Literal, TypeVar
 
 from regnal.actors.shared.lease import LEASE_MESSAGES, OwnLease, update_lease
 from regnal.actors.shared.postmaster import PostmasterPids, update_postmaster
+from regnal.actors.shared.replaced_primary import (
+    history_shows_successor,
+    is_excluded_by_sync,
+    was_renamed,
+)
 from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.base import Instant, MemberName, Message, Seconds
 from regnal.messages.cluster import (
@@ -157,12 +162,7 @@ class Facts:
         """Return True if the `sync` key forbids this member to be the leader (SYNC-01)."""
         if self.cluster is None or self.settings is None:
             return False
-        sync = self.cluster.sync if self.settings.is_synchronous else None
-        return (
-            sync is not None
-            and sync.leader is not None
-            and not sync.allows(self.member)
-        )
+        return is_excluded_by_sync(self.member, self.cluster, self.settings)
 
     @property
     def is_replaced(self) -> bool:
@@ -174,34 +174,22 @@ class Facts:
         one was the primary on `timeline`.
 
         A successor claims `sync` before its promotion, and can acknowledge commits before it
-        writes `history`. A member that an administrator has promoted is on a later timeline,
-        or on the same one as another member. One that has run pg_upgrade led last.
+        writes `history`.
         """
-        cluster = self.cluster
+        cluster, is_excluded = self.cluster, self.is_excluded_by_sync
         if cluster is None or not timeline:
             return False
-        if timeline == self.claimed_timeline and self.is_excluded_by_sync:
+        if timeline == self.claimed_timeline and is_excluded:
             return True
         if not cluster.history:
             return (
-                timeline == 1 and self.is_excluded_by_sync and not self._was_renamed()
+                timeline == 1
+                and is_excluded
+                and not was_renamed(self.postgres, cluster.sync)
             )
-        last = cluster.history[-1].leader
-        if timeline == cluster.timeline:
-            return last == self.member and self.is_excluded_by_sync
-        has_other_led = last not in (None, self.member) or self.is_excluded_by_sync
-        return timeline < cluster.timeline and has_other_led
-
-    def _was_renamed(self) -> bool:
-        """Return True if the leader in `sync` is this server under an earlier name: the
-        standbys in that key stream from it, and that leader does not (P-SYNC-09).
-        """
-        sync = self.cluster.sync if self.cluster else None
-        if sync is None or not sync.standbys or self.postgres is None:
-            return False
-        streaming = {one.application_name.lower() for one in self.postgres.senders}
-        is_followed = streaming.issuperset(name.lower() for name in sync.standbys)
-        return is_followed and (sync.leader or "").lower() not in streaming
+        return history_shows_successor(
+            self.member, timeline, cluster, is_excluded=is_excluded
+        )
 
     @property
     def has_leased_as_replaced_primary(self) -> bool:

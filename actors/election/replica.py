@@ -5,8 +5,8 @@ from regnal.actors.election.state import POLL_INTERVAL, STREAM_TIMEOUT, Election
 from regnal.actors.election.substates import SyncStandbyStop
 from regnal.actors.rule_list import RuleResult, known_as, logged_as
 from regnal.actors.shared.divergence import Lineage, local_lineage
+from regnal.actors.shared.replaced_primary import is_led_by_replaced_primary
 from regnal.actors.shared.upstreams import (
-    is_led_by_replaced_primary,
     leader_to_compare_with,
     remote_upstream,
     source_to_clone,

@@ -2,6 +2,7 @@
 
 from regnal.actors.shared.conn_url import host_and_port
 from regnal.actors.shared.divergence import is_usable_source
+from regnal.actors.shared.replaced_primary import is_led_by_replaced_primary
 from regnal.actors.shared.slot_names import slot_name
 from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView, MemberView
@@ -60,25 +61,6 @@ def upstream_to_follow(cluster: ClusterView, settings: Settings) -> Upstream | N
     if leader is None or leader.name == settings.name or not leader.conn_url:
         return None
     return upstream_from(leader, settings, is_leader=True)
-
-
-def is_led_by_replaced_primary(cluster: ClusterView, settings: Settings) -> bool:
-    """Return True if the leader key names a primary that, according to `sync` or `history`,
-    another member has replaced. Following it would discard that member's commits.
-
-    Its daemon acquired the key on a stale snapshot, and may fail before it releases the key
-    (PAUSE-03). A legitimate leader rewrites both keys, so the condition does not last. Patroni
-    is exempt, because before 4.1.1 it rewrites `sync` only after a standby has followed it.
-    """
-    leader = cluster.leader_member
-    if leader is None or leader.role != "primary" or not leader.runs_regnal:
-        return False
-    sync = cluster.sync if settings.is_synchronous else None
-    if sync is not None and sync.leader is not None and not sync.allows(leader.name):
-        return True
-    if not cluster.history or cluster.history[-1].leader in (None, leader.name):
-        return False
-    return 0 < (leader.timeline or 0) < cluster.timeline
 
 
 def leader_to_compare_with(cluster: ClusterView, settings: Settings) -> Upstream | None:

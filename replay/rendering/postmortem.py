@@ -121,5 +121,5 @@ NO_REMEDY = "none, this was intended"
 
 
 def _format_change(one: Advice) -> str:
-    change = f" from {one.now} to {one.try_}" if one.try_ else ""
+    change = f" {one.try_} instead of {one.now}" if one.try_ else ""
     return f"{one.setting}{change}: {one.gain}"
