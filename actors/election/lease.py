@@ -364,7 +364,8 @@ def _may_use_key(state: Election, now: Instant) -> bool:
     also holds for a running primary, during a pause, and in a standby cluster, where
     the lease permits no writes.
     """
-    if state.lease.due_until is not None and now < state.lease.due_until:
+    due_until = state.lease.due_until
+    if due_until is not None and (now < due_until or state.phase == "primary"):
         return True
     if state.memory.lost_at is not None:
         return False

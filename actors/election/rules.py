@@ -77,6 +77,7 @@ from regnal.actors.election import (
 from regnal.actors.election.lease_renewal import run_periodic_tasks
 from regnal.actors.election.state import Election
 from regnal.actors.election.update import update
+from regnal.actors.election.update_lease import due_after_unknown_result
 from regnal.actors.election.update_upgrade import update_upgrade
 from regnal.actors.rule_list import (
     Rule,
@@ -495,9 +496,16 @@ def _expire_lease_request(state: Election, now: Instant) -> Election:
     ):
         return state
     renewing = state.lease.renewal_due or state.lease.asking == "renew"
+    due_until = due_after_unknown_result(state, state.lease.asking, now)
     return replace(
         state,
-        lease=replace(state.lease, asking=None, answer_by=None, renewal_due=renewing),
+        lease=replace(
+            state.lease,
+            asking=None,
+            answer_by=None,
+            renewal_due=renewing,
+            due_until=due_until,
+        ),
     )
 
 

@@ -112,19 +112,13 @@ def apply_lease_result(state: Election, message: Message, now: Instant) -> Elect
             return _apply_rejection(state, action, holder, now)
         case LeaseUnconfirmed(action=action):
             given_up = state.has_lease and action in ("release", "hand_over")
-            due_until = state.lease.due_until
-            if action in ("acquire", "take_over") and not state.lease.is_vain:
-                # A primary asks without an election, so it may use the key only until it is
-                # demoted. Another member may have led meanwhile.
-                ttl = state.settings.ttl if state.settings else 0.0
-                due_until = now if state.lease.is_for_primary else now + ttl
             return replace(
                 state,
                 lease=replace(
                     state.lease,
                     asking=None,
                     given_up=state.lease.given_up or given_up,
-                    due_until=due_until,
+                    due_until=due_after_unknown_result(state, action, now),
                     renewal_due=state.lease.renewal_due
                     or action == "renew"
                     or given_up,
@@ -142,6 +136,21 @@ def apply_lease_result(state: Election, message: Message, now: Instant) -> Elect
             return replace(state, failsafe=failsafe, lease=lease)
         case _:
             return state
+
+
+def due_after_unknown_result(
+    state: Election, action: LeaseAction, now: Instant
+) -> Instant | None:
+    """Return `LeaseState.due_until` after a request whose result is unknown.
+
+    A primary asks without an election, and another member may have led meanwhile. It may
+    therefore use the key only until it is demoted.
+    """
+    if action not in ("acquire", "take_over") or state.lease.is_vain:
+        return state.lease.due_until
+    if state.settings is None:
+        return None
+    return now if state.lease.is_for_primary else now + state.settings.ttl
 
 
 def _was_key_transferred(state: Election) -> bool:

@@ -168,7 +168,8 @@ def _other_data_directories(
                 path_exists(data_dir) and directory.samefile(data_dir)
             ):
                 continue
-            if not any(_sees_other_directory(pid, location) for pid in processes):
+            # Servers in different namespaces can have data directories with the same path.
+            if any(_may_use(pid, location) for pid in processes):
                 found.add(directory)
     with contextlib.suppress(OSError):
         for sibling in entries(data_dir.parent):
@@ -178,14 +179,15 @@ def _other_data_directories(
     return sorted(found - {data_dir})
 
 
-def _sees_other_directory(pid: int, path: Path) -> bool:
-    """Return True if `path` is a different directory in the process's mount namespace, as in a
-    container with its own volume. Return False if that is unknown.
+def _may_use(pid: int, path: Path) -> bool:
+    """Return False if the process has exited, or if `path` is a different directory in its mount
+    namespace, as in a container with its own volume.
     """
     try:
-        return not Path(f"/proc/{pid}/root{path}").samefile(path)
+        return Path(f"/proc/{pid}/root{path}").samefile(path)
     except OSError:
-        return False
+        process = inspect_process(pid)
+        return process is not None and process.directory is not None
 
 
 def _wal_identifiers(location: Path) -> set[str]:

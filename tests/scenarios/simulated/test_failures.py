@@ -6,6 +6,7 @@ The safety invariants are checked after every simulated event.
 import pytest
 
 from regnal.messages.lease import AcquireLeader
+from regnal.replay.fakes.dcs import build_unconfirmed
 from regnal.replay.simulation.network import DCS_ENDPOINT
 from regnal.replay.simulation.world import SimulatedCluster
 from tests.scenarios.simulated.builders import (
@@ -245,6 +246,34 @@ def test_a_deleted_leader_key_is_taken_back_by_the_primary() -> None:
     world.run(1)
     assert world.dcs.keys.holder == leader
     assert world.primaries == {leader}
+
+
+@pytest.mark.parametrize("mode", ["on", "quorum"])
+def test_primary_keeps_a_key_whose_reacquisition_after_a_wipe_was_unconfirmed(mode):
+    """ELEC-21: a broken connection makes the result unknown long before the deadline."""
+    world = running(synchronous_mode=mode)
+    leader = primary_of(world)
+    bridge = world.dcs_bridges[leader]
+    send = bridge._send_request
+
+    def lose_the_grant(envelope, command, execute):
+        if not isinstance(command, AcquireLeader):
+            return send(envelope, command, execute)
+        bridge._send_request = send
+        result = build_unconfirmed(command)
+        world.scheduler.after(0.005, execute)
+        return world.scheduler.after(
+            1, lambda: bridge._member.emit(bridge._daemon, "dcs", result, envelope)
+        )
+
+    bridge._send_request = lose_the_grant
+    clear_recorded_steps(world)
+    world.dcs.wipe()
+    world.run(15)
+
+    assert "take_up_our_lease" in rules_of(world, leader)
+    assert phases_of(world, leader) == []
+    assert world.dcs.keys.holder == leader
 
 
 def test_key_is_not_left_unused_if_the_grant_of_its_reacquisition_is_lost() -> None:
