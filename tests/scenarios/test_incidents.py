@@ -19,7 +19,12 @@ from tests.servers.members import (
     synchronous_standbys,
 )
 
-pytestmark = pytest.mark.server
+pytestmark = [pytest.mark.server, needs_etcd]
+
+
+@pytest.fixture(scope="module")
+def dcs_name() -> str:
+    return "etcd3"  # embedded Raft has no quorum while two members are down
 
 
 @pytest.mark.slow
@@ -97,8 +102,6 @@ def test_incident_stays_open_until_acknowledged(
 
 
 @pytest.mark.slow
-@needs_etcd
-@pytest.mark.parametrize("dcs_name", ["etcd3"], scope="module")
 def test_blocked_commits_are_an_incident(cluster: ScenarioCluster) -> None:
     """Covers requirement SYNC-03."""
     strict = ("--set", "synchronous_mode=on", "--set", "synchronous_mode_strict=true")
