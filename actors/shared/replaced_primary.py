@@ -10,7 +10,9 @@ from regnal.messages.postgres import PostgresStatus
 from regnal.messages.settings import Settings
 
 
-def is_excluded_by_sync(member: MemberName, cluster: ClusterView, settings: Settings) -> bool:
+def is_excluded_by_sync(
+    member: MemberName, cluster: ClusterView, settings: Settings
+) -> bool:
     """Return True if the `sync` key forbids the member to be the leader (SYNC-01)."""
     sync = cluster.sync if settings.is_synchronous else None
     return sync is not None and sync.leader is not None and not sync.allows(member)
@@ -54,6 +56,7 @@ def is_led_by_replaced_primary(cluster: ClusterView, settings: Settings) -> bool
     leader = cluster.leader_member
     if leader is None or leader.role != "primary" or not leader.runs_regnal:
         return False
-    return is_excluded_by_sync(leader.name, cluster, settings) or history_shows_successor(
+    is_excluded = is_excluded_by_sync(leader.name, cluster, settings)
+    return is_excluded or history_shows_successor(
         leader.name, leader.timeline or 0, cluster, is_excluded=False
     )
