@@ -867,9 +867,6 @@ def test_a_takeover_changes_both_keys_or_none(
     assert local.renew_leader("ours", TTL, deadline_in()).granted
 
 
-@pytest.mark.filterwarnings(
-    "ignore:unclosed file:ResourceWarning"
-)  # caused by pysyncobj
 def test_regnalctl_shows_changes_and_removes_a_cluster(
     member_dcs: OpenDCS,
     servers: Any,

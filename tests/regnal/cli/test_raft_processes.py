@@ -18,8 +18,6 @@ from tests.waiting import TIMEOUT, wait_for
 
 pytestmark = [
     pytest.mark.server,
-    # pysyncobj does not close the files that it reads.
-    pytest.mark.filterwarnings("ignore:unclosed file:ResourceWarning"),
 ]
 
 PROGRAM = str(Path(sys.executable).with_name("regnal"))

@@ -40,10 +40,7 @@ from tests.servers.ports import free_port
 from tests.waiting import FOREVER, TIMEOUT, assert_not_blocked, wait_for
 
 # pysyncobj does not close the files that it reads.
-pytestmark = [
-    pytest.mark.server,
-    pytest.mark.filterwarnings("ignore:unclosed file:ResourceWarning"),
-]
+pytestmark = pytest.mark.server
 
 TTL = 30.0
 KEY_PREFIX = KeySpace("service", "demo")

@@ -17,9 +17,6 @@ from tests.bridges.dcs.raft.test_outages import deadline_in, open_dcs_on
 from tests.servers.ports import free_port
 from tests.waiting import wait_for
 
-# pysyncobj does not close the files that it reads.
-pytestmark = pytest.mark.filterwarnings("ignore:unclosed file:ResourceWarning")
-
 
 class PatroniRaftMap(SyncObj):  # same method names, and so method IDs, as Patroni's
     @replicated

@@ -349,8 +349,6 @@ def test_invalid_setting_is_named_in_the_error(
     assert expected_text in str(raised.value)
 
 
-# pysyncobj does not close the files that it reads.
-@pytest.mark.filterwarnings("ignore:unclosed file:ResourceWarning")
 def test_journal_changes_are_durable(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -16,10 +16,7 @@ from tests.servers.ports import free_port
 from tests.waiting import wait_for
 
 # pysyncobj does not close the files that it reads.
-pytestmark = [
-    pytest.mark.slow,
-    pytest.mark.filterwarnings("ignore:unclosed file:ResourceWarning"),
-]
+pytestmark = pytest.mark.slow
 
 StartNode = Callable[..., SharedNode]
 

@@ -20,9 +20,6 @@ from tests.bridges.dcs.raft.nodes import FAST_TIMINGS, SharedNode, make_settings
 from tests.servers.ports import free_port
 from tests.waiting import TIMEOUT, wait_for
 
-# pysyncobj does not close the files that it reads.
-pytestmark = pytest.mark.filterwarnings("ignore:unclosed file:ResourceWarning")
-
 PROGRAM = str(Path(sys.executable).with_name("regnal"))
 
 
