@@ -135,7 +135,8 @@ class LeaseState(OwnLease):
     """Time until which this member may acquire a leader key that already names it.
 
     It is set after an acquisition with an unknown result or a handover to this member.
-    A running primary may use the key after that time too. None means that the name alone gives no right to the lease.
+    A running primary may use the key after that time too. None means that the name alone
+    gives no right to the lease.
     """
 
     is_found: bool = False

@@ -29,7 +29,7 @@ DEFAULT_LOOP_WAIT: Seconds = 10.0
 
 BLOCKED_COMMITS_LIMIT: Seconds = 5.0
 """Time for which commits must be blocked to open an incident. A promotion or the restart of
-a standby blocks them for less.
+a standby usually blocks them for less.
 """
 
 
