@@ -100,7 +100,9 @@ def update_memory(
         return _accept_snapshot(memory, cluster)
     if not memory.is_seen and _was_removed(past, cluster):
         return _accept_snapshot(memory, cluster)
-    if _has_newer_leader(past, cluster) or _is_repaired(memory, cluster):
+    if (cluster.is_initialized and _has_newer_leader(past, cluster)) or _is_repaired(
+        memory, cluster
+    ):
         return _accept_snapshot(memory, cluster)
     if memory.lost_at is None:
         went_back = memory.went_back or (
@@ -112,6 +114,10 @@ def update_memory(
     if _is_unchanged(past, cluster):
         return _accept_snapshot(memory, cluster)
     if is_synchronous and past.sync is not None and not _sync_is_new(memory, cluster):
+        return memory
+    if not cluster.is_initialized:
+        # The new leader can fail before it rewrites `initialize`. Without the remembered key,
+        # no member would hold an election.
         return memory
     if _has_leader_since_loss(memory, cluster) or not _has_lost_data(
         past, cluster, False

@@ -276,6 +276,35 @@ def test_primary_keeps_a_key_whose_reacquisition_after_a_wipe_was_unconfirmed(mo
     assert world.dcs.keys.holder == leader
 
 
+@pytest.mark.parametrize("seconds", [12, 60])
+def test_leader_is_elected_if_the_primary_loses_a_wiped_dcs_before_it_is_repaired(
+    seconds,
+):
+    """ELEC-21: the primary has written the leader key, but not `initialize`."""
+    world = running(synchronous_mode="off")
+    leader = primary_of(world)
+    bridge = world.dcs_bridges[leader]
+    send = bridge._send_request
+
+    def lose_the_grant(envelope, command, execute):
+        if isinstance(command, AcquireLeader):
+            bridge._send_request = send
+            bridge.delay_next_request(0.001)
+        return send(envelope, command, execute)
+
+    bridge._send_request = lose_the_grant
+    world.dcs.wipe()
+    world.run(1)
+    assert (world.dcs.keys.holder, world.dcs.keys.initialize) == (leader, None)
+    world.partition(leader, DCS_ENDPOINT)
+    world.run(seconds)
+
+    world.heal()
+    world.run(90)
+
+    assert_stable(world)
+
+
 def test_key_is_not_left_unused_if_the_grant_of_its_reacquisition_is_lost() -> None:
     """ELEC-21: on etcd v3, the member key would keep that leader key alive forever."""
     world = running()
