@@ -693,3 +693,12 @@
   records:
     0.1.0-fencing/pg3:
       626: null
+
+- why: >-
+    After the DCS has lost its data, a member reports `dcs_lost_data` until the `initialize` key has been
+    rewritten, and no longer only until the leader key is back.
+  actor: rest
+  records:
+    38cfe64/dcs_wiped/0001: { 299: null }
+    38cfe64/dcs_wiped/0002: { 341: null, 357: null, 363: null }
+    38cfe64/dcs_wiped/0003: { 295: null, 305: tell_what_was_seen }
