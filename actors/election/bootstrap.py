@@ -355,7 +355,7 @@ def clone_this_member(state: Election, now: Instant) -> RuleResult[Election] | N
         or now < state.failed.retry_at
     ):
         return None
-    if not cluster.is_initialized or state.has_lease:
+    if not cluster.is_initialized or state.has_lease or state.has_replaced_leader:
         return None
     broken = state.postgres is not None and state.postgres.is_half_rewound
     if not state.data_is_missing and not broken:

@@ -5,7 +5,6 @@ from regnal.actors.election.state import POLL_INTERVAL, STREAM_TIMEOUT, Election
 from regnal.actors.election.substates import SyncStandbyStop
 from regnal.actors.rule_list import RuleResult, known_as, logged_as
 from regnal.actors.shared.divergence import Lineage, local_lineage
-from regnal.actors.shared.replaced_primary import is_led_by_replaced_primary
 from regnal.actors.shared.upstreams import (
     leader_to_compare_with,
     remote_upstream,
@@ -157,7 +156,7 @@ def reinitialize_this_member(
     )
     if request is None or settings is None or cluster is None or state.has_lease:
         return None
-    if is_led_by_replaced_primary(cluster, settings):
+    if state.has_replaced_leader:
         return None
     leader = cluster.leader_member
     source = source_to_clone(cluster, settings)
@@ -459,10 +458,7 @@ def ignore_a_replaced_leader(
     state: Election, now: Instant
 ) -> RuleResult[Election] | None:
     """Log why a standby does not follow the member that the leader key names (PAUSE-03)."""
-    cluster, settings = state.cluster, state.settings
-    if cluster is None or settings is None or state.leader == state.member:
-        return None
-    return RuleResult(state) if is_led_by_replaced_primary(cluster, settings) else None
+    return RuleResult(state) if state.has_replaced_leader else None
 
 
 @known_as("keep_following")
@@ -477,6 +473,8 @@ def desired_upstream(state: Election) -> Upstream | None:
     assert state.cluster is not None
     assert state.settings is not None
     settings = state.settings
+    if state.has_replaced_leader:
+        return None
     if settings.is_standby_cluster and state.leader in (None, settings.name):
         remote = remote_upstream(settings)
         if remote is None or state.has_lease or state.leader == settings.name:

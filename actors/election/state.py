@@ -26,6 +26,7 @@ from regnal.actors.shared.lease_margins import step_down_margin
 from regnal.actors.shared.pitr import Restore, parse_restore
 from regnal.actors.shared.standby_clusters import defines_standby_cluster
 from regnal.actors.shared.upgrade import explain_obsolete_data, runs_upgraded_data
+from regnal.actors.shared.replaced_primary import is_led_by_replaced_primary
 from regnal.messages.base import Instant, MemberName, Seconds, Timeline
 from regnal.messages.cluster import ClusterView, MemberView, Revision
 from regnal.messages.frozen import frozen
@@ -139,6 +140,20 @@ class Election(Facts):
     policy: PolicyRestrictions = field(default_factory=PolicyRestrictions)
     upgrade: UpgradeState = field(default_factory=UpgradeState)
     failed: LastFailure = field(default_factory=LastFailure)
+
+    @property
+    def has_replaced_leader(self) -> bool:
+        """Return True if the leader key names another member that must not be followed (PAUSE-03).
+
+        Keys that are only remembered after a loss of the DCS's data are no evidence, because
+        the leader does not know them.
+        """
+        cluster, settings = self.cluster, self.settings
+        if cluster is None or settings is None or self.memory.lost_at is not None:
+            return False
+        return self.leader != self.member and is_led_by_replaced_primary(
+            cluster, settings
+        )
 
     @property
     def has_initial_state(self) -> bool:

@@ -2,7 +2,6 @@
 
 from regnal.actors.shared.conn_url import host_and_port
 from regnal.actors.shared.divergence import is_usable_source
-from regnal.actors.shared.replaced_primary import is_led_by_replaced_primary
 from regnal.actors.shared.slot_names import slot_name
 from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView, MemberView
@@ -49,7 +48,7 @@ def upstream_to_follow(cluster: ClusterView, settings: Settings) -> Upstream | N
     tag is ignored while it names a primary without the leader key, because the standby
     would confirm commits of a deposed primary.
     """
-    if settings.tags.nostream or is_led_by_replaced_primary(cluster, settings):
+    if settings.tags.nostream:
         return None
     leader = cluster.leader_member
     tagged = settings.tags.replicatefrom
@@ -69,8 +68,6 @@ def leader_to_compare_with(cluster: ClusterView, settings: Settings) -> Upstream
     """
     leader = cluster.leader_member
     if leader is None or leader.name == settings.name or not leader.conn_url:
-        return None
-    if is_led_by_replaced_primary(cluster, settings):
         return None
     source = upstream_from(leader, settings, is_leader=True)
     return source.model_copy(update={"slot": None})
@@ -107,10 +104,7 @@ def source_to_clone(cluster: ClusterView, settings: Settings) -> Upstream | None
     ]
     leader = cluster.leader_member
     if leader is not None and (
-        leader.name == settings.name
-        or not leader.conn_url
-        or not leader.is_running
-        or is_led_by_replaced_primary(cluster, settings)
+        leader.name == settings.name or not leader.conn_url or not leader.is_running
     ):
         leader = None
     if settings.site is not None:

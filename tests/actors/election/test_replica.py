@@ -9,11 +9,6 @@ import pytest
 
 from regnal.actors.election import replica as rules
 from regnal.actors.election.substates import TakeoverStatus
-from regnal.actors.shared.upstreams import (
-    leader_to_compare_with,
-    source_to_clone,
-    upstream_to_follow,
-)
 from regnal.messages.cluster import ClusterObserved, LeaderStatus, SyncState
 from regnal.messages.lease import ReleaseLeader
 from regnal.messages.operations import (
@@ -333,10 +328,16 @@ def test_standby_polls_postgres_when_leader_position_advances() -> None:
 
 
 @pytest.mark.parametrize(("hlc", "is_followed"), [(None, True), ("1", False)])
-def test_primary_that_sync_excludes_is_a_source_only_if_it_runs_patroni(
+def test_primary_that_sync_excludes_is_followed_only_if_it_runs_patroni(
     hlc, is_followed
 ):
     """Covers requirement PAUSE-03."""
     state = led_by_excluded_primary(hlc=hlc)
-    for choose in (upstream_to_follow, source_to_clone, leader_to_compare_with):
-        assert (choose(state.cluster, state.settings) is not None) == is_followed
+    assert (rules.desired_upstream(state) is not None) == is_followed
+
+
+def test_remembered_sync_key_does_not_keep_a_standby_from_following():
+    """KNOW-06: the leader of a cluster that was bootstrapped again never rewrites that key."""
+    state = led_by_excluded_primary(hlc="1")
+    state = replace(state, memory=replace(state.memory, lost_at=NOW))
+    assert rules.desired_upstream(state) is not None
