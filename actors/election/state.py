@@ -24,9 +24,9 @@ from regnal.actors.shared.candidates import running_primary
 from regnal.actors.shared.last_dcs_state import DCSMemory
 from regnal.actors.shared.lease_margins import step_down_margin
 from regnal.actors.shared.pitr import Restore, parse_restore
+from regnal.actors.shared.replaced_primary import is_led_by_replaced_primary
 from regnal.actors.shared.standby_clusters import defines_standby_cluster
 from regnal.actors.shared.upgrade import explain_obsolete_data, runs_upgraded_data
-from regnal.actors.shared.replaced_primary import is_led_by_replaced_primary
 from regnal.messages.base import Instant, MemberName, Seconds, Timeline
 from regnal.messages.cluster import ClusterView, MemberView, Revision
 from regnal.messages.frozen import frozen
