@@ -248,25 +248,35 @@ def test_a_deleted_leader_key_is_taken_back_by_the_primary() -> None:
     assert world.primaries == {leader}
 
 
+def intercept_next_acquisition(bridge, handle):
+    """Pass the bridge's next request for the lease to `handle` instead of sending it."""
+    send = bridge._send_request
+
+    def intercept(envelope, command, execute):
+        if isinstance(command, AcquireLeader):
+            bridge._send_request = send
+            handle(envelope, command, execute)
+        else:
+            send(envelope, command, execute)
+
+    bridge._send_request = intercept
+
+
 @pytest.mark.parametrize("mode", ["on", "quorum"])
 def test_primary_keeps_a_key_whose_reacquisition_after_a_wipe_was_unconfirmed(mode):
     """ELEC-21: a broken connection makes the result unknown long before the deadline."""
     world = running(synchronous_mode=mode)
     leader = primary_of(world)
     bridge = world.dcs_bridges[leader]
-    send = bridge._send_request
 
     def lose_the_grant(envelope, command, execute):
-        if not isinstance(command, AcquireLeader):
-            return send(envelope, command, execute)
-        bridge._send_request = send
         result = build_unconfirmed(command)
         world.scheduler.after(0.005, execute)
-        return world.scheduler.after(
+        world.scheduler.after(
             1, lambda: bridge._member.emit(bridge._daemon, "dcs", result, envelope)
         )
 
-    bridge._send_request = lose_the_grant
+    intercept_next_acquisition(bridge, lose_the_grant)
     clear_recorded_steps(world)
     world.dcs.wipe()
     world.run(15)
@@ -284,15 +294,12 @@ def test_leader_is_elected_if_the_primary_loses_a_wiped_dcs_before_it_is_repaire
     world = running(synchronous_mode="off")
     leader = primary_of(world)
     bridge = world.dcs_bridges[leader]
-    send = bridge._send_request
 
-    def lose_the_grant(envelope, command, execute):
-        if isinstance(command, AcquireLeader):
-            bridge._send_request = send
-            bridge.delay_next_request(0.001)
-        return send(envelope, command, execute)
+    def lose_the_grant(*request):
+        bridge.delay_next_request(0.001)
+        bridge._send_request(*request)
 
-    bridge._send_request = lose_the_grant
+    intercept_next_acquisition(bridge, lose_the_grant)
     world.dcs.wipe()
     world.run(1)
     assert (world.dcs.keys.holder, world.dcs.keys.initialize) == (leader, None)

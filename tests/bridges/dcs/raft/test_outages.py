@@ -39,7 +39,6 @@ from tests.journal.disks import FreezableDisk, freezable_disk
 from tests.servers.ports import free_port
 from tests.waiting import FOREVER, TIMEOUT, assert_not_blocked, wait_for
 
-# pysyncobj does not close the files that it reads.
 pytestmark = pytest.mark.server
 
 TTL = 30.0

@@ -15,7 +15,6 @@ from tests.bridges.dcs.raft.test_outages import deadline_in, open_dcs_on, open_o
 from tests.servers.ports import free_port
 from tests.waiting import wait_for
 
-# pysyncobj does not close the files that it reads.
 pytestmark = pytest.mark.slow
 
 StartNode = Callable[..., SharedNode]
