@@ -21,6 +21,7 @@ from regnal.actors.shared.postmaster import PostmasterPids, update_postmaster
 from regnal.actors.shared.replaced_primary import (
     history_shows_successor,
     is_excluded_by_sync,
+    is_led_by_replaced_primary,
     was_renamed,
 )
 from regnal.messages.application_name import PLACEHOLDER
@@ -44,6 +45,7 @@ from regnal.messages.postgres import (
     PostgresStatus,
     PostmasterExited,
 )
+from regnal.messages.reasons import Reason, because
 from regnal.messages.settings import ConfigurationApplied, Settings
 from regnal.messages.upgrade import UpgradeInstalled
 
@@ -99,9 +101,10 @@ class Facts:
 
     last_promotion_at: Instant | None = None
     provisional_timeline: int = 0
-    """Timeline of the primary when it requested the lease of an initialized cluster.
+    """Timeline of the server when it requested the lease of an initialized cluster without an
+    election: as a running primary, or while it was stopped and the leader key named it.
 
-    Such a request can rest on a snapshot that a suspended daemon received long ago. The value
+    Such a request or key can rest on a snapshot that a suspended daemon received long ago. The value
     returns to 0 once a renewal finds no successor, or the server runs as a standby.
     """
 
@@ -200,12 +203,26 @@ class Facts:
         """
         return self._has_successor(self.provisional_timeline)
 
-    def may_publish_as_leader(self, now: Instant) -> bool:
-        """Return True if this member may overwrite the `status` and `failsafe` keys.
+    @property
+    def replaced_leader(self) -> Reason | None:
+        """Return why another member that the leader key names must not be followed, or None."""
+        cluster, settings = self.cluster, self.settings
+        if cluster is None or settings is None or self.leader == self.member:
+            return None
+        if not is_led_by_replaced_primary(cluster, settings):
+            return None
+        return because("LEADER_KEY_OUTDATED", leader=self.leader)
 
-        Both restrict the next election. A daemon that was suspended must therefore not write
-        them under an expired lease, or under a new one before it has seen the current keys.
+    def may_publish_as_leader(self, now: Instant) -> bool:
+        """Return True if this member may overwrite `status` and `failsafe`, and shorten `history`.
+
+        These keys restrict the next election. A daemon that was suspended must therefore not write
+        them under an expired lease, or under a new one before it has seen the current keys. A
+        standby may yet find that it must release its lease.
         """
+        is_standby_cluster = self.settings and self.settings.is_standby_cluster
+        if self.runs != "primary" and not is_standby_cluster:
+            return False
         if not self.has_lease or self.lease.until is None or now >= self.lease.until:
             return False
         return not self.provisional_timeline or _is_lease_confirmed(self)
@@ -262,7 +279,7 @@ def update_facts(facts: Facts, message: Message, now: Instant) -> Facts:
         case WatchdogFailed() | DisableWatchdog():
             return replace(facts, watchdog_timeout=None)
         case AcquireLeader():
-            return _mark_as_provisional(facts)
+            return _mark_as_provisional(facts, message)
         case _ if isinstance(message, LEASE_MESSAGES):
             if isinstance(message, LeaderRenewed) and _is_lease_confirmed(facts):
                 facts = replace(facts, provisional_timeline=0)
@@ -359,11 +376,13 @@ def _shared_fact_getter(
     return names, attrgetter(*names) if names else tuple
 
 
-def _mark_as_provisional(facts: Facts) -> Facts:
+def _mark_as_provisional(facts: Facts, request: AcquireLeader) -> Facts:
     cluster, postgres = facts.cluster, facts.postgres
     if cluster is None or not cluster.is_initialized or postgres is None:
         return facts
     timeline = postgres.timeline if facts.phase == "primary" else 0
+    if facts.phase == "stopped" and request.only_if_ours:
+        timeline = postgres.end_timeline
     return replace(facts, provisional_timeline=timeline) if timeline else facts
 
 

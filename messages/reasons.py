@@ -109,6 +109,11 @@ SENTENCES = {
         "commits are blocked because there is no synchronous standby "
         "(synchronous_mode_strict); start one, unless one is already starting"
     ),
+    "LEADER_KEY_OUTDATED": (
+        "the leader key names {leader}, but the sync or history key shows that another member "
+        "has led since; no member follows or copies {leader} until the keys agree or its lease "
+        "expires; check that its daemon is running"
+    ),
     "FAILSAFE_GRANT": (
         "{member} may have allowed a primary to continue in failsafe mode, and waits up "
         "to ttl for that permission to expire"

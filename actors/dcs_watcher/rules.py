@@ -13,7 +13,7 @@ from regnal.actors.rule_list import RuleResult
 from regnal.actors.shared.wall_time import format_hlc
 from regnal.messages.availability import HANG_TROUBLES
 from regnal.messages.base import Instant, Message
-from regnal.messages.cluster import FailsafeMember
+from regnal.messages.cluster import FailsafeMember, HistoryLine
 from regnal.messages.dcs_changes import (
     ConfigurationKeyChanged,
     LeaderElected,
@@ -126,7 +126,7 @@ def write_the_history(watcher: DcsWatcher, now: Instant) -> OptionalResult:
     """Write `history` after a promotion, or if it is missing or outdated (ELEC-21,
     ELEC-23).
     """
-    settings, view = watcher.settings, watcher.cluster
+    settings = watcher.settings
     if settings is None or not _is_leader(watcher) or not watcher.may_write("history"):
         return None
     if watcher.is_releasing_commits(now) or watcher.has_leased_as_replaced_primary:
@@ -137,8 +137,8 @@ def write_the_history(watcher: DcsWatcher, now: Instant) -> OptionalResult:
     if watcher.is_excluded_by_sync:
         return None  # `is_replaced` relies on the claim of `sync` coming first
     lines = watcher.history
-    if view is not None and _is_on_first_timeline(watcher):
-        lines = ()
+    if (corrected := _without_later_timelines(watcher, now)) is not None:
+        lines = corrected
     elif not watcher.history_due and not watcher.lacks_history:
         return None
     lines = truncate_history(lines or (), settings.max_timelines_history)
@@ -149,19 +149,21 @@ def write_the_history(watcher: DcsWatcher, now: Instant) -> OptionalResult:
     )
 
 
-def _is_on_first_timeline(watcher: DcsWatcher) -> bool:
-    """Return True if the primary is on timeline 1, so any history is from an earlier
-    cluster.
+def _without_later_timelines(
+    watcher: DcsWatcher, now: Instant
+) -> tuple[HistoryLine, ...] | None:
+    """Return `history` up to the timeline of the confirmed primary, or None if it ends there.
+
+    Later lines are from an earlier cluster, or from before an older backup was restored.
     """
     status, view = watcher.postgres, watcher.cluster
-    return (
-        view is not None
-        and bool(view.history)
-        and status is not None
-        and status.is_primary
-        and status.timeline == 1
-        and not watcher.history_due
-    )
+    if view is None or status is None or not status.is_primary or watcher.history_due:
+        return None
+    if not 0 < status.timeline < view.timeline or not watcher.may_publish_as_leader(
+        now
+    ):
+        return None
+    return tuple(one for one in view.history or () if one.timeline < status.timeline)
 
 
 def write_the_configuration_again(watcher: DcsWatcher, now: Instant) -> OptionalResult:
@@ -209,7 +211,7 @@ def _must_restore_config(watcher: DcsWatcher) -> bool:
 def create_the_initialize_key_again(
     watcher: DcsWatcher, now: Instant
 ) -> OptionalResult:
-    """On the primary that holds the lease, restore a missing or empty `initialize` key.
+    """On the primary or standby leader, restore a missing or empty `initialize` key.
 
     An empty key means that another member is bootstrapping because the DCS had lost
     this cluster (ELEC-21, P-ELEC-13, KNOW-05).
@@ -226,9 +228,11 @@ def create_the_initialize_key_again(
     if view.leader_name != watcher.member:
         # All keys were wiped. The election actor must reacquire the lease first.
         return None
-    if not status.is_primary or status.system_identifier is None:
+    is_primary = status.is_primary and watcher.phase == "primary"
+    is_standby_leader = settings.is_standby_cluster and watcher.phase == "standby"
+    if not is_primary and not is_standby_leader:
         return None
-    if watcher.phase != "primary" or not watcher.may_write("initialize"):
+    if status.system_identifier is None or not watcher.may_write("initialize"):
         return None
     restore = TakeInitialize if view.initialize is None else ConfirmInitialize
     return RuleResult(

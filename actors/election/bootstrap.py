@@ -10,7 +10,6 @@ from regnal.actors.shared.bootstrap_end import BOOTSTRAP_END_KEY, parse_bootstra
 from regnal.actors.shared.upstreams import (
     is_copy_unfit_for_sync,
     remote_upstream,
-    source_to_clone,
     upstream_to_follow,
 )
 from regnal.messages.base import Instant
@@ -326,9 +325,7 @@ def wait_until_sync_omits_this_member(
     settings, cluster = view.settings, view.cluster
     if settings is None or cluster is None or clone_this_member(view, now) is None:
         return None
-    if not is_copy_unfit_for_sync(
-        cluster, settings, source_to_clone(cluster, settings)
-    ):
+    if not is_copy_unfit_for_sync(cluster, settings, view.clone_source):
         return None
     reason = because("SYNCHRONOUS_DATA_LOST", member=view.member)
     is_reported = view.race.may_try_at is not None and now < view.race.may_try_at
@@ -360,7 +357,7 @@ def clone_this_member(state: Election, now: Instant) -> RuleResult[Election] | N
     broken = state.postgres is not None and state.postgres.is_half_rewound
     if not state.data_is_missing and not broken:
         return None
-    source = source_to_clone(cluster, settings)
+    source = state.clone_source
     upstream = upstream_to_follow(cluster, settings)
     if source is None and not _can_clone_without_source(settings):
         return None

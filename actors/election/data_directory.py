@@ -6,7 +6,6 @@ from regnal.actors.election.pitr import mismatch_from_restore
 from regnal.actors.election.state import Election
 from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.actors.shared.standby_clusters import defines_standby_cluster
-from regnal.actors.shared.upstreams import source_to_clone
 from regnal.messages.base import Instant
 from regnal.messages.daemon import ExitDaemon
 from regnal.messages.frozen import replace
@@ -135,9 +134,7 @@ def end_a_server_that_lost_its_data(
             replace(state, busy="demote_postgres", stepping_down=True),
             emitted=(DemotePostgres(mode="immediate", reason=reason),),
         )
-    assert state.cluster is not None
-    assert state.settings is not None
-    source = source_to_clone(state.cluster, state.settings)
+    source = state.clone_source
     if source is None or state.has_lease:
         return None
     return RuleResult(

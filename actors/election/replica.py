@@ -8,7 +8,6 @@ from regnal.actors.shared.divergence import Lineage, local_lineage
 from regnal.actors.shared.upstreams import (
     leader_to_compare_with,
     remote_upstream,
-    source_to_clone,
     upstream_from,
     upstream_to_follow,
 )
@@ -159,7 +158,7 @@ def reinitialize_this_member(
     if state.has_replaced_leader:
         return None
     leader = cluster.leader_member
-    source = source_to_clone(cluster, settings)
+    source = state.clone_source
     if request.from_leader and leader is not None:
         source = upstream_from(leader, settings, is_leader=True)
     if source is None:
@@ -451,8 +450,8 @@ def keep_leading(state: Election, now: Instant) -> RuleResult[Election] | None:
 
 
 @logged_as(
-    "no action. I am ({me}), a secondary, and not following {leader}, because the sync or "
-    "history key shows that another member has led since it did"
+    "no action. I am ({me}); the leader key names {leader}, but the sync or history key "
+    "shows that another member has led since"
 )
 def ignore_a_replaced_leader(
     state: Election, now: Instant

@@ -24,14 +24,14 @@ from regnal.actors.shared.candidates import running_primary
 from regnal.actors.shared.last_dcs_state import DCSMemory
 from regnal.actors.shared.lease_margins import step_down_margin
 from regnal.actors.shared.pitr import Restore, parse_restore
-from regnal.actors.shared.replaced_primary import is_led_by_replaced_primary
 from regnal.actors.shared.standby_clusters import defines_standby_cluster
 from regnal.actors.shared.upgrade import explain_obsolete_data, runs_upgraded_data
+from regnal.actors.shared.upstreams import source_to_clone
 from regnal.messages.base import Instant, MemberName, Seconds, Timeline
 from regnal.messages.cluster import ClusterView, MemberView, Revision
 from regnal.messages.frozen import frozen
 from regnal.messages.operations import Phase
-from regnal.messages.postgres import ControlData
+from regnal.messages.postgres import ControlData, Upstream
 from regnal.messages.reasons import Reason
 
 PROMOTION_RESERVE = 2.0
@@ -148,12 +148,14 @@ class Election(Facts):
         Keys that are only remembered after a loss of the DCS's data are no evidence, because
         the leader does not know them.
         """
-        cluster, settings = self.cluster, self.settings
-        if cluster is None or settings is None or self.memory.lost_at is not None:
-            return False
-        return self.leader != self.member and is_led_by_replaced_primary(
-            cluster, settings
-        )
+        return self.memory.lost_at is None and self.replaced_leader is not None
+
+    @property
+    def clone_source(self) -> Upstream | None:
+        """Return the member to copy, or None if there is none or the leader has been replaced."""
+        if self.cluster is None or self.settings is None or self.has_replaced_leader:
+            return None
+        return source_to_clone(self.cluster, self.settings)
 
     @property
     def has_initial_state(self) -> bool:

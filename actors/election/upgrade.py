@@ -11,7 +11,7 @@ from regnal.actors.election.replica import begin_reinitialize, reinitialize_this
 from regnal.actors.election.state import Election
 from regnal.actors.election.substates import UpgradeState
 from regnal.actors.rule_list import RuleResult, logged_as
-from regnal.actors.shared.upstreams import source_to_clone, upstream_from
+from regnal.actors.shared.upstreams import upstream_from
 from regnal.messages.base import Instant
 from regnal.messages.frozen import replace
 from regnal.messages.operations import (
@@ -207,12 +207,10 @@ def clone_over_obsolete_data(
     The data are deleted only once the cluster has a running primary, and the clone check has
     shown that its system identifier is the right one (UPG-06).
     """
-    reason, cluster, settings = state.obsolete_data, state.cluster, state.settings
-    if reason is None or cluster is None or settings is None:
+    reason = state.obsolete_data
+    if reason is None or not _may_replace(state, now) or _running_leader(state) is None:
         return None
-    if not _may_replace(state, now) or _running_leader(state) is None:
-        return None
-    source = source_to_clone(cluster, settings)
+    source = state.clone_source
     if source is None:
         return None
     begun = begin_reinitialize(state, source, reason)

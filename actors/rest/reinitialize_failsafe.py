@@ -57,6 +57,8 @@ def reinitialize_on_request(
         return respond(
             rest, request_message.request, 503, "I am the leader, can not reinitialize"
         )
+    if (replaced := rest.replaced_leader) is not None:
+        return respond(rest, request_message.request, 503, str(replaced))
     if is_switching(rest.cluster):
         return respond(rest, request_message.request, 503, UPGRADE_IN_PROGRESS)
     action = action_in_progress(rest)

@@ -286,6 +286,8 @@ class MemberStatus(Facts):
             return f"cannot become the leader: {why}"
         if self.delay is not None or self.failure is not None:
             return str(self.delay or self.failure)
+        if (replaced := self.replaced_leader) is not None:
+            return str(replaced)
         if self.upstream_refusal is not None and not self._is_leader_stopped_by_upgrade:
             return str(self.upstream_refusal)
         if self.refused_names is not None:

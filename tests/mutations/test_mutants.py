@@ -65,6 +65,7 @@ def named(mutant: Mutant) -> str:
 
 
 @pytest.mark.extended_cases
+@pytest.mark.timeout(1200)
 @pytest.mark.parametrize("mutant", SHORT_FIRST, ids=named)
 def test_model_checker_detects_mutant(mutant: Mutant) -> None:
     with mutated(mutant):

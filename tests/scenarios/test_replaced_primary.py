@@ -103,10 +103,29 @@ def test_successor_is_not_rewound_to_a_former_leader_that_has_the_key(dcs):
         cluster.wait("its member key", lambda: successor.name in cluster.ctl("list"))
         cluster.ctl("resume")
         cluster.wait("a standby", lambda: cluster.is_in_recovery(successor))
-        wait_for_three_cycles(cluster, successor, f"not following {former.name}")
+        wait_for_three_cycles(cluster, successor, f"leader key names {former.name}")
         assert cluster.sql(successor, "SELECT id FROM kept") == [(1,)]
+        assert "check that its daemon is running" in cluster.ctl("list")
 
         cluster.cluster.start(third)
         cluster.cluster.start(former)
+        cluster.wait("two streaming standbys", cluster.cluster.is_complete)
+        assert cluster.sql(cluster.leader(), "SELECT id FROM kept") == [(1,)]
+
+
+def test_rebooted_former_leader_does_not_reuse_the_leader_key(dcs):
+    """Covers requirement PAUSE-03."""
+    with running_cluster(dcs, synchronous=True) as cluster:
+        former, successor, third = replace_the_leader(cluster)
+        cluster.cluster.kill(former)
+        cluster.ctl("resume")
+        write_leader_keys(cluster, former)
+
+        cluster.cluster.start(former)
+        cluster.wait("a standby", lambda: cluster.is_in_recovery(former))
+
+        assert successor.name in cluster.ctl("history")
+        cluster.cluster.start(successor)
+        cluster.cluster.start(third)
         cluster.wait("two streaming standbys", cluster.cluster.is_complete)
         assert cluster.sql(cluster.leader(), "SELECT id FROM kept") == [(1,)]

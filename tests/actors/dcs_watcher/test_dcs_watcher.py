@@ -44,7 +44,7 @@ from regnal.messages.dcs_commands import (
     WriteFailsafe,
     WriteHistory,
 )
-from regnal.messages.lease import LeaderReleased
+from regnal.messages.lease import AcquireLeader, LeaderReleased
 from regnal.messages.operations import (
     DemotePostgres,
     IntentFailed,
@@ -527,14 +527,16 @@ def test_second_promotion_in_one_cycle_is_written_immediately() -> None:
 def test_unwritten_history_is_discarded_when_term_ends() -> None:
     """ELEC-23: it would overwrite the longer history of an intermediate leader."""
     harness = LEADER.receive(PROMOTED, KeyUnconfirmed(key="history", error="timeout"))
-    longer = (*PROMOTED.history, HistoryLine(timeline=3, lsn=9000, reason="x"))
+    later = HistoryLine(timeline=3, lsn=9000, reason="x", leader="pg2")
+    longer = (*PROMOTED.history, later)
     harness = harness.receive(
         LeaderReleased(member="pg1"),
         cluster_observed("pg1", "pg2", leader="pg2", history=longer),
         HEARTBEAT,
         cluster_observed("pg1", "pg2", leader="pg1", history=longer),
     )
-    assert harness.receive(acquired()).of(WriteHistory) == ()
+    request = AcquireLeader(member="pg1", ttl=30, deadline=110.0)
+    assert harness.receive(request, acquired()).of(WriteHistory) == ()
 
 
 def test_the_history_is_cut_to_its_newest_lines() -> None:

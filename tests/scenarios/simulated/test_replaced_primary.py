@@ -5,7 +5,10 @@ Its last snapshot shows no successor, and the other members are down.
 
 import pytest
 
-from regnal.replay.simulation.world import SimulatedCluster
+from regnal.messages.reasons import because
+from regnal.messages.requests import ReinitializeRequested
+from regnal.replay.simulation.world import ADMINISTRATOR, SimulatedCluster
+from tests.examples import extended_after
 from tests.scenarios.simulated.builders import (
     ACTORS,
     assert_stable,
@@ -13,6 +16,7 @@ from tests.scenarios.simulated.builders import (
     primary_of,
     rules_of,
     run_until,
+    running,
     step_until,
 )
 
@@ -165,3 +169,74 @@ def test_it_releases_a_lease_whose_grant_it_never_received(mode):
 
     assert_stable(world)
     assert rows <= world.rows(primary_of(world))
+
+
+@pytest.mark.parametrize("seed", extended_after(range(5), 2))
+@pytest.mark.parametrize("mode", ["on", "off"])
+def test_it_does_not_reuse_the_leader_key_after_a_reboot(mode, seed):
+    world, former, rows = replace_the_leader(mode, failsafe_mode=True)
+    before = world.dcs.keys
+    world.resume_host(former)
+    step_until(world, lambda: world.dcs.keys.holder == former)
+    world.kill_host(former)
+    world.configure(paused=False)
+    world.run(3)
+    # The latencies decide whether PostgreSQL starts before the lease is granted.
+    world.scheduler.rng.seed(seed)
+
+    world.start(former)
+    world.run(7)
+
+    assert_successor_prevails(world, former, rows, before)
+
+
+def test_no_member_copies_it_while_its_daemon_is_down():
+    world, former, _ = replace_the_leader("on")
+    (third,) = others(world, former, world.dcs.keys.history[-1].leader)
+    world.resume_host(former)
+    step_until(world, lambda: world.dcs.keys.holder == former)
+    world.kill_daemon(former)
+    world.check_invariants = lambda: None
+    world.start(*others(world, former))
+    world.run(3)
+    world.configure(paused=False)
+    world.run(5)
+    answers = []
+    request = ReinitializeRequested(
+        request="r", caller=ADMINISTRATOR, force=False, from_leader=True
+    )
+
+    world.request(third, request, answers.append)
+    world.run(1)
+    world.postgres[third].lose_disk()
+    world.observe(third)
+    world.run(10)
+
+    reason = str(because("LEADER_KEY_OUTDATED", leader=former))
+    assert [(one.status, one.body) for one in answers] == [(503, reason)]
+    assert world.dcs.view().member(third).trouble == reason
+    assert not world.postgres[third].exists
+
+
+@pytest.mark.parametrize("mode", ["on", "off"])
+def test_a_confirmed_leader_removes_later_timelines_from_the_history(mode):
+    """Such a history remains when an administrator restores an older backup."""
+    world = running(synchronous_mode=mode)
+    former = primary_of(world)
+    sync = world.dcs.keys.sync
+    leader = sync.standbys[0] if sync else others(world, former)[0]
+    world.request_switchover(former, leader)
+    world.run(20)
+    (line,) = world.dcs.keys.history
+    world.kill_host(former)
+    world.postgres[former].lose_disk()
+    later = line.model_copy(update={"timeline": 2, "leader": former})
+
+    world.dcs.change(world.dcs.keys._replace(history=(line, later)))
+    world.run(5)
+    world.start(former)
+    world.run(30)
+
+    assert world.dcs.keys.history == (line,)
+    assert primary_of(world) == leader
+    assert_stable(world)

@@ -126,3 +126,15 @@ def inject_fault(sites: TwoSites, site: SimulatedCluster, name: str, what: str) 
 
 def leader_of(site: SimulatedCluster) -> str | None:
     return site.dcs.keys.holder
+
+
+def test_standby_leader_restores_the_initialize_key_after_a_dcs_wipe() -> None:
+    sites = stable_sites()
+    west = sites.west
+    identifier = west.dcs.keys.initialize
+
+    west.dcs.wipe()
+    sites.run(60)
+
+    assert west.dcs.keys.initialize == identifier
+    assert sites.is_following(west)
