@@ -118,7 +118,8 @@ def test_rebooted_former_leader_does_not_reuse_the_leader_key(dcs):
     with running_cluster(dcs, synchronous=True) as cluster:
         former, successor, third = replace_the_leader(cluster)
         cluster.cluster.kill(former)
-        cluster.ctl("resume")
+        # `resume` needs a running member.
+        cluster.ctl("edit-config", "--force", "--set", "pause=null")
         write_leader_keys(cluster, former)
 
         cluster.cluster.start(former)
