@@ -22,6 +22,7 @@ from regnal.actors.shared.replaced_primary import (
     history_shows_successor,
     is_excluded_by_sync,
     is_led_by_replaced_primary,
+    is_stopped_and_replaced,
     was_renamed,
 )
 from regnal.messages.application_name import PLACEHOLDER
@@ -101,11 +102,16 @@ class Facts:
 
     last_promotion_at: Instant | None = None
     provisional_timeline: int = 0
-    """Timeline of the server when it requested the lease of an initialized cluster without an
-    election: as a running primary, or while it was stopped and the leader key named it.
+    """Timeline of the primary when it requested the lease of an initialized cluster.
 
-    Such a request or key can rest on a snapshot that a suspended daemon received long ago. The value
+    Such a request can rest on a snapshot that a suspended daemon received long ago. The value
     returns to 0 once a renewal finds no successor, or the server runs as a standby.
+    """
+
+    reuses_leader_key: bool = False
+    """True from a request for a leader key that already names this member until PostgreSQL runs.
+
+    The key may be from a provisional lease that was acquired before a reboot.
     """
 
     claimed_timeline: int = 0
@@ -201,6 +207,10 @@ class Facts:
         It must release the lease and leave `sync` and `history` unchanged. Otherwise, the
         other members would be rewound to it (PAUSE-03).
         """
+        if self.reuses_leader_key and self.cluster and self.settings and self.postgres:
+            return is_stopped_and_replaced(
+                self.member, self.postgres, self.cluster, self.settings
+            )
         return self._has_successor(self.provisional_timeline)
 
     @property
@@ -273,6 +283,8 @@ def update_facts(facts: Facts, message: Message, now: Instant) -> Facts:
             runs = _ROLE_BY_PHASE.get(phase, facts.runs)
             if facts.provisional_timeline and phase in ("standby", "absent"):
                 facts = replace(facts, provisional_timeline=0)
+            if facts.reuses_leader_key and phase in _RUNNING_PHASES:
+                facts = replace(facts, reuses_leader_key=False)
             return replace(facts, phase=phase, intent_kind=intent, runs=runs)
         case WatchdogActivated(timeout=timeout):
             return replace(facts, watchdog_timeout=timeout)
@@ -381,9 +393,11 @@ def _mark_as_provisional(facts: Facts, request: AcquireLeader) -> Facts:
     if cluster is None or not cluster.is_initialized or postgres is None:
         return facts
     timeline = postgres.timeline if facts.phase == "primary" else 0
-    if facts.phase == "stopped" and request.only_if_ours:
-        timeline = postgres.end_timeline
-    return replace(facts, provisional_timeline=timeline) if timeline else facts
+    return replace(
+        facts,
+        provisional_timeline=timeline or facts.provisional_timeline,
+        reuses_leader_key=request.only_if_ours and facts.phase not in _RUNNING_PHASES,
+    )
 
 
 def _is_lease_confirmed(facts: Facts) -> bool:
@@ -442,6 +456,7 @@ def _update_postgres(facts: Facts, message: Message) -> Facts:
             return updated
 
 
+_RUNNING_PHASES = ("primary", "standby")
 _ROLE_BY_PHASE: dict[Phase, ServerRole] = {
     "primary": "primary",
     "standby": "standby",

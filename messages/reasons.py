@@ -111,8 +111,7 @@ SENTENCES = {
     ),
     "LEADER_KEY_OUTDATED": (
         "the leader key names {leader}, but the sync or history key shows that another member "
-        "has led since; no member follows or copies {leader} until the keys agree or its lease "
-        "expires; check that its daemon is running"
+        "has led since; check that its daemon is running, which then releases the leader key"
     ),
     "FAILSAFE_GRANT": (
         "{member} may have allowed a primary to continue in failsafe mode, and waits up "

@@ -264,6 +264,9 @@ def let_go_of_a_key_that_is_no_right(
     """
     if not _has_unused_key(state, now) or now < state.failed.retry_at:
         return None
+    if state.phase == "primary" and not state.paused:
+        # `retake_a_deleted_lease` acquires the lease or demotes the primary.
+        return None
     return _release_stale_key(state, now, {"lost_at": state.memory.lost_at})
 
 
@@ -407,11 +410,14 @@ def _find_standby_ahead(state: Election) -> MemberName | None:
     return None
 
 
-@logged_as("the leader key is missing; trying to reacquire it for the running primary")
+@logged_as(
+    "the leader key is missing or outdated; trying to reacquire it for the running primary"
+)
 def retake_a_deleted_lease(
     state: Election, now: Instant
 ) -> RuleResult[Election] | None:
-    """Reacquire the lease for a running primary whose leader key was deleted.
+    """Reacquire the lease for a running primary whose leader key was deleted, or is from
+    before a loss of the DCS's data.
 
     The primary is demoted instead if `sync` excludes it or the cluster has moved to a
     later timeline (ELEC-21, P-ELEC-05).
@@ -419,7 +425,8 @@ def retake_a_deleted_lease(
     cluster = state.cluster
     if not state.has_initial_state or cluster is None:
         return None
-    if state.leader is not None and not state.lease.disowned:
+    is_outdated = state.memory.lost_at is not None and _has_unused_key(state, now)
+    if state.leader is not None and not state.lease.disowned and not is_outdated:
         return None
     if state.has_unobserved_lease:
         return None

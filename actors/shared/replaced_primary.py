@@ -35,6 +35,26 @@ def history_shows_successor(
     return timeline < cluster.timeline and (is_excluded or last not in (None, member))
 
 
+def is_stopped_and_replaced(
+    member: MemberName,
+    postgres: PostgresStatus,
+    cluster: ClusterView,
+    settings: Settings,
+) -> bool:
+    """Return True if the server is a stopped primary that another member may have replaced.
+
+    Exclusion by `sync` is enough, because only a running primary can show that it was promoted
+    or renamed. The history of a standby cluster can be from before its demotion.
+    """
+    control = postgres.control
+    if control is None or control.was_standby or settings.is_standby_cluster:
+        return False
+    timeline = max(control.timeline, postgres.end_timeline)
+    return is_excluded_by_sync(member, cluster, settings) or history_shows_successor(
+        member, timeline, cluster, is_excluded=False
+    )
+
+
 def was_renamed(postgres: PostgresStatus | None, sync: SyncState | None) -> bool:
     """Return True if the leader in `sync` is this server under an earlier name: the standbys in
     that key stream from it, and that leader does not (P-SYNC-09).

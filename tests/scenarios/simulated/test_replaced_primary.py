@@ -23,8 +23,7 @@ from tests.scenarios.simulated.builders import (
 pytestmark = pytest.mark.heavy
 
 
-def replace_the_leader(mode, *, has_seen_expiry=True, has_history=True, **settings):
-    """Return the cluster, its suspended former leader, and the successor's rows."""
+def start_cluster(mode, **settings):
     world = SimulatedCluster(
         ("a", "b", "c"),
         ACTORS,
@@ -36,6 +35,16 @@ def replace_the_leader(mode, *, has_seen_expiry=True, has_history=True, **settin
     world.start()
     world.start_traffic()
     world.run(15)
+    return world
+
+
+def replace_the_leader(mode, *, has_seen_expiry=True, has_history=True, **settings):
+    world = start_cluster(mode, **settings)
+    return fail_over_during_a_pause(world, has_seen_expiry, has_history)
+
+
+def fail_over_during_a_pause(world, has_seen_expiry, has_history):
+    """Return the cluster, its suspended former leader, and the successor's rows."""
     former, sync = primary_of(world), world.dcs.keys.sync
     successor = sync.standbys[0] if sync else others(world, former)[0]
     world.configure(paused=True)
@@ -62,6 +71,14 @@ def replace_the_leader(mode, *, has_seen_expiry=True, has_history=True, **settin
     world.heal()
     world.run(32)
     return world, former, rows
+
+
+def crash_with_the_leader_key(world, former):
+    world.resume_host(former)
+    step_until(world, lambda: world.dcs.keys.holder == former)
+    world.kill_host(former)
+    world.configure(paused=False)
+    world.run(3)
 
 
 def assert_successor_prevails(world, former, rows, before):
@@ -176,16 +193,51 @@ def test_it_releases_a_lease_whose_grant_it_never_received(mode):
 def test_it_does_not_reuse_the_leader_key_after_a_reboot(mode, seed):
     world, former, rows = replace_the_leader(mode, failsafe_mode=True)
     before = world.dcs.keys
-    world.resume_host(former)
-    step_until(world, lambda: world.dcs.keys.holder == former)
-    world.kill_host(former)
-    world.configure(paused=False)
-    world.run(3)
+    crash_with_the_leader_key(world, former)
     # The latencies decide whether PostgreSQL starts before the lease is granted.
     world.scheduler.rng.seed(seed)
 
     world.start(former)
     world.run(7)
+
+    assert_successor_prevails(world, former, rows, before)
+
+
+def test_sync_alone_shows_the_successor_after_a_reboot_on_a_later_timeline():
+    """A cluster has no `history` key if its only promotion was a manual one."""
+    world = start_cluster("on", failsafe_mode=True)
+    first, (second,) = primary_of(world), world.dcs.keys.sync.standbys
+    world.configure(paused=True)
+    world.run(1)
+    world.stop_postgres(first)
+    world.run(2)
+    world.postgres[second].promote()
+    world.observe(second)
+    world.run(12)
+    world.configure(paused=False)
+    world.run(25)
+    world, former, rows = fail_over_during_a_pause(world, True, has_history=False)
+    assert world.postgres[former].timeline == 2
+    before = world.dcs.keys
+    crash_with_the_leader_key(world, former)
+
+    world.scheduler.rng.seed(1)
+
+    world.start(former)
+    world.run(7)
+
+    assert_successor_prevails(world, former, rows, before)
+
+
+def test_a_slow_wal_scan_does_not_hide_the_successor_after_a_reboot():
+    world, former, rows = replace_the_leader("on", failsafe_mode=True)
+    before = world.dcs.keys
+    crash_with_the_leader_key(world, former)
+    world.hosts[former].disk_slowness = 20
+    world.scheduler.rng.seed(1)
+
+    world.start(former)
+    world.run(25)
 
     assert_successor_prevails(world, former, rows, before)
 
