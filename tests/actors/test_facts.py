@@ -21,8 +21,10 @@ from regnal.messages.lease import (
     LeaseUnconfirmed,
 )
 from regnal.messages.postgres import (
+    PostgresObserved,
     PostgresPromoted,
     PostgresStarted,
+    PostgresStatus,
     PostmasterExited,
 )
 from regnal.messages.probes import FailsafeAnswered, FailsafeVote
@@ -35,6 +37,7 @@ from tests.actors.builders import (
     sender,
     standby,
 )
+from tests.actors.operator_model import control
 
 
 def facts_after(*messages: Message) -> Facts:
@@ -206,3 +209,31 @@ def test_renamed_leader_is_recognized_by_its_standbys(streaming, is_replaced) ->
     )
 
     assert facts.is_replaced == is_replaced
+
+
+@pytest.mark.parametrize(
+    ("state", "settings", "is_replaced"),
+    [
+        ("in production", {}, True),
+        ("in archive recovery", {}, False),
+        ("shut down", {"standby_cluster": {"host": "far"}}, False),
+    ],
+)
+def test_reused_key_is_judged_when_the_control_file_is_known(
+    state, settings, is_replaced
+) -> None:
+    """PAUSE-03: only a former primary of this cluster's own history can be replaced."""
+    history = (HistoryLine(timeline=1, lsn=100, reason="", leader="pg2"),)
+    stopped = PostgresStatus(process="absent", data_directory="valid")
+    requested = (
+        configured(**settings),
+        cluster_observed(leader="pg1", history=history),
+        phase("stopped"),
+        PostgresObserved(status=stopped),
+        AcquireLeader(member="pg1", ttl=30, deadline=110, only_if_ours=True),
+    )
+    known = stopped.model_copy(update={"control": control(state, timeline=1)})
+
+    facts = facts_after(*requested, PostgresObserved(status=known))
+
+    assert facts.has_leased_as_replaced_primary == is_replaced
