@@ -21,8 +21,8 @@ from regnal.actors.shared.postmaster import PostmasterPids, update_postmaster
 from regnal.actors.shared.replaced_primary import (
     history_shows_successor,
     is_excluded_by_sync,
+    is_former_primary_replaced,
     is_led_by_replaced_primary,
-    is_stopped_and_replaced,
     was_renamed,
 )
 from regnal.messages.application_name import PLACEHOLDER
@@ -109,9 +109,10 @@ class Facts:
     """
 
     reuses_leader_key: bool = False
-    """True from a request for a leader key that already names this member until PostgreSQL runs.
+    """True if this member requested a leader key that already named it while PostgreSQL was down.
 
-    The key may be from a provisional lease that was acquired before a reboot.
+    The key may be from a provisional lease that was acquired before a reboot. The value returns
+    to False once the server runs as a standby, or as a primary whose renewal finds no successor.
     """
 
     claimed_timeline: int = 0
@@ -208,7 +209,7 @@ class Facts:
         other members would be rewound to it (PAUSE-03).
         """
         if self.reuses_leader_key and self.cluster and self.settings and self.postgres:
-            return is_stopped_and_replaced(
+            return is_former_primary_replaced(
                 self.member, self.postgres, self.cluster, self.settings
             )
         return self._has_successor(self.provisional_timeline)
@@ -234,6 +235,8 @@ class Facts:
         if self.runs != "primary" and not is_standby_cluster:
             return False
         if not self.has_lease or self.lease.until is None or now >= self.lease.until:
+            return False
+        if self.has_leased_as_replaced_primary:
             return False
         return not self.provisional_timeline or _is_lease_confirmed(self)
 
@@ -281,10 +284,8 @@ def update_facts(facts: Facts, message: Message, now: Instant) -> Facts:
             return replace(facts, settings=settings, are_settings_confirmed=confirmed)
         case PhaseChanged(phase=phase, intent=intent):
             runs = _ROLE_BY_PHASE.get(phase, facts.runs)
-            if facts.provisional_timeline and phase in ("standby", "absent"):
-                facts = replace(facts, provisional_timeline=0)
-            if facts.reuses_leader_key and phase in _RUNNING_PHASES:
-                facts = replace(facts, reuses_leader_key=False)
+            if phase in ("standby", "absent"):
+                facts = _end_provisional_lease(facts)
             return replace(facts, phase=phase, intent_kind=intent, runs=runs)
         case WatchdogActivated(timeout=timeout):
             return replace(facts, watchdog_timeout=timeout)
@@ -294,7 +295,7 @@ def update_facts(facts: Facts, message: Message, now: Instant) -> Facts:
             return _mark_as_provisional(facts, message)
         case _ if isinstance(message, LEASE_MESSAGES):
             if isinstance(message, LeaderRenewed) and _is_lease_confirmed(facts):
-                facts = replace(facts, provisional_timeline=0)
+                facts = _end_provisional_lease(facts)
             lease = update_lease(facts.lease, message, facts.settings)
             return replace(facts, lease=lease)
         case PostgresPromoted():
@@ -392,17 +393,25 @@ def _mark_as_provisional(facts: Facts, request: AcquireLeader) -> Facts:
     cluster, postgres = facts.cluster, facts.postgres
     if cluster is None or not cluster.is_initialized or postgres is None:
         return facts
-    timeline = postgres.timeline if facts.phase == "primary" else 0
-    return replace(
-        facts,
-        provisional_timeline=timeline or facts.provisional_timeline,
-        reuses_leader_key=request.only_if_ours and facts.phase not in _RUNNING_PHASES,
-    )
+    if facts.phase == "primary":
+        timeline = postgres.timeline or facts.provisional_timeline
+        return replace(facts, provisional_timeline=timeline)
+    is_reused = request.only_if_ours and facts.phase != "standby"
+    return replace(facts, reuses_leader_key=is_reused)
+
+
+def _end_provisional_lease(facts: Facts) -> Facts:
+    if not facts.provisional_timeline and not facts.reuses_leader_key:
+        return facts
+    return replace(facts, provisional_timeline=0, reuses_leader_key=False)
 
 
 def _is_lease_confirmed(facts: Facts) -> bool:
     """Return True if a snapshot shows the provisional lease, and no successor."""
-    is_observed = facts.provisional_timeline > 0 and facts.leader == facts.member
+    is_checked = facts.provisional_timeline > 0 or (
+        facts.reuses_leader_key and facts.phase == "primary"
+    )
+    is_observed = is_checked and facts.leader == facts.member
     return is_observed and not facts.has_leased_as_replaced_primary
 
 
@@ -456,7 +465,6 @@ def _update_postgres(facts: Facts, message: Message) -> Facts:
             return updated
 
 
-_RUNNING_PHASES = ("primary", "standby")
 _ROLE_BY_PHASE: dict[Phase, ServerRole] = {
     "primary": "primary",
     "standby": "standby",

@@ -71,8 +71,8 @@ class DcsWatcher(MemberStatus):
     """
 
     history: tuple[HistoryLine, ...] | None = None
-    """The timeline history as last observed or as it must be written; None if never
-    seen.
+    """The timeline history as last observed, as saved before a restart, or as it must be
+    written; None if never seen.
     """
 
     history_due: bool = False

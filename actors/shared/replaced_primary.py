@@ -35,21 +35,23 @@ def history_shows_successor(
     return timeline < cluster.timeline and (is_excluded or last not in (None, member))
 
 
-def is_stopped_and_replaced(
+def is_former_primary_replaced(
     member: MemberName,
     postgres: PostgresStatus,
     cluster: ClusterView,
     settings: Settings,
 ) -> bool:
-    """Return True if the server is a stopped primary that another member may have replaced.
+    """Return True if a server that was down while the leader key named it is or was a primary
+    that another member may have replaced.
 
-    Exclusion by `sync` is enough, because only a running primary can show that it was promoted
-    or renamed. The history of a standby cluster can be from before its demotion.
+    Exclusion by `sync` is enough, because such a server has been neither promoted nor renamed
+    since. The history of a standby cluster can be from before its demotion.
     """
     control = postgres.control
-    if control is None or control.was_standby or settings.is_standby_cluster:
+    was_primary = control is not None and not control.was_standby
+    if not (postgres.is_primary or was_primary) or settings.is_standby_cluster:
         return False
-    timeline = max(control.timeline, postgres.end_timeline)
+    timeline = max(control.timeline if control else 0, postgres.end_timeline)
     return is_excluded_by_sync(member, cluster, settings) or history_shows_successor(
         member, timeline, cluster, is_excluded=False
     )

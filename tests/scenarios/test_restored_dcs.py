@@ -157,3 +157,33 @@ def test_members_keep_their_commits_if_an_empty_one_bootstraps_from_a_backup(
         )
         assert cluster.leader() is leader
         assert cluster.writer.missing_rows() == []
+
+
+def test_restarted_primary_keeps_its_key_and_restores_the_history(tmp_path) -> None:
+    """ELEC-21: the backup names the current leader, but predates two promotions."""
+    with contextlib.ExitStack() as stack:
+        etcd = stack.enter_context(EtcdCluster(tmp_path, size=1, syncs=True))
+        dcs = ExternalDCS("etcd3", lambda _: {"hosts": etcd.hosts}, etcd.servers)
+        cluster = stack.enter_context(running_cluster(dcs))
+        leader, other = cluster.leader(), cluster.replicas()[0]
+        back_up(etcd, tmp_path / "backup")
+        for candidate in (other, leader):
+            cluster.ctl("switchover", "demo", "--candidate", candidate.name, "--force")
+            cluster.wait("two streaming standbys", cluster.cluster.is_complete)
+        history = etcd.below("/")["service/demo/history"]
+        for member in cluster.members:
+            cluster.cluster.kill_daemon(member)
+        restore(etcd, tmp_path / "backup")
+        etcd.wait_until_ready()
+        assert "service/demo/history" not in etcd.below("/")
+        start_record = last_record(leader)
+
+        for member in cluster.members:
+            cluster.cluster.start(member)
+
+        cluster.wait(
+            "the history",
+            lambda: etcd.below("/").get("service/demo/history") == history,
+        )
+        assert cluster.leader() is leader
+        assert not list(journal_messages(leader, "release_leader", start_record))

@@ -10,6 +10,7 @@ from regnal.replay.fakes.dcs import build_unconfirmed
 from regnal.replay.simulation.network import DCS_ENDPOINT
 from regnal.replay.simulation.world import SimulatedCluster
 from tests.scenarios.simulated.builders import (
+    ACTORS,
     assert_stable,
     clear_recorded_steps,
     others,
@@ -513,3 +514,38 @@ def test_sole_member_continues_in_failsafe_mode() -> None:
     world.partition_dcs()
     world.run(120)
     assert world.primaries == {"a"}
+
+
+@pytest.mark.extended_cases
+@pytest.mark.parametrize("loss", ["history deleted", "backup restored"])
+@pytest.mark.parametrize("mode", ["on", "off", "quorum"])
+def test_two_members_recover_if_their_daemons_start_after_a_loss_of_dcs_data(
+    mode, loss
+):
+    """ELEC-21: the primary keeps its key, restores `history`, and can be replaced later."""
+    world = SimulatedCluster(("a", "b"), ACTORS, seed=1, synchronous_mode=mode)
+    world.start()
+    world.start_traffic()
+    world.run(12)
+    states = []
+    for _ in range(3):
+        former = primary_of(world)
+        world.request_switchover(former, others(world, former)[0])
+        world.run(15)
+        states.append(world.dcs.keys)
+    leader, history = primary_of(world), world.dcs.keys.history
+    assert history[-1].timeline == 3
+    for name in world.members:
+        world.kill_daemon(name)
+    if loss == "backup restored":
+        world.dcs.go_down(states[0])
+        world.dcs.come_back()
+    else:
+        world.dcs.change(world.dcs.keys._replace(history=None))
+
+    world.start()
+    world.run(30)
+
+    assert (primary_of(world), world.dcs.keys.history) == (leader, history)
+    world.kill_host(leader)
+    run_until(world, lambda: world.primaries, 35, "a failover")

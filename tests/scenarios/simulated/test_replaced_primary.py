@@ -12,6 +12,7 @@ from tests.examples import extended_after
 from tests.scenarios.simulated.builders import (
     ACTORS,
     assert_stable,
+    clear_recorded_steps,
     others,
     primary_of,
     rules_of,
@@ -239,6 +240,30 @@ def test_a_slow_wal_scan_does_not_hide_the_successor_after_a_reboot():
     world.start(former)
     world.run(25)
 
+    assert_successor_prevails(world, former, rows, before)
+
+
+def test_it_does_not_keep_the_key_if_postgres_is_started_during_the_request():
+    world, former, rows = replace_the_leader("on", failsafe_mode=True)
+    before = world.dcs.keys
+    world.resume_host(former)
+    step_until(world, lambda: world.dcs.keys.holder == former)
+    world.kill_host(former)
+    world.run(2)
+    clear_recorded_steps(world)
+    world.start(former)
+    step_until(world, lambda: "take_up_our_lease" in rules_of(world, former))
+    world.partition(former, "store")
+
+    server = world.postgres[former]
+    server.running = server.starting = True
+    server.accept()
+    world.observe(former)
+    world.run(1)
+    world.heal()
+    world.run(5)
+
+    assert world.primaries == {former}
     assert_successor_prevails(world, former, rows, before)
 
 

@@ -354,23 +354,3 @@ def test_leader_that_returns_with_older_data_gives_up_its_key(mode: str) -> None
     run_until(world, lambda: bool(world.primaries), 20, "a leader")
     assert primary_of(world) != leader
     assert world.has_all_acknowledged(primary_of(world))
-
-
-@MODES
-def test_primary_keeps_its_key_if_its_daemon_starts_after_a_loss_of_dcs_data(mode):
-    """ELEC-21: releasing the key while PostgreSQL accepts writes violates invariant 1."""
-    world = synchronous(mode)
-    former, leader = primary_of(world), world.dcs.keys.sync.standbys[0]
-    world.request_switchover(former, leader)
-    world.run(15)
-    world.kill_daemon(leader)
-    world.dcs.change(world.dcs.keys._replace(history=None))
-
-    world.start(leader)
-    world.run(40)
-
-    assert primary_of(world) == leader
-    assert_stable(world)
-    world.kill_host(leader)
-    wait_for_another_primary(world, leader, within=35)
-    world.check_nothing_is_lost(primary_of(world))
