@@ -73,8 +73,8 @@ def update(
     match message:
         case ClusterObserved() if watcher.cluster is not None:
             return _apply_snapshot(before.cluster, updated, watcher.cluster)
-        case ClusterRecalled(view=saved) if watcher.cluster is None:
-            return replace(updated, history=saved.history)
+        case ClusterRecalled(view=saved):
+            return replace(updated, saved_history=saved.history or ())
         case ConfigurationApplied(dynamic=dynamic):
             # After startup, this is the local copy of the dynamic configuration.
             return replace(updated, config=watcher.config or dynamic)
@@ -158,11 +158,7 @@ def _apply_snapshot(
     # A pending history write is obsolete once another member is the leader.
     has_other_leader = view.leader_name not in (None, watcher.member)
     history_due = watcher.history_due and (watcher.has_lease or not has_other_leader)
-    # Only the local timeline shows whether the key is older than the saved history.
-    is_undecided = watcher.postgres is None and watcher.history is not None
-    keep_history = (
-        history_due or view.history is None or watcher.lacks_history or is_undecided
-    )
+    keep_history = history_due or view.history is None or watcher.lacks_history
     return replace(
         watcher,
         config=view.config if view.config is not None else watcher.config,

@@ -140,7 +140,9 @@ def write_the_history(watcher: DcsWatcher, now: Instant) -> OptionalResult:
     if (corrected := _without_later_timelines(watcher, now)) is not None:
         lines = corrected
     elif not watcher.history_due and not watcher.lacks_history:
-        return None
+        if not watcher.completes_history(watcher.saved_history):
+            return None
+        lines = watcher.saved_history
     lines = truncate_history(lines or (), settings.max_timelines_history)
     return RuleResult(
         replace(watcher, asked=(*watcher.asked, "history")),

@@ -71,9 +71,12 @@ class DcsWatcher(MemberStatus):
     """
 
     history: tuple[HistoryLine, ...] | None = None
-    """The timeline history as last observed, as saved before a restart, or as it must be
-    written; None if never seen.
+    """The timeline history as last observed or as it must be written; None if never
+    seen.
     """
+
+    saved_history: tuple[HistoryLine, ...] = ()
+    """The `history` key as saved before a restart. It may be that of a removed cluster."""
 
     history_due: bool = False
     config: JsonText | None = None
@@ -115,11 +118,14 @@ class DcsWatcher(MemberStatus):
 
         A former leader's write can arrive late and overwrite the newer history.
         """
-        view, status = self.cluster, self.postgres
+        view = self.cluster
         if view is None or not self.history:
             return False
-        if view.history is None:
-            return True
-        if status is None or not status.is_primary:
+        return view.history is None or self.completes_history(self.history)
+
+    def completes_history(self, lines: tuple[HistoryLine, ...]) -> bool:
+        """Return True if `lines` lead to the local primary's timeline, and the key does not."""
+        view, status = self.cluster, self.postgres
+        if view is None or not lines or status is None or not status.is_primary:
             return False
-        return view.timeline < status.timeline == self.history[-1].timeline + 1
+        return view.timeline < status.timeline == lines[-1].timeline + 1

@@ -25,6 +25,7 @@ from regnal.messages.cluster import (
     StoreUnreachable,
 )
 from regnal.messages.daemon import JournalKept, ShutdownCompleted, ShutdownRequested
+from regnal.messages.dcs_cache import ClusterRecalled
 from regnal.messages.dcs_changes import (
     ConfigurationKeyChanged,
     LeaderElected,
@@ -864,3 +865,18 @@ def test_hang_of_the_leader_is_recorded_when_it_begins_and_ends() -> None:
     harness = start_actor(DCS_WATCHER, healthy).receive(hung)
     assert harness.emitted == (LeaderHangChanged(is_hanging=True),)
     assert harness.receive(healthy).emitted == (LeaderHangChanged(is_hanging=False),)
+
+
+@pytest.mark.parametrize(
+    ("timeline", "is_restored"), [(2, False), (3, True), (4, False)]
+)
+def test_saved_history_is_restored_only_for_the_primarys_timeline(
+    timeline, is_restored
+):
+    """ELEC-21: otherwise it is that of a removed cluster, or lacks a promotion."""
+    saved = ClusterRecalled(view=cluster_observed(history=PROMOTED.history).view)
+
+    harness = LEADER.receive(saved, primary(timeline=timeline))
+
+    written = [one.lines for one in harness.of(WriteHistory)]
+    assert written == [PROMOTED.history] * is_restored
