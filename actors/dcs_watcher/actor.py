@@ -94,6 +94,11 @@ def update(
             return _with_new_timeline(
                 updated, control.timeline, lines, envelope.wall_us
             )
+        case KeyWritten(key="history") if not watcher.history_due:
+            # The key was corrected. A later member key shows that the DCS is not outdated,
+            # even if lines were removed.
+            updated = replace(updated, hlc=format_hlc(envelope.hlc), touch_due=True)
+            return _apply_write_result(updated, "history", written=True)
         case KeyWritten(key=key):
             return _apply_write_result(updated, key, written=True)
         case KeyRefused(key=key) | KeyUnconfirmed(key=key):
@@ -179,7 +184,8 @@ def _apply_write_result(watcher: DcsWatcher, key: str, *, written: bool) -> DcsW
         watcher,
         asked=remaining,
         resting=watcher.resting if key == "failsafe" else resting,
-        history_due=watcher.history_due and key != "history",
+        history_due=watcher.history_due
+        and (key != "history" or watcher.history_asked != watcher.history),
         failsafe=watcher.failsafe_asked if key == "failsafe" else watcher.failsafe,
     )
 

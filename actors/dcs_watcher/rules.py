@@ -143,9 +143,10 @@ def write_the_history(watcher: DcsWatcher, now: Instant) -> OptionalResult:
         if not watcher.completes_history(watcher.saved_history):
             return None
         lines = watcher.saved_history
+    updated = replace(watcher, asked=(*watcher.asked, "history"), history_asked=lines)
     lines = truncate_history(lines or (), settings.max_timelines_history)
     return RuleResult(
-        replace(watcher, asked=(*watcher.asked, "history")),
+        updated,
         emitted=(WriteHistory(lines=lines, deadline=now + settings.retry_timeout),),
         facts={"lines": len(lines)},
     )

@@ -79,6 +79,9 @@ class DcsWatcher(MemberStatus):
     """The `history` key as saved before a restart. It may be that of a removed cluster."""
 
     history_due: bool = False
+    history_asked: tuple[HistoryLine, ...] | None = None
+    """The lines of the last write. A promotion can supersede them before the DCS responds."""
+
     config: JsonText | None = None
     """The dynamic configuration as last observed or loaded from disk; None if there was
     none.

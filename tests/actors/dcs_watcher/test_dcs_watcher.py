@@ -880,3 +880,21 @@ def test_saved_history_is_restored_only_for_the_primarys_timeline(
 
     written = [one.lines for one in harness.of(WriteHistory)]
     assert written == [PROMOTED.history] * is_restored
+
+
+def test_promotion_is_written_after_a_correction_that_was_in_flight() -> None:
+    """ELEC-23: the monitor can report the primary before the promotion is complete."""
+    older = tuple(line.model_copy(update={"lsn": 7}) for line in PROMOTED.history)
+    saved = ClusterRecalled(view=cluster_observed(history=older).view)
+    correcting = LEADER.receive(saved, primary(timeline=3))
+    assert correcting.of(WriteHistory)
+
+    harness = correcting.receive(
+        PROMOTED,
+        KeyWritten(key="history", revision=9),
+        cluster_observed("pg1", leader="pg1", history=older),
+        HEARTBEAT,
+    )
+
+    (write,) = harness.of(WriteHistory)
+    assert [line.lsn for line in write.lines] == [100, 5000]

@@ -315,5 +315,11 @@ def test_a_confirmed_leader_removes_later_timelines_from_the_history(mode):
     world.run(30)
 
     assert world.dcs.keys.history == (line,)
+    # The members must not mistake the shorter key for a loss of the DCS's data.
+    clear_recorded_steps(world)
+    world.kill_daemon(leader)
+    world.start(leader)
+    world.run(10)
+    assert "take_up_our_lease" in rules_of(world, leader)
     assert primary_of(world) == leader
     assert_stable(world)
