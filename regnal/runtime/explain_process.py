@@ -11,6 +11,7 @@ import resource
 import selectors
 import subprocess
 import sys
+import tempfile
 import threading
 import time
 from collections.abc import Callable, Sequence
@@ -260,26 +261,35 @@ def run_low_priority(
 
     `stdin` must fit in the pipe buffer (64 KiB, see pipe(7)).
     """
-    try:
-        process = subprocess.Popen(
-            command,
-            stdin=subprocess.PIPE,
-            stdout=subprocess.PIPE,
-            stderr=subprocess.PIPE,
-            cwd="/",
-            start_new_session=True,
-        )
-    except OSError as error:
-        return ExplainProcessResult(
-            None, b"", f"{command[0]} could not be started: {error}"
-        )
-    _lower_priority(process.pid)
-    with process:
+    with contextlib.ExitStack() as stack:
+        environment = dict(os.environ)
+        # A killed process cannot remove the journals that it has downloaded. Without
+        # temporary storage, it can still read the local journal.
+        with contextlib.suppress(OSError):
+            environment["TMPDIR"] = stack.enter_context(
+                tempfile.TemporaryDirectory(
+                    prefix="regnal-", ignore_cleanup_errors=True
+                )
+            )
         try:
-            _write_stdin(process, stdin)
-            return _collect_output(process, canceled, timeout, limit)
-        finally:
-            process.kill()
+            process = subprocess.Popen(
+                command,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.PIPE,
+                cwd="/",
+                env=environment,
+                start_new_session=True,
+            )
+        except OSError as error:
+            return ExplainProcessResult(
+                None, b"", f"{command[0]} could not be started: {error}"
+            )
+        stack.enter_context(process)
+        stack.callback(process.kill)
+        _lower_priority(process.pid)
+        _write_stdin(process, stdin)
+        return _collect_output(process, canceled, timeout, limit)
 
 
 def _lower_priority(pid: int) -> None:

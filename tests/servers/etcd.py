@@ -109,6 +109,8 @@ class EtcdCluster:
     ) -> None:
         for server in self.servers:
             server.kill()
+            # Its preallocated WAL takes 120 MB, which pytest would keep after any failure.
+            shutil.rmtree(server.folder, ignore_errors=True)
 
     def start(self, server: EtcdServer) -> None:
         """Start or restart a server, keeping its data."""

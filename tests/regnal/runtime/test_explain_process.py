@@ -235,3 +235,22 @@ def test_incident_before_migration_is_explained_from_the_observer_journal(
     explained = explainer.explain(request_for("reign-10"), never_canceled())
     assert from_json(explained.output)["verdict"]["cause"] == "host_lost"
     assert explainer.explain(request_for("reign-999"), never_canceled()).status == 1
+
+
+def test_temporary_files_of_a_killed_process_are_removed(tmp_path, monkeypatch) -> None:
+    monkeypatch.setenv("TMPDIR", str(tmp_path))
+    monkeypatch.setattr("tempfile.tempdir", None)
+    program = (
+        "import tempfile, time; print(tempfile.mkdtemp(), flush=True); time.sleep(60)"
+    )
+
+    result = run_low_priority(python(program), never_canceled(), limit=1)
+
+    assert result.error == "it wrote more than 1 bytes"
+    assert list(tmp_path.iterdir()) == []
+
+
+def test_process_runs_without_temporary_storage(tmp_path, monkeypatch) -> None:
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path / "missing"))
+
+    assert run_low_priority(python("print(1)"), never_canceled()).output == b"1\n"
