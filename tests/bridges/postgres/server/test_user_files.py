@@ -120,7 +120,8 @@ def test_nothing_is_commented_out_without_the_matching_binary(
     changes = {"bin_dir": sandbox} if fault == "no binary" else {}
     options = options_for(sandbox, **changes)
     options.data_dir.mkdir()
-    (options.data_dir / "PG_VERSION").write_text(f"{postgres_major() + 1}\n")
+    # The next version may be installed too, and its programs would then be selected.
+    (options.data_dir / "PG_VERSION").write_text(f"{postgres_major() + 50}\n")
     base_file(options).write_text("parameter_of_a_newer_version = on\n")
     comment_out_invalid_settings(options)
     assert base_file(options).read_text() == "parameter_of_a_newer_version = on\n"
