@@ -309,6 +309,8 @@ def test_standby_has_diverged_if_the_next_record_does_not_link(
         ).replayed_lsn
         or 0
     )
+    # Its background processes would write more WAL.
+    second.do(STOP_NOW, PostgresStopped)
     first.do(START_PRIMARY, PostgresStarted)
     keep_wal_since(first, end)
 
