@@ -74,12 +74,23 @@ def fail_over_during_a_pause(world, has_seen_expiry, has_history):
     return world, former, rows
 
 
-def crash_with_the_leader_key(world, former):
+def assert_successor_prevails_after_a_reboot(
+    world, former, rows, *, seed, slowness=None
+):
+    """Reboot the former leader as soon as it has acquired the leader key."""
+    before = world.dcs.keys
     world.resume_host(former)
     step_until(world, lambda: world.dcs.keys.holder == former)
     world.kill_host(former)
     world.configure(paused=False)
     world.run(3)
+    if slowness:
+        world.hosts[former].disk_slowness = slowness
+    # The latencies decide whether PostgreSQL starts before the lease is granted.
+    world.scheduler.rng.seed(seed)
+    world.start(former)
+    world.run(25 if slowness else 7)
+    assert_successor_prevails(world, former, rows, before)
 
 
 def assert_successor_prevails(world, former, rows, before):
@@ -193,15 +204,8 @@ def test_it_releases_a_lease_whose_grant_it_never_received(mode):
 @pytest.mark.parametrize("mode", ["on", "off"])
 def test_it_does_not_reuse_the_leader_key_after_a_reboot(mode, seed):
     world, former, rows = replace_the_leader(mode, failsafe_mode=True)
-    before = world.dcs.keys
-    crash_with_the_leader_key(world, former)
-    # The latencies decide whether PostgreSQL starts before the lease is granted.
-    world.scheduler.rng.seed(seed)
 
-    world.start(former)
-    world.run(7)
-
-    assert_successor_prevails(world, former, rows, before)
+    assert_successor_prevails_after_a_reboot(world, former, rows, seed=seed)
 
 
 def test_sync_alone_shows_the_successor_after_a_reboot_on_a_later_timeline():
@@ -219,28 +223,14 @@ def test_sync_alone_shows_the_successor_after_a_reboot_on_a_later_timeline():
     world.run(25)
     world, former, rows = fail_over_during_a_pause(world, True, has_history=False)
     assert world.postgres[former].timeline == 2
-    before = world.dcs.keys
-    crash_with_the_leader_key(world, former)
 
-    world.scheduler.rng.seed(1)
-
-    world.start(former)
-    world.run(7)
-
-    assert_successor_prevails(world, former, rows, before)
+    assert_successor_prevails_after_a_reboot(world, former, rows, seed=1)
 
 
 def test_a_slow_wal_scan_does_not_hide_the_successor_after_a_reboot():
     world, former, rows = replace_the_leader("on", failsafe_mode=True)
-    before = world.dcs.keys
-    crash_with_the_leader_key(world, former)
-    world.hosts[former].disk_slowness = 20
-    world.scheduler.rng.seed(1)
 
-    world.start(former)
-    world.run(25)
-
-    assert_successor_prevails(world, former, rows, before)
+    assert_successor_prevails_after_a_reboot(world, former, rows, seed=1, slowness=20)
 
 
 def test_it_does_not_keep_the_key_if_postgres_is_started_during_the_request():
