@@ -4,12 +4,12 @@ import re
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
-from functools import partial
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
+import psutil
 import psycopg2
 import pytest
 
@@ -97,18 +97,22 @@ WRITE_FOREVER = "DO $$ BEGIN LOOP INSERT INTO t VALUES (1); COMMIT; END LOOP; EN
 def commits_blocked(member: MemberHarness) -> Iterator[None]:
     """Simulate a hung disk by suspending the backend that holds the WAL write lock.
 
-    With commit_delay the writer holds the lock almost always. Retry until it does.
+    The writer holds that lock, and no other, while it sleeps for commit_delay. If it was
+    suspended at another moment, it may block no commit, or block logins too. Retry in that case.
     """
     sql(member.options, "CREATE TABLE t (i int)")
     writer, committer = connect(member.options), connect(member.options)
     writer.cursor().execute("SET commit_delay = 100000; SET commit_siblings = 0")
     writing = run_in_thread(writer, WRITE_FOREVER)
+    wait_for("a commit", lambda: sql(member.options, "SELECT 1 FROM t LIMIT 1"))
+    backend = psutil.Process(writer.info.backend_pid)
     is_blocked = False
     while not is_blocked:
-        with suspended(writer.info.backend_pid):
+        wait_for("the delay", lambda: backend.status() == psutil.STATUS_SLEEPING)
+        with suspended(backend.pid):
             committing = run_in_thread(committer, "INSERT INTO t VALUES (2)")
-            wait_for("the commit", partial(is_done_or_blocked, committing, committer))
-            is_blocked = committing.is_alive()
+            committing.join(0.5)
+            is_blocked = waits_for_the_wal(committer)
             if is_blocked:
                 yield
         committing.join()
@@ -126,20 +130,19 @@ def run_in_thread(session: Any, statement: str) -> threading.Thread:
     return thread
 
 
-def is_done_or_blocked(committing: threading.Thread, session: Any) -> bool:
-    return not committing.is_alive() or waits_for_the_wal(session)
-
-
 def waits_for_the_wal(session: Any) -> bool:
-    member = session.info.dsn_parameters
-    watcher = psycopg2.connect(**{**member, "password": SUPERUSER.password})
-    with watcher.cursor() as cursor:
+    """Return True if a new session can log in, and sees `session` wait for the WAL write lock."""
+    login = {"password": SUPERUSER.password, "connect_timeout": 2}
+    try:
+        watcher = psycopg2.connect(**{**session.info.dsn_parameters, **login})
+    except psycopg2.OperationalError:
+        return False
+    with closing(watcher), watcher.cursor() as cursor:
         cursor.execute(
             "SELECT wait_event LIKE 'WALWrite%%' FROM pg_stat_activity WHERE pid = %s",
             [session.info.backend_pid],
         )
         ((waits,),) = cursor.fetchall()
-    watcher.close()
     return bool(waits)
 
 
