@@ -180,14 +180,21 @@ _PLAIN = frozenset({type(None), bool, int, str, *TIMELESS})
 
 
 @cache
+def _field_names(kind: type) -> tuple[str, ...]:
+    if issubclass(kind, Value):
+        return tuple(kind.model_fields)
+    return tuple(one.name for one in fields(kind)) if is_dataclass(kind) else ()
+
+
+@cache
 def _shiftable_fields(kind: type) -> tuple[str, ...]:
-    found = fields(kind) if is_dataclass(kind) else ()
-    return tuple(one.name for one in found if one.name not in DURATION_FIELDS)
+    return tuple(name for name in _field_names(kind) if name not in DURATION_FIELDS)
 
 
 def _shift_message(value: Value, seconds: float) -> Value:
     changed: dict[str, Any] = {}
-    for name in type(value).model_fields:
+    kind: type = type(value)
+    for name in _field_names(kind):
         old = getattr(value, name)
         if name in MESSAGE_INSTANTS and isinstance(old, float | int):
             changed[name] = _shift_instant(float(old), seconds, name)
@@ -205,38 +212,58 @@ def _shift_instant(instant: float, seconds: float, name: str) -> float:
     return max(shifted, NOW - AGE_CAPS.get(name, DEFAULT_AGE_CAP))
 
 
-def rename_members(value: T, names: dict[str, str]) -> T:
+RenamedParts = dict[int, tuple[Any, Any]]
+"""Maps the `id` of an object to that object, which keeps the id valid, and its renamed copy."""
+
+
+def rename_members(
+    value: T, names: dict[str, str], parts: RenamedParts | None = None
+) -> T:
     """Return the value with its members renamed. Collections that were sorted by name
     are sorted again.
+
+    Successive states share most of their parts. Calls with the same `names` can therefore
+    share `parts`, so that each part is renamed only once.
     """
     if all(old == new for old, new in names.items()):
         return value
-    return _rename(value, names)  # type: ignore[no-any-return]
+    return _rename(value, names, {} if parts is None else parts)  # type: ignore[no-any-return]
 
 
-def _rename(value: Any, names: dict[str, str]) -> Any:
+_NAMELESS = frozenset({type(None), bool, int, float})
+
+
+def _rename(value: Any, names: dict[str, str], parts: RenamedParts) -> Any:
+    if type(value) in _NAMELESS:
+        return value
+    found = parts.get(id(value))
+    if found is None:
+        found = parts[id(value)] = value, _rename_contents(value, names, parts)
+    return found[1]
+
+
+def _rename_contents(value: Any, names: dict[str, str], parts: RenamedParts) -> Any:
     if isinstance(value, str):
-        return _rename_in_text(value, names)
-    if isinstance(value, Value):
-        return value.model_copy(
-            update={
-                name: _rename(getattr(value, name), names)
-                for name in type(value).model_fields
-            }
-        )
-    if is_dataclass(value) and not isinstance(value, type):
-        return replace(
-            value,
-            **{f.name: _rename(getattr(value, f.name), names) for f in fields(value)},
-        )
+        text = _rename_in_text(value, names)
+        return value if text == value else text
     if isinstance(value, tuple):
-        others = [_rename(one, names) for one in value]
+        others = [_rename(one, names, parts) for one in value]
         if hasattr(value, "_fields"):
             return type(value)(*others)
         return _restore_order(value, tuple(others))
     if isinstance(value, frozenset):
-        return frozenset(_rename(one, names) for one in value)
-    return value
+        return frozenset(_rename(one, names, parts) for one in value)
+    kind: type = type(value)
+    changed = {}
+    for name in _field_names(kind):
+        old = getattr(value, name)
+        if (new := _rename(old, names, parts)) is not old:
+            changed[name] = new
+    if not changed:
+        return value
+    if isinstance(value, Value):
+        return value.model_copy(update=changed)
+    return replace(value, **changed)
 
 
 def _rename_in_text(text: str, names: dict[str, str]) -> str:

@@ -9,7 +9,12 @@ therefore not exact, and `ModelBounds.symmetric` controls whether it is used.
 from itertools import permutations
 from typing import Any
 
-from regnal.replay.model_checker.canonical import Token, TokenTable, rename_members
+from regnal.replay.model_checker.canonical import (
+    RenamedParts,
+    Token,
+    TokenTable,
+    rename_members,
+)
 from regnal.replay.model_checker.postgres import ROW_LIMIT, ModelServer
 from regnal.replay.model_checker.state import ModelHost, ModelState
 
@@ -28,6 +33,7 @@ class Symmetry:
         permutation = [(0, *others) for others in rest]
         self._others = permutation[1:] if symmetric else []
         self._renamed: dict[tuple[Any, Permutation], Any] = {}
+        self._parts: dict[Permutation, RenamedParts] = {one: {} for one in self._others}
 
     def key(self, state: ModelState) -> int:
         """Return a hash that is equal for equivalent states. Two other states collide
@@ -83,7 +89,8 @@ class Symmetry:
     ) -> Any:
         match value:
             case Token():
-                return self._tokens.intern(rename_members(value.value, names))
+                parts = self._parts[permutation]
+                return self._tokens.intern(rename_members(value.value, names, parts))
             case ModelServer():
                 log = tuple(
                     _permute_record(record, permutation) for record in value.log

@@ -49,6 +49,13 @@ SHORT_FIRST = [
     for mutant in CAUGHT
 ]
 
+ONE_PER_MODEL = list(
+    {
+        (repr(one.bounds), one.initial_state, one.recovers): one for one in CAUGHT
+    }.values()
+)
+"""Several mutants share a model, which need be explored only once without them."""
+
 
 def explored(mutant: Mutant, states: int = STATES) -> ExplorationResult:
     world = Model(mutant.bounds)
@@ -76,7 +83,7 @@ def test_model_checker_detects_mutant(mutant: Mutant) -> None:
 
 @pytest.mark.slow
 @pytest.mark.timeout(1200)
-@pytest.mark.parametrize("mutant", CAUGHT, ids=named)
+@pytest.mark.parametrize("mutant", ONE_PER_MODEL, ids=named)
 def test_unmodified_code_keeps_invariants_within_same_bounds(mutant: Mutant) -> None:
     report = explored(mutant)
     assert report.broken is None

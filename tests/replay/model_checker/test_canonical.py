@@ -131,3 +131,14 @@ def test_equal_values_have_one_token() -> None:
     first = tokens.intern(LeaseRefused(action="renew", holder=None))
     assert tokens.intern(LeaseRefused(action="renew", holder=None)) is first
     assert tokens.intern(LeaseRefused(action="acquire", holder=None)) is not first
+
+
+def test_a_shared_part_is_renamed_once() -> None:
+    names, parts = {"alpha": "beta", "beta": "alpha"}, {}
+    cluster = view("alpha", "beta", "gamma", leader="alpha")
+
+    first = rename_members((cluster, 1), names, parts)
+    second = rename_members((cluster, 2), names, parts)
+
+    assert first[0] is second[0]
+    assert second == (rename_members(cluster, names), 2)
