@@ -124,13 +124,21 @@ def _forget_the_promise(end: Callable[[PendingTransition, int], None]) -> Any:
     return forgetting
 
 
-def _ignore_stored_promise(update: Any) -> Any:
-    def receive(*given: Any) -> Any:
-        *_, state, last = given
-        message = last.message if isinstance(last, Envelope) else last
-        return state if isinstance(message, PromiseFound) else update(*given)
+def _takeover_ignores_stored_promise(update: Any) -> Any:
+    def ignoring(state: TakeoverState, message: Message, now: Instant) -> Any:
+        return (
+            state if isinstance(message, PromiseFound) else update(state, message, now)
+        )
 
-    return receive
+    return ignoring
+
+
+def _election_ignores_stored_promise(update: Any) -> Any:
+    def ignoring(before: Any, state: Any, envelope: Envelope[Message]) -> Any:
+        is_promise = isinstance(envelope.message, PromiseFound)
+        return state if is_promise else update(before, state, envelope)
+
+    return ignoring
 
 
 # The leader.
@@ -333,8 +341,8 @@ TAKEOVER_LIVENESS: tuple[Mutant, ...] = (
     Mutant(
         "ignore a stored promise after a restart",
         (
-            Patch(takeover, "update", _ignore_stored_promise),
-            Patch(election, "update", _ignore_stored_promise),
+            Patch(takeover, "update", _takeover_ignores_stored_promise),
+            Patch(election, "update", _election_ignores_stored_promise),
         ),
         _world("kill_daemon", repairs=("start daemon",)),
         initial_state="silent",
