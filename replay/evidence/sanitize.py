@@ -6,7 +6,6 @@ code does not have to distrust every field.
 """
 
 import math
-import re
 from collections.abc import Sequence
 from copy import deepcopy
 from typing import Any, NamedTuple, TypeVar
@@ -95,8 +94,12 @@ def _remove_paths(data: dict[str, Any], paths: Paths) -> int:
     )
 
 
-_SUSPICIOUS_NUMBER = re.compile(rb"[0-9]{20}|NaN|Infinity|[eE][+]?[0-9]{3}")
-"""Pattern for a line that may contain a huge or non-finite number."""
+_DIGITS_TO_ZERO = bytes.maketrans(b"123456789E", b"000000000e")
+
+_SUSPICIOUS_NUMBERS = (b"0" * 20, b"NaN", b"Infinity", b"e000", b"e+000")
+"""Signs of a huge or non-finite number in a line translated with `_DIGITS_TO_ZERO`. Searching
+for them is ten times as fast as a regular expression.
+"""
 
 _HASH = b',"hash"'
 
@@ -108,14 +111,12 @@ def sanitize_numbers(line: bytes, value: Any) -> Any:
 
     A number is unusable if it is not finite, or larger than any counter or LSN can be.
     """
-    # Exclude the trailing hash, which would almost always match the pattern.
+    # Exclude the trailing hash, which often looks like such a number.
     end = line.rfind(_HASH)
-    body_ends = end if end >= 0 else len(line)
-    return (
-        _replace_unusable_numbers(value)
-        if _SUSPICIOUS_NUMBER.search(line, 0, body_ends)
-        else value
-    )
+    body = (line[:end] if end >= 0 else line).translate(_DIGITS_TO_ZERO)
+    if any(sign in body for sign in _SUSPICIOUS_NUMBERS):
+        return _replace_unusable_numbers(value)
+    return value
 
 
 def _replace_unusable_numbers(value: Any) -> Any:
