@@ -90,6 +90,7 @@ def test_unmodified_code_keeps_invariants_within_same_bounds(mutant: Mutant) -> 
 
 
 @pytest.mark.slow
+@pytest.mark.timeout(1200)
 @pytest.mark.parametrize("mutant", MASKED, ids=named)
 def test_masked_mutant_violates_no_invariant(mutant: Mutant) -> None:
     with mutated(mutant):
