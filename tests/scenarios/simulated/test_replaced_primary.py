@@ -143,6 +143,7 @@ def test_its_next_daemon_does_not_keep_that_lease_after_the_pause():
     assert "take_up_our_lease" in rules_of(world, former)
 
 
+@pytest.mark.extended_cases
 @pytest.mark.parametrize("has_seen_expiry", [True, False])
 def test_it_does_not_remove_its_successor_from_the_failsafe_key(has_seen_expiry):
     world, former, rows = replace_the_leader(
@@ -157,6 +158,7 @@ def test_it_does_not_remove_its_successor_from_the_failsafe_key(has_seen_expiry)
     assert_successor_prevails(world, former, rows, before)
 
 
+@pytest.mark.extended_cases
 @pytest.mark.parametrize("mode", ["on", "off"])
 def test_no_member_is_rewound_to_it_while_its_daemon_is_down(mode):
     """The daemon exits before it can release the lease."""
@@ -182,6 +184,7 @@ def test_no_member_is_rewound_to_it_while_its_daemon_is_down(mode):
     assert rows <= world.rows(primary_of(world))
 
 
+@pytest.mark.extended_cases
 @pytest.mark.parametrize("mode", ["on", "off"])
 def test_it_releases_a_lease_whose_grant_it_never_received(mode):
     world, former, rows = replace_the_leader(mode)
@@ -285,6 +288,7 @@ def test_no_member_copies_it_while_its_daemon_is_down():
     assert not world.postgres[third].exists
 
 
+@pytest.mark.extended_cases
 @pytest.mark.parametrize("mode", ["on", "off"])
 def test_a_confirmed_leader_removes_later_timelines_from_the_history(mode):
     """Such a history remains when an administrator restores an older backup."""
