@@ -31,7 +31,6 @@ from regnal.messages.postgres import (
     OperationFailed,
     PostgresPromoted,
     PostgresStarted,
-    PostgresStatus,
     PostgresStopped,
     PromotePostgres,
     RewindPostgres,
@@ -81,8 +80,10 @@ def keep_wal_since(member: MemberHarness, lsn: int) -> None:
             file.unlink()
 
 
-def has_replayed_a_whole_file(status: PostgresStatus) -> bool:
-    return (status.replayed_lsn or 1) % (1 << 24) == 0
+def switch_segment(member: MemberHarness) -> int:
+    """Complete the current WAL segment and return the position of its end."""
+    ((lsn,),) = sql(member.options, "SELECT (pg_switch_wal() - '0/0')::bigint")
+    return lsn + -lsn % segment_size(member.options.data_dir / "pg_wal")
 
 
 @pytest.fixture
@@ -302,13 +303,8 @@ def test_standby_has_diverged_if_the_next_record_does_not_link(
     last = new_member.copy(second, "pg4")
     last.do(start_standby(second), PostgresStarted)
     last.observe_until(is_streaming, "streamed")
-    sql(second.options, "SELECT pg_switch_wal()")
-    end = (
-        last.observe_until(
-            has_replayed_a_whole_file, "replayed the whole segment"
-        ).replayed_lsn
-        or 0
-    )
+    end = switch_segment(second)
+    last.observe_until(lambda status: status.replayed_lsn == end, "replayed")
     # Its background processes would write more WAL.
     second.do(STOP_NOW, PostgresStopped)
     first.do(START_PRIMARY, PostgresStarted)
