@@ -31,6 +31,9 @@ class FenceLog:
         """Yield the unreported fencings. Each is marked as reported after the caller
         has consumed it. Malformed lines are skipped.
         """
+        # The usual case must be cheap, because the leader polls several times per second.
+        if not os.access(self.path, os.F_OK):
+            return
         offset = self._read_offset()
         try:
             with self.path.open("rb") as file:

@@ -6,6 +6,7 @@ that host. Heartbeats and votes therefore use the last address that was found fo
 """
 
 import contextlib
+import functools
 import ipaddress
 import socket
 import struct
@@ -48,8 +49,7 @@ class MemberAddresses:
         datagrams. Return None if its name has not been resolved yet.
         """
         try:
-            parts = urlsplit(target.api_url)
-            host, port = parts.hostname or "", parts.port or DEFAULT_PORT
+            host, port = _host_and_port(target.api_url)
             return self._resolver.addresses(host, port, 0.0)[0].socket_address
         except (OSError, ValueError):
             return None
@@ -58,8 +58,16 @@ class MemberAddresses:
         """Look the names up again in the background, because a member may have moved."""
         for target in targets:
             with contextlib.suppress(ValueError):
-                self._resolver.invalidate(urlsplit(target.api_url).hostname or "")
+                host, _ = _host_and_port(target.api_url)
+                self._resolver.invalidate(host)
             self.find(target)
+
+
+@functools.lru_cache(maxsize=256)
+def _host_and_port(api_url: str) -> tuple[str, int]:
+    """Raises ValueError. The leader needs the result several times per second."""
+    parts = urlsplit(api_url)
+    return parts.hostname or "", parts.port or DEFAULT_PORT
 
 
 class Datagram(NamedTuple):

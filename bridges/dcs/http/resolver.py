@@ -6,6 +6,7 @@ request uses the last result, however old, and waits only for a name that has ne
 resolved.
 """
 
+import functools
 import ipaddress
 import math
 import socket
@@ -98,6 +99,7 @@ class HostResolver:
                 self._changed.notify_all()
 
 
+@functools.lru_cache(maxsize=256)
 def _parse_ip(host: str) -> tuple[int, str] | None:
     try:
         address = ipaddress.ip_address(host.removeprefix("[").removesuffix("]"))
