@@ -26,7 +26,6 @@ DURATION_FIELDS = frozenset(
         "after",
         "device_timeout",
         "hand_over_took",
-        "lasted",
         "reset_after",
         "silent_for",
         "store_latency",
@@ -38,6 +37,11 @@ DURATION_FIELDS = frozenset(
     }
 )
 """Float fields of actor states that hold durations rather than timestamps."""
+
+ACCUMULATED_DURATIONS = frozenset({"lasted"})
+"""Duration fields that grow for as long as a fault lasts. Like ages, they are limited to
+`DEFAULT_AGE_CAP`, because the number of states would otherwise be infinite.
+"""
 
 MESSAGE_INSTANTS = frozenset(
     {
@@ -168,7 +172,11 @@ def _shift(value: Any, seconds: float) -> Any:
         if type(old) in _PLAIN:
             continue
         if isinstance(old, float):
-            new = _shift_instant(old, seconds, name)
+            new = (
+                min(old, DEFAULT_AGE_CAP)
+                if name in ACCUMULATED_DURATIONS
+                else _shift_instant(old, seconds, name)
+            )
             if new != old:
                 changed[name] = new
         elif old != () and (new := _shift(old, seconds)) is not old:

@@ -15,6 +15,7 @@ from regnal.messages.envelope import Envelope
 from regnal.messages.lease import LeaderRenewed, LeaseRefused, RenewLeader
 from regnal.messages.timers import TimerFired
 from regnal.replay.model_checker.canonical import (
+    ACCUMULATED_DURATIONS,
     DEFAULT_AGE_CAP,
     DURATION_FIELDS,
     MESSAGE_INSTANTS,
@@ -52,7 +53,7 @@ def test_every_duration_of_an_actor_is_known() -> None:
         field = r"^    (\w+): Seconds[^,\n]*$"
         durations |= set(re.findall(field, path.read_text(), re.M))
     assert "store_latency" in durations
-    assert durations <= DURATION_FIELDS
+    assert durations <= DURATION_FIELDS | ACCUMULATED_DURATIONS
 
 
 def test_time_shift_changes_only_instants() -> None:

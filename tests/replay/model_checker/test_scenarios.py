@@ -47,3 +47,21 @@ def test_every_invariant_holds(named: ModelScenario) -> None:
 )
 def test_every_invariant_holds_in_the_first_states(named: ModelScenario) -> None:
     assert_invariants_hold(named, QUICK_STATES)
+
+
+@pytest.mark.extended
+def test_standby_that_stays_stalled_leaves_the_state_space_finite() -> None:
+    (named,) = (one for one in SCENARIOS if one.name == "one-fault-synchronous")
+    model = Model(named.bounds)
+    state = build_initial_state(model, named.initial_state)
+    for kind in ("late_stream", "a client writes"):
+        state = next(
+            transition.finish()
+            for move, transition in model.moves(state)
+            if move.kind == kind
+        )
+
+    report = explore(model, state, SearchLimits(depth=400))
+
+    assert report.broken is None
+    assert report.exhausted
