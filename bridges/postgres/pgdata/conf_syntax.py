@@ -8,8 +8,10 @@ import re
 from collections.abc import Container, Mapping
 from functools import lru_cache
 
-_LETTER = r"A-Za-z_\x80-\U0010ffff"
-_NAME = rf"[{_LETTER}][{_LETTER}0-9]*(?:\.[{_LETTER}][{_LETTER}0-9]*)?"
+# A range of all non-ASCII characters would take milliseconds to compile.
+_LETTER = r"[A-Za-z_]|[^\x00-\x7f]"
+_IDENTIFIER = rf"(?:{_LETTER})(?:{_LETTER}|[0-9])*"
+_NAME = rf"{_IDENTIFIER}(?:\.{_IDENTIFIER})?"
 _ASSIGNMENT = re.compile(
     rf"[ \t\r]*(?P<name>(?>{_NAME}))[ \t\r]*=?[ \t\r]*"
     r"(?P<value>'(?:[^'\\\n]|\\.|'')*'|[^ \t\r#'=]+)[ \t\r]*(?:#.*)?$"
