@@ -11,6 +11,7 @@ a daemon. `--write` puts the result into the manual and the README.
 
 import argparse
 import contextlib
+import itertools
 import os
 import re
 import shutil
@@ -18,6 +19,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from operator import methodcaller
 from pathlib import Path
@@ -97,16 +99,30 @@ def _have_writes_resumed(writer: DemoWriter, since: float) -> bool:
     )
 
 
-def measure_faults(
-    clusters: Sequence[Servers], setup: Setup, faults: Sequence[str]
+def measure_repeated_faults(
+    clusters: Sequence[Servers], setup: Setup, rounds: int
 ) -> Iterator[Measurement]:
-    for fault in faults:
-        for members in clusters:
-            yield (
-                Figure(setup.name, fault, "s"),
-                members,
-                measure_outage(members, fault),
-            )
+    """Measure one cluster at a time, and start each round with another one.
+
+    A member that is still rejoining its cluster would slow down the next measurement.
+    """
+    order = deque(clusters)
+    for _ in range(rounds):
+        for fault, members in itertools.product(setup.repeated, order):
+            outage = measure_outage(members, fault)
+            wait_for("all members to rejoin", 90, members.is_complete)
+            yield Figure(setup.name, fault, "s"), members, outage
+        order.rotate()
+
+
+def measure_last_fault(
+    clusters: Sequence[BenchmarkCluster], setup: Setup
+) -> Iterator[Measurement]:
+    """Stop each cluster after its measurement, so that it cannot slow down the next one."""
+    for members in clusters:
+        outage = measure_outage(members, setup.last)
+        members.stop()
+        yield Figure(setup.name, setup.last, "s"), members, outage
 
 
 def measure_idle_leaders(
@@ -172,10 +188,8 @@ def measure(
             cleanup.callback(scripted[0].stop)
             yield from measure_idle_leaders(clusters, setup, args.idle)
             yield from measure_requests(clusters, setup, args.rounds)
-        yield from measure_faults(
-            [*clusters, *scripted], setup, setup.repeated * args.rounds
-        )
-        yield from measure_faults(clusters, setup, [setup.last])
+        yield from measure_repeated_faults([*clusters, *scripted], setup, args.rounds)
+        yield from measure_last_fault(clusters, setup)
 
 
 @contextlib.contextmanager

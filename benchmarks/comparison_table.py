@@ -2,6 +2,7 @@
 
 import datetime
 import os
+import platform
 import re
 import statistics
 from pathlib import Path
@@ -59,8 +60,8 @@ def write_documents(results: Results, root: Path = ROOT) -> None:
     today = datetime.datetime.now(datetime.UTC)
     rounds = max(len(one) for values in results.values() for one in values.values())
     origin = (
-        f"Measured on {today:%B} {today.day}, {today.year}, on {os.cpu_count()} cores, "
-        f"with {rounds} rounds."
+        f"Measured on {today:%B} {today.day}, {today.year}, on {os.cpu_count()} cores "
+        f"({_processor()}), with {rounds} rounds."
     )
     _replace(root / "docs/compare.md", TABLE, f"{format_table(results)}\n\n{origin}\n")
     for event, name in HEADLINES.items():
@@ -71,6 +72,11 @@ def write_documents(results: Results, root: Path = ROOT) -> None:
         )
         row = re.compile(rf"^\| {event} \|.*$", re.M)
         _replace(root / "README.md", row, f"| {event} | {cells} |")
+
+
+def _processor() -> str:
+    model = re.search(r"^model name\s*: (.+)", Path("/proc/cpuinfo").read_text(), re.M)
+    return model[1].replace("(R)", "") if model else platform.machine()
 
 
 def _replace(file: Path, pattern: re.Pattern[str], text: str) -> None:
