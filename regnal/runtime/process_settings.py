@@ -10,6 +10,12 @@ SWITCH_INTERVAL = 0.001
 accumulate across the threads that a failover involves.
 """
 
+VFORK_RELEASES_GIL_SINCE = (3, 11, 7)
+"""Older versions of Python hold the GIL until a child of vfork() has executed its
+program, so a hung disk would block every thread of the daemon (WAIT-08). They must use
+fork(), which is slower: the daemon then takes a page fault for each page that it writes.
+"""
+
 OPEN_FILES = 8192
 """The desired limit on open files. The REST API accepts a thousand connections, and the
 default soft limit is often 1024.
@@ -21,9 +27,8 @@ logger = logging.getLogger(__name__)
 def configure_process() -> None:
     sys.setswitchinterval(SWITCH_INTERVAL)
     _raise_open_file_limit()
-    # With vfork(), the parent holds the GIL until the child has executed its program.
-    # On a hung disk, that would block every thread of the daemon.
-    subprocess._USE_VFORK = False  # type: ignore[misc]  # as the manual says
+    if sys.version_info < VFORK_RELEASES_GIL_SINCE:
+        subprocess._USE_VFORK = False  # type: ignore[misc]  # as the manual says
 
 
 def _raise_open_file_limit() -> None:
