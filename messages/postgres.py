@@ -993,6 +993,14 @@ class SynchronousStandbysRefused(Outcome):
         )
 
 
+class ReconnectStandby(Command):
+    """Make a standby that is not streaming connect to its upstream now, instead of after
+    `wal_retrieve_retry_interval`. There is no outcome.
+    """
+
+    kind: Literal["reconnect_standby"] = "reconnect_standby"
+
+
 class ResumeReplay(Command):
     """Call pg_wal_replay_resume() on a standby whose replay is paused."""
 

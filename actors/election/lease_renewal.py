@@ -26,7 +26,7 @@ from regnal.messages.base import Instant, Message
 from regnal.messages.candidacy import CandidacyJudged
 from regnal.messages.frozen import replace
 from regnal.messages.lease import ReleaseLeader, RenewLeader
-from regnal.messages.postgres import ObservePostgres
+from regnal.messages.postgres import ObservePostgres, ReconnectStandby
 from regnal.messages.timers import SetTimer
 
 WAKEUP_TIMER = "election:wake"
@@ -39,6 +39,7 @@ def run_periodic_tasks(
     emitted: list[Message] = []
     state = _start_cycle(state, now, emitted)
     state = _poll_if_due(state, emitted)
+    state = _reconnect_if_due(state, emitted)
     state = _withdraw_ineligibility(state, now, emitted)
     state = _publish_missed_heartbeats(state, now, emitted)
     state = _renew(state, now, emitted)
@@ -77,6 +78,16 @@ def _poll_if_due(state: Election, emitted: list[Message]) -> Election:
     if ObservePostgres() not in emitted:
         emitted.append(ObservePostgres())
     return replace(state, following=replace(state.following, look_due=False))
+
+
+def _reconnect_if_due(state: Election, emitted: list[Message]) -> Election:
+    """Make the standby reconnect to its restarted upstream, where commits may wait for
+    it (REPL-32).
+    """
+    if not state.following.reconnect_due:
+        return state
+    emitted.append(ReconnectStandby())
+    return replace(state, following=replace(state.following, reconnect_due=False))
 
 
 def _withdraw_ineligibility(

@@ -486,6 +486,9 @@ class ReplicationState:
     look_due: bool = False
     """True if the DCS shows replication progress that the last local observation lacks."""
 
+    reconnect_due: bool = False
+    """True if the DCS shows that the upstream runs again, and the standby does not stream."""
+
     looked_at: Instant = float("-inf")
     """Time of the last poll to check whether the standby streams."""
 

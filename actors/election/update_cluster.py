@@ -39,6 +39,11 @@ def update_from_snapshot(
         or _shows_new_standby(state, cluster)
         or _shows_lag(state, cluster)
     )
+    following = replace(
+        state.following,
+        look_due=look_due,
+        reconnect_due=_shows_restarted_upstream(state, cluster),
+    )
     initialized = state.creation.seen_initialized or cluster.is_initialized
     failed = state.failed
     if cluster.leader_name not in (None, state.last_leader):
@@ -56,7 +61,7 @@ def update_from_snapshot(
         ),
         takeover=_update_unclaimed_lease(state, cluster, envelope.at),
         requests=_update_requests(state, cluster, envelope),
-        following=replace(state.following, look_due=look_due),
+        following=following,
         creation=replace(state.creation, seen_initialized=initialized),
         reading=replace(state.reading, is_answered=state.reading.answer_by is not None),
     )
@@ -279,6 +284,18 @@ def _shows_new_standby(state: Election, cluster: ClusterView) -> bool:
         and (before is None or before.member(member.name) != member)
         for member in cluster.members
     )
+
+
+def _shows_restarted_upstream(state: Election, cluster: ClusterView) -> bool:
+    """Return True if the upstream of this disconnected standby newly reports running."""
+    upstream, postgres = state.following.upstream, state.postgres
+    if state.phase != "standby" or upstream is None or upstream.member is None:
+        return False
+    if postgres is None or postgres.replication_state == "streaming":
+        return False
+    before = state.cluster and state.cluster.member(upstream.member)
+    after = cluster.member(upstream.member)
+    return bool(after and after.is_running and not (before and before.is_running))
 
 
 def _shows_lag(state: Election, cluster: ClusterView) -> bool:

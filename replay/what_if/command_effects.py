@@ -49,6 +49,7 @@ from regnal.messages.postgres import (
     CreateSlot,
     DropSlot,
     ObservePostgres,
+    ReconnectStandby,
     SetSynchronousStandbys,
 )
 from regnal.messages.probes import ProbePeers
@@ -84,6 +85,7 @@ _EFFECTS: dict[type[Command], CommandEffect] = {
     ExplainIncident: "nothing",
     DropExplanation: "nothing",
     RunCallback: "nothing",
+    ReconnectStandby: "nothing",
     PublishStatus: "showing",
     PublishIncidents: "showing",
     WithdrawPrimary: "showing",

@@ -702,3 +702,8 @@
     38cfe64/dcs_wiped/0001: { 299: null }
     38cfe64/dcs_wiped/0002: { 341: null, 357: null, 363: null }
     38cfe64/dcs_wiped/0003: { 295: null, 305: tell_what_was_seen }
+
+- why: A standby reconnects as soon as its upstream runs again (REPL-32).
+  actor: election
+  records:
+    38cfe64/disk_full_data/0001: { 522: wait_for_the_supervisor }

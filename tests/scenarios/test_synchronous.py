@@ -6,6 +6,7 @@ import time
 
 import pytest
 
+from regnal.bridges.postgres.executor.follow import MAX_WAKE_INTERVAL
 from tests.scenarios.journals import assert_explained
 from tests.servers.members import (
     ScenarioCluster,
@@ -59,6 +60,32 @@ def test_the_synchronous_standby_replaces_a_primary_that_crashed(
     assert cluster.wait_for_another_leader(victim).name == standby
     cluster.wait_until_healthy()
     cluster.ctl("edit-config", "--force", "-s", "primary_start_timeout=null")
+    assert cluster.writer.missing_rows() == []
+
+
+@pytest.mark.extended
+def test_standbys_reconnect_as_soon_as_a_slow_restart_has_finished(
+    cluster: ScenarioCluster,
+) -> None:
+    """REPL-32: PostgreSQL's own retry would come only after an hour."""
+    name = "wal_retrieve_retry_interval"
+    cluster.ctl("edit-config", "--force", "-p", f"{name}=1h")
+    for one in cluster.members:
+        cluster.wait(name, lambda m=one: cluster.sql(m, f"SHOW {name}") == [("1h",)])
+    leader, standbys = cluster.leader(), cluster.replicas()
+    starts = [last_record(standby) for standby in standbys]
+    cluster.cluster.signal_daemon(leader, signal.SIGSTOP)
+    os.kill(postmaster_pid(leader), signal.SIGKILL)
+    time.sleep(3 * MAX_WAKE_INTERVAL)  # outlasts the wake-ups after a lost connection
+    cluster.cluster.signal_daemon(leader, signal.SIGCONT)
+    cluster.wait("the restart", lambda: cluster.accepts_writes(leader))
+    streaming = "SELECT count(*) FROM pg_stat_replication WHERE state = 'streaming'"
+    cluster.wait("both standbys", lambda: cluster.sql(leader, streaming) == [(2,)])
+    for standby, start in zip(standbys, starts, strict=True):
+        # That command would also end the wait, but only after several seconds.
+        assert not journal_messages(standby, "follow_upstream", start)
+    cluster.ctl("edit-config", "--force", "-p", f"{name}=null")
+    cluster.wait_until_healthy()
     assert cluster.writer.missing_rows() == []
 
 

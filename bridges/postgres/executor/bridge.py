@@ -48,6 +48,7 @@ from regnal.messages.postgres import (
     CopyLogicalSlots,
     ObservePostgres,
     OperatorCommand,
+    ReconnectStandby,
 )
 from regnal.messages.takeover import PromiseFound
 from regnal.messages.upgrade import (
@@ -98,6 +99,7 @@ class PostgresBridge:
     def performs(self) -> tuple[type[Command], ...]:
         return (
             ObservePostgres,
+            ReconnectStandby,
             CancelOperation,
             RunCallback,
             *OPERATION_COMMANDS,
@@ -158,6 +160,8 @@ class PostgresBridge:
         match envelope.message:
             case ObservePostgres():
                 self._monitor.request_observation(envelope)
+            case ReconnectStandby():
+                self._operation_executor.wake_standby(delay=0.0)
             case CancelOperation(reason=reason):
                 self._operation_executor.cancel(reason)
             case RunCallback():

@@ -310,8 +310,8 @@ class StandbyWaker:
     def __init__(self) -> None:
         self._delay: Seconds | None = None
 
-    def start(self) -> None:
-        self._delay = MIN_WAKE_INTERVAL
+    def start(self, delay: Seconds = MIN_WAKE_INTERVAL) -> None:
+        self._delay = delay
 
     @property
     def delay(self) -> Seconds | None:
@@ -342,4 +342,4 @@ class StandbyWaker:
                 return
             wake_startup_process(session)
             if delay < MAX_WAKE_INTERVAL:
-                self._delay = delay * 2
+                self._delay = max(delay * 2, MIN_WAKE_INTERVAL)

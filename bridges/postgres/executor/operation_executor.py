@@ -14,7 +14,7 @@ from collections.abc import Callable
 from regnal.bridges.interface import Emitter
 from regnal.bridges.postgres.errors import Cancelled, OperationError
 from regnal.bridges.postgres.executor.dispatch import perform
-from regnal.bridges.postgres.executor.follow import StandbyWaker
+from regnal.bridges.postgres.executor.follow import MIN_WAKE_INTERVAL, StandbyWaker
 from regnal.bridges.postgres.process.run import CancelToken
 from regnal.bridges.postgres.replication.promotion import clean_up_after_promotion
 from regnal.bridges.postgres.replication.slot_copies import (
@@ -78,6 +78,13 @@ class _QueuedCommand:
 
 
 @frozen
+class _StartWakeUps:
+    """Request to wake the standby repeatedly, the first time after `delay`."""
+
+    delay: Seconds
+
+
+@frozen
 class _WakeStandby:
     """Request to wake a standby that may have lost its upstream."""
 
@@ -107,7 +114,7 @@ class OperationExecutor:
         """Callback after each outcome, which triggers a new observation of the server."""
 
         self._inbox: queue.SimpleQueue[
-            _QueuedCommand | _WakeStandby | _Connect | _CleanUpAfterPromotion | _Stop
+            _QueuedCommand | _StartWakeUps | _Connect | _CleanUpAfterPromotion | _Stop
         ] = queue.SimpleQueue()
         self._lock = threading.Lock()
         self._outstanding: list[_QueuedCommand] = []
@@ -150,8 +157,8 @@ class OperationExecutor:
         """Return the command that is being executed, or None. Any thread may call this."""
         return self._running
 
-    def wake_standby(self) -> None:
-        self._inbox.put(_WakeStandby())
+    def wake_standby(self, delay: Seconds = MIN_WAKE_INTERVAL) -> None:
+        self._inbox.put(_StartWakeUps(delay))
 
     def connect(self) -> None:
         self._inbox.put(_Connect())
@@ -167,8 +174,8 @@ class OperationExecutor:
                 break
             if isinstance(task, _QueuedCommand):
                 self._handle(task)
-            elif isinstance(task, _WakeStandby):
-                self._waker.start()
+            elif isinstance(task, _StartWakeUps):
+                self._waker.start(task.delay)
             else:
                 self._run_background_task(task)
 

@@ -34,7 +34,12 @@ from regnal.messages.operations import (
     IntentRefused,
     StartAsPrimary,
 )
-from regnal.messages.postgres import ObservePostgres, PostmasterExited, ReplicationEnded
+from regnal.messages.postgres import (
+    ObservePostgres,
+    PostmasterExited,
+    ReconnectStandby,
+    ReplicationEnded,
+)
 from regnal.messages.probes import PeersProbed
 from regnal.messages.reasons import because
 from regnal.messages.timers import SetTimer, TimerFired
@@ -42,6 +47,7 @@ from tests.actors.builders import (
     acquired,
     cluster_observed,
     configured,
+    member,
     phase,
     primary,
     renewed,
@@ -194,6 +200,41 @@ def test_single_timer_is_set_for_earliest_deadline() -> None:
 def test_the_leader_wakes_when_it_must_step_down() -> None:
     """Invariant 1: the leader steps down even if no further message arrives."""
     assert next_wakeup_time(replace(LEADER, wake_at=None), NOW) == NOW + 20
+
+
+def reconnections(given: Election, *snapshots: Message) -> list[bool]:
+    """Return for each snapshot whether it makes the standby reconnect."""
+    found = []
+    for snapshot in snapshots:
+        step = decide(given, snapshot)
+        given = step.state
+        found.append(ReconnectStandby() in step.emitted)
+    return found
+
+
+def led_by_pg2(**states: str) -> Message:
+    members = (member(name, state=states.get(name, "running")) for name in MEMBERS)
+    return cluster_observed(*members, leader="pg2")
+
+
+DISCONNECTED = replace(STANDBY, postgres=standby(receiver=None).status)
+
+
+@pytest.mark.parametrize("down", ["crashed", "starting", "restarting", "stopped"])
+def test_a_standby_reconnects_once_when_its_upstream_runs_again(down: str) -> None:
+    """Covers requirement REPL-32."""
+    snapshots = led_by_pg2(), led_by_pg2(pg2=down), led_by_pg2(), led_by_pg2()
+    assert reconnections(DISCONNECTED, *snapshots) == [False, False, True, False]
+
+
+@pytest.mark.parametrize(
+    ("given", "restarted"), [(STANDBY, "pg2"), (DISCONNECTED, "pg3")]
+)
+def test_no_reconnection_while_streaming_or_after_the_restart_of_another_member(
+    given: Election, restarted: str
+) -> None:
+    down = led_by_pg2(**{restarted: "starting"})
+    assert reconnections(given, down, led_by_pg2()) == [False, False]
 
 
 def test_only_timer_and_poll_are_emitted_at_startup() -> None:
