@@ -20,6 +20,7 @@ from regnal.actors.sync_standby_manager import (
     early_takeover,
     initial_standbys,
     missed_heartbeats,
+    reconnection,
 )
 from regnal.actors.sync_standby_manager.rules import (
     delete_the_key_when_the_mode_is_off,
@@ -66,9 +67,13 @@ def handle(
 ) -> Step[SyncManager]:
     """Update the state from one message and evaluate the rules."""
     updated = update(before, manager, envelope.message, envelope.at)
+    updated, timers = reconnection.start_wait(before, updated, envelope.at)
     step = _apply_takeover_rules(
         first_that_applies(RULES, updated, envelope.at), envelope.at
     )
+    if timers:
+        rule = step.rule or "wait_for_the_standbys_to_reconnect"
+        step = replace(step, emitted=(*step.emitted, *timers), rule=rule)
     state = replace(
         step.state,
         look_due=False,

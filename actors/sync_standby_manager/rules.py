@@ -19,6 +19,7 @@ from regnal.actors.sync_standby_manager.plan import (
     WriteKey,
     next_change,
 )
+from regnal.actors.sync_standby_manager.reconnection import awaits_reconnection
 from regnal.actors.sync_standby_manager.state import (
     UNKNOWN_REVISION,
     SyncManager,
@@ -87,7 +88,7 @@ def take_the_next_step(manager: SyncManager, now: Instant) -> OptionalResult:
         return None
     if not manager.is_primary or manager.cluster is None or manager.is_waiting:
         return None
-    if not manager.may_change_key(now):
+    if not manager.may_change_key(now) or awaits_reconnection(manager, now):
         return None
     situation = manager.situation()
     facts = {

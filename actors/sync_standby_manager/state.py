@@ -177,8 +177,11 @@ class SyncManager(Facts):
     """The primary's LSN when the value took effect, or None if unknown."""
 
     followers_until: Instant = 0.0
-    """Deadline after a promotion or restart until which commits wait for a standby to
-    connect. The first observation at or after it resets it to 0."""
+    """Deadline after a promotion until which commits wait for a standby to connect.
+    The first observation at or after it resets it to 0."""
+
+    reconnect_until: Instant = 0.0
+    """Deadline after a restart until which the standbys stay in the key."""
 
     setting: str | None = None
     """The value that PostgreSQL was asked to set and has not confirmed, or None."""
@@ -413,7 +416,7 @@ class SyncManager(Facts):
 
     @property
     def awaits_followers(self) -> bool:
-        """True while the first commits after a promotion or restart wait for a standby.
+        """True while the first commits after a promotion wait for a standby.
 
         Only an observation ends the wait. On a busy host the deadline can pass while the
         observations that show a streaming standby are still queued.

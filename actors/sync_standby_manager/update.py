@@ -79,11 +79,7 @@ Afterward, it is found by the poll in each `loop_wait` cycle.
 
 
 FOLLOWER_TIMEOUT: Seconds = 1.0
-"""Time after a promotion or restart for which commits wait for an expected standby to
-stream.
-"""
-
-STARTING_PHASES = ("starting", "restarting")
+"""Time after a promotion for which commits wait for an expected standby to stream."""
 
 RECONNECT_WINDOW: Seconds = 30.0
 """Time within which a terminated connection that used a standby's name would reconnect."""
@@ -331,11 +327,6 @@ def _update_from_postgres(
             updated = replace(manager, is_catching_up=False, look_due=becomes_primary)
             if phase == "primary":
                 updated = replace(updated, promotion=None)
-            is_restarted = becomes_primary and before.phase in STARTING_PHASES
-            if is_restarted and updated.expected_followers:
-                # Removing the standbys before they can reconnect would leave the cluster
-                # without a failover candidate (SYNC-21).
-                updated = replace(updated, followers_until=now + FOLLOWER_TIMEOUT)
             return (
                 _reset_parameter_state(updated)
                 if phase in ("stopped", "absent")

@@ -83,6 +83,7 @@ AGE_CAPS: dict[str, float] = {
     "lease_until": 0,
     "armed_until": 0,
     "look_until": 0,
+    "reconnect_until": 0,
     "rest_until": 0,
     "promised_until": 0,
     "leader_gone_at": 0,

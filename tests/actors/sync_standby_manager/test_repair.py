@@ -22,13 +22,10 @@ from regnal.messages.synchronous import StandbyNamesFound
 from tests.actors.builders import (
     HEARTBEAT,
     cluster_observed,
-    member,
-    phase,
 )
 from tests.actors.sync_standby_manager.scenarios import (
     MEMBERS,
     actions,
-    changes,
     in_force,
     key,
     leading,
@@ -160,37 +157,6 @@ def test_postmaster_exit_leaves_sync_key_unchanged() -> None:
     )
     assert writes(harness.receive(exited)) is None
     assert writes(harness.receive(HEARTBEAT)) is None
-
-
-def restarted(previous, standby_state):
-    """Return the primary pg1 after a restart, before any standby has reconnected."""
-    harness = leading("pg2", sync=key("pg2"), value="pg2")
-    pg2 = member("pg2", state=standby_state)
-    exited = PostmasterExited(
-        pid=1, exit_status=None, signal=9, expected=False, control=None
-    )
-    return harness.receive(
-        exited,
-        phase(previous),
-        streams(value="pg2"),
-        cluster_observed("pg1", pg2, sync=key("pg2")),
-        phase("primary", previous),
-    )
-
-
-@pytest.mark.parametrize("previous", ["starting", "restarting"])
-def test_a_restarted_primary_gives_its_standbys_a_second_to_reconnect(previous):
-    """Covers requirement SYNC-21."""
-    harness = restarted(previous, "running")
-    assert changes(harness) == ()
-    assert changes(harness.receive(streams("pg2", value="pg2"), at=100.9)) == ()
-    assert changes(harness.receive(streams(value="pg2"), at=100.9)) == ()
-    assert writes(harness.receive(streams(value="pg2"), at=101.0)) == ()
-
-
-def test_a_restarted_primary_does_not_wait_for_a_stopped_standby():
-    harness = restarted("starting", "stopped")
-    assert writes(harness) == ()
 
 
 @pytest.mark.parametrize(

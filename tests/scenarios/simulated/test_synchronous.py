@@ -20,6 +20,7 @@ from tests.scenarios.simulated.builders import (
     primary_of,
     run_until,
     running,
+    step_until,
     wait_for_another_primary,
 )
 
@@ -337,6 +338,40 @@ def test_a_standby_replaces_a_primary_that_stays_down(
     world.hosts[old].disk_is_full = False
     world.run(40)
     assert_stable(world)
+
+
+def restart_without_standbys(world: SimulatedCluster) -> MemberName:
+    """Kill the primary, and let it restart while no standby can reconnect."""
+    leader = primary_of(world)
+    standbys = others(world, leader)
+    world.kill_postgres(leader)
+    step_until(world, lambda: not any(world.postgres[n].streaming for n in standbys))
+    for name in standbys:
+        world.partition(leader, name)
+    run_until(world, lambda: leader in world.primaries, 10, "the restart")
+    return leader
+
+
+@MODES
+def test_a_primary_that_is_lost_just_after_its_restart_is_replaced(mode: str) -> None:
+    """SYNC-21: the key still names a standby, and no commit was acknowledged without it."""
+    world = synchronous(mode)
+    old = restart_without_standbys(world)
+    world.run(0.8)
+    world.kill_host(old)
+    wait_for_another_primary(world, old, within=35)
+    world.check_nothing_is_lost(primary_of(world))
+
+
+@MODES
+def test_a_restarted_primary_commits_without_standbys_that_do_not_reconnect(
+    mode: str,
+) -> None:
+    world = synchronous(mode)
+    restart_without_standbys(world)
+    before = len(world.acknowledged)
+    run_until(world, lambda: len(world.acknowledged) > before, 2, "a commit")
+    assert standbys_of(world) == ()
 
 
 @MODES
