@@ -67,7 +67,7 @@ def handle(
 ) -> Step[SyncManager]:
     """Update the state from one message and evaluate the rules."""
     updated = update(before, manager, envelope.message, envelope.at)
-    updated, timers = reconnection.start_wait(before, updated, envelope.at)
+    updated, timers = reconnection.update_wait(before, updated, envelope.at)
     step = _apply_takeover_rules(
         first_that_applies(RULES, updated, envelope.at), envelope.at
     )

@@ -15,13 +15,22 @@ RECONNECT_TIMEOUT: Seconds = 1.0
 RECONNECT_TIMER = "sync_standby_manager:reconnect"
 
 
-def start_wait(
+def update_wait(
     before: SyncManager, manager: SyncManager, now: Instant
 ) -> tuple[SyncManager, tuple[SetTimer, ...]]:
     """Start the wait if the primary has just restarted. Return the state and the timer
     that ends the wait.
+
+    There is no second wait until the standbys have reconnected or were removed. In a crash
+    loop, a lost standby would otherwise block commits for as long as the loop lasts.
     """
-    if before.is_primary or not manager.is_primary:
+    if not manager.is_primary:
+        return manager, ()
+    if manager.reconnect_until is not None:
+        if _is_standby_expected(manager):
+            return manager, ()
+        return replace(manager, reconnect_until=None), ()
+    if before.is_primary:
         return manager, ()
     # After the crash of a backend, PostgreSQL restarts without a change of the phase.
     was_down = before.phase in ("starting", "restarting") or (
@@ -35,7 +44,8 @@ def start_wait(
 
 
 def awaits_reconnection(manager: SyncManager, now: Instant) -> bool:
-    return now < manager.reconnect_until and _is_standby_expected(manager)
+    until = manager.reconnect_until
+    return until is not None and now < until and _is_standby_expected(manager)
 
 
 def _is_standby_expected(manager: SyncManager) -> bool:

@@ -180,8 +180,10 @@ class SyncManager(Facts):
     """Deadline after a promotion until which commits wait for a standby to connect.
     The first observation at or after it resets it to 0."""
 
-    reconnect_until: Instant = 0.0
-    """Deadline after a restart until which the standbys stay in the key."""
+    reconnect_until: Instant | None = None
+    """Deadline after a restart until which the standbys stay in the key, or None once no
+    standby is missing.
+    """
 
     setting: str | None = None
     """The value that PostgreSQL was asked to set and has not confirmed, or None."""

@@ -7,6 +7,7 @@ from itertools import groupby, pairwise, zip_longest
 from typing import NamedTuple
 
 from regnal.actors.shared.synchronous_standby_names import parse_standby_names
+from regnal.actors.sync_standby_manager.reconnection import RECONNECT_TIMEOUT
 from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.base import LSN, MemberName, Seconds
 from regnal.replay.evidence.evidence import Evidence, Timestamp
@@ -78,6 +79,35 @@ def measure_wait_after_promotion(
         ):
             until = wait.until
     return until - promoted_at if promoted_at < until else None
+
+
+def measure_wait_after_restart(
+    evidence: Evidence, leader: MemberName, started_at: Timestamp
+) -> Seconds | None:
+    """Return for how long a restarted primary held commits for standbys that did not
+    reconnect, until it stopped waiting for them. Return None if it held none.
+    """
+    history, timestamp = evidence.histories[leader], evidence.clocks.to_timestamp
+    for before, after in pairwise(history.standby_names):
+        changed_at = timestamp(after.when)
+        if changed_at <= started_at or after.value == before.value:
+            continue
+        if changed_at > started_at + RECONNECT_TIMEOUT + STANDBY_REMOVAL_TIME:
+            return None
+        reconnected = {
+            name.lower()
+            for name, samples in history.received.items()
+            if any(started_at <= timestamp(one.when) < changed_at for one in samples)
+        }
+        removed = _names_in(before.value) - _names_in(after.value)
+        is_blocked = _find_blocking_standbys(before.value, removed - reconnected)
+        return changed_at - started_at if is_blocked else None
+    return None
+
+
+def _names_in(value: str) -> set[str]:
+    names = parse_standby_names(value)
+    return set(names.names if names is not None else ())
 
 
 def _build_minor_incident(

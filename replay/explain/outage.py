@@ -20,7 +20,10 @@ from regnal.messages.postgres import (
     ReplicationEnded,
 )
 from regnal.messages.takeover import LeaderEnded, LeaderFellSilent
-from regnal.replay.evidence.commit_waits import measure_wait_after_promotion
+from regnal.replay.evidence.commit_waits import (
+    measure_wait_after_promotion,
+    measure_wait_after_restart,
+)
 from regnal.replay.evidence.coverage import find_end_of_watch
 from regnal.replay.evidence.decoding import BackendCrashed
 from regnal.replay.evidence.evidence import Timestamp
@@ -200,6 +203,8 @@ def _measure_commit_wait(context: OutageContext) -> Seconds | None:
     if successor is None or ended is None:
         return None
     seconds = measure_wait_after_promotion(context.evidence, successor, ended)
+    if seconds is None and successor == context.member:
+        seconds = measure_wait_after_restart(context.evidence, successor, ended)
     return None if seconds is None or seconds < NOTICEABLE_WAIT else seconds
 
 

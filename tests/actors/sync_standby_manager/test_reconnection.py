@@ -61,3 +61,11 @@ def test_the_primary_waits_for_no_stopped_standby_and_not_for_patroni(fields):
 def test_the_key_is_corrected_at_once_if_commits_do_not_wait():
     restart = (EXITED, phase("starting"), streams(value=""), phase("primary"))
     assert writes(restarted(restart)) == ()
+
+
+def test_a_crash_loop_grants_one_wait_until_the_standby_has_reconnected():
+    crash = RESTARTS["a backend has crashed"]
+    harness = restarted(crash).receive(*crash, at=100.9)
+    assert writes(harness.receive(DEADLINE, at=101.0)) == ()
+    harness = harness.receive(streams("pg2", value="pg2"), *crash, at=100.95)
+    assert changes(harness.receive(DEADLINE, at=101.0)) == ()

@@ -138,3 +138,17 @@ def test_report_says_that_postgres_may_have_frozen_with_its_daemon(tmp_path):
         EPOCH_US / 1e6 + 40, abs=TOLERANCE
     )
     assert "s before that if PostgreSQL was frozen too" in report.verdict.sentence
+
+
+@pytest.mark.parametrize("lost", [(), ("pg1", "pg2")])
+def test_commits_that_wait_for_lost_standbys_after_a_restart_are_reported(
+    lost, tmp_path
+):
+    faults = ["40 kill_postgres pg3", *(f"40.01 kill_host {name} 60" for name in lost)]
+    schedule = tuple(map(parse_fault, faults))
+    result = simulate(RunSpec(NAMES, 0, schedule, {"synchronous_mode": "on"}), tmp_path)
+    assert not result.has_failed, result.reason
+    found = Investigation({name: tmp_path / name for name in NAMES})
+    incident = next(one for one in found.incidents if one.outage)
+    wait = found.build_report(incident, with_records=False).outage.commit_wait
+    assert wait == (pytest.approx(1.25, abs=0.25) if lost else None)
