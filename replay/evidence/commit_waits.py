@@ -87,7 +87,9 @@ def measure_wait_after_restart(
     """Return for how long a restarted primary held commits for standbys that did not
     reconnect, until it stopped waiting for them. Return None if it held none.
     """
-    history, timestamp = evidence.histories[leader], evidence.clocks.to_timestamp
+    history, timestamp = evidence.histories.get(leader), evidence.clocks.to_timestamp
+    if history is None:
+        return None
     for before, after in pairwise(history.standby_names):
         changed_at = timestamp(after.when)
         if changed_at <= started_at or after.value == before.value:

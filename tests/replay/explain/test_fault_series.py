@@ -140,11 +140,11 @@ def test_report_says_that_postgres_may_have_frozen_with_its_daemon(tmp_path):
     assert "s before that if PostgreSQL was frozen too" in report.verdict.sentence
 
 
-@pytest.mark.parametrize("lost", [(), ("pg1", "pg2")])
+@pytest.mark.parametrize("lost", [False, True])
 def test_commits_that_wait_for_lost_standbys_after_a_restart_are_reported(
     lost, tmp_path
 ):
-    faults = ["40 kill_postgres pg3", *(f"40.01 kill_host {name} 60" for name in lost)]
+    faults = ["40 kill_postgres @primary", *lost * ["40.01 kill_host @sync 60"]]
     schedule = tuple(map(parse_fault, faults))
     result = simulate(RunSpec(NAMES, 0, schedule, {"synchronous_mode": "on"}), tmp_path)
     assert not result.has_failed, result.reason
