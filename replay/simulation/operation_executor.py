@@ -407,7 +407,9 @@ class SimulatedOperationExecutor:
         if not server.exists:
             return
         if command.role == "standby" and command.upstream is not None:
-            self._cluster.on_following(self._member.name, command.upstream.host)
+            source = self._cluster.replication.server_at(command.upstream.host)
+            if source is not None:
+                self._cluster.on_following(self._member.name, source.member)
         if command.role == "primary" and isinstance(command, StartPostgres):
             self._cluster.on_starting_primary(self._member.name)
             self._forget_standbys_of_another_timeline()

@@ -44,10 +44,11 @@ class Replication:
 
     def server_at(self, hosts: str | None) -> SimulatedPostgres | None:
         """Return the server that a connection to `hosts` selects, or None. From a list
-        of several hosts, only a primary is selected.
+        of several hosts, only a primary is selected. Host names are case-insensitive.
         """
-        names = (hosts or "").split(",")
-        found = [self._all_servers[name] for name in names if name in self._all_servers]
+        names = (hosts or "").lower().split(",")
+        servers = {name.lower(): one for name, one in self._all_servers.items()}
+        found = [servers[name] for name in names if name in servers]
         if len(names) > 1:
             found = [server for server in found if server.accepts_writes]
         return found[0] if found else None

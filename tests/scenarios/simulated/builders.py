@@ -70,7 +70,7 @@ def assert_stable(world: SimulatedCluster) -> None:
     for name in others(world, leader):
         server = world.postgres[name]
         assert server.streaming, f"{name} does not stream"
-        assert server.upstream == leader
+        assert server.upstream == leader.lower()
 
 
 def rules_of(

@@ -340,6 +340,17 @@ def test_a_standby_replaces_a_primary_that_stays_down(
     assert_stable(world)
 
 
+def test_failover_with_upper_case_member_names() -> None:
+    """Covers requirement SYNC-10."""
+    world = running("PG-a", "PG-b", "PG-c", synchronous_mode="quorum", takeover_after=2)
+    old = primary_of(world)
+    world.kill_host(old)
+    wait_for_another_primary(world, old, within=5)
+    world.start(old)
+    world.run(40)
+    assert_stable(world)
+
+
 def restart_without_standbys(world: SimulatedCluster) -> MemberName:
     """Kill the primary, and let it restart while no standby can reconnect."""
     leader = primary_of(world)
