@@ -97,9 +97,9 @@ def measure_wait_after_restart(
         if changed_at > started_at + RECONNECT_TIMEOUT + STANDBY_REMOVAL_TIME:
             return None
         reconnected = {
-            name.lower()
-            for name, samples in history.received.items()
-            if any(started_at <= timestamp(one.when) < changed_at for one in samples)
+            name
+            for when, name in history.streams_started
+            if started_at <= timestamp(when) < changed_at
         }
         removed = _names_in(before.value) - _names_in(after.value)
         is_blocked = _find_blocking_standbys(before.value, removed - reconnected)

@@ -3,6 +3,7 @@
 from typing import Any
 
 from regnal.actors.facts import Facts, server_role
+from regnal.messages.application_name import sender_key
 from regnal.messages.availability import LoginChecked, ServiceObserved
 from regnal.messages.base import LSN, Seconds
 from regnal.messages.citus import CoordinatorNotified, NotifyCoordinator
@@ -61,6 +62,9 @@ class ServerTracker:
 
         self._shutdown_seen_at: BootTime | None = None
         """Time at which the daemon found `_accepting_pid` in a shutdown, or None."""
+
+        self._streaming: set[tuple[int, str]] = set()
+        """PID and sender key of each WAL sender that was streaming in the last poll."""
 
     def process(self, entry: ScannedRecord, when: BootTime, facts: Facts) -> None:
         history, number = self.history, entry.number
@@ -159,6 +163,15 @@ class ServerTracker:
             for sender in status.senders:
                 known = history.received.setdefault(sender.application_name, [])
                 _record_position(known, when, sender.flush_lsn)
+        streaming = {
+            (sender.pid, sender_key(sender.application_name))
+            for sender in status.senders
+            if sender.state == "streaming"
+        }
+        history.streams_started += (
+            (when, key) for _, key in streaming - self._streaming
+        )
+        self._streaming = streaming
 
     def _record_external_shutdown(
         self, pid: int, exited: BootTime, number: int

@@ -199,13 +199,18 @@ def _was_hang_complete(context: OutageContext) -> bool:
 
 
 def _measure_commit_wait(context: OutageContext) -> Seconds | None:
-    successor, ended = context.outage.successor, context.outage.ended
-    if successor is None or ended is None:
+    evidence, after = context.evidence, context.outage.after
+    if after is None:
         return None
-    seconds = measure_wait_after_promotion(context.evidence, successor, ended)
-    if seconds is None and successor == context.member:
-        seconds = measure_wait_after_restart(context.evidence, successor, ended)
-    return None if seconds is None or seconds < NOTICEABLE_WAIT else seconds
+    seconds = 0.0
+    if after.member == context.member:
+        wait = measure_wait_after_restart(evidence, after.member, after.since) or 0.0
+        # The time after another crash belongs to the next outage.
+        seconds = min(wait, after.until - after.since)
+    # In strict mode, commits go on to wait for any standby.
+    held_from = after.since + seconds
+    seconds += measure_wait_after_promotion(evidence, after.member, held_from) or 0.0
+    return None if seconds < NOTICEABLE_WAIT else seconds
 
 
 def _is_loss_polled(context: OutageContext) -> bool:

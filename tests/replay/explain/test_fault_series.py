@@ -140,15 +140,30 @@ def test_report_says_that_postgres_may_have_frozen_with_its_daemon(tmp_path):
     assert "s before that if PostgreSQL was frozen too" in report.verdict.sentence
 
 
-@pytest.mark.parametrize("lost", [False, True])
+LOST = "40.01 kill_host @sync 60"
+
+
+@pytest.mark.parametrize(
+    ("faults", "is_strict", "wait"),
+    [
+        ([], False, None),
+        ([LOST], False, 1.25),
+        ([LOST, "40.9 kill_postgres @primary"], False, None),
+        (
+            ["40.01 kill_host pg1 8", "40.01 kill_host pg3 8", "41.3 store_down 0.7"],
+            True,
+            9.0,
+        ),
+    ],
+)
 def test_commits_that_wait_for_lost_standbys_after_a_restart_are_reported(
-    lost, tmp_path
+    faults, is_strict, wait, tmp_path
 ):
-    faults = ["40 kill_postgres @primary", *lost * ["40.01 kill_host @sync 60"]]
-    schedule = tuple(map(parse_fault, faults))
-    result = simulate(RunSpec(NAMES, 0, schedule, {"synchronous_mode": "on"}), tmp_path)
+    schedule = tuple(map(parse_fault, ["40 kill_postgres @primary", *faults]))
+    settings = {"synchronous_mode": "on", "synchronous_mode_strict": is_strict}
+    result = simulate(RunSpec(NAMES, 0, schedule, settings), tmp_path)
     assert not result.has_failed, result.reason
     found = Investigation({name: tmp_path / name for name in NAMES})
     incident = next(one for one in found.incidents if one.outage)
-    wait = found.build_report(incident, with_records=False).outage.commit_wait
-    assert wait == (pytest.approx(1.25, abs=0.25) if lost else None)
+    outage = found.build_report(incident, with_records=False).outage
+    assert outage.commit_wait == (wait and pytest.approx(wait, rel=0.2))
