@@ -207,7 +207,7 @@ def _measure_commit_wait(context: OutageContext) -> Seconds | None:
         wait = measure_wait_after_restart(evidence, after.member, after.since) or 0.0
         # The time after another crash belongs to the next outage.
         seconds = min(wait, after.until - after.since)
-    # In strict mode, commits go on to wait for any standby.
+    # In strict mode, commits then wait for any standby.
     held_from = after.since + seconds
     seconds += measure_wait_after_promotion(evidence, after.member, held_from) or 0.0
     return None if seconds < NOTICEABLE_WAIT else seconds
