@@ -127,3 +127,7 @@ def classify_effect(message: Message) -> CommandEffect:
     if not isinstance(message, Command):
         return "nothing"
     return _EFFECTS.get(type(message), "acting")
+
+
+def is_inert_command(message: Message) -> bool:
+    return isinstance(message, Command) and classify_effect(message) == "nothing"

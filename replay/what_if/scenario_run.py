@@ -21,6 +21,7 @@ from regnal.replay.evidence.evidence import Timestamp
 from regnal.replay.playback.delivery_order import RecordedDelivery, UnusableRecord
 from regnal.replay.playback.player import Replayed
 from regnal.replay.what_if.assumed_results import ProbeResponder
+from regnal.replay.what_if.command_effects import is_inert_command
 from regnal.replay.what_if.divergence_point import OWN_COMMAND_REASONS, DivergencePoint
 from regnal.replay.what_if.external_state import DOWN, DownMember, ExternalState
 from regnal.replay.what_if.overrides import ConfigOverrides
@@ -198,9 +199,12 @@ class ScenarioRun:
             or replayed.is_doubtful
         ):
             return
-        if step.rule != recorded.taken.rule or len(step.emitted) != len(
-            recorded.emitted
-        ):
+        # This version may emit more or fewer commands that change no later input.
+        then = sum(
+            one is None or not is_inert_command(one.message) for one in recorded.emitted
+        )
+        now = sum(not is_inert_command(one) for one in step.emitted)
+        if step.rule != recorded.taken.rule or now != then:
             self.baseline_differences[member] += 1
 
     def _find_end_caused_by_others(
