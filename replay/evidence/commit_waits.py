@@ -101,15 +101,15 @@ def measure_wait_after_restart(
             for when, name in history.streams_started
             if started_at <= timestamp(when) < changed_at
         }
-        removed = _names_in(before.value) - _names_in(after.value)
+        removed = set(_names_in(before.value)) - set(_names_in(after.value))
         is_blocked = _find_blocking_standbys(before.value, removed - reconnected)
         return changed_at - started_at if is_blocked else None
     return None
 
 
-def _names_in(value: str) -> set[str]:
+def _names_in(value: str) -> tuple[str, ...]:
     names = parse_standby_names(value)
-    return set(names.names if names is not None else ())
+    return names.names if names is not None else ()
 
 
 def _build_minor_incident(
@@ -155,8 +155,7 @@ def _find_waits_without_standby(evidence: Evidence) -> Iterator[_Wait]:
             values, pairwise([*timestamps, evidence.end]), strict=True
         ):
             if seen.value != PLACEHOLDER:
-                names = parse_standby_names(seen.value)
-                former = names.names if names is not None else ()
+                former = _names_in(seen.value)
             elif _had_replication(evidence, leader, since):
                 yield _Wait(leader, since, until, former, is_for_named_standbys=False)
 

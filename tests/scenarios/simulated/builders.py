@@ -94,3 +94,13 @@ def clear_recorded_steps(world: SimulatedCluster) -> None:
     """Make `rules_of` and `phases_of` report only later steps."""
     for member in world.members.values():
         member.steps.clear()
+
+
+def assert_failover_and_rejoin(world: SimulatedCluster, within: float) -> None:
+    """Kill the primary's host, and assert that it is replaced in time and then rejoins."""
+    old = primary_of(world)
+    world.kill_host(old)
+    wait_for_another_primary(world, old, within=within)
+    world.start(old)
+    world.run(40)
+    assert_stable(world)

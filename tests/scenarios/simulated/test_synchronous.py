@@ -15,6 +15,7 @@ from regnal.replay.simulation.run import RunSpec, simulate
 from regnal.replay.simulation.world import SimulatedCluster
 from tests.examples import slow_after
 from tests.scenarios.simulated.builders import (
+    assert_failover_and_rejoin,
     assert_stable,
     others,
     primary_of,
@@ -343,12 +344,7 @@ def test_a_standby_replaces_a_primary_that_stays_down(
 def test_failover_with_upper_case_member_names() -> None:
     """Covers requirement SYNC-10."""
     world = running("PG-a", "PG-b", "PG-c", synchronous_mode="quorum", takeover_after=2)
-    old = primary_of(world)
-    world.kill_host(old)
-    wait_for_another_primary(world, old, within=5)
-    world.start(old)
-    world.run(40)
-    assert_stable(world)
+    assert_failover_and_rejoin(world, within=5)
 
 
 def restart_without_standbys(world: SimulatedCluster) -> MemberName:

@@ -6,11 +6,10 @@ The DCS has its own quorum, with a third host.
 import pytest
 
 from tests.scenarios.simulated.builders import (
-    assert_stable,
+    assert_failover_and_rejoin,
     others,
     primary_of,
     running,
-    wait_for_another_primary,
 )
 
 pytestmark = pytest.mark.heavy
@@ -18,12 +17,7 @@ pytestmark = pytest.mark.heavy
 
 def test_one_of_two_may_fail() -> None:
     world = running("a", "b")
-    old = primary_of(world)
-    world.kill_host(old)
-    wait_for_another_primary(world, old, within=31)
-    world.start(old)
-    world.run(40)
-    assert_stable(world)
+    assert_failover_and_rejoin(world, within=31)
 
 
 def test_both_members_are_read_only_without_the_dcs() -> None:
