@@ -15,6 +15,7 @@ from typing import Literal, get_args
 
 from regnal.bridges.guard import guard_process
 from regnal.bridges.guard.heartbeat_status import AcknowledgmentStatus
+from regnal.bridges.host.spawn import start_session
 from regnal.messages.base import Seconds
 from regnal.messages.frozen import frozen
 
@@ -142,7 +143,7 @@ def spawn(
     GuardUnreachable.
     """
     try:
-        process = subprocess.Popen(
+        process = start_session(
             [
                 sys.executable,
                 "-I",
@@ -156,8 +157,8 @@ def spawn(
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=subprocess.DEVNULL,
-            start_new_session=True,
-            cwd="/",
+            env=os.environ,
+            cwd=Path("/"),
         )
     except OSError as error:
         raise GuardUnreachable(f"it could not be started: {error.strerror}") from error

@@ -21,6 +21,7 @@ from typing import IO, Any, NamedTuple
 
 from pydantic_core import to_json
 
+from regnal.bridges.host.spawn import start_session
 from regnal.bridges.http.explain_endpoint import ExplainQuery, ExplainResult
 from regnal.bridges.http.options import ClientOptions
 from regnal.messages.base import Bytes, Seconds, WallTime
@@ -272,14 +273,13 @@ def run_low_priority(
                 )
             )
         try:
-            process = subprocess.Popen(
+            process = start_session(
                 command,
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=subprocess.PIPE,
-                cwd="/",
+                cwd=Path("/"),
                 env=environment,
-                start_new_session=True,
             )
         except OSError as error:
             return ExplainProcessResult(

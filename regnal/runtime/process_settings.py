@@ -5,15 +5,11 @@ import resource
 import subprocess
 import sys
 
+from regnal.bridges.host.spawn import VFORK_RELEASES_GIL
+
 SWITCH_INTERVAL = 0.001
 """The interpreter's thread switch interval in seconds. Python's default of 5 ms would
 accumulate across the threads that a failover involves.
-"""
-
-VFORK_RELEASES_GIL_SINCE = (3, 11, 7)
-"""Older versions of Python hold the GIL until a child of vfork() has executed its
-program, so a hung disk would block every thread of the daemon (WAIT-08). They must use
-fork(), which is slower: the daemon then takes a page fault for each page that it writes.
 """
 
 OPEN_FILES = 8192
@@ -27,7 +23,7 @@ logger = logging.getLogger(__name__)
 def configure_process() -> None:
     sys.setswitchinterval(SWITCH_INTERVAL)
     _raise_open_file_limit()
-    if sys.version_info < VFORK_RELEASES_GIL_SINCE:
+    if not VFORK_RELEASES_GIL:
         subprocess._USE_VFORK = False  # type: ignore[misc]  # as the manual says
 
 

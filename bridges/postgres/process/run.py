@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import IO
 
 from regnal.bridges.host.pidfd import open_process
+from regnal.bridges.host.spawn import start_session
 from regnal.bridges.postgres.errors import (
     Cancelled,
     MissingBinary,
@@ -187,14 +188,13 @@ def spawn(
     """
     output = subprocess.PIPE if pipes else None
     try:
-        return subprocess.Popen(
+        return start_session(
             [str(argument) for argument in argv],
             stdin=stdin,
             stdout=output,
             stderr=output,
             cwd=cwd or working_directory(),
             env={**clean_environment(), **(env or {})},
-            start_new_session=True,
         )
     except OSError as error:
         text = error.strerror or str(error)

@@ -18,9 +18,10 @@ TIMEOUT = 30.0
 
 DAEMON = """
 import subprocess, sys, threading
+from regnal.bridges.postgres.process.run import spawn
 from regnal.runtime.process_settings import configure_process
 configure_process()
-threading.Thread(target=subprocess.run, args=([sys.argv[1]],)).start()
+threading.Thread(target={start}, args=([sys.argv[1]],)).start()
 print(input(), flush=True)
 """
 
@@ -33,7 +34,10 @@ def ignored_sigio():
 
 
 @pytest.mark.usefixtures("ignored_sigio")
-def test_a_program_on_a_hung_disk_blocks_no_other_thread(tmp_path: Path) -> None:
+@pytest.mark.parametrize("start", ["spawn", "subprocess.run"])
+def test_a_program_on_a_hung_disk_blocks_no_other_thread(
+    tmp_path: Path, start: str
+) -> None:
     """WAIT-08: a file lease blocks execve() as a hung disk does."""
     program = shutil.copy("/bin/true", tmp_path)
     with Path(program).open("rb") as file:
@@ -43,7 +47,7 @@ def test_a_program_on_a_hung_disk_blocks_no_other_thread(tmp_path: Path) -> None
             return fcntl.fcntl(file, fcntl.F_GETLEASE) != fcntl.F_WRLCK
 
         with subprocess.Popen(
-            [sys.executable, "-c", DAEMON, program],
+            [sys.executable, "-c", DAEMON.format(start=start), program],
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
         ) as daemon:
