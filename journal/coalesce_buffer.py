@@ -30,6 +30,9 @@ class CoalesceFile:
         """Create or open the file. Raises OSError."""
         self._path = directory / COALESCE_FILE
         self._size: Bytes = 0
+        self._after: RecordNumber | None = None
+        """The `after` of the last rewrite, or None before the first."""
+
         self._open()
 
     def hold(self, bodies: Iterable[Body], after: RecordNumber) -> None:
@@ -42,10 +45,16 @@ class CoalesceFile:
 
     def rewrite(self, groups: Sequence[Iterable[Body]], after: RecordNumber) -> None:
         """Replace the file's content with exactly these groups. Raises OSError."""
-        if not groups:
+        is_in_chain = after != self._after
+        self._after = after
+        if is_in_chain or not groups:
+            # The content is obsolete, so it need not be replaced atomically. On ext4, a
+            # rename starts a disk write, for which the next command would have to wait.
             if self._size:
                 os.ftruncate(self._descriptor, 0)
                 self._size = 0
+            for bodies in groups:
+                self.hold(bodies, after)
             return
         lines = b"".join(_encode_line(bodies, after) for bodies in groups)
         replace_file(self._path, lines, durably=False)
@@ -69,7 +78,8 @@ def read_coalesce_file(directory: Path) -> bytes:
     """
     try:
         with open_regular_file(directory / COALESCE_FILE) as file:
-            content = file.read(MAXIMUM_LINE + 1)
+            # Read only once, because the writer may empty and refill the file meanwhile.
+            content = os.read(file.fileno(), MAXIMUM_LINE + 1)
     except FileNotFoundError:
         return b""
     if len(content) > MAXIMUM_LINE:
