@@ -124,19 +124,25 @@ _RANDOM = re.compile(r"(?=.*\d)(?=.*[a-z])(?:.*[A-Z].*|[0-9a-f-]+)")
 """A path segment that looks like the token in the URL of a webhook."""
 
 _HINTS = (
-    *(b"=", b" -", b'"-', b"|", b"<<<", b"pass", b"pw", b"secret", b"token", b"key"),
+    *(b"=", b" -", b'"-', b"|", b"<<<", b"pass", b"pw", b"secret", b"token"),
+    *(b"private_key", b"access_key"),
     *(b"auth", b"credential", b"signature", b"string", b"bearer", b"sas", b"cookie"),
     *(b"alias set", b"host add", b"<("),
     *(b"_command", b" command", b'"command', b"callbacks"),
     *(b"pre_promote", b"before_stop", b"post_init", b"post_bootstrap"),
 )
+_KEY_HINT = re.compile(rb"key(?!_)")
+"""The end of a name. Every DCS snapshot has the harmless `cluster_key_fingerprint`."""
+
 _URL_HINT = re.compile(rb'://(?:[^\s"@]{0,2000}@|[^\s"/]*/[^\s"]{20})')
 
 
 def may_have_secret(content: bytes) -> bool:
     """Check JSON or text quickly, and return False if no rule can match it."""
     lowered = content.lower()
-    return any(hint in lowered for hint in _HINTS) or bool(_URL_HINT.search(content))
+    if _KEY_HINT.search(lowered) or _URL_HINT.search(content):
+        return True
+    return any(map(lowered.__contains__, _HINTS))
 
 
 def is_secret_name(name: str) -> bool:

@@ -19,6 +19,7 @@ from regnal.journal.encoding import json_bytes, mask_secrets
 from regnal.journal.http_source import ServedJournal
 from regnal.journal.paths import list_segments
 from regnal.journal.verification import verify
+from regnal.messages.cluster import MemberView
 from regnal.messages.masking import SecretMask, masked, masked_text
 from regnal.messages.reasons import because
 from regnal.messages.settings import ApplyDynamicConfiguration
@@ -281,3 +282,13 @@ def test_invalid_configuration_value_with_a_password_is_not_quoted():
     line_read_as_mapping = {f'host all all all ldap ldapbindpasswd="{CANARY}': 'two"'}
     assert quote_value(line_read_as_mapping) == "the value"
     assert quote_value({"host": "all"}) == "{'host': 'all'}"
+
+
+@pytest.mark.parametrize("name", ["private_key_pem", "access_key_id", "key_of_s3_key2"])
+def test_the_quick_check_finds_key_in_the_middle_of_a_name(name: str) -> None:
+    record = json_bytes({"document": json.dumps({name: CANARY})})
+    assert CANARY.encode() not in mask_secrets(record)
+
+
+def test_the_fields_of_a_member_do_not_make_every_snapshot_slow_to_mask() -> None:
+    assert not SecretMask(b"").may_be_needed(json_bytes(list(MemberView.model_fields)))
