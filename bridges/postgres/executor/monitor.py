@@ -5,12 +5,13 @@ finishes. It also polls while the server is in a transitional state such as star
 waits only for PostgreSQL, and for at most `QUERY_TIMEOUT`.
 """
 
+import contextlib
 import json
 import logging
 import queue
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -121,6 +122,9 @@ class _Stop:
     pass
 
 
+_Request = _Observe | _ProcessExited | _Stop
+
+
 @dataclass(slots=True)
 class _MonitorState:
     """State that the monitor keeps between observations of the same postmaster."""
@@ -141,9 +145,7 @@ class Monitor:
         self._server = server
         self._emitter = emitter
         self._watcher = watcher
-        self._inbox: queue.SimpleQueue[_Observe | _ProcessExited | _Stop] = (
-            queue.SimpleQueue()
-        )
+        self._inbox: queue.SimpleQueue[_Request] = queue.SimpleQueue()
         self._thread = threading.Thread(
             target=self._run, name="postgres-monitor", daemon=True
         )
@@ -181,11 +183,11 @@ class Monitor:
         interval: Seconds | None = None
         blocked_at: float | None = None
         while True:
-            request = self._next_request(interval)
-            if isinstance(request, _Stop):
+            requests = self._next_requests(interval)
+            if _Stop() in requests:
                 break
             try:
-                status = self._handle(request)
+                status = self._handle(requests)
             except Exception:  # the thread must survive any error
                 logger.exception("Could not query the PostgreSQL status.")
                 status = self._last
@@ -201,41 +203,36 @@ class Monitor:
                 interval = None
         self._reset()
 
-    def _next_request(
-        self, interval: Seconds | None
-    ) -> _Observe | _ProcessExited | _Stop | None:
-        """Return the next request, merging consecutive observation requests. Return
-        None if `interval` elapses first.
-        """
-        try:
-            request = self._inbox.get(timeout=interval)
-            while isinstance(request, _Observe) and not self._inbox.empty():
-                following = self._inbox.get()
-                if isinstance(following, _Observe) and following.cause is None:
-                    continue
-                if not isinstance(following, _Observe):
-                    self._inbox.put(request)
-                request = following
-        except queue.Empty:
-            return None
-        return request
+    def _next_requests(self, interval: Seconds | None) -> list[_Request]:
+        """Return all queued requests, or none if `interval` elapses first."""
+        requests = []
+        with contextlib.suppress(queue.Empty):
+            requests.append(self._inbox.get(timeout=interval))
+            while True:
+                requests.append(self._inbox.get_nowait())
+        return requests
 
-    def _handle(self, request: _Observe | _ProcessExited | None) -> PostgresStatus:
+    def _handle(self, requests: Sequence[_Request]) -> PostgresStatus:
+        """Answer all requests with one observation. A crash ends many processes at once."""
         before = self._last
-        if isinstance(request, _ProcessExited) and self._is_stopping():
-            return before  # expected during a stop; the postmaster's exit is reported
+        causes = [one.cause for one in requests if isinstance(one, _Observe)]
+        exits = [one for one in requests if isinstance(one, _ProcessExited)]
+        if exits and self._is_stopping():
+            exits = []  # expected during a stop; the postmaster's exit is reported
+            if not causes:
+                return before
         status = self.observe()
-        if isinstance(request, _ProcessExited):
-            self._state.watched.discard(request.pid)
-            self._report_receiver_exit(request, status)
+        for exited in exits:
+            self._state.watched.discard(exited.pid)
+            self._report_receiver_exit(exited, status)
         with self._server.report_lock:
             if status.in_recovery and self._server.is_promoted(self._state.postmaster):
                 # The query ran before the promotion finished. Reported now, it would
                 # look as if a primary had become a standby.
                 status = self.observe()
             # Report the result of an unrequested poll only if the status has changed.
-            if request is not None or has_status_changed(before, status):
-                cause = request.cause if isinstance(request, _Observe) else None
+            if requests or has_status_changed(before, status):
+                cause = next(filter(None, reversed(causes)), None)
                 observed = PostgresObserved(
                     status=status, oom_killed=self._was_child_oom_killed(status)
                 )
