@@ -42,6 +42,8 @@ SHUT_DOWN_STATES = (1, 2)
 DB_SHUTDOWNED_IN_RECOVERY of catalog/pg_control.h.
 """
 
+IN_PRODUCTION_STATE = 6
+
 logger = logging.getLogger("regnal.bridges.postgres.disk.control_data")
 
 Fields = Mapping[str, str]
@@ -66,9 +68,7 @@ class _CachedFields(NamedTuple):
 
 
 _cache: deque[_CachedFields] = deque(maxlen=1)
-"""Cache of the last result. During a stop, several threads read the same file, and each
-fork blocks the whole daemon.
-"""
+"""Cache of the last result. During a stop, several threads read the same file."""
 
 
 def read_fields(options: PostgresOptions) -> Fields:
@@ -119,7 +119,17 @@ def _run_pg_controldata(options: PostgresOptions) -> Fields:
 
 
 def is_shut_down(data_dir: Path) -> bool:
-    """Return True if pg_control shows a clean shutdown, without running pg_controldata.
+    """Return True if pg_control shows a clean shutdown."""
+    return _read_state(data_dir) in SHUT_DOWN_STATES
+
+
+def is_in_production(data_dir: Path) -> bool:
+    """Return True if pg_control shows a primary that has finished its recovery."""
+    return _read_state(data_dir) == IN_PRODUCTION_STATE
+
+
+def _read_state(data_dir: Path) -> int | None:
+    """Return the state in pg_control without running pg_controldata, or None if it is unreadable.
 
     Since PostgreSQL 8.0, the state follows the system identifier and two version
     numbers.
@@ -128,10 +138,8 @@ def is_shut_down(data_dir: Path) -> bool:
         with (data_dir / CONTROL_FILE).open("rb") as file:
             head = file.read(STATE.size)
     except OSError:
-        return False
-    if len(head) < STATE.size:
-        return False
-    return STATE.unpack(head)[3] in SHUT_DOWN_STATES
+        return None
+    return int(STATE.unpack(head)[3]) if len(head) == STATE.size else None
 
 
 def parse_fields(output: str) -> Fields:

@@ -12,6 +12,7 @@ from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.binary_version import major_version
 from regnal.bridges.postgres.pgdata.clone_mark import reject_partial_clone
 from regnal.bridges.postgres.pgdata.control_data import (
+    is_in_production,
     is_shut_down,
     read_control_data,
 )
@@ -370,6 +371,9 @@ def _actual_role(operation: OperationContext, requested: Role) -> Role:
     """Query the role of the started server. If the query fails, assume the requested
     role, because the start itself has succeeded.
     """
+    if requested == "primary" and is_in_production(operation.options.data_dir):
+        # A login would delay the member key, which makes the standbys reconnect (REPL-32).
+        return "primary"
     try:
         session = operation.sessions.get(operation.cancel)
         rows = session.query(

@@ -109,6 +109,13 @@ def test_a_server_that_runs_is_not_started_again(primary: MemberHarness) -> None
     assert again.postmaster_pid == before
 
 
+def test_a_running_standby_is_not_reported_as_the_requested_primary(
+    pair: tuple[MemberHarness, MemberHarness],
+) -> None:
+    roles = [member.do(START_PRIMARY, PostgresStarted).role for member in pair]
+    assert roles == ["primary", "standby"]
+
+
 def test_failed_start_is_reported_immediately(new_member: MemberFactory) -> None:
     member = new_member.make()
     (member.options.data_dir / "global" / "pg_control").write_bytes(b"x" * 8192)
