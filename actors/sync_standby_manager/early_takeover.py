@@ -241,10 +241,11 @@ def follow_the_key_with_the_guard(manager: SyncManager, now: Instant) -> Optiona
 
     The guard stays bound during the update.
     """
-    takeover, key, desired = manager.takeover, manager.key, desired_heartbeats(manager)
-    if key is None or desired is None or not _covers_sync_key(manager, desired):
-        return None
+    takeover, key = manager.takeover, manager.key
     if not takeover.is_bound or takeover.heard == "few" or manager.writing is not None:
+        return None
+    desired = desired_heartbeats(manager)
+    if key is None or desired is None or not _covers_sync_key(manager, desired):
         return None
     if takeover.is_late and takeover.order and desired.after < takeover.order.after:
         return None  # A shorter timeout would leave no time to revoke the permission.
@@ -259,20 +260,17 @@ def allow_the_takeover(manager: SyncManager, now: Instant) -> OptionalResult:
     """Permit early takeover in `sync` once the guard is bound and all standbys
     acknowledge.
     """
-    takeover, desired, voters = (
-        manager.takeover,
-        desired_heartbeats(manager),
-        manager.voters,
-    )
-    if desired is None or voters is None or not voters.names:
+    takeover, key, command = manager.takeover, manager.key, manager.takeover.order
+    if not manager.is_primary or key is None or command is None:
         return None
-    if not manager.is_primary or manager.key is None or takeover.order is None:
-        return None
-    if takeover.order.unbound != desired:
-        return None
-    if takeover.may_be_taken and manager.key.takeover_after in (None, desired.after):
+    if takeover.may_be_taken and key.takeover_after in (None, command.after):
         return None
     if not takeover.is_bound or takeover.heard != "all" or manager.is_waiting:
+        return None
+    voters = manager.voters
+    if voters is None or not voters.names:
+        return None
+    if command.unbound != desired_heartbeats(manager):
         return None
     allowed = replace(takeover, may_be_taken=True)
     return write_sync_key(
@@ -280,8 +278,8 @@ def allow_the_takeover(manager: SyncManager, now: Instant) -> OptionalResult:
         voters,
         now,
         "allow_the_takeover",
-        {"key": manager.key},
-        takeover_after=desired.after,
+        {"key": key},
+        takeover_after=command.after,
     )
 
 
