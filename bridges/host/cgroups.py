@@ -6,8 +6,10 @@ otherwise the v2 hierarchy.
 
 import re
 from collections.abc import Iterator
+from functools import lru_cache
 from pathlib import Path, PurePosixPath
 
+from regnal.bridges.host.files import read_kernel_file
 from regnal.messages.frozen import frozen
 
 VERSION_2 = ""
@@ -84,14 +86,23 @@ def cgroup_directories(
     None, read the current mounts.
     """
     try:
-        membership = parse_membership((proc / process / "cgroup").read_text())
+        text = read_kernel_file(f"{proc}/{process}/cgroup").decode()
     except (OSError, UnicodeDecodeError):
         return ()
+    return _locate(controller, text, read_mounts(proc) if mounts is None else mounts)
+
+
+@lru_cache(maxsize=4)
+def _locate(controller: str, text: str, mounts: tuple[Mount, ...]) -> tuple[Path, ...]:
+    """Return the directories for the content of /proc/PID/cgroup, which is read for every
+    observation of PostgreSQL but rarely changes.
+    """
+    membership = parse_membership(text)
     hierarchy = controller if controller in membership else VERSION_2
     cgroup = membership.get(hierarchy)
     if cgroup is None or ".." in cgroup.parts:  # outside this cgroup namespace
         return ()
-    for mount in read_mounts(proc) if mounts is None else mounts:
+    for mount in mounts:
         has_hierarchy = hierarchy in (mount.controllers or (VERSION_2,))
         if not has_hierarchy or not cgroup.is_relative_to(mount.root):
             continue

@@ -1,10 +1,11 @@
-"""File existence checks for cases in which a false negative would cause data loss.
+"""File access for cases in which `pathlib` hides errors or is too slow.
 
 Since Python 3.14, `Path.exists`, `is_dir` and `is_file` also return False on errors
-such as a disk failure.
+such as a disk failure, and such a false negative can cause data loss.
 """
 
 import errno
+import os
 import stat
 from pathlib import Path
 
@@ -32,6 +33,19 @@ def is_regular_file(path: Path) -> bool:
     """
     mode = _mode(path)
     return mode is not None and stat.S_ISREG(mode)
+
+
+def read_kernel_file(path: str | Path) -> bytes:
+    """Return the content of a file in /proc or /sys. Raise OSError on failure.
+
+    This needs half of the system calls of `Path.read_bytes`. After each one, the thread must
+    wait for the GIL, which is contended during an outage.
+    """
+    descriptor = os.open(path, os.O_RDONLY)
+    try:
+        return b"".join(iter(lambda: os.read(descriptor, 16384), b""))
+    finally:
+        os.close(descriptor)
 
 
 def _mode(path: Path) -> int | None:

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from regnal.bridges.host import procfs
 from regnal.bridges.host.cgroups import PROC, cgroup_directories, read_mounts
+from regnal.bridges.host.files import read_kernel_file
 
 V1_COUNTER_FILE = "memory.oom_control"
 COUNTER_FILES = ("memory.events.local", "memory.events", V1_COUNTER_FILE)
@@ -118,6 +119,6 @@ def _read_kill_count(file: Path) -> int | None:
     missing.
     """
     try:
-        return procfs.parse_oom_kills(file.read_text())
+        return procfs.parse_oom_kills(read_kernel_file(file).decode())
     except OSError:
         return None

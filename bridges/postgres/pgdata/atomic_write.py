@@ -19,10 +19,10 @@ def replace_file(path: Path, text: str, mode: int) -> bool:
     The new file never has wider permissions, and is synced to disk before it is renamed
     into place. For a symbolic link, the target is replaced. Raises OSError.
     """
-    path = path.resolve()
     content = text.encode(errors="surrogateescape")
     if _has_content_and_mode(path, content, mode):
         return False
+    path = path.resolve()
     descriptor, name = tempfile.mkstemp(prefix=f".{path.name}.", dir=path.parent)
     temporary = Path(name)
     try:

@@ -57,12 +57,7 @@ def parse_assignments(text: str) -> dict[str, str]:
     """Return the settings by lowercase name. The last assignment wins, and includes are
     not followed.
     """
-    found: dict[str, str] = {}
-    for line in _active_lines(text):
-        assignment = _parse_line(line)
-        if assignment is not None:
-            found[assignment[0]] = assignment[1]
-    return found
+    return {name: value for name, value in _entries(text) if name not in _DIRECTIVES}
 
 
 def included_directories(text: str) -> list[str]:
@@ -75,19 +70,14 @@ def included_files(text: str) -> list[str]:
     return _arguments_of(text, ("include", "include_if_exists"))
 
 
-@lru_cache(maxsize=4)
-def _active_lines(text: str) -> tuple[str, ...]:
-    """Return the lines that are not comments. A promotion parses the same files many times."""
-    return tuple(_NO_COMMENT.findall(text))
+@lru_cache(maxsize=8)
+def _entries(text: str) -> tuple[tuple[str, str], ...]:
+    """Return the assignments and directives. A promotion parses the same files many times."""
+    return tuple(filter(None, map(_parse_entry, _NO_COMMENT.findall(text))))
 
 
 def _arguments_of(text: str, directives: Container[str]) -> list[str]:
-    matches = (_ASSIGNMENT.match(line) for line in _active_lines(text))
-    return [
-        _unquote(match["value"])
-        for match in matches
-        if match is not None and match["name"].lower() in directives
-    ]
+    return [value for name, value in _entries(text) if name in directives]
 
 
 def without_assignments(text: str, names: Container[str]) -> str:
@@ -120,10 +110,13 @@ def comment_out(text: str, names: Mapping[str, str]) -> str:
 
 
 def _parse_line(line: str) -> tuple[str, str] | None:
+    entry = _parse_entry(line)
+    return None if entry is None or entry[0] in _DIRECTIVES else entry
+
+
+def _parse_entry(line: str) -> tuple[str, str] | None:
     match = _ASSIGNMENT.match(line)
-    if match is None or match["name"].lower() in _DIRECTIVES:
-        return None
-    return match["name"].lower(), _unquote(match["value"])
+    return (match["name"].lower(), _unquote(match["value"])) if match else None
 
 
 def _unquote(text: str) -> str:

@@ -41,8 +41,9 @@ def file_mode(options: PostgresOptions, path: Path, source: Path | None = None) 
     Neither does a new file, compared with the `source` that it copies or succeeds.
     Other users cannot read the main file if `primary_conninfo` needs a passphrase.
     """
-    if path.parent.resolve().is_relative_to(options.data_dir.resolve()):
-        directory_mode = stat.S_IMODE(options.data_dir.stat().st_mode)
+    parent, data_dir = path.parent, options.data_dir
+    if parent == data_dir or parent.resolve().is_relative_to(data_dir.resolve()):
+        directory_mode = stat.S_IMODE(data_dir.stat().st_mode)
         return OWNER_ONLY | (0o040 if directory_mode & 0o040 else 0)
     model = path if source is None or path_exists(path) else source
     try:
@@ -111,6 +112,8 @@ def refresh_hba_backup(options: PostgresOptions) -> None:
     """
     path = options.config_dir / "pg_hba.conf"
     with contextlib.suppress(OSError):
+        if options.config_dir == options.data_dir and not path.is_symlink():
+            return
         is_omitted = path.resolve().parent != options.data_dir.resolve()
         if is_omitted and (text := read_file(path)) is not None:
             copy = backup_path(options, path)

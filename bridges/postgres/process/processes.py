@@ -14,6 +14,7 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+from regnal.bridges.host.files import read_kernel_file
 from regnal.bridges.host.pidfd import open_process, signal_process
 from regnal.messages.frozen import frozen
 
@@ -63,23 +64,23 @@ class Process:
 
 def inspect_process(pid: int) -> Process | None:
     """Return a snapshot of the process, or None if it does not exist."""
-    folder = PROC / str(pid)
     fields = _read_stat(pid)
     if not fields:
         return None
     try:
-        command_line = (folder / "cmdline").read_bytes()
+        command_line = read_kernel_file(f"{PROC}/{pid}/cmdline")
     except OSError as error:
         _raise_if_inconclusive(error)
         return None
+    directory, executable = _read_link(pid, "cwd"), _read_link(pid, "exe")
     return Process(
         pid=pid,
         parent=int(fields[1]),
         state=fields[0],
         started_ticks=int(fields[19]),
         command_line=command_line.replace(b"\0", b" ").decode(errors="replace").strip(),
-        directory=_read_link(folder / "cwd"),
-        executable=_read_link(folder / "exe"),
+        directory=Path(directory) if directory else None,
+        executable=Path(executable) if executable else None,
     )
 
 
@@ -104,11 +105,11 @@ def pids() -> Iterator[int]:
 def processes_in_directory(directory: Path) -> Iterator[Process]:
     """Yield the processes whose working directory is `directory`. Zombies have none."""
     try:
-        target = directory.resolve(strict=True)
+        target = str(directory.resolve(strict=True))
     except OSError:
         return
     for pid in pids():
-        if _read_link(PROC / str(pid) / "cwd") == target:
+        if _read_link(pid, "cwd") == target:
             process = inspect_process(pid)
             if process is not None:
                 yield process
@@ -239,8 +240,7 @@ def _read_stat(pid: int) -> list[str]:
     the process does not exist.
     """
     try:
-        with open(f"{PROC}/{pid}/stat", errors="replace") as file:  # noqa: PTH123 - too
-            text = file.read()
+        text = read_kernel_file(f"{PROC}/{pid}/stat").decode(errors="replace")
     except OSError as error:
         _raise_if_inconclusive(error)
         return []
@@ -253,8 +253,8 @@ def _raise_if_inconclusive(error: OSError) -> None:
         raise error
 
 
-def _read_link(path: Path) -> Path | None:
+def _read_link(pid: int, name: str) -> str | None:
     try:
-        return path.readlink()
+        return os.readlink(f"{PROC}/{pid}/{name}")  # noqa: PTH115 - Path is slow
     except OSError:
         return None

@@ -7,6 +7,7 @@ therefore need not be edited: the number in it is replaced with the version of t
 
 import re
 import shutil
+from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 
@@ -54,7 +55,7 @@ def bin_dir_candidates(configured: Path | None, version: int) -> list[Path]:
             return []
         configured = Path(found).parent
     candidates = []
-    for directory in dict.fromkeys((configured, configured.resolve())):
+    for directory in _with_real_path(configured):
         # Only the last two components can name the version, as in `15/bin` or `pgsql-15/bin`.
         prefix, text = directory.parent.parent, "/".join(directory.parts[-2:])
         numbers = list(VERSION_NUMBER.finditer(text))
@@ -64,3 +65,10 @@ def bin_dir_candidates(configured: Path | None, version: int) -> list[Path]:
             start, end = numbers[-1].span()
             candidates.append(prefix / f"{text[:start]}{version}{text[end:]}")
     return candidates
+
+
+def _with_real_path(directory: Path) -> Iterator[Path]:
+    """Yield the directory, and then its real path if that differs. Resolving is slow."""
+    yield directory
+    if (real := directory.resolve()) != directory:
+        yield real

@@ -68,7 +68,7 @@ def test_a_process_that_could_not_be_inspected_is_not_taken_for_dead(
 ) -> None:
     """Its children would be killed as orphans, or the lease released while it runs."""
     exhausted = Mock(side_effect=OSError(errno.EMFILE, "Too many open files"))
-    monkeypatch.setattr(processes, "open", exhausted, raising=False)
+    monkeypatch.setattr(processes, "read_kernel_file", exhausted)
     for inspect in (inspect_process, is_exiting_or_gone):
         with pytest.raises(OSError, match="Too many open files"):
             inspect(os.getpid())
