@@ -284,9 +284,19 @@ def test_invalid_configuration_value_with_a_password_is_not_quoted():
     assert quote_value({"host": "all"}) == "{'host': 'all'}"
 
 
-@pytest.mark.parametrize("name", ["private_key_pem", "access_key_id", "key_of_s3_key2"])
-def test_the_quick_check_finds_key_in_the_middle_of_a_name(name: str) -> None:
-    record = json_bytes({"document": json.dumps({name: CANARY})})
+@pytest.mark.parametrize(
+    "text",
+    [
+        '{"private_key_fingerprint": "§"}',
+        '{"cluster_key": "§"}',
+        "curl '-u' 'a:§'",
+        "curl\t-u a:§",
+        r'{"a": "https:\/\/u:§@h"}',
+        r'{"a": "SEED\u003d§"}',
+    ],
+)
+def test_the_quick_check_skips_no_text_that_a_rule_masks(text: str) -> None:
+    record = json_bytes({"document": text.replace("§", CANARY)})
     assert CANARY.encode() not in mask_secrets(record)
 
 
