@@ -18,9 +18,8 @@ from typing import Any
 from regnal.bridges.host.disks import measure_free_space
 from regnal.bridges.interface import Emitter
 from regnal.bridges.postgres.executor.status_change import (
-    blocks_commits,
+    PollSchedule,
     has_status_changed,
-    is_transitional,
 )
 from regnal.bridges.postgres.pgdata import data_directory
 from regnal.bridges.postgres.pgdata.clone_mark import is_partial_clone
@@ -83,17 +82,6 @@ overloaded.
 SETTINGS = "-c lock_timeout=900ms"
 """A query that waits for a locked catalog must fail within `QUERY_TIMEOUT`. The session would
 otherwise stay busy, and could not be replaced while the lock lasts.
-"""
-
-MIN_POLL_INTERVAL: Seconds = 0.05
-MAX_POLL_INTERVAL: Seconds = 2.0
-"""Longest polling interval for a server in a transitional state. The interval grows
-from `MIN_POLL_INTERVAL`.
-"""
-
-MIN_BLOCKED_POLL_INTERVAL: Seconds = 0.01
-"""Shortest polling interval while commits wait for the first standby. The interval is a tenth
-of the time that they have waited, up to `MAX_POLL_INTERVAL`.
 """
 
 ROLES_BY_CONTROL_STATE = {"in production": "primary", "in archive recovery": "standby"}
@@ -181,7 +169,7 @@ class Monitor:
 
     def _run(self) -> None:
         interval: Seconds | None = None
-        blocked_at: float | None = None
+        schedule = PollSchedule()
         while True:
             requests = self._next_requests(interval)
             if _Stop() in requests:
@@ -192,15 +180,7 @@ class Monitor:
                 logger.exception("Could not query the PostgreSQL status.")
                 status = self._last
                 self._reset()
-            now = time.monotonic()
-            blocked_at = (blocked_at or now) if blocks_commits(status) else None
-            if blocked_at is not None:
-                interval = max((now - blocked_at) / 10, MIN_BLOCKED_POLL_INTERVAL)
-                interval = min(interval, MAX_POLL_INTERVAL)
-            elif is_transitional(status):
-                interval = min((interval or MIN_POLL_INTERVAL) * 1.5, MAX_POLL_INTERVAL)
-            else:
-                interval = None
+            interval = schedule.next_interval(status, time.monotonic())
         self._reset()
 
     def _next_requests(self, interval: Seconds | None) -> list[_Request]:
