@@ -7,7 +7,6 @@ from itertools import groupby, pairwise, zip_longest
 from typing import NamedTuple
 
 from regnal.actors.shared.synchronous_standby_names import parse_standby_names
-from regnal.actors.sync_standby_manager.reconnection import RECONNECT_TIMEOUT
 from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.base import LSN, MemberName, Seconds
 from regnal.replay.evidence.evidence import Evidence, Timestamp
@@ -84,26 +83,20 @@ def measure_wait_after_promotion(
 def measure_wait_after_restart(
     evidence: Evidence, leader: MemberName, started_at: Timestamp
 ) -> Seconds | None:
-    """Return for how long a restarted primary held commits for standbys that did not
-    reconnect, until it stopped waiting for them. Return None if it held none.
+    """Return for how long a restarted primary held commits, until enough of the named standbys
+    streamed or were removed. Return None if its journal shows no end of that wait.
     """
     history, timestamp = evidence.histories.get(leader), evidence.clocks.to_timestamp
     if history is None:
         return None
-    for before, after in pairwise(history.standby_names):
-        changed_at = timestamp(after.when)
-        if changed_at <= started_at or after.value == before.value:
-            continue
-        if changed_at > started_at + RECONNECT_TIMEOUT + STANDBY_REMOVAL_TIME:
-            return None
-        reconnected = {
-            name
-            for when, name in history.streams_started
-            if started_at <= timestamp(when) < changed_at
-        }
-        removed = set(_names_in(before.value)) - set(_names_in(after.value))
-        is_blocked = _find_blocking_standbys(before.value, removed - reconnected)
-        return changed_at - started_at if is_blocked else None
+    values = {timestamp(one.when): one.value for one in history.standby_names}
+    streams = {timestamp(when): names for when, names in history.streaming}
+    value, streaming = "", frozenset[str]()
+    for at in sorted({started_at, *values, *streams}):
+        value, streaming = values.get(at, value), streams.get(at, streaming)
+        missing = set(_names_in(value)) - streaming - {PLACEHOLDER, "*"}
+        if at >= started_at and not _find_blocking_standbys(value, missing):
+            return at - started_at
     return None
 
 

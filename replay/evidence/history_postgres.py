@@ -1,5 +1,6 @@
 """Track PostgreSQL's state, WAL positions and crashes from the journaled observations."""
 
+from collections.abc import Iterable
 from typing import Any
 
 from regnal.actors.facts import Facts, server_role
@@ -21,6 +22,7 @@ from regnal.messages.postgres import (
     RestartPostgres,
     StopPostgres,
     SynchronousStandbysSet,
+    WalSender,
 )
 from regnal.messages.takeover import ReceivingStopped
 from regnal.replay.evidence.decoding import BackendCrashed, decode_event
@@ -63,9 +65,6 @@ class ServerTracker:
         self._shutdown_seen_at: BootTime | None = None
         """Time at which the daemon found `_accepting_pid` in a shutdown, or None."""
 
-        self._streaming: set[tuple[int, str]] = set()
-        """PID and sender key of each WAL sender that was streaming in the last poll."""
-
     def process(self, entry: ScannedRecord, when: BootTime, facts: Facts) -> None:
         history, number = self.history, entry.number
         match entry.message:
@@ -87,6 +86,7 @@ class ServerTracker:
                 self._record_external_shutdown(exited.pid, when, number)
             case BackendCrashSurvived() as survived:
                 self._record_backend_crash(survived, entry, when)
+                self._record_streaming(when, ())
             case ServiceObserved(silent_for=silent_for) as hang if silent_for > 0:
                 # The report arrives late and states how long clients have already
                 # waited.
@@ -163,15 +163,18 @@ class ServerTracker:
             for sender in status.senders:
                 known = history.received.setdefault(sender.application_name, [])
                 _record_position(known, when, sender.flush_lsn)
-        streaming = {
-            (sender.pid, sender_key(sender.application_name))
-            for sender in status.senders
-            if sender.state == "streaming"
-        }
-        history.streams_started += (
-            (when, key) for _, key in streaming - self._streaming
+        # The status of a recovering server still has the WAL senders from before the crash.
+        self._record_streaming(when, () if state == "starting" else status.senders)
+
+    def _record_streaming(self, when: BootTime, senders: Iterable[WalSender]) -> None:
+        names = frozenset(
+            sender_key(one.application_name)
+            for one in senders
+            if one.state == "streaming"
         )
-        self._streaming = streaming
+        known = self.history.streaming
+        if not known or known[-1][1] != names:
+            known.append((when, names))
 
     def _record_external_shutdown(
         self, pid: int, exited: BootTime, number: int

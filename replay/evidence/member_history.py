@@ -214,8 +214,8 @@ class MemberHistory:
     received: dict[MemberName, list[WalSample]] = field(default_factory=dict)
     """Sampled flush LSNs of each standby of this primary."""
 
-    streams_started: list[tuple[BootTime, str]] = field(default_factory=list)
-    """The times at which this primary found a WAL sender newly streaming, with its sender key."""
+    streaming: list[tuple[BootTime, frozenset[str]]] = field(default_factory=list)
+    """The sender keys of the standbys that streamed from this member, at each change."""
 
     replay_backlog: list[WalSample] = field(default_factory=list)
     """Sampled replay backlog as a standby: bytes of WAL received but not yet replayed."""

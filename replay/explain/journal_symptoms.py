@@ -171,13 +171,17 @@ def _find_failed_start(context: OutageContext) -> Symptom | None:
 
 
 def _find_postmaster_exit(context: OutageContext) -> Symptom | None:
-    if context.exit is None or context.fenced is not None or context.stall is not None:
+    if (
+        context.exit is None
+        or context.fenced is not None
+        or context.has_stall_ended_leadership
+    ):
         return None
     return read_failure(context.exit)
 
 
 def find_backend_crash(context: OutageContext) -> Symptom | None:
-    if context.crashed_backend is None or context.stall is not None:
+    if context.crashed_backend is None or context.has_stall_ended_leadership:
         return None
     return read_failure(context.crashed_backend)
 

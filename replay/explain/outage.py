@@ -127,6 +127,7 @@ def measure_outage(context: OutageContext) -> Outage:
         until is None
         or _is_cut_off(context)
         or stalled_since is not None
+        or (evidence == "observed" and _is_failure_noticed_after_stall(context))
         or (evidence == "standbys" and _may_have_stopped_before_streams(context))
         or (evidence == "standbys" and _may_have_hung_before_streams(context))
     ):
@@ -185,6 +186,14 @@ def measure_outage(context: OutageContext) -> Outage:
         commits_still_wait=is_waiting,
         stalled_since=stalled_since,
     )
+
+
+def _is_failure_noticed_after_stall(context: OutageContext) -> bool:
+    """Return True if PostgreSQL may have failed at any time during a stall of its daemon."""
+    stall = context.stall
+    if stall is None or not (context.exit or context.crashed_backend):
+        return False
+    return abs(stall.timestamp - context.writes_ended) <= MAX_FENCING_DELAY
 
 
 def _was_hang_complete(context: OutageContext) -> bool:

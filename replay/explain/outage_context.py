@@ -301,6 +301,13 @@ class OutageContext:
         """The daemon stall during which writes stopped, or None."""
         return next(iter(find_related_stalls(self.evidence, self.outage.before)), None)
 
+    @property
+    def has_stall_ended_leadership(self) -> bool:
+        """True if the stalled leader was fenced, demoted or replaced. Otherwise, a stall does
+        not explain why PostgreSQL failed.
+        """
+        return bool(self.stall and (self.fenced or self.demoted or self.has_term_ended))
+
     @cached_property
     def renewal_failures(self) -> tuple[MemberEvent[RenewalFailure], ...]:
         """The unconfirmed, slow or rejected lease renewals that preceded the outage."""
