@@ -126,7 +126,7 @@ _RANDOM = re.compile(r"(?=.*\d)(?=.*[a-z])(?:.*[A-Z].*|[0-9a-f-]+)")
 _HINTS = (
     *(b"=", b" -", b'"-', b"|", b"<<<", b"pass", b"pw", b"secret", b"token"),
     # Other separators before an option, and JSON escapes, which can hide any hint.
-    *(b"'-", b"\t-", b"\n-", rb"\t-", rb"\n-", rb"\/", rb"\u00"),
+    *(b"'-", b"\t-", b"\n-", b"\r-", rb"\t-", rb"\n-", rb"\r-", rb"\/", rb"\u00"),
     *(b"auth", b"credential", b"signature", b"string", b"bearer", b"sas", b"cookie"),
     *(b"alias set", b"host add", b"<("),
     *(b"_command", b" command", b'"command', b"callbacks"),
@@ -135,7 +135,7 @@ _HINTS = (
 _KEY_HINT = re.compile(rb"key(?!(?<=cluster_key)_fingerprint)")
 """Any `key`, except in `cluster_key_fingerprint`, which every DCS snapshot has."""
 
-_URL_HINT = re.compile(rb'://(?:[^\s"@]{0,2000}@|[^\s"/]*/[^\s"]{20})')
+_URL_HINT = re.compile(rb'://(?:[^\s"@]{0,2000}@|[^\s"@]{2000}|[^\s"/]*/[^\s"]{20})')
 
 
 def may_have_secret(content: bytes) -> bool:

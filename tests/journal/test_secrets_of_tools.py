@@ -291,6 +291,8 @@ def test_invalid_configuration_value_with_a_password_is_not_quoted():
         '{"cluster_key": "§"}',
         "curl '-u' 'a:§'",
         "curl\t-u a:§",
+        "curl\r-u a:§",
+        pytest.param(f"https://u:§{'a' * 2100}@h", id="long password"),
         r'{"a": "https:\/\/u:§@h"}',
         r'{"a": "SEED\u003d§"}',
     ],
