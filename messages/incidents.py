@@ -85,7 +85,7 @@ def format_outage_duration(
     """Format a duration with its `OutageAccuracy`, such as `at most 3.50 s`, and the time for
     which commits then waited for a synchronous standby.
     """
-    wait = "" if commit_wait is None else f" + {commit_wait:.2f} s commit wait"
+    wait = "" if commit_wait is None else f" + up to {commit_wait:.2f} s commit wait"
     if accuracy == "approximate":
         return ("about 1 s or less" if seconds < 1 else f"about {seconds:.0f} s") + wait
     bound = {"at_most": "at most ", "at_least": "at least "}.get(accuracy or "", "")

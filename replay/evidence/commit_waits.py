@@ -84,7 +84,8 @@ def measure_wait_after_restart(
     evidence: Evidence, leader: MemberName, started_at: Timestamp
 ) -> Seconds | None:
     """Return for how long a restarted primary held commits, until enough of the named standbys
-    streamed or were removed. Return None if its journal shows no end of that wait.
+    streamed or were removed. If its journal ends first, the wait lasts until all journals end.
+    Return None if that journal is missing or ends with the restart.
     """
     history, timestamp = evidence.histories.get(leader), evidence.clocks.to_timestamp
     if history is None:
@@ -97,7 +98,10 @@ def measure_wait_after_restart(
         missing = set(_names_in(value)) - streaming - {PLACEHOLDER, "*"}
         if at >= started_at and not _find_blocking_standbys(value, missing):
             return at - started_at
-    return None
+    is_recorded = any(
+        run.last > started_at + OBSERVATION_DELAY for run in evidence.runs[leader]
+    )
+    return evidence.end - started_at if is_recorded else None
 
 
 def _names_in(value: str) -> tuple[str, ...]:

@@ -132,7 +132,12 @@ def measure_outage(context: OutageContext) -> Outage:
         or (evidence == "standbys" and _may_have_hung_before_streams(context))
     ):
         certainty = "at_least"
-    elif certainty == "measured" and (is_resumption_unrecorded(context) or is_smart):
+    elif certainty == "measured" and (
+        is_resumption_unrecorded(context)
+        or is_smart
+        # PostgreSQL recovers from a backend crash without its daemon.
+        or (context.crashed_backend and context.stall)
+    ):
         certainty = "at_most"
     start = (
         "it published that PostgreSQL was stopping"
@@ -328,6 +333,9 @@ def is_resumption_unrecorded(context: OutageContext) -> bool:
     if run is None:
         since, until = context.end - RELATED_WINDOW, context.end + RELATED_WINDOW
         return context.evidence.first(since, until, StallNoticed) is not None
+    since, until = context.end - MAX_FENCING_DELAY, context.end + MAX_FENCING_DELAY
+    if context.evidence.first(since, until, StallNoticed, member=run.member):
+        return True
     if run.last < context.end or _was_resumed_manually(context):
         return True
     state = "unknown"

@@ -148,6 +148,7 @@ def summarize_incident(
     is_failure = not outage.is_planned and analysis.root.code not in REQUESTED_CAUSES
     if is_failure and not outage.is_overlap:
         parts += _describe_detection(context)
+        parts += _describe_stall(context, analysis)
     if incident.kind == "cluster_stopped":
         parts.append(
             "no member took over"
@@ -238,6 +239,19 @@ def _describe_detection(context: OutageContext) -> list[str]:
 
 
 IMMEDIATE: Seconds = 0.05
+
+
+def _describe_stall(context: OutageContext, analysis: CauseAnalysis) -> list[str]:
+    """Name a stall of the daemon around a failure of PostgreSQL. It can delay the restart, and
+    makes the duration a bound.
+    """
+    stall, root = context.stall, analysis.root.code
+    if stall is None or not root.startswith(("postgres_", "backend_")):
+        return []
+    seconds = stall.content.missing
+    return [
+        f"the daemon of {stall.member} did not run for {seconds:.1f} s at that time"
+    ]
 
 
 def _describe_restarted_standbys(context: OutageContext) -> list[str]:

@@ -140,16 +140,25 @@ def test_report_says_that_postgres_may_have_frozen_with_its_daemon(tmp_path):
     assert "s before that if PostgreSQL was frozen too" in report.verdict.sentence
 
 
-def test_a_crash_during_a_short_stall_is_not_attributed_to_the_stall(tmp_path):
-    faults = ("40 freeze_daemon @primary 3", "40.5 kill_postgres @primary")
+@pytest.mark.parametrize(
+    ("crash", "root", "bound"),
+    [
+        ("40.5 kill_postgres", "postgres_killed", "at_least"),
+        ("39.8 kill_backend", "backend_crashed", "at_most"),
+    ],
+)
+def test_a_stall_around_a_crash_is_named_and_makes_the_outage_a_bound(
+    crash, root, bound, tmp_path
+):
+    faults = sorted(("40 freeze_daemon @primary 5", f"{crash} @primary"))
     schedule = tuple(map(parse_fault, faults))
     assert not simulate(RunSpec(NAMES, 0, schedule, {}), tmp_path).has_failed
     found = Investigation({name: tmp_path / name for name in NAMES})
 
     report = found.build_report(found.find("latest"), with_records=False)
 
-    assert report.verdict.root == "postgres_killed"
-    assert report.outage.certainty == "at_least"
+    assert (report.verdict.root, report.outage.certainty) == (root, bound)
+    assert "did not run for" in report.verdict.sentence
 
 
 LOST = "40.01 kill_host @sync 60"
@@ -161,6 +170,7 @@ LOST = "40.01 kill_host @sync 60"
         ([], False, None),
         ([LOST], False, 1.25),
         ([LOST, "40.8 store_down 5"], False, 5.5),
+        ([LOST, "40.8 store_down 12", "49 kill_postgres pg2"], False, 8.2),
         ([LOST, "40.9 kill_postgres @primary"], False, None),
         (
             ["40.01 kill_host pg1 8", "40.01 kill_host pg3 8", "41.3 store_down 0.7"],

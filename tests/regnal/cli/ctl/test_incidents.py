@@ -374,7 +374,7 @@ def test_history_without_causes_queries_no_member(
 
 def test_wait_for_the_first_synchronous_standby_is_shown_with_the_outage(ctl, members):
     serve_incidents_on_all(members, incident_record(**DIAGNOSIS, commit_wait=1.15))
-    assert "0.51 s + 1.15 s commit wait" in ctl("incidents").stdout
+    assert "0.51 s + up to 1.15 s commit wait" in ctl("incidents").stdout
 
 
 def test_terms_that_ended_in_one_outage_share_a_row(ctl, members):
