@@ -4,15 +4,18 @@ synchronous standbys.
 
 from collections.abc import Collection, Iterator, Sequence
 from itertools import groupby, pairwise, zip_longest
+from math import inf
 from typing import NamedTuple
 
 from regnal.actors.shared.synchronous_standby_names import parse_standby_names
 from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.base import LSN, MemberName, Seconds
+from regnal.messages.host import StallNoticed
 from regnal.replay.evidence.evidence import Evidence, Timestamp
 from regnal.replay.evidence.member_history import MemberHistory, ObservedStandbyNames
 from regnal.replay.evidence.minor_incident import MinorIncident, format_names
 from regnal.replay.evidence.terms import LeadershipTerm
+from regnal.replay.evidence.write_interval import WriteInterval
 from regnal.replay.evidence.write_intervals import find_write_intervals
 
 OBSERVATION_DELAY: Seconds = 1.5
@@ -80,28 +83,43 @@ def measure_wait_after_promotion(
     return until - promoted_at if promoted_at < until else None
 
 
-def measure_wait_after_restart(
-    evidence: Evidence, leader: MemberName, started_at: Timestamp
-) -> Seconds | None:
+def measure_wait_after_restart(evidence: Evidence, interval: WriteInterval) -> Seconds:
     """Return for how long a restarted primary held commits, until enough of the named standbys
-    streamed or were removed. If its journal ends first, the wait lasts until all journals end.
-    Return None if that journal is missing or ends with the restart.
+    streamed or were removed, or it stopped again.
+
+    Return infinity if its daemon did not see the end of the wait, and 0 if it saw no wait. An
+    observer does not record every reconnection, so its journal shows no wait.
     """
-    history, timestamp = evidence.histories.get(leader), evidence.clocks.to_timestamp
-    if history is None:
-        return None
+    leader, since = interval.member, interval.since
+    run = evidence.run_at(leader, since)
+    if run is None or evidence.histories[leader].is_observed:
+        return 0.0
+    stall = evidence.first(since, run.last, StallNoticed, member=leader)
+    seen_until = stall.timestamp - stall.content.missing if stall else run.last
+    until = _find_end_of_reconnection(evidence, leader, since)
+    if interval.end_evidence in ("observed", "silent"):
+        until = min(until, interval.until)
+    if until <= seen_until:
+        return until - since
+    return inf if seen_until > since + OBSERVATION_DELAY else 0.0
+
+
+def _find_end_of_reconnection(
+    evidence: Evidence, leader: MemberName, since: Timestamp
+) -> Timestamp:
+    """Return when no missing standby blocked commits any longer, or infinity."""
+    history, timestamp = evidence.histories[leader], evidence.clocks.to_timestamp
     values = {timestamp(one.when): one.value for one in history.standby_names}
     streams = {timestamp(when): names for when, names in history.streaming}
     value, streaming = "", frozenset[str]()
-    for at in sorted({started_at, *values, *streams}):
+    for at in sorted({since, *values, *streams}):
         value, streaming = values.get(at, value), streams.get(at, streaming)
+        if at < since:
+            continue
         missing = set(_names_in(value)) - streaming - {PLACEHOLDER, "*"}
-        if at >= started_at and not _find_blocking_standbys(value, missing):
-            return at - started_at
-    is_recorded = any(
-        run.last > started_at + OBSERVATION_DELAY for run in evidence.runs[leader]
-    )
-    return evidence.end - started_at if is_recorded else None
+        if not _find_blocking_standbys(value, missing):
+            return at
+    return inf
 
 
 def _names_in(value: str) -> tuple[str, ...]:

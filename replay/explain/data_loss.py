@@ -178,7 +178,7 @@ def _describe_loss(
 ) -> str:
     if commits == 0:
         return "no transaction was lost"
-    size = "some" if wal_bytes is None else format_size(wal_bytes)
+    size = "an unknown amount" if wal_bytes is None else format_size(wal_bytes)
     if commits is None and commits_acknowledged.count == "none":
         return f"{size} of WAL lost, {NONE_ACKNOWLEDGED_TEXT}"
     if commits is None:

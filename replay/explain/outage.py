@@ -218,12 +218,13 @@ def _measure_commit_wait(context: OutageContext) -> Seconds | None:
         return None
     seconds = 0.0
     if after.member == context.member:
-        wait = measure_wait_after_restart(evidence, after.member, after.since) or 0.0
-        # The time after another crash belongs to the next outage.
-        seconds = min(wait, after.until - after.since)
+        seconds = measure_wait_after_restart(evidence, after)
     # In strict mode, commits then wait for any standby.
     held_from = after.since + seconds
-    seconds += measure_wait_after_promotion(evidence, after.member, held_from) or 0.0
+    if held := measure_wait_after_promotion(evidence, after.member, held_from):
+        # The time after another crash belongs to the next outage.
+        has_stopped = after.end_evidence == "observed"
+        seconds += min(held, after.until - held_from) if has_stopped else held
     return None if seconds < NOTICEABLE_WAIT else seconds
 
 
@@ -257,7 +258,20 @@ def _find_known_end(context: OutageContext, certainty: str) -> Timestamp:
         return max((*down, *polled), default=context.writes_ended)
     if certainty == "at_least" and (acquired := _find_unrecorded_acquisition(context)):
         return acquired
+    stalled_at = _find_stall_before_resumption(context)
+    if certainty == "at_least" and stalled_at and stalled_at > context.writes_ended:
+        return min(stalled_at, context.end)
     return context.end
+
+
+def _find_stall_before_resumption(context: OutageContext) -> Timestamp | None:
+    """Return the start of a stall at whose end the successor saw writes resume, or None."""
+    since, until = context.end - MAX_FENCING_DELAY, context.end + MAX_FENCING_DELAY
+    successor = context.outage.successor
+    if successor is None:
+        return None
+    stall = context.evidence.first(since, until, StallNoticed, member=successor)
+    return None if stall is None else stall.timestamp - get_stall_duration(stall)
 
 
 def _find_unrecorded_acquisition(context: OutageContext) -> Timestamp | None:
@@ -333,8 +347,7 @@ def is_resumption_unrecorded(context: OutageContext) -> bool:
     if run is None:
         since, until = context.end - RELATED_WINDOW, context.end + RELATED_WINDOW
         return context.evidence.first(since, until, StallNoticed) is not None
-    since, until = context.end - MAX_FENCING_DELAY, context.end + MAX_FENCING_DELAY
-    if context.evidence.first(since, until, StallNoticed, member=run.member):
+    if _find_stall_before_resumption(context) is not None:
         return True
     if run.last < context.end or _was_resumed_manually(context):
         return True

@@ -149,7 +149,7 @@ class Outage(ReportPart):
     """
 
     commits_still_wait: bool = False
-    """True if the journals end while commits wait for the first synchronous standby."""
+    """True if no journal shows the end of the wait for the first synchronous standby."""
 
     stalled_since: Timestamp | None = None
     """Time before `since` from which the daemon did not run, if nothing shows that PostgreSQL

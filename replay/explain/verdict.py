@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 
 from regnal.messages.base import MemberName, Seconds
+from regnal.messages.host import StallNoticed
 from regnal.messages.operations import DemotePostgres
 from regnal.messages.postgres import (
     PostmasterExited,
@@ -245,13 +246,22 @@ def _describe_stall(context: OutageContext, analysis: CauseAnalysis) -> list[str
     """Name a stall of the daemon around a failure of PostgreSQL. It can delay the restart, and
     makes the duration a bound.
     """
-    stall, root = context.stall, analysis.root.code
-    if stall is None or not root.startswith(("postgres_", "backend_")):
+    if (
+        not analysis.root.code.startswith(("postgres_", "backend_"))
+        or context.is_observed
+    ):
         return []
-    seconds = stall.content.missing
-    return [
-        f"the daemon of {stall.member} did not run for {seconds:.1f} s at that time"
-    ]
+    member, evidence = context.member, context.evidence
+    stalls = evidence.between(
+        context.writes_ended - 1, evidence.end, StallNoticed, member=member
+    )
+    seconds = sum(
+        one.content.missing
+        for one in stalls
+        if one.timestamp - one.content.missing < context.end
+    )
+    text = f"the daemon of {member} did not run for {seconds:.1f} s at that time"
+    return [text] if seconds else []
 
 
 def _describe_restarted_standbys(context: OutageContext) -> list[str]:

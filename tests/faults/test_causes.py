@@ -224,7 +224,7 @@ def test_explains_deleted_leader_key(lab: Lab) -> None:
     # This does not interrupt writes, so `latest` would select an earlier outage.
     investigation = lab.investigation()
     report = investigation.build_report(investigation.incidents[-1])
-    assert report.verdict.cause == "dcs_key_deleted"
+    assert report.verdict.cause == "dcs_key_deleted", report.verdict.sentence
     assert report.former == leader.name
 
 

@@ -1,5 +1,6 @@
 """Decide whether a PostgreSQL status is worth reporting, and when to poll again."""
 
+from regnal.bridges.postgres.pgdata.conf_syntax import QUANTIFIER
 from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.base import Instant, Seconds
 from regnal.messages.postgres import PostgresStatus
@@ -58,7 +59,9 @@ def _lacks_synchronous_standby(status: PostgresStatus) -> bool:
         status.is_primary and status.is_accepting and status.synchronous_standby_names
     ):
         return False
-    return not any(one.sync_state in ("sync", "quorum") for one in status.senders)
+    required = QUANTIFIER.match(status.synchronous_standby_names)
+    found = sum(one.sync_state in ("sync", "quorum") for one in status.senders)
+    return found < (int(required[1]) if required else 1)
 
 
 def is_transitional(status: PostgresStatus) -> bool:

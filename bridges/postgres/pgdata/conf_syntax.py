@@ -22,6 +22,9 @@ _NO_COMMENT = re.compile(r"^[^\S\n]*[^#\s].*", re.MULTILINE)
 initdb creates.
 """
 
+QUANTIFIER = re.compile(r"^\s*(?:(?:FIRST|ANY)\s+)?(\d+)\s*\(", re.IGNORECASE)
+"""Pattern for the number of required standbys in `synchronous_standby_names`."""
+
 _ESCAPES = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}
 
 

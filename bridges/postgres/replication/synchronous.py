@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Iterable
 
 from regnal.bridges.postgres.errors import OperationError
+from regnal.bridges.postgres.pgdata.conf_syntax import QUANTIFIER
 from regnal.bridges.postgres.pgdata.wal import parse_lsn
 from regnal.bridges.postgres.process.run import CancelToken
 from regnal.bridges.postgres.provision.local_wal_end import find_local_wal_end
@@ -32,7 +33,6 @@ ANY_STANDBY = "*"
 
 logger = logging.getLogger("regnal.bridges.postgres.standby.synchronous")
 
-QUANTIFIER = re.compile(r"^\s*(?:(?:FIRST|ANY)\s+)?\d+\s*\(", re.IGNORECASE)
 NAME = re.compile(r'"((?:[^"]|"")*)"|([^\s,()"]+)')
 
 

@@ -15,6 +15,7 @@ WITHOUT_STANDBY = streams("pg3", value="pg2").status
 OUTAGES = {
     "backend crash": primary(process="starting").status,
     "named standby missing": WITHOUT_STANDBY,
+    "second standby missing": streams("pg2", value="ANY 2 (pg2,pg3)").status,
     "no standby named": streams(value=PLACEHOLDER).status,
 }
 

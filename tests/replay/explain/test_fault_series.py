@@ -168,6 +168,8 @@ LOST = "40.01 kill_host @sync 60"
     ("faults", "is_strict", "wait"),
     [
         ([], False, None),
+        (["40.8 freeze_daemon pg2 15"], False, None),
+        (["40.8 kill_daemon pg2 12"], False, None),
         ([LOST], False, 1.25),
         ([LOST, "40.8 store_down 5"], False, 5.5),
         ([LOST, "40.8 store_down 12", "49 kill_postgres pg2"], False, 8.2),
