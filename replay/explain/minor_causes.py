@@ -9,7 +9,7 @@ from regnal.messages.cluster import StoreUnreachable
 from regnal.messages.daemon import ShutdownRequested
 from regnal.messages.frozen import replace
 from regnal.messages.host import StallNoticed
-from regnal.messages.lease import LeaderReleased, LeaseRefused
+from regnal.messages.lease import LeaderAcquired, LeaderReleased, LeaseRefused
 from regnal.messages.operations import DemotePostgres
 from regnal.messages.postgres import PostmasterExited
 from regnal.messages.probes import PeersProbed
@@ -20,7 +20,7 @@ from regnal.replay.evidence.decoding import (
     SlowRenewal,
     SwitchoverJudged,
 )
-from regnal.replay.evidence.evidence import Evidence, MemberEvent
+from regnal.replay.evidence.evidence import Evidence, MemberEvent, Timestamp
 from regnal.replay.evidence.inferred_terms import DEFAULT_TTL
 from regnal.replay.evidence.minor_incident import MinorIncident, has_found_shutdown
 from regnal.replay.evidence.standby_clusters import DEMOTION_WINDOW, find_request
@@ -38,6 +38,7 @@ from regnal.replay.explain.journal_symptoms import (
 )
 from regnal.replay.explain.missing_leader import classify_connection_error
 
+WATCH_DELAY: Seconds = 0.5
 RELATED_WINDOW: Seconds = 5.0
 
 NO_CANDIDATE = re.compile("no good candidates|members except leader|sync_standby")
@@ -400,7 +401,7 @@ def _explain_lost_key(
     down.
     """
     rejected = evidence.first(
-        minor_incident.started - RELATED_WINDOW,
+        _find_start_of_key_loss(evidence, minor_incident),
         minor_incident.ended + RELATED_WINDOW,
         LeaseRefused,
         member=minor_incident.member,
@@ -432,13 +433,25 @@ def _explain_lost_key(
     )
 
 
+def _find_start_of_key_loss(evidence: Evidence, loss: MinorIncident) -> Timestamp:
+    """Return the earliest time of a record about this loss. Records from before the member
+    acquired the key concern an earlier loss.
+    """
+    since = loss.started - RELATED_WINDOW
+    # The next acquisition can be recorded just before the watch reports the loss.
+    until = loss.started - WATCH_DELAY
+    acquired = evidence.last(since, until, LeaderAcquired, member=loss.member)
+    return since if acquired is None else acquired.timestamp
+
+
 def _find_release(
     evidence: Evidence, minor_incident: MinorIncident
 ) -> CauseFinding | None:
     """Return a finding if the leader released its key itself, or else None."""
     member, at = minor_incident.member, minor_incident.started
+    since = _find_start_of_key_loss(evidence, minor_incident)
     released = evidence.first(
-        at - RELATED_WINDOW, minor_incident.ended, LeaderReleased, member=member
+        since, minor_incident.ended, LeaderReleased, member=member
     )
     if released is None:
         return None

@@ -161,6 +161,16 @@ def test_a_stall_around_a_crash_is_named_and_makes_the_outage_a_bound(
     assert "did not run for" in report.verdict.sentence
 
 
+def test_a_deleted_key_is_not_attributed_to_the_release_of_the_previous_term(tmp_path):
+    schedule = tuple(map(parse_fault, ("35 store_down 23", "61 delete_leader_key")))
+    assert not simulate(RunSpec(("pg1",), 0, schedule, {}), tmp_path).has_failed
+    found = Investigation({"pg1": tmp_path / "pg1"})
+
+    causes = [found.build_report(one).verdict.cause for one in found.incidents]
+
+    assert causes == ["bootstrap", "dcs_down", "dcs_key_deleted"]
+
+
 LOST = "40.01 kill_host @sync 60"
 
 
