@@ -9,6 +9,7 @@ administrator, is preserved and pins the segment until the file is removed manua
 import contextlib
 import json
 import threading
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -18,12 +19,12 @@ from regnal.journal.reader import JournalWindow, segments_in_window
 from regnal.messages.incidents import IncidentName
 
 
-def pin(segment: Segment, incident: IncidentName) -> None:
-    """Add an incident to the segment's pin. Raises OSError."""
+def pin(segment: Segment, incident: IncidentName, *others: IncidentName) -> None:
+    """Add incidents to the segment's pin. Raises OSError."""
     content = _read_pin(segment)
     names = _incident_names(content)
-    if incident not in names:
-        _write_pin(segment, {**content, "incidents": [*names, incident]})
+    if new := [one for one in (incident, *others) if one not in names]:
+        _write_pin(segment, {**content, "incidents": [*names, *new]})
 
 
 def unpin(segment: Segment, incident: IncidentName) -> None:
@@ -60,7 +61,7 @@ class Pins:
             found = segments_in_window(self._directory, JournalWindow(since=since))
             if found:
                 self._first[incident] = found[0].first
-            self._pin_new_segments()
+                self._pin_segments({incident: found[0].first})
 
     def release(self, incident: IncidentName) -> None:
         """Remove the incident from all pins. Raises OSError."""
@@ -75,15 +76,16 @@ class Pins:
         OSError.
         """
         with self._lock:
-            self._pin_new_segments()
+            if self._first:
+                self._pin_segments(self._first)
 
-    def _pin_new_segments(self) -> None:
-        if not self._first:
-            return
+    def _pin_segments(self, starts: Mapping[IncidentName, RecordNumber]) -> None:
+        """Read each pin only once, because many incidents may be open."""
         for segment in list_segments(self._directory):
-            for incident, first in self._first.items():
-                if segment.first >= first:
-                    pin(segment, incident)
+            if names := [
+                name for name, first in starts.items() if segment.first >= first
+            ]:
+                pin(segment, *names)
 
 
 def _read_pin(segment: Segment) -> dict[str, Any]:

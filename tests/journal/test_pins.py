@@ -5,9 +5,11 @@ import os
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
+from regnal.journal import pins as pins_module
 from regnal.journal.paths import Segment, list_segments
 from regnal.journal.pins import Pins, pin, unpin
 from regnal.journal.reader import JournalRecord, scan
@@ -70,6 +72,19 @@ def test_later_segments_are_pinned_while_incident_is_open(journal: Path) -> None
     pins.release("reign-7")
     pins.pin_new_segments()
     assert pinned(journal) == [[]] * 4
+
+
+def test_the_work_does_not_grow_with_the_open_incidents(journal, monkeypatch):
+    pins, names = Pins(journal), [f"reign-{number}" for number in range(5)]
+    for name in names:
+        pins.pin_since(name, "")
+    read = Mock(wraps=pins_module._read_pin)
+    monkeypatch.setattr(pins_module, "_read_pin", read)
+    pins.pin_since("stall-1", "")
+    list_segments(journal)[3].pin.unlink()
+    pins.pin_new_segments()
+    assert read.call_count == 2 * 4
+    assert pinned(journal) == [[*names, "stall-1"]] * 4
 
 
 def test_releasing_unknown_pin_is_harmless(journal: Path) -> None:
