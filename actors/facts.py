@@ -13,7 +13,6 @@ from collections.abc import Callable
 from dataclasses import field, fields
 from functools import cache
 from inspect import get_annotations
-from operator import attrgetter
 from typing import Any, Literal, TypeVar
 
 from regnal.actors.shared.lease import LEASE_MESSAGES, OwnLease, update_lease
@@ -36,7 +35,7 @@ from regnal.messages.cluster import (
     StoreWentBack,
 )
 from regnal.messages.fencing import DisableWatchdog, WatchdogActivated, WatchdogFailed
-from regnal.messages.frozen import frozen, replace
+from regnal.messages.frozen import frozen, generate_merge, replace
 from regnal.messages.lease import AcquireLeader, LeaderRenewed
 from regnal.messages.operations import Phase, PhaseChanged
 from regnal.messages.postgres import (
@@ -326,17 +325,8 @@ def with_facts(state: S, facts: Facts) -> S:
     `Facts`.
     """
     state_class: type = type(state)
-    names, get_values = _shared_fact_getter(state_class)
-    if not names:
-        return state
-    changed = {
-        name: new
-        for name, old, new in zip(
-            names, get_values(state), get_values(facts), strict=True
-        )
-        if old is not new
-    }
-    return replace(state, **changed) if changed else state  # type: ignore[type-var]  # it is Facts
+    merge: Callable[[S, Facts], S] = _generate_fact_merge(state_class)
+    return merge(state, facts)
 
 
 def shared_fact_names(state_class: type) -> tuple[str, ...]:
@@ -382,11 +372,9 @@ def as_upgraded(installed: UpgradeInstalled) -> PostgresStatus:
 
 
 @cache
-def _shared_fact_getter(
-    state_class: type,
-) -> tuple[tuple[str, ...], Callable[[Any], Any]]:
+def _generate_fact_merge(state_class: type) -> Callable[[Any, Facts], Any]:
     names = shared_fact_names(state_class)
-    return names, attrgetter(*names) if names else tuple
+    return generate_merge(state_class, names) if names else lambda state, _: state
 
 
 def _mark_as_provisional(facts: Facts, request: AcquireLeader) -> Facts:

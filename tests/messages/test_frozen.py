@@ -2,6 +2,7 @@
 
 import dataclasses
 import gc
+import inspect
 import pickle
 import weakref
 from dataclasses import FrozenInstanceError, dataclass, field
@@ -11,7 +12,7 @@ import pytest
 
 from regnal.actors.registry import ALL_ACTORS
 from regnal.actors.step import ActorDefinition
-from regnal.messages.frozen import frozen, replace
+from regnal.messages.frozen import frozen, generate_merge, replace
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,3 +106,55 @@ def test_undecorated_class_is_garbage_collected() -> None:
     del Written
     gc.collect()
     assert (written(), made("pg1").name) == (None, "pg1")
+
+
+@frozen
+class Job:
+    name: str
+    retries: int = 3
+    steps: tuple[str, ...] = field(default_factory=tuple)
+
+
+@frozen
+class UrgentJob(Job):
+    deadline: float = 1.0
+
+
+@frozen
+class Idle:
+    pass
+
+
+def test_generated_methods_match_those_of_a_standard_dataclass():
+    class Written:
+        name: str
+        retries: int = 3
+
+    class Standard:
+        name: str
+        retries: int = 3
+
+    made, standard = frozen(Written), dataclass(frozen=True)(Standard)
+    assert inspect.signature(made) == inspect.signature(standard)
+    assert hash(made("a", 1)) == hash(standard("a", 1))
+    with pytest.raises(TypeError, match=r"Written.__init__\(\) missing 1 .* 'name'"):
+        made()
+
+
+def test_a_subclass_has_its_own_methods_whichever_class_is_used_first():
+    assert dataclasses.astuple(UrgentJob("a", deadline=2.0)) == ("a", 3, (), 2.0)
+    assert dataclasses.astuple(Job("a", steps=("b",))) == ("a", 3, ("b",))
+    assert UrgentJob("a") != UrgentJob("a", deadline=2.0)
+    assert UrgentJob("a") != Job("a")
+    assert {Idle()} == {Idle()}
+
+
+def test_merge_takes_only_the_named_fields_and_returns_a_frozen_value():
+    merge = generate_merge(UrgentJob, ("retries", "steps"))
+    job = UrgentJob("a", deadline=2.0)
+    merged = merge(job, Job("b", retries=5))
+    assert merged == UrgentJob("a", retries=5, deadline=2.0)
+    assert job.retries == 3
+    assert merge(merged, Job("c", retries=5)) is merged
+    with pytest.raises(FrozenInstanceError):
+        merged.name = "b"
