@@ -8,6 +8,7 @@ or in `synchronous_standby_names`.
 
 from collections import Counter
 from collections.abc import Iterable
+from functools import lru_cache
 
 from regnal.messages.base import MemberName
 from regnal.messages.postgres import WalSender
@@ -23,11 +24,12 @@ Patroni uses the same name."""
 def sender_name(name: str) -> str:
     """Return the name as PostgreSQL shows it in `application_name` or `cluster_name`."""
     if name.isascii() and name.isprintable():
-        return name[:MAX_NAME_LENGTH]  # fast path, used for every message
+        return name[:MAX_NAME_LENGTH]
     encoded = name.encode(errors="replace")[:MAX_NAME_LENGTH]
     return "".join(chr(byte) if 32 <= byte <= 126 else "?" for byte in encoded)
 
 
+@lru_cache(maxsize=1024)
 def sender_key(name: str) -> str:
     """Return the sender name in lowercase, because PostgreSQL compares these names
     case-insensitively (SYNC-10).

@@ -68,6 +68,12 @@ class Value(BaseModel):
         frozen=True, extra="forbid", defer_build=True, ser_json_inf_nan="strings"
     )
 
+    def __eq__(self, other: object) -> bool:
+        """Compare the fields only, which is faster than pydantic's general comparison."""
+        if type(other) is not type(self):
+            return NotImplemented
+        return self is other or self.__dict__ == other.__dict__
+
 
 class Message(Value):
     """Base class of everything that actors and bridges exchange.
