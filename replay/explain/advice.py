@@ -7,6 +7,7 @@ change that risks data loss, because the reader may act on the advice in a hurry
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from importlib import import_module
 from typing import Any
 
 from regnal.messages.base import MemberName, Seconds
@@ -22,10 +23,6 @@ from regnal.replay.evidence.polled_roles import find_absent_members
 from regnal.replay.explain.findings import CauseFinding
 from regnal.replay.explain.outage_context import OutageContext
 from regnal.replay.explain.report import Advice, Loss
-from regnal.replay.what_if.simulate_observed import (
-    choose_simulated_cause,
-    simulate_under_regnal,
-)
 
 MIN_TTL: Seconds = 20.0
 """The minimum allowed `ttl`."""
@@ -354,8 +351,10 @@ def advise_regnal(inputs: AdviceInput) -> Iterator[Advice]:
     if inputs.blockers or absent - {context.member} or context.outage.ended is None:
         return  # The simulation would lack what delayed the real failover.
     members = len(inputs.context.others_in_term) + 1
-    cause = choose_simulated_cause(inputs.root, inputs.root_facts)
-    instead = simulate_under_regnal(cause, inputs.settings, members)
+    # Import lazily, because no other report needs the simulator and most of the actors.
+    simulation = import_module("regnal.replay.what_if.simulate_observed")
+    cause = simulation.choose_simulated_cause(inputs.root, inputs.root_facts)
+    instead = simulation.simulate_under_regnal(cause, inputs.settings, members)
     if instead is not None:
         yield Advice(
             setting="led by",
