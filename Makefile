@@ -26,7 +26,7 @@ PG_TESTS ?= tests/bridges/postgres $(addprefix tests/scenarios/test_,failover.py
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help deb packages venv check docs lint format test test-extended test-unit test-heavy test-servers test-pg-versions test-slow test-fuzz test-faults test-release compare check-model coverage servers conformance lists demo bench bench-dcs clean
+.PHONY: help deb packages venv check docs lint lint-types lint-style format test test-extended test-unit test-heavy test-servers test-pg-versions test-slow test-fuzz test-faults test-release compare check-model coverage servers conformance lists demo bench bench-dcs clean
 
 help:  ## show this list
 	@sed -n 's/^\([a-z-]*\):.*## /  make \1	/p' $(MAKEFILE_LIST) | expand -t 26
@@ -47,10 +47,15 @@ $(VENV)/.stamp-test: pyproject.toml | $(VENV)/bin/python
 
 venv: $(VENV)/.stamp-test  ## install the development environment in .venv
 
-lint: docs  ## check formatting, lint, types, import contracts, wording and the manual
+lint: venv  ## check formatting, lint, types, import contracts, wording and the manual
+	@$(MAKE) --no-print-directory --jobs=2 --output-sync lint-types lint-style docs
+
+lint-types: venv
+	$(BIN)/mypy
+
+lint-style: venv
 	$(BIN)/ruff format --check .
 	$(BIN)/ruff check .
-	$(BIN)/mypy
 	$(BIN)/lint-imports
 	$(BIN)/python tools/check-wording
 
