@@ -1,4 +1,4 @@
-"""Settings for all tests: Hypothesis profiles and the distribution of tests to workers."""
+"""Settings for all tests: Hypothesis profiles, garbage collection and markers."""
 
 import gc
 from collections.abc import Generator, Iterator
@@ -6,12 +6,15 @@ from typing import Any
 
 import pytest
 from hypothesis import settings
-from xdist.remote import Producer
-from xdist.scheduler import LoadFileScheduling
 
 from tests.examples import BRIEF, QUICK, THOROUGH
 
-pytest_plugins = ["tests.lagging", "tests.left_journals", "tests.resuming"]
+pytest_plugins = [
+    "tests.lagging",
+    "tests.left_journals",
+    "tests.resuming",
+    "tests.scheduling",
+]
 
 # No deadline, because real servers keep the machine busy. The fast suite uses the same
 # examples every time; `make test-slow` generates new ones.
@@ -19,47 +22,6 @@ settings.register_profile("regnal", deadline=None, max_examples=QUICK, derandomi
 settings.register_profile("brief", deadline=None, max_examples=BRIEF, derandomize=True)
 settings.register_profile("thorough", deadline=None, max_examples=THOROUGH)
 settings.load_profile("regnal")
-
-CLUSTER_TESTS = ("tests/scenarios/test_",)
-"""Path prefixes of the tests that run a whole cluster of three members."""
-
-CONTRACT_TESTS = (
-    "tests/contract/",
-    "tests/scenarios/test_slots.py",
-    "tests/scenarios/test_telemetry.py",
-)
-"""Tests that share two small clusters, and cluster tests without timing requirements.
-"""
-
-
-DCS_TESTS = tuple(
-    f"tests/bridges/dcs/test_{name}.py" for name in ("bridge", "conformance", "readers")
-)
-"""Tests that share the servers of every DCS. Kubernetes is slow to start."""
-
-
-class OneClusterAtATime(LoadFileScheduling):  # type: ignore[misc]  # it has no types
-    """Assign whole files to workers, so that a module's servers start once.
-
-    All cluster tests go to one worker, because their deadlines hold only when the
-    machine runs one cluster at a time.
-    """
-
-    def _split_scope(self, nodeid: str) -> str:
-        for together in (CONTRACT_TESTS, CLUSTER_TESTS):
-            if nodeid.startswith(together):
-                return together[0]
-        return (
-            DCS_TESTS[0] if nodeid.startswith(DCS_TESTS) else nodeid.partition("::")[0]
-        )
-
-
-@pytest.hookimpl(optionalhook=True)
-def pytest_xdist_make_scheduler(
-    config: pytest.Config, log: Producer
-) -> OneClusterAtATime:
-    config.option.loadscopereorder = False
-    return OneClusterAtATime(config, log)
 
 
 @pytest.hookimpl(wrapper=True)
@@ -99,8 +61,6 @@ def collect_garbage() -> Iterator[None]:
     gc.freeze()
 
 
-SLOWEST_TESTS = (*CLUSTER_TESTS, *CONTRACT_TESTS, "tests/scenarios/")
-
 _SEEN_FUNCTIONS = pytest.StashKey[set[str]]()
 
 
@@ -113,11 +73,3 @@ def pytest_itemcollected(item: pytest.Item) -> None:
     if function in seen:
         item.add_marker(pytest.mark.extended)
     seen.add(function)
-
-
-@pytest.hookimpl(trylast=True)
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Start the slowest tests first, so that the workers finish together."""
-    items.sort(
-        key=lambda item: [not item.nodeid.startswith(one) for one in SLOWEST_TESTS]
-    )
