@@ -31,6 +31,7 @@ from regnal.messages.postgres import (
 from tests.bridges.postgres.recorder import MemberHarness
 from tests.bridges.postgres.replication.test_promotion import is_closed
 from tests.bridges.postgres.servers import suspended
+from tests.waiting import TIMEOUT
 
 
 @pytest.fixture
@@ -42,8 +43,9 @@ def bystander(tmp_path: Path) -> Iterator["subprocess.Popen[bytes]"]:
 
 
 def assert_not_signaled(process: "subprocess.Popen[bytes]") -> None:
-    process.send_signal(signal.SIGUSR2)
-    assert process.wait() == -signal.SIGUSR2
+    """SIGALRM is a signal that neither the daemon sends nor `nohup` or `perf` ignores."""
+    process.send_signal(signal.SIGALRM)
+    assert process.wait(TIMEOUT) == -signal.SIGALRM
 
 
 def test_a_reused_pid_is_not_signaled(bystander: "subprocess.Popen[bytes]") -> None:
