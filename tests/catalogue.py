@@ -48,6 +48,9 @@ def cited_requirements(text: str, known: dict[str, str]) -> set[str]:
 def tests_by_requirement(path: Path, known: dict[str, str]) -> dict[str, list[str]]:
     """Return the file's test names by requirement. An empty name denotes the file."""
     text = path.read_text(encoding="utf-8")
+    cited = cited_requirements(text, known)
+    if not cited:
+        return {}
     lines, found = text.splitlines(), defaultdict(list)
     for node in ast.walk(ast.parse(text)):
         if isinstance(node, ast.FunctionDef) and node.name.startswith("test_"):
@@ -55,7 +58,7 @@ def tests_by_requirement(path: Path, known: dict[str, str]) -> dict[str, list[st
             source = "\n".join(lines[first - 1 : node.end_lineno])
             for row in cited_requirements(source, known):
                 found[row].append(node.name)
-    for row in cited_requirements(text, known) - set(found):
+    for row in cited - set(found):
         found[row].append("")
     return found
 

@@ -6,7 +6,7 @@ when it stops. A test that writes steps which no actor produced must be marked
 `invented_steps`.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -17,13 +17,18 @@ from regnal.actors.step import ActorDefinition
 from regnal.demo.cluster import DemoCluster
 from regnal.journal.appender import JournalAppender
 from regnal.journal.paths import list_segments
-from regnal.replay.playback.verify import verify_journal
+from regnal.replay.playback.verify import Verification, verify_journal
 from regnal.replay.rendering.verify_diff import format_differences
 
 _MAX_DIFFERENCES = 10
 
 _written: dict[Path, Sequence[ActorDefinition[Any]]] = {}
 """The journals opened during the current test, with their actors."""
+
+incremental_replays: dict[Path, Callable[[], Verification]] = {}
+"""For each journal that a test already replays while it grows, a function that replays
+the remainder.
+"""
 
 
 @pytest.fixture(scope="session", autouse=True)
@@ -79,7 +84,8 @@ def differences(journal: Path, actors: Sequence[ActorDefinition[Any]]) -> str:
     """
     if not journal.is_dir() or not list_segments(journal):
         return ""
-    result = verify_journal(journal, actors)
+    replay_remainder = incremental_replays.pop(journal, None)
+    result = replay_remainder() if replay_remainder else verify_journal(journal, actors)
     if result.is_same:
         return ""
     return f"{journal} replays differently:\n{format_differences(result.differences[:_MAX_DIFFERENCES])}"

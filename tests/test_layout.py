@@ -15,7 +15,7 @@ ROOT = Path(__file__).parent.parent
 PACKAGES = ("actors", "bridges", "events", "journal", "messages", "replay")
 SOURCES = (*PACKAGES, "regnal", "tests", "benchmarks")
 SUSPICIOUS = re.compile(
-    rf"(?:\bfrom|\bimport|,)[ \t]+(?:\.|(?:{'|'.join(PACKAGES)})\b)"
+    rf"(?:\bfrom|\bimport(?:[\w. \t]+,)*)[ \t]+(?:\.|(?:{'|'.join(PACKAGES)})\b)"
 )
 
 

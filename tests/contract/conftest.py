@@ -18,7 +18,7 @@ from tests.contract.product import (
 from tests.servers.etcd import EtcdCluster
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def environment() -> Iterator[Path]:
     """A directory that the PostgreSQL user can enter, with a path short enough for
     sockets.
@@ -29,13 +29,13 @@ def environment() -> Iterator[Path]:
     shutil.rmtree(made, ignore_errors=True)
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def etcd(environment: Path) -> Iterator[EtcdCluster]:
     with EtcdCluster(environment, size=1) as dcs:
         yield dcs
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def regnal_cluster(environment: Path, etcd: EtcdCluster) -> Iterator[ProductCluster]:
     programs, folder = (
         link_regnal_as_patroni(environment / "bin"),
@@ -48,7 +48,7 @@ def regnal_cluster(environment: Path, etcd: EtcdCluster) -> Iterator[ProductClus
         yield side
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def patroni_cluster(environment: Path, etcd: EtcdCluster) -> Iterator[ProductCluster]:
     programs = find_patroni()
     if programs is None:

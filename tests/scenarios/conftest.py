@@ -36,6 +36,26 @@ ALL_DCS = [
 ]
 
 
+LIGHT_LOAD = {
+    "regnal.demo.writer.COMMIT_INTERVAL": 0.02,
+    "regnal.demo.writer.RECONNECT_DELAY": 0.1,
+    "regnal.demo.cluster.POLL_INTERVAL": 0.1,
+    "tests.servers.pgbouncer.TRANSACTION_INTERVAL": 0.02,
+}
+
+
+@pytest.fixture(autouse=True)
+def light_load(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Slow the clients down, which otherwise use more CPU time than the daemons.
+
+    The slow tests keep the full load, and with it the precision of their measured outages.
+    """
+    node = request.node
+    if node.get_closest_marker("server") and not node.get_closest_marker("slow"):
+        for name, seconds in LIGHT_LOAD.items():
+            monkeypatch.setattr(name, seconds)
+
+
 @pytest.fixture(scope="module")
 def dcs_name() -> str:
     """The DCS. Modules that test several parametrize this fixture."""

@@ -18,6 +18,7 @@ from regnal.replay.rendering.verify_diff import format_differences
 from regnal.replay.sources.journal_set import open_journals
 from regnal.replay.tracing import Trace, group_traces, read_spans
 from tests.events.spans.invariants import find_violations
+from tests.left_journals import incremental_replays
 
 MAX_SHOWN = 5
 """Maximum number of differences and problems printed per member."""
@@ -65,15 +66,20 @@ class _Replay:
         self._items = follow(member.journal)
         self._verifier = Verifier()
         self._has_steps = False
+        incremental_replays[member.journal] = self._replay_new_records
 
-    def catch_up(self) -> Iterator[str]:
-        """Yield the differences and problems in the new records."""
+    def _replay_new_records(self) -> Verification:
         result = self._verifier.result = Verification()
         for item in self._items:
             if isinstance(item, int):  # there is no more at present
                 break
             for replayed in self._replayer.process(item):
                 self._verifier.process(replayed)
+        return result
+
+    def catch_up(self) -> Iterator[str]:
+        """Yield the differences and problems in the new records."""
+        result = self._replay_new_records()
         self._has_steps = self._has_steps or result.steps > 0
         if not self._has_steps:
             yield "has taken no step"

@@ -27,6 +27,12 @@ QUIET_FLAGS = (
     "--no-first-run",
     "--disable-background-networking",
     "--disable-component-update",
+    "--disable-extensions",
+    # These features start renderer processes that no test uses.
+    (
+        "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup,InitialWebUI,"
+        "WebUIReloadButton,PreloadTopChromeWebUI,SpareRendererForSitePerProcess"
+    ),
     "--disable-sync",
     "--hide-scrollbars",
 )
@@ -107,7 +113,7 @@ class Browser:
             if found:
                 return found
             assert time.monotonic() < deadline, f"timed out waiting for {description}"
-            self.run("return 0")  # a round trip lets the page make progress
+            time.sleep(0.05)
 
     def wait_until_drawn(self) -> None:
         """Waits until the page has drawn what it planned to."""

@@ -265,6 +265,7 @@ def journal_messages(
         for record in records(member)
         if record.kind == "message"
         and record.n > after
+        and kind.encode() in record.line  # Parsing every record is slow.
         and record.fields["type"] == kind
     ]
 

@@ -173,6 +173,10 @@ def pooler(folder: Path, scenario: ScenarioCluster, **changes: Any) -> Iterator[
         running.bouncer.kill()
 
 
+TRANSACTION_INTERVAL = 0.005
+"""Seconds between two transactions of a client."""
+
+
 class Clients:
     """Clients that each increment their own row, reconnecting only after an error."""
 
@@ -228,7 +232,7 @@ class Clients:
                 self._stopping.wait(0.05)
             else:
                 self.done.append((started_at, time.monotonic() - started_at))
-                self._stopping.wait(0.005)
+                self._stopping.wait(TRANSACTION_INTERVAL)
 
     def _count(self, session: Any, number: int, value: int) -> int:
         """Check that the counter has its acknowledged value (unknown after an error),

@@ -65,7 +65,7 @@ def etcd(tmp_path_factory: pytest.TempPathFactory) -> Iterator[EtcdCluster]:
         yield cluster
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def zookeeper(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ZooKeeperEnsemble]:
     """One shared server, because Java starts slowly. Tests must not inject faults."""
     with ZooKeeperEnsemble(tmp_path_factory.mktemp("zookeeper")) as ensemble:
@@ -90,7 +90,7 @@ def consul_stand_in() -> Iterator[ConsulAgent]:
         yield agent
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def kubernetes_cluster(
     tmp_path_factory: pytest.TempPathFactory,
 ) -> Iterator[KubernetesCluster]:
@@ -99,12 +99,12 @@ def kubernetes_cluster(
         yield cluster
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def kubernetes(kubernetes_cluster: KubernetesCluster) -> ServiceAccount:
     return kubernetes_cluster.account("databases")
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="package")
 def kubernetes_endpoints(kubernetes_cluster: KubernetesCluster) -> ServiceAccount:
     return kubernetes_cluster.account("with-endpoints", use_endpoints=True)
 

@@ -96,6 +96,7 @@ def wait_for(control: Path, up: set[str]) -> None:
     deadline = time.monotonic() + TIMEOUT
     while (found := backend_statuses(control)) != expected:
         assert time.monotonic() < deadline, f"HAProxy sees {found}"
+        time.sleep(0.02)
 
 
 @pytest.fixture

@@ -26,6 +26,7 @@ from tests.bridges.postgres.recorder import (
 from tests.bridges.postgres.servers import (
     base_backup,
     create_accounts,
+    drop_template0,
     initdb,
     options_for,
 )
@@ -38,6 +39,7 @@ def template() -> Iterator[Path]:
         folder = Path(tempfile.mkdtemp(prefix="regnal-template-", dir="/tmp"))
         initdb(folder / "data")
         create_accounts(folder / "data")
+        drop_template0(folder / "data")
         # Tests count the commits in the WAL, and autovacuum would add its own.
         with (folder / "data" / "postgresql.conf").open("a") as settings:
             settings.write("autovacuum = off\n")

@@ -166,6 +166,7 @@ class MemberHarness:
         deadline = time.monotonic() + WAIT_TIMEOUT
         while not found(status := self.observe()):
             assert time.monotonic() < deadline, f"never {description}: {status}"
+            threading.Event().wait(0.02)
         return status
 
     def wait_until(self, condition: Callable[[], bool]) -> None:

@@ -1,10 +1,13 @@
 """Real PostgreSQL servers for tests: options, data directories, connections."""
 
 import dataclasses
+import hashlib
+import hmac
 import os
 import shutil
 import signal
 import subprocess
+from base64 import b64encode
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -123,12 +126,25 @@ def sql(options: PostgresOptions, *statements: str) -> list[tuple[Any, ...]]:
         session.close()
 
 
+def _cheap_scram_secret(account: AccountCredentials) -> str:
+    """Return a SCRAM secret with one iteration. The default of 4096 dominates a login."""
+    salt = b"salt of the tests"
+    salted = hashlib.pbkdf2_hmac("sha256", str(account.password).encode(), salt, 1)
+    stored_key = hashlib.sha256(hmac.digest(salted, b"Client Key", "sha256")).digest()
+    server_key = hmac.digest(salted, b"Server Key", "sha256")
+    parts = (b64encode(one).decode() for one in (salt, stored_key, server_key))
+    return "SCRAM-SHA-256$1:{}${}:{}".format(*parts)
+
+
 def create_accounts(data_dir: Path) -> None:
     """Create the configured roles that initdb does not create."""
     statements = [
-        f"CREATE USER {REPLICATION.username} PASSWORD '{REPLICATION.password}'",
-        f"ALTER USER {REPLICATION.username} REPLICATION",
-        f"CREATE USER {REWIND.username} PASSWORD '{REWIND.password}'",
+        f"CREATE USER {REPLICATION.username} REPLICATION",
+        f"CREATE USER {REWIND.username}",
+        *(
+            f"ALTER USER {one.username} PASSWORD '{_cheap_scram_secret(one)}'"
+            for one in (SUPERUSER, REPLICATION, REWIND)
+        ),
         *(
             f"GRANT EXECUTE ON FUNCTION {function} TO {REWIND.username}"
             for function in (
@@ -139,6 +155,19 @@ def create_accounts(data_dir: Path) -> None:
             )
         ),
     ]
+    _run_in_single_user_mode(data_dir, *statements)
+
+
+def drop_template0(data_dir: Path) -> None:
+    """Remove a third of the files that every test would copy, back up and delete."""
+    _run_in_single_user_mode(
+        data_dir,
+        "ALTER DATABASE template0 IS_TEMPLATE false",
+        "DROP DATABASE template0",
+    )
+
+
+def _run_in_single_user_mode(data_dir: Path, *statements: str) -> None:
     subprocess.run(
         [BIN_DIR / "postgres", "--single", "-F", "-D", data_dir, "postgres"],
         input="".join(f"{statement}\n" for statement in statements).encode(),
