@@ -20,7 +20,7 @@ import yaml
 from packaging.requirements import Requirement
 
 from regnal.configuration.source import ConfigurationSource
-from regnal.runtime.options import dcs_options
+from regnal.runtime.client_options import dcs_options
 
 ROOT = Path(__file__).parent.parent
 EXAMPLES = ("regnal0.yml", "regnal1.yml", "regnal2.yml")

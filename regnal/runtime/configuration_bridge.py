@@ -26,7 +26,8 @@ from regnal.messages.settings import (
     KeepDynamicCopy,
     ReloadConfiguration,
 )
-from regnal.runtime.options import dcs_options, postgres_options
+from regnal.runtime.client_options import dcs_options
+from regnal.runtime.options import postgres_options
 from regnal.runtime.sd_notify import ServiceManager
 
 logger = logging.getLogger(__name__)

@@ -63,6 +63,7 @@ from regnal.messages.reasons import because
 from regnal.runtime.bridge_worker import BridgeWorker
 from regnal.runtime.build_info import boot_id, versions
 from regnal.runtime.bus import Bus
+from regnal.runtime.client_options import ctl_options, dcs_options
 from regnal.runtime.clock_skew import RemoteClocks
 from regnal.runtime.configuration_bridge import ConfigurationBridge
 from regnal.runtime.console.shared_hosts import configured_dcs_hosts
@@ -86,9 +87,7 @@ from regnal.runtime.open_dcs import open_dcs
 from regnal.runtime.options import (
     CurrentConfiguration,
     backup_monitoring_options,
-    ctl_options,
     daemon_postgres_options,
-    dcs_options,
     journal_options,
     legacy_heartbeat_key,
     observer_journal_directories,

@@ -16,7 +16,7 @@ from regnal.configuration.validation import with_defaults
 from regnal.messages.base import Bytes, Seconds
 from regnal.messages.frozen import frozen
 from regnal.messages.masking import masked_text
-from regnal.runtime.options import HasConfiguration, optional_path
+from regnal.runtime.client_options import HasConfiguration, optional_path
 
 
 @frozen

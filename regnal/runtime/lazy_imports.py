@@ -17,8 +17,8 @@ from regnal.journal.writer import JournalWriter
 from regnal.messages.base import Seconds
 from regnal.messages.frozen import replace
 from regnal.messages.identity import IdentityTuple
+from regnal.runtime.client_options import HasConfiguration
 from regnal.runtime.export_options import otel_options
-from regnal.runtime.options import HasConfiguration
 from regnal.runtime.publisher import Publisher, PublisherStatistics
 
 _PUBLISHING = "regnal.runtime.publisher_factory"

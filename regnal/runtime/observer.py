@@ -38,6 +38,7 @@ from regnal.messages.observer import ObservingBegan
 from regnal.messages.settings import ConfigurationApplied
 from regnal.runtime.build_info import boot_id, versions
 from regnal.runtime.bus import Bus
+from regnal.runtime.client_options import ctl_options, dcs_options
 from regnal.runtime.clock_skew import RemoteClocks
 from regnal.runtime.console.shared_hosts import configured_dcs_hosts
 from regnal.runtime.console.source import ClusterConsole
@@ -51,13 +52,7 @@ from regnal.runtime.lazy_imports import (
 from regnal.runtime.observed_incidents import ObservedIncidents
 from regnal.runtime.observer_status import ObserverStatusSource
 from regnal.runtime.open_dcs import open_reader
-from regnal.runtime.options import (
-    ctl_options,
-    dcs_options,
-    journal_options,
-    postgres_options,
-    rest_options,
-)
+from regnal.runtime.options import journal_options, postgres_options, rest_options
 from regnal.runtime.publishing_metrics import publisher_metrics
 from regnal.runtime.stalls import StallDetector
 

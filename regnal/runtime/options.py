@@ -8,15 +8,13 @@ import pwd
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, NamedTuple, Protocol
+from typing import Any
 
 from regnal.actors.shared.upgrade import upgrade_in
 from regnal.bridges.backups.bridge import MonitoredBackups
 from regnal.bridges.backups.detect import detect_repository
 from regnal.bridges.backups.running import NewestBackups
 from regnal.bridges.http.options import (
-    BasicCredentials,
-    ClientOptions,
     RestOptions,
     ServerCertificate,
 )
@@ -34,31 +32,25 @@ from regnal.configuration.backups import (
     default_archive_parameters,
 )
 from regnal.configuration.connect_addresses import api_address, postgres_address
-from regnal.configuration.dcs_types import DCS_TYPES, selected_dcs
 from regnal.configuration.schema_postgresql import CONNECTION_PARAMETERS, ROLES
 from regnal.configuration.settings import citus_group, configured_group
 from regnal.configuration.source import EffectiveConfiguration
 from regnal.configuration.tree import Document
-from regnal.configuration.validation import with_defaults
 from regnal.journal.options import DAY, JournalOptions
 from regnal.journal.paths import usable_directory
 from regnal.messages.availability import probe_interval_factor
 from regnal.messages.frozen import frozen
 from regnal.messages.identity import cluster_name
+from regnal.runtime.client_options import (
+    HasConfiguration,
+    basic_credentials,
+    optional_path,
+)
 
 OBSERVER_STATE_DIRECTORY = Path("/var/lib/regnal-observe")
 """State directory of the systemd unit `regnal-observe`, which cannot write anywhere
 else.
 """
-
-
-class HasConfiguration(Protocol):
-    """An object with a validated configuration document: `EffectiveConfiguration`, or `LocalConfiguration` in
-    command-line tools.
-    """
-
-    @property
-    def document(self) -> Document: ...
 
 
 @dataclass(slots=True)
@@ -68,23 +60,6 @@ class CurrentConfiguration:
     """
 
     document: Document
-
-
-class DCSOptions(NamedTuple):
-    """The DCS type, its options, and the location of the cluster's keys."""
-
-    section: str
-    """The name of the DCS section, such as `etcd3` or `raft`."""
-
-    options: Mapping[str, Any]
-    """The validated section, with defaults filled in (see docs/options.md)."""
-
-    namespace: str
-    """The key prefix, without leading or trailing slashes."""
-
-    scope: str
-    group: int | None = None
-    """The Citus group, or None if the cluster is not part of a Citus cluster."""
 
 
 @frozen
@@ -97,24 +72,6 @@ class JournalSection:
     options: JournalOptions
     fsync: bool
     """If False, steps that decide who may accept writes do not wait for a disk flush."""
-
-
-def dcs_options(configuration: HasConfiguration) -> DCSOptions:
-    """Return the options of the configured DCS, of which there must be at least one. If
-    there are several, the first in alphabetical order is used, as in Patroni.
-    """
-    document = configuration.document
-    section = selected_dcs(document)
-    assert section is not None, "validation rejects a configuration without a DCS"
-    kind = DCS_TYPES[section]
-    namespace = document.get("namespace") or kind.namespace
-    values = document[section]
-    bare_namespace = namespace.removeprefix("/")
-    if "namespace" in kind.section.entries and "/" not in bare_namespace:
-        values = {"namespace": bare_namespace, **values}
-    options = with_defaults(kind.section, values)
-    group = configured_group(document)
-    return DCSOptions(section, options, namespace.strip("/"), document["scope"], group)
 
 
 def daemon_postgres_options(
@@ -216,7 +173,7 @@ def rest_options(effective: HasConfiguration) -> RestOptions:
         connect_host=connect.host,
         connect_port=connect.port,
         tls=_certificate(section),
-        credentials=_basic_credentials(section),
+        credentials=basic_credentials(section),
         allowlist=tuple(section.get("allowlist", ())),
         allowlist_include_members=section["allowlist_include_members"],
         http_extra_headers=section.get("http_extra_headers", {}),
@@ -247,22 +204,6 @@ def backup_monitoring_options(effective: HasConfiguration) -> MonitoredBackups |
         return None
     return MonitoredBackups(
         location, effective.document["backup"]["max_age"], postgres_options(effective)
-    )
-
-
-def ctl_options(configuration: HasConfiguration) -> ClientOptions:
-    """Return the options with which `regnalctl` and the daemon call the members' REST
-    APIs.
-    """
-    ctl = configuration.document.get("ctl", {})
-    restapi = configuration.document.get("restapi", {})
-    return ClientOptions(
-        credentials=_basic_credentials(ctl) or _basic_credentials(restapi),
-        insecure=ctl.get("insecure", False),
-        cacert=optional_path(ctl.get("cacert") or restapi.get("cafile")),
-        certfile=optional_path(ctl.get("certfile")),
-        keyfile=optional_path(ctl.get("keyfile")),
-        keyfile_password=ctl.get("keyfile_password"),
     )
 
 
@@ -334,13 +275,6 @@ def _credentials(account: Mapping[str, Any]) -> AccountCredentials:
     )
 
 
-def _basic_credentials(section: Mapping[str, Any]) -> BasicCredentials | None:
-    account = section.get("authentication", {})
-    if "username" not in account or "password" not in account:
-        return None
-    return BasicCredentials(account["username"], account["password"])
-
-
 def _certificate(section: Mapping[str, Any]) -> ServerCertificate | None:
     if "certfile" not in section:
         return None
@@ -375,13 +309,6 @@ def _remote_source(section: Mapping[str, Any]) -> RemoteSource | None:
 def _lines(lines: list[str] | None) -> tuple[str, ...] | None:
     """Return None for an empty list too, which Patroni also treats as unset."""
     return tuple(lines) if lines else None
-
-
-def optional_path(text: str | None) -> Path | None:
-    """Return an absolute path, because child processes have a different working
-    directory. Return None if `text` is empty.
-    """
-    return _absolute(text) if text else None
 
 
 def _home() -> Path:

@@ -47,12 +47,8 @@ from regnal.configuration.schema_cluster import (
 )
 from regnal.configuration.tree import Document
 from regnal.journal.paths import default_directory
-from regnal.runtime.options import (
-    HasConfiguration,
-    dcs_options,
-    journal_options,
-    postgres_options,
-)
+from regnal.runtime.client_options import HasConfiguration, dcs_options
+from regnal.runtime.options import journal_options, postgres_options
 from regnal.runtime.reachability import (
     can_listen,
     connect_problems,

@@ -19,6 +19,7 @@ from regnal.journal.outbox import DIRECTORY, JournalPosition, Outbox
 from regnal.journal.stream_layout import PREFIX
 from regnal.journal.writer import JournalWriter
 from regnal.messages.identity import IdentityTuple
+from regnal.runtime.client_options import HasConfiguration
 from regnal.runtime.consumers import (
     NatsEventConsumer,
     NatsJournalConsumer,
@@ -33,7 +34,6 @@ from regnal.runtime.export_options import (
     otel_options,
     webhook_options,
 )
-from regnal.runtime.options import HasConfiguration
 from regnal.runtime.publisher import Consumer, Publisher
 from regnal.runtime.telemetry import otel_consumers
 

@@ -18,8 +18,8 @@ from regnal.configuration.dcs_types import DCS_TYPES
 from regnal.configuration.problems import ConfigurationProblem
 from regnal.configuration.tree import Document
 from regnal.messages.base import Seconds
+from regnal.runtime.client_options import DCSOptions
 from regnal.runtime.open_dcs import open_dcs
-from regnal.runtime.options import DCSOptions
 
 CONNECT_TIMEOUT = 2.0
 """Connection timeout for one DCS address. A DCS that needs longer is too slow to use."""

@@ -24,19 +24,14 @@ from regnal.configuration.environment import VARIABLES
 from regnal.configuration.problems import ConfigurationError
 from regnal.configuration.schema import DYNAMIC_SCHEMA, LOCAL_SCHEMA
 from regnal.configuration.source import ConfigurationSource, EffectiveConfiguration
+from regnal.runtime.client_options import ctl_options, dcs_options
 from regnal.runtime.export_options import (
     nats_options,
     otel_options,
     webhook_options,
 )
 from regnal.runtime.open_dcs import open_dcs
-from regnal.runtime.options import (
-    ctl_options,
-    dcs_options,
-    journal_options,
-    postgres_options,
-    rest_options,
-)
+from regnal.runtime.options import journal_options, postgres_options, rest_options
 from tests.fuzzing import strategies
 from tests.fuzzing.strategies import (
     NUMBERS,

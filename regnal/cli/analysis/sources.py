@@ -29,8 +29,9 @@ from regnal.messages.frozen import frozen, replace
 from regnal.replay.sources.journal_set import JournalSet, open_journals
 from regnal.replay.sources.locations import SOURCE_KINDS
 from regnal.replay.sources.problems import SourceProblem
+from regnal.runtime.client_options import ctl_options
 from regnal.runtime.export_options import nats_client_options, otel_client_options
-from regnal.runtime.options import ctl_options, journal_options
+from regnal.runtime.options import journal_options
 
 JOURNAL_DIR_VARIABLE = "REGNAL_JOURNAL_DIR"
 """The environment variable that names the journal directory if no PLACE is given."""

@@ -24,7 +24,7 @@ from regnal.bridges.dcs.interface import (
 from regnal.bridges.dcs.read_timeout import DEFAULT_RETRY_TIMEOUT
 from regnal.messages.base import Instant, JsonText, MemberName, Seconds
 from regnal.messages.cluster import ClusterView, FailsafeMember, LeaderStatus, Revision
-from regnal.runtime.options import DCSOptions
+from regnal.runtime.client_options import DCSOptions
 
 T = TypeVar("T")
 

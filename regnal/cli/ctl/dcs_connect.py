@@ -2,8 +2,8 @@
 
 from regnal.bridges.dcs.interface import DCS
 from regnal.messages.base import Seconds
+from regnal.runtime.client_options import DCSOptions
 from regnal.runtime.open_dcs import open_dcs
-from regnal.runtime.options import DCSOptions
 
 TTL: Seconds = 30.0
 """The TTL for keys that must be renewed. The DCS client requires a value, but regnalctl

@@ -33,7 +33,7 @@ from regnal.configuration.tree import Document
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.messages.settings import COORDINATOR_GROUP
-from regnal.runtime.options import DCSOptions, ctl_options, dcs_options
+from regnal.runtime.client_options import DCSOptions, ctl_options, dcs_options
 
 F = TypeVar("F", bound=Callable[..., Any])
 

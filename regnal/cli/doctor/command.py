@@ -39,12 +39,8 @@ from regnal.configuration.problems import ConfigurationError
 from regnal.configuration.source import ConfigurationSource, EffectiveConfiguration
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView
-from regnal.runtime.options import (
-    ctl_options,
-    dcs_options,
-    journal_options,
-    postgres_options,
-)
+from regnal.runtime.client_options import ctl_options, dcs_options
+from regnal.runtime.options import journal_options, postgres_options
 from regnal.runtime.preflight import validation_problems
 
 _SEVERITIES = sorted(EXIT_STATUS, key=EXIT_STATUS.__getitem__, reverse=True)

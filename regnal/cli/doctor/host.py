@@ -25,7 +25,8 @@ from regnal.cli.doctor.findings import DoctorFinding, format_size
 from regnal.configuration.dcs_types import selected_dcs
 from regnal.configuration.tree import Document
 from regnal.messages.host import DiskSpace
-from regnal.runtime.options import HasConfiguration, journal_options
+from regnal.runtime.client_options import HasConfiguration
+from regnal.runtime.options import journal_options
 
 LOW_SPACE_FRACTION = 0.1
 """The fraction of free space on a file system below which a warning is reported."""

@@ -19,7 +19,7 @@ from regnal.cli.doctor.findings import DoctorFinding
 from regnal.cli.rest_client import api_base
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView, MemberView
-from regnal.runtime.options import DCSOptions
+from regnal.runtime.client_options import DCSOptions
 from regnal.runtime.reachability import connect_failure, dcs_endpoints
 
 PROBE_TIMEOUT: Seconds = 3.0

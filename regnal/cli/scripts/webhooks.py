@@ -21,8 +21,9 @@ from regnal.configuration.problems import ConfigurationError
 from regnal.configuration.schema import LOCAL_SCHEMA
 from regnal.configuration.tree import Document
 from regnal.configuration.validation import with_defaults
+from regnal.runtime.client_options import HasConfiguration
 from regnal.runtime.export_options import webhook_options
-from regnal.runtime.options import HasConfiguration, journal_options
+from regnal.runtime.options import journal_options
 from regnal.runtime.publisher_factory import open_dead_letters
 
 HELP = """\

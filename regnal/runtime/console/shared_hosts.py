@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 from regnal.bridges.http.auth import is_loopback
 from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView, MemberView
-from regnal.runtime.options import DCSOptions
+from regnal.runtime.client_options import DCSOptions
 from regnal.runtime.reachability import dcs_endpoints
 
 

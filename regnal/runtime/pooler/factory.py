@@ -20,8 +20,8 @@ from regnal.configuration.dcs_types import DCS_TYPES, selected_dcs
 from regnal.configuration.problems import ConfigurationError, ConfigurationProblem
 from regnal.configuration.schema_pooler import POOLER
 from regnal.configuration.validation import with_defaults
+from regnal.runtime.client_options import ctl_options, dcs_options
 from regnal.runtime.open_dcs import open_reader
-from regnal.runtime.options import ctl_options, dcs_options
 from regnal.runtime.pooler.agent import AgentOptions, MemberSource, PoolerAgent
 from regnal.runtime.pooler.members import DCSMemberSource, RestMemberSource
 from regnal.runtime.pooler.pgbouncer import PgBouncerController, PgBouncerOptions

@@ -7,7 +7,8 @@ import pytest
 from regnal.bridges.postgres.pgdata.parameters import effective_parameters
 from regnal.configuration.problems import ConfigurationError
 from regnal.messages.settings import CitusGroup
-from regnal.runtime.options import dcs_options, postgres_options
+from regnal.runtime.client_options import dcs_options
+from regnal.runtime.options import postgres_options
 from tests.regnal.configuration.builders import document, load_config
 
 WORKER = {"group": 2, "database": "app"}

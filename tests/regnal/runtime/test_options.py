@@ -11,13 +11,8 @@ from regnal.bridges.postgres.options import AccountCredentials, RemoteSource
 from regnal.configuration.local import LocalSource
 from regnal.configuration.source import EffectiveConfiguration
 from regnal.journal.options import DAY, JournalOptions
-from regnal.runtime.options import (
-    ctl_options,
-    dcs_options,
-    journal_options,
-    postgres_options,
-    rest_options,
-)
+from regnal.runtime.client_options import ctl_options, dcs_options
+from regnal.runtime.options import journal_options, postgres_options, rest_options
 from tests.regnal.configuration.builders import document, load_config, source
 
 FULL: dict[str, Any] = {

@@ -13,8 +13,8 @@ import pytest
 from regnal.configuration.problems import ConfigurationProblem
 from regnal.configuration.source import EffectiveConfiguration
 from regnal.runtime import options
+from regnal.runtime.client_options import DCSOptions
 from regnal.runtime.daemon import open_journal
-from regnal.runtime.options import DCSOptions
 from regnal.runtime.preflight import (
     startup_problems,
     startup_warnings,

@@ -7,7 +7,7 @@ from regnal.bridges.schema.addresses import HostPort, parse_address
 from regnal.cli.ctl.member_rows import member_address
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import MemberView
-from regnal.runtime.options import DCSOptions
+from regnal.runtime.client_options import DCSOptions
 from regnal.runtime.reachability import connect_failure, dcs_endpoints
 
 PROBE_TIMEOUT: Seconds = 2.0

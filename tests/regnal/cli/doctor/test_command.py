@@ -28,7 +28,7 @@ from regnal.cli.doctor.members import check_clock_skew, check_dcs_servers
 from regnal.configuration.source import ConfigurationSource
 from regnal.messages.cluster import ClusterView, Tags
 from regnal.messages.host import DiskSpace
-from regnal.runtime.options import DCSOptions
+from regnal.runtime.client_options import DCSOptions
 from tests.actors.builders import member, view
 from tests.bridges.postgres.provision.test_divergence import CONTROL
 from tests.bridges.postgres.servers import options_for

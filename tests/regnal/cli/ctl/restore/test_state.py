@@ -16,7 +16,7 @@ from regnal.cli.ctl.restore.state import (
     write_record,
 )
 from regnal.cli.ctl.session import ClusterHandle
-from regnal.runtime.options import DCSOptions
+from regnal.runtime.client_options import DCSOptions
 from tests.regnal.cli.ctl.restore.test_plan import FIRST, SECOND
 from tests.regnal.cli.ctl.runs import Ctl, dcs_with
 from tests.servers.memory_dcs import MemoryDCS
