@@ -52,19 +52,21 @@ def test_only_files_that_did_not_pass_run_again(tmp_path: Path, workers: int) ->
     assert run() == (0, [])
 
 
-def test_release_suites_resume_until_a_file_changes(tmp_path: Path) -> None:
-    (tmp_path / "tools").mkdir()
-    tool = shutil.copy(ROOT / "tools" / "test-release", tmp_path / "tools")
-    makefile = tmp_path / "Makefile"
+def test_release_suites_resume_in_any_clone_until_a_file_changes(tmp_path):
+    checkout, clone = tmp_path / "checkout", tmp_path / "clone"
+    (checkout / "tools").mkdir(parents=True)
+    shutil.copy(ROOT / "tools" / "test-release", checkout / "tools")
+    makefile = checkout / "Makefile"
     makefile.write_text("good:\n\t@echo 3 passed\nbad:\n\t@echo 1 failed; false\n")
     author = ("-c", "user.name=test", "-c", "user.email=test@example.com")
-    for command in (("init",), ("add", "."), (*author, "commit", "-m", "test")):
-        subprocess.run(["git", *command], cwd=tmp_path, check=True)
+    commit = (*author, "commit", "-m", "test")
+    for command in (("init",), ("add", "."), commit, ("clone", ".", clone)):
+        subprocess.run(["git", *command], cwd=checkout, check=True)
 
-    def run() -> str:
+    def run(directory):
         finished = subprocess.run(
-            [tool, "bad", "good"],
-            env={"PATH": os.environ["PATH"]},
+            [directory / "tools" / "test-release", "bad", "good"],
+            env={"PATH": os.environ["PATH"], "HOME": str(tmp_path)},
             capture_output=True,
             text=True,
             check=False,
@@ -72,10 +74,10 @@ def test_release_suites_resume_until_a_file_changes(tmp_path: Path) -> None:
         assert finished.returncode == 1
         return " ".join(finished.stdout.split())
 
-    first, second = run(), run()
+    first, second = run(checkout), run(clone)
     assert "bad FAILED in" in first
     assert " s 1 failed good passed in" in first
     assert "Running make bad" in second
     assert "good passed in an earlier run 3 passed" in second
     makefile.write_text(makefile.read_text() + "\n")
-    assert "Running make good" in run()
+    assert "Running make good" in run(checkout)
