@@ -11,13 +11,13 @@ from regnal.actors.incidents.state import DEFAULT_LOOP_WAIT
 from regnal.actors.incidents.update import FAILURES_FOR_INCIDENT
 from regnal.messages.availability import LoginChecked
 from regnal.messages.base import MemberName, Seconds
-from regnal.messages.cluster import StoreUnreachable
 from regnal.messages.daemon import ActorFailed
 from regnal.messages.dcs_commands import WriteSync
 from regnal.messages.frozen import replace
 from regnal.messages.host import ClockStepped, StallNoticed
 from regnal.messages.postgres import DatabaseInitialised, PostgresStarted
 from regnal.replay.evidence.commit_waits import find_commit_waits
+from regnal.replay.evidence.dcs_contact import find_onset
 from regnal.replay.evidence.evidence import Evidence, MemberEvent, Timestamp
 from regnal.replay.evidence.failed_requests import (
     MAX_QUOTED_CHARS,
@@ -101,12 +101,17 @@ def find_dcs_outages(
             for span in group
         )
         started = group[0].since
-        report = evidence.first(started, started, StoreUnreachable)
-        lasted = ended - started + (report.content.unanswered_for if report else 0.0)
+        # The outage began at some time between the last response and the first report.
+        at_most = ended - find_onset(evidence, group[0])
         is_over = all(span.until is not None for span in group)
+        length = (
+            f"up to {at_most:.1f} s"
+            if is_over
+            else describe_length(ended - started, is_over=False)
+        )
         yield MinorIncident(
             kind="store_outage",
-            severity=_rate_interruption(evidence, group[0].member, started, lasted)
+            severity=_rate_interruption(evidence, group[0].member, started, at_most)
             if is_over
             else "degraded",
             started=started,
@@ -114,10 +119,7 @@ def find_dcs_outages(
             member=group[0].member,
             members=members,
             name=f"store-{group[0].member}-{group[0].record}",
-            text=(
-                f"the DCS did not respond to {format_names(members)} for "
-                f"{describe_length(lasted, is_over=is_over)}"
-            )
+            text=f"the DCS did not respond to {format_names(members)} for {length}"
             + _describe_surviving_primary(evidence, members, started, ended),
         )
 

@@ -100,6 +100,19 @@ def test_dcs_outage_seen_by_all_members_is_one_incident() -> None:
     assert minor.text.endswith("pg1 kept accepting writes")
 
 
+@pytest.mark.parametrize(
+    ("until", "length"), [(58.0, "for up to 17.0 s"), (None, "for at least 150.0 s")]
+)
+def test_time_since_the_last_response_is_only_an_upper_bound(until, length):
+    """The DCS may have worked for most of the 9 s in which the member sent no request."""
+    scenario = Scenario("pg1", "pg2").lane("pg2", "store", 50.0, "unreachable")
+    scenario.mark("pg2", 50.0, "store_unreachable", error="refused", unanswered_for=9.0)
+    if until is not None:
+        scenario.lane("pg2", "store", until, "reachable")
+    (found,) = only_incident(scenario).minor_incidents
+    assert length in found.text
+
+
 def test_brief_replication_interruption_is_not_reported() -> None:
     scenario = Scenario("pg1", "pg2").streams_end(50.0)
     assert summarize(scenario.lane("pg2", "replication", 51.0, "streaming")) == []
