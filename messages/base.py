@@ -69,10 +69,13 @@ class Value(BaseModel):
     )
 
     def __eq__(self, other: object) -> bool:
-        """Compare the fields only, which is faster than pydantic's general comparison."""
+        """Compare the fields. pydantic's comparison also handles generic and private ones."""
         if type(other) is not type(self):
             return NotImplemented
-        return self is other or self.__dict__ == other.__dict__
+        return self is other or (
+            self.__dict__ == other.__dict__
+            and self.__pydantic_extra__ == other.__pydantic_extra__
+        )
 
 
 class Message(Value):
