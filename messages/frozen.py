@@ -28,16 +28,19 @@ value)`.
 def frozen(cls: type[T]) -> type[T]:
     """Turn a class into a frozen dataclass with slots.
 
-    `__init__`, `__eq__` and `__hash__` are compiled when they are first used. Of the
-    options of `field`, only `default`, `default_factory` and `repr` are supported.
+    `__init__`, `__eq__` and `__hash__` are compiled when they are first used. Raise TypeError
+    for a class that needs more than fields with defaults (see `_check_is_supported`).
 
     `dataclass` creates a second class to add slots, and generates methods that keep the
     original class alive. To save memory, this decorator replaces the methods that need
     not be fast with shared functions.
     """
-    cls.__doc__ = cls.__doc__ or cls.__name__  # `dataclass` would compute a signature.
+    # `dataclass` would compute the signature for a missing docstring.
+    cls.__doc__ = cls.__doc__ or f"{cls.__name__}(...)"
     decorate = dataclass(frozen=True, slots=True, init=False, repr=False, eq=False)
     data_class: Any = decorate(cls)
+    _check_is_supported(data_class)
+    data_class.__dataclass_params__.init = data_class.__dataclass_params__.eq = True
     data_class.__setattr__ = data_class.__delattr__ = _reject_assignment
     methods = {
         "__init__": _DeferredMethod(data_class, _generate_init),
@@ -52,6 +55,24 @@ def frozen(cls: type[T]) -> type[T]:
         del data_class.__weakref__  # some Python versions keep the original class's
     result: type[T] = data_class
     return result
+
+
+def _check_is_supported(data_class: type) -> None:
+    name = data_class.__qualname__
+    if hasattr(data_class, "__post_init__"):
+        raise TypeError(
+            f"{name} has __post_init__; use `dataclass` instead of `frozen`"
+        )
+    has_default = False
+    for one in fields(data_class):
+        if one.kw_only or not one.init or not one.compare or one.hash is not None:
+            raise TypeError(
+                f"{name}.{one.name} has an unsupported option; use `dataclass` instead of `frozen`"
+            )
+        is_required = one.default is MISSING and one.default_factory is MISSING
+        if is_required and has_default:
+            raise TypeError(f"{name}.{one.name} must precede the fields with defaults")
+        has_default = not is_required
 
 
 class _DeferredMethod:

@@ -9,6 +9,7 @@ from dataclasses import FrozenInstanceError, dataclass, field
 from typing import Any
 
 import pytest
+from pydantic import TypeAdapter
 
 from regnal.actors.registry import ALL_ACTORS
 from regnal.actors.step import ActorDefinition
@@ -158,3 +159,23 @@ def test_merge_takes_only_the_named_fields_and_returns_a_frozen_value():
     assert merge(merged, Job("c", retries=5)) is merged
     with pytest.raises(FrozenInstanceError):
         merged.name = "b"
+
+
+@pytest.mark.parametrize(
+    "namespace",
+    [
+        {"__post_init__": lambda self: None},
+        {"b": field(default=0, compare=False)},
+        {"b": field(default=0, init=False)},
+        {"b": field(default=0, kw_only=True)},
+        {"a": 0},
+    ],
+)
+def test_unsupported_class_is_rejected_when_it_is_defined(namespace):
+    written = type("Job", (), {"__annotations__": {"a": int, "b": int}, **namespace})
+    with pytest.raises(TypeError, match=r"^Job"):
+        frozen(written)
+
+
+def test_missing_docstring_adds_no_description_to_a_schema():
+    assert "description" not in TypeAdapter(Job).json_schema()
