@@ -166,7 +166,7 @@ def _is_independent(minor_incident: MinorIncident, incident: DetectedIncident) -
 
     The cause and the duration of the outage do not describe such a fault.
     """
-    is_fault = minor_incident.kind in (*FAULT_KINDS, "logins_failed")
+    is_fault = minor_incident.kind in (*FAULT_KINDS, "logins_failed", "leader_key_lost")
     if not is_fault or incident.outage is None:
         return False
     resumed = incident.outage.ended

@@ -86,6 +86,28 @@ def test_deleted_and_reacquired_leader_key_is_reported() -> None:
     assert summarize(scenario) == [("leader_key_lost", "degraded", "pg1")]
 
 
+def test_key_that_is_deleted_while_a_failover_is_recovering_is_its_own_incident():
+    scenario = lost_host().start("pg1", 85.0).lane("pg1", "postgres", 85.5, "absent")
+    scenario.key(None, 86.0).key("pg2", 86.02)
+    scenario.lane("pg1", "replication", 89.0, "streaming")
+    assert [one[0] for one in summarize(scenario)] == [
+        "leader_changed",
+        "leader_key_lost",
+    ]
+
+
+@pytest.mark.parametrize(
+    ("until", "is_outage"), [(50.2, False), (58.0, True), (None, True)]
+)
+def test_request_that_expired_during_a_stall_is_not_a_dcs_outage(until, is_outage):
+    scenario = Scenario("pg1", "pg2").mark("pg2", 50.05, "stall_noticed", missing=5.0)
+    scenario.cut_from_dcs("pg2", 50.0, until=until)
+    kinds = {
+        minor.kind for one in scenario.incidents() for minor in one.minor_incidents
+    }
+    assert ("store_outage" in kinds) == is_outage
+
+
 def test_leader_key_rewritten_by_its_holder_is_the_same_term() -> None:
     assert summarize(Scenario("pg1", "pg2").key("pg1", 50.0)) == []
 
