@@ -7,7 +7,6 @@ miss a short outage. Its state `reachable` therefore does not show a response.
 
 from regnal.messages.base import MemberName
 from regnal.messages.cluster import StoreUnreachable
-from regnal.messages.host import StallNoticed
 from regnal.replay.evidence.evidence import (
     CATCH_UP_TIME,
     Evidence,
@@ -27,17 +26,6 @@ def find_onset(evidence: Evidence, span: StateSpan) -> Timestamp:
         span.since, span.since, StoreUnreachable, member=span.member
     )
     return span.since - (0.0 if noticed is None else noticed.content.unanswered_for)
-
-
-def is_explained_by_stall(evidence: Evidence, failure: StateSpan) -> bool:
-    """Return True if a request failed as its daemon resumed, and the DCS responded soon after.
-
-    The deadline of a request can pass during a stall, so this does not show a fault of the DCS.
-    """
-    if failure.until is None or failure.until - failure.since > CATCH_UP_TIME:
-        return False
-    since, until = failure.since - CATCH_UP_TIME, failure.until
-    return evidence.first(since, until, StallNoticed, member=failure.member) is not None
 
 
 def had_no_response_since(

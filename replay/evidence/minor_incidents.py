@@ -17,7 +17,7 @@ from regnal.messages.frozen import replace
 from regnal.messages.host import ClockStepped, StallNoticed
 from regnal.messages.postgres import DatabaseInitialised, PostgresStarted
 from regnal.replay.evidence.commit_waits import find_commit_waits
-from regnal.replay.evidence.dcs_contact import find_onset, is_explained_by_stall
+from regnal.replay.evidence.dcs_contact import find_onset
 from regnal.replay.evidence.evidence import Evidence, MemberEvent, Timestamp
 from regnal.replay.evidence.failed_requests import (
     MAX_QUOTED_CHARS,
@@ -91,7 +91,6 @@ def find_dcs_outages(
         for span in evidence.spans_of(member, "store")
         if span.state == "unreachable"
         and not is_shutting_down(evidence, member, span.since)
-        and not is_explained_by_stall(evidence, span)
     ]
     for group in group_spans(evidence, spans):
         members = tuple(sorted({span.member for span in group}))

@@ -96,16 +96,10 @@ def test_key_that_is_deleted_while_a_failover_is_recovering_is_its_own_incident(
     ]
 
 
-@pytest.mark.parametrize(
-    ("until", "is_outage"), [(50.2, False), (58.0, True), (None, True)]
-)
-def test_request_that_expired_during_a_stall_is_not_a_dcs_outage(until, is_outage):
+def test_stall_of_the_daemon_does_not_hide_a_dcs_outage():
     scenario = Scenario("pg1", "pg2").mark("pg2", 50.05, "stall_noticed", missing=5.0)
-    scenario.cut_from_dcs("pg2", 50.0, until=until)
-    kinds = {
-        minor.kind for one in scenario.incidents() for minor in one.minor_incidents
-    }
-    assert ("store_outage" in kinds) == is_outage
+    scenario.cut_from_dcs("pg2", 50.0, until=52.0)
+    assert "store_outage" in [one.kind for one in scenario.incidents()]
 
 
 def test_leader_key_rewritten_by_its_holder_is_the_same_term() -> None:
