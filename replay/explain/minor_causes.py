@@ -131,11 +131,8 @@ def _explain_dcs_outage(
     """Classify a DCS outage by its errors and by which members could still reach the
     DCS.
     """
-    errors = evidence.between(
-        minor_incident.started - RELATED_WINDOW,
-        minor_incident.ended,
-        StoreUnreachable,
-    )
+    since = minor_incident.started - RELATED_WINDOW
+    errors = tuple(evidence.between(since, minor_incident.ended, StoreUnreachable))
     rejected = find_certificate_error(errors)
     if rejected is not None:
         return find_cause(rejected)
@@ -166,9 +163,12 @@ def _explain_dcs_outage(
         unaffected=unaffected,
         unknown=evidence.members_at(started) - {*affected, *unaffected},
     )
-    if failure.scope == "all" and (
-        late := _find_late_responses(evidence, minor_incident)
-    ):
+    # A client retries refused connections, so its renewal also ends late if the DCS is down.
+    is_down = bool(errors) and all(
+        classify_connection_error(one.content.error) == "refused" for one in errors
+    )
+    late = () if is_down else _find_late_responses(evidence, minor_incident)
+    if failure.scope == "all" and late:
         failure = replace(failure, responses="late", is_certain=True, shown_by=late)
     return find_cause(failure)
 

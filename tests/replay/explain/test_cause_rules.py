@@ -627,6 +627,16 @@ def test_dcs_that_responds_late_is_slow_rather_than_down() -> None:
     assert analyze_incident(scenario.evidence(), incident).cause.code == "dcs_slow"
 
 
+def test_dcs_that_refuses_connections_is_down_although_a_renewal_outlasts_it():
+    scenario = three_members().mark("pg1", 58.0, "slow_renewal", took=9.0)
+    for name in ("pg1", "pg2", "pg3"):
+        scenario.lane(name, "store", 50.0, "unreachable")
+        scenario.mark(name, 50.0, "store_unreachable", error="Connection refused")
+        scenario.lane(name, "store", 58.0, "reachable")
+    (incident,) = scenario.incidents()
+    assert analyze_incident(scenario.evidence(), incident).cause.code == "dcs_down"
+
+
 def test_the_error_of_a_failed_start_is_quoted() -> None:
     """CONN-04."""
     scenario = lacks_a_library()
