@@ -69,7 +69,11 @@ class Value(BaseModel):
     )
 
     def __eq__(self, other: object) -> bool:
-        """Compare the fields. pydantic's comparison also handles generic and private ones."""
+        """Compare the class and the fields, including extra fields.
+
+        This is faster than pydantic's comparison, which also handles generic models and private
+        attributes. A subclass must use neither of those, nor `cached_property`.
+        """
         if type(other) is not type(self):
             return NotImplemented
         return self is other or (
