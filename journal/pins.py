@@ -9,7 +9,6 @@ administrator, is preserved and pins the segment until the file is removed manua
 import contextlib
 import json
 import threading
-from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -61,7 +60,8 @@ class Pins:
             found = segments_in_window(self._directory, JournalWindow(since=since))
             if found:
                 self._first[incident] = found[0].first
-                self._pin_segments({incident: found[0].first})
+            for segment in found:
+                pin(segment, incident)
 
     def release(self, incident: IncidentName) -> None:
         """Remove the incident from all pins. Raises OSError."""
@@ -76,16 +76,16 @@ class Pins:
         OSError.
         """
         with self._lock:
-            if self._first:
-                self._pin_segments(self._first)
-
-    def _pin_segments(self, starts: Mapping[IncidentName, RecordNumber]) -> None:
-        """Read each pin only once, because many incidents may be open."""
-        for segment in list_segments(self._directory):
-            if names := [
-                name for name, first in starts.items() if segment.first >= first
-            ]:
-                pin(segment, *names)
+            if not self._first:
+                return
+            # Each pin is read only once, because many incidents may be open.
+            for segment in list_segments(self._directory):
+                if names := [
+                    name
+                    for name, first in self._first.items()
+                    if segment.first >= first
+                ]:
+                    pin(segment, *names)
 
 
 def _read_pin(segment: Segment) -> dict[str, Any]:
