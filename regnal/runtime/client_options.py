@@ -84,8 +84,12 @@ def basic_credentials(section: Mapping[str, Any]) -> BasicCredentials | None:
     return BasicCredentials(account["username"], account["password"])
 
 
-def optional_path(text: str | None) -> Path | None:
+def absolute_path(path: str | Path) -> Path:
     """Return an absolute path, because child processes have a different working
-    directory. Return None if `text` is empty.
+    directory.
     """
-    return Path(text).absolute() if text else None
+    return Path(path).absolute()
+
+
+def optional_path(text: str | None) -> Path | None:
+    return absolute_path(text) if text else None

@@ -43,6 +43,7 @@ from regnal.messages.frozen import frozen
 from regnal.messages.identity import cluster_name
 from regnal.runtime.client_options import (
     HasConfiguration,
+    absolute_path,
     basic_credentials,
     optional_path,
 )
@@ -90,7 +91,7 @@ def postgres_options(
     """
     document = effective.document
     postgresql = document["postgresql"]
-    data_dir = _absolute(postgresql["data_dir"])
+    data_dir = absolute_path(postgresql["data_dir"])
     hosts, port = parse_addresses(postgresql["listen"])
     connect = postgres_address(postgresql)
     accounts = postgresql["authentication"]
@@ -105,7 +106,7 @@ def postgres_options(
         name=document["name"],
         scope=document["scope"],
         data_dir=data_dir,
-        config_dir=_absolute(postgresql.get("config_dir") or data_dir),
+        config_dir=absolute_path(postgresql.get("config_dir") or data_dir),
         config_base_name=postgresql["config_base_name"],
         bin_dir=optional_path(postgresql.get("bin_dir")),
         bin_names=postgresql.get("bin_name", {}),
@@ -114,7 +115,7 @@ def postgres_options(
         connect_host=connect.host,
         connect_port=str(connect.port),
         database=postgresql["database"],
-        pgpass=_absolute(postgresql.get("pgpass") or _home() / "pgpass"),
+        pgpass=absolute_path(postgresql.get("pgpass") or _home() / "pgpass"),
         superuser=_credentials(accounts.get("superuser", {})),
         replication=_credentials(accounts.get("replication", {})),
         rewind=_credentials(accounts.get("rewind") or accounts.get("superuser", {})),
@@ -209,7 +210,7 @@ def backup_monitoring_options(effective: HasConfiguration) -> MonitoredBackups |
 
 def journal_options(effective: HasConfiguration) -> JournalSection:
     section = effective.document["journal"]
-    data_dir = _absolute(effective.document["postgresql"]["data_dir"])
+    data_dir = absolute_path(effective.document["postgresql"]["data_dir"])
     limits: dict[str, Any] = {
         field_name: section[name]
         for name, field_name in _JOURNAL_FIELDS.items()
@@ -218,7 +219,7 @@ def journal_options(effective: HasConfiguration) -> JournalSection:
     if "retention_days" in section:
         limits["keep_age"] = section["retention_days"] * DAY
     if section.get("dir"):
-        directory = _absolute(section["dir"])
+        directory = absolute_path(section["dir"])
     else:
         group = configured_group(effective.document)
         cluster = cluster_name(effective.document["scope"], group)
@@ -255,7 +256,7 @@ def _fallback_directories(
         return ()  # no data directory, so no history
     homes = [Path(user.pw_dir) for user in pwd.getpwall() if user.pw_uid == owner]
     pgpass = effective.document["postgresql"].get("pgpass")
-    return (*homes, *([_absolute(pgpass).parent] if pgpass else ()))
+    return (*homes, *([absolute_path(pgpass).parent] if pgpass else ()))
 
 
 _JOURNAL_FIELDS = {
@@ -279,7 +280,7 @@ def _certificate(section: Mapping[str, Any]) -> ServerCertificate | None:
     if "certfile" not in section:
         return None
     return ServerCertificate(
-        certfile=_absolute(section["certfile"]),
+        certfile=absolute_path(section["certfile"]),
         keyfile=optional_path(section.get("keyfile")),
         keyfile_password=section.get("keyfile_password"),
         cafile=optional_path(section.get("cafile")),
@@ -316,10 +317,3 @@ def _home() -> Path:
         return Path.home()
     except RuntimeError:  # no passwd entry and no HOME
         return Path("/")
-
-
-def _absolute(path: str | Path) -> Path:
-    """Return an absolute path, because child processes have a different working
-    directory.
-    """
-    return Path(path).absolute()
