@@ -73,6 +73,9 @@ def _check_is_supported(data_class: type) -> None:
         if is_required and has_default:
             raise TypeError(f"{name}.{one.name} must precede the fields with defaults")
         has_default = not is_required
+    # `fields` omits an InitVar, but `__match_args__` lists every parameter of `__init__`.
+    if len(vars(data_class)["__match_args__"]) > len(fields(data_class)):
+        raise TypeError(f"{name} has an InitVar; use `dataclass` instead of `frozen`")
 
 
 class _DeferredMethod:

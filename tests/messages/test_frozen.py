@@ -169,6 +169,7 @@ def test_merge_takes_only_the_named_fields_and_returns_a_frozen_value():
         {"b": field(default=0, init=False)},
         {"b": field(default=0, kw_only=True)},
         {"a": 0},
+        {"__annotations__": {"a": dataclasses.InitVar[int]}},
     ],
 )
 def test_unsupported_class_is_rejected_when_it_is_defined(namespace):
