@@ -8,8 +8,9 @@ from regnal.actors.registry import ALL_ACTORS
 from regnal.demo.cluster import DemoMember
 from regnal.events.spans import semantic_attributes
 from regnal.events.spans.semantic_attributes import RootName
+from regnal.journal.chain_check import Damage
 from regnal.journal.peer_attestation import collect_attestations
-from regnal.journal.reader import follow
+from regnal.journal.reader import JournalRecord, JournalWindow, follow, scan
 from regnal.journal.verification import verify
 from regnal.replay.explain.investigation import Investigation
 from regnal.replay.playback.player import JournalReplayer
@@ -62,24 +63,39 @@ class Replays:
 
 class _Replay:
     def __init__(self, member: DemoMember) -> None:
+        self._journal = member.journal
         self._replayer = JournalReplayer(ALL_ACTORS)
         self._items = follow(member.journal)
         self._verifier = Verifier()
         self._has_steps = False
-        incremental_replays[member.journal] = self._replay_new_records
+        self._last = 0
+        incremental_replays[member.journal] = self._replay_remainder
 
-    def _replay_new_records(self) -> Verification:
-        result = self._verifier.result = Verification()
+    def _read_new_records(self) -> Iterator[JournalRecord | Damage]:
         for item in self._items:
             if isinstance(item, int):  # there is no more at present
-                break
+                self._last = item
+                return
+            yield item
+
+    def _replay(self, items: Iterable[JournalRecord | Damage]) -> Verification:
+        self._verifier.result = Verification()
+        for item in items:
             for replayed in self._replayer.process(item):
                 self._verifier.process(replayed)
+        return self._verifier.result
+
+    def _replay_remainder(self) -> Verification:
+        """Replay the rest, including the records that a killed daemon had only coalesced."""
+        window = JournalWindow(after=self._last)
+        result = self._replay(scan(self._journal, window, with_held=True))
+        for replayed in self._replayer.finish():
+            self._verifier.process(replayed)
         return result
 
     def catch_up(self) -> Iterator[str]:
         """Yield the differences and problems in the new records."""
-        result = self._replay_new_records()
+        result = self._replay(self._read_new_records())
         self._has_steps = self._has_steps or result.steps > 0
         if not self._has_steps:
             yield "has taken no step"
