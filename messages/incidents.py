@@ -111,8 +111,8 @@ class IncidentVerdict(Value):
     """The user who requested the change, or None if the journals show no request."""
 
     is_sure: bool = True
-    """False if the affected member's journal was unavailable. The incident is explained
-    again when that member returns.
+    """False if `root` is only probable or unknown, usually because the affected member's
+    journal was unavailable. The incident is explained again when that member returns.
     """
 
     outage_began: WallTime | None = None

@@ -256,6 +256,8 @@ def _incident_entry(
         entry["outage_accuracy"] = verdict.outage_accuracy
     if verdict is not None and verdict.commit_wait is not None:
         entry["commit_wait"] = verdict.commit_wait
+    if verdict is not None and not verdict.is_sure:
+        entry["is_sure"] = False
     return entry
 
 

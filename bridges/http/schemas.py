@@ -173,6 +173,7 @@ _INCIDENT = _object(
     comment=_OPTIONAL_STRING,
     cause=typed("string|null", "A code from `regnal explain --causes`."),
     root=typed("string|null", "The code of the root cause."),
+    is_sure=typed("boolean", "False if the root cause is only probable or unknown."),
     sentence=typed("string|null", "The diagnosis."),
     outage=typed("number|null", "Seconds without writes."),
     outage_began=typed("string", "When writes stopped."),

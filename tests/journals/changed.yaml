@@ -707,3 +707,9 @@
   actor: election
   records:
     38cfe64/disk_full_data/0001: { 522: wait_for_the_supervisor }
+
+- why: The list of incidents marks a cause that is only probable (`is_sure`).
+  actor: incidents
+  records:
+    38cfe64/host_lost_and_back/0001: { 662: null }
+    ef7dc73/host_lost_and_back/0001: { 512: null }

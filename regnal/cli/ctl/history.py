@@ -11,6 +11,7 @@ import click
 
 from regnal.cli.ctl.incident_lists import (
     ServedIncident,
+    format_cause,
     format_outage,
     gather_incidents,
     incident_for_history_entry,
@@ -89,7 +90,7 @@ def _cause_cells(incident: ServedIncident | None, *, pretty: bool) -> dict[str, 
     if incident is None:
         return {}
     return {
-        "Cause": incident.get("cause"),
+        "Cause": format_cause(incident) if pretty else incident.get("cause"),
         "By": incident.get("author"),
         "Outage": format_outage(incident) if pretty else incident.get("outage"),
     }

@@ -111,12 +111,24 @@ def _merge(views: Mapping[MemberName, ServedIncident]) -> dict[str, Any]:
 
 
 EXPLANATION_FIELDS = (
-    *("cause", "root", "sentence", "author"),
+    *("cause", "root", "is_sure", "sentence", "author"),
     *("outage", "outage_began", "outage_accuracy", "commit_wait"),
 )
 """The fields that an explanation adds to an incident. They are always taken from the
 same member.
 """
+
+
+def format_cause(incident: ServedIncident) -> str | None:
+    """Return the code of the cause, marked if it is only probable, or None if there is none.
+
+    `is_sure` describes the root cause, so it says nothing about a cause that differs from it.
+    """
+    cause: str | None = incident.get("cause")
+    is_root = cause == incident.get("root") and cause not in (None, "unknown")
+    return (
+        f"probably {cause}" if is_root and incident.get("is_sure") is False else cause
+    )
 
 
 def format_outage(incident: ServedIncident) -> str | None:

@@ -8,6 +8,7 @@ import click
 from regnal.cli.ctl.incident_completion import complete_incidents
 from regnal.cli.ctl.incident_lists import (
     ServedIncident,
+    format_cause,
     format_outage,
     gather_incidents,
     open_incidents,
@@ -152,7 +153,7 @@ def _row(incident: ServedIncident, *, pretty: bool) -> Row:
         "Name": incident["name"],
         "When": local_time(started) if pretty else started,
         "What": _describe(incident),
-        "Cause": incident.get("cause"),
+        "Cause": format_cause(incident) if pretty else incident.get("cause"),
         "Leader": _leader_cell(incident),
         "No Writes": format_outage(incident) if pretty else incident.get("outage"),
         "State": _state_cell(incident),

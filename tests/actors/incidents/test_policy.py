@@ -253,6 +253,13 @@ def test_start_and_accuracy_of_the_outage_are_published() -> None:
     assert outage.items() <= _documents(published)[0].items()
 
 
+@pytest.mark.parametrize("is_certain", [True, False])
+def test_uncertain_cause_is_published_as_such(is_certain) -> None:
+    harness = settled_leader().receive(judged(is_certain=is_certain))
+    (published,) = harness.of(PublishIncidents)
+    assert _documents(published)[0].get("is_sure", True) is is_certain
+
+
 def test_a_planned_change_is_explained_too_for_the_history() -> None:
     harness = standby().receive(held_by("pg1", 33, session="pg2"), phase("primary"))
     assert len(harness.receive(WAKE, at=110.0).of(ExplainIncident)) == 1

@@ -377,6 +377,23 @@ def test_wait_for_the_first_synchronous_standby_is_shown_with_the_outage(ctl, me
     assert "0.51 s + up to 1.15 s commit wait" in ctl("incidents").stdout
 
 
+@pytest.mark.parametrize(
+    ("cause", "root", "shown"),
+    [
+        ("host_lost", "host_lost", "probably host_lost"),
+        ("no_eligible_candidate", "host_lost", "no_eligible_candidate"),
+        ("unknown", "unknown", "unknown"),
+    ],
+)
+def test_probable_cause_is_marked_in_tables(with_history, members, cause, root, shown):
+    diagnosis = {**DIAGNOSIS, "cause": cause, "root": root, "is_sure": False}
+    serve_incidents_on_all(members, incident_record(**diagnosis))
+    for command in (["incidents"], ["history", "--causes"]):
+        assert f"| {shown} " in with_history(*command).stdout
+        rows = json.loads(with_history(*command, "-f", "json").stdout)
+        assert rows[0]["Cause"] == cause
+
+
 def test_terms_that_ended_in_one_outage_share_a_row(ctl, members):
     diagnosis = {**DIAGNOSIS, "outage_began": "2026-11-28T07:31:06.100000+00:00"}
     records = [incident_record(name, **diagnosis) for name in ("reign-4", "reign-9")]
