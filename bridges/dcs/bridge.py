@@ -14,7 +14,12 @@ from collections.abc import Callable
 from typing import cast, get_args
 
 from regnal.bridges.dcs.clock import boottime
-from regnal.bridges.dcs.interface import DCS, DCSDenied, DCSUnavailable
+from regnal.bridges.dcs.interface import (
+    DCS,
+    EXPIRED_IN_QUEUE,
+    DCSDenied,
+    DCSUnavailable,
+)
 from regnal.bridges.dcs.key_commands import (
     WriteCommand,
     key_name_of,
@@ -84,7 +89,8 @@ class DcsBridge:
         self._key_commands: queue.Queue[QueuedCommand] = queue.Queue(QUEUE_LIMIT)
         self._pending = PendingWrites()
         self._latency = LatencyMeter()
-        self._views = SnapshotEmitter(dcs, emitter, clock, read_timeout)
+        self._read_timeout = read_timeout or ReadTimeout()
+        self._views = SnapshotEmitter(dcs, emitter, clock, self._read_timeout)
         self._threads = (
             self._thread("dcs-watch", self._watch),
             self._thread("dcs-lease", self._serve_lease_commands),
@@ -220,10 +226,7 @@ class DcsBridge:
         )
         if report := self._latency.measure(outcome, sent_at, self._clock()):
             self._emitter.emit(report)
-        if isinstance(outcome, LeaseUnconfirmed):
-            self._record_failure(outcome.error)
-        else:
-            self._views.record_response()
+        self._record_outcome(outcome)
         return outcome
 
     def _perform_key(self, envelope: Envelope[Command]) -> Message | None:
@@ -235,17 +238,23 @@ class DcsBridge:
             self._emit_unconfirmed(envelope, "the DCS has not been read yet")
             return None
         outcome = perform_write(self._dcs, command, self._views.newest, self._clock)
-        if isinstance(outcome, KeyUnconfirmed):
-            self._record_failure(outcome.error)
-        else:
-            self._views.record_response()
+        self._record_outcome(outcome)
         return outcome
 
     def _read(self, command: ReadCluster, envelope: Envelope[Command]) -> None:
+        """Respond with a snapshot, or with `StoreUnreachable`.
+
+        A read that has expired in the queue gets a new deadline, because it changes nothing
+        and the DCS may be available. If the DCS has already failed, the read fails at once,
+        so that a backlog cannot delay the commands behind it.
+        """
+        deadline, now = command.deadline, self._clock()
+        if now >= deadline and self._views.is_reachable:
+            deadline = now + self._read_timeout.seconds
         try:
-            view = self._dcs.read(command.deadline)
+            view = self._dcs.read(deadline)
             if self._is_admitted(view):
-                self._views.accept(view, envelope, command.deadline)
+                self._views.accept(view, envelope, deadline)
         except DCSUnavailable as error:
             self._record_failure(str(error), envelope)
 
@@ -263,6 +272,13 @@ class DcsBridge:
                 key=key_name_of(write), error=error, request=request_id_of(write)
             )
         self._emitter.emit(outcome, envelope)
+
+    def _record_outcome(self, outcome: Message) -> None:
+        """Record what a command's outcome shows about the availability of the DCS."""
+        if not isinstance(outcome, LeaseUnconfirmed | KeyUnconfirmed):
+            self._views.record_response()
+        elif outcome.error != EXPIRED_IN_QUEUE:
+            self._record_failure(outcome.error)
 
     def _record_failure(
         self, error: str, cause: Envelope[Command] | None = None

@@ -22,6 +22,11 @@ from regnal.messages.cluster import (
     Revision,
 )
 
+EXPIRED_IN_QUEUE = "the deadline passed in the queue"
+"""The error of a command that was never sent. It is no evidence that the DCS has failed,
+because a stalled daemon or a slow journal disk has the same effect.
+"""
+
 
 class DCSUnavailable(Exception):
     """The DCS did not respond in time. The request may or may not have been applied."""

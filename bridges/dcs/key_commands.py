@@ -4,6 +4,7 @@ from typing import assert_never
 
 from regnal.bridges.dcs.interface import (
     DCS,
+    EXPIRED_IN_QUEUE,
     DCSUnavailable,
     FailoverDraft,
     KeyResult,
@@ -61,8 +62,7 @@ def perform_write(
     """
     key, request = key_name_of(command), request_id_of(command)
     if clock() >= command.deadline:
-        error = "the deadline passed in the queue"
-        return KeyUnconfirmed(key=key, error=error, request=request)
+        return KeyUnconfirmed(key=key, error=EXPIRED_IN_QUEUE, request=request)
     try:
         result = _write(dcs, command, view)
     except DCSUnavailable as error:

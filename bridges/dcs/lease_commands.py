@@ -8,6 +8,7 @@ from typing import assert_never
 
 from regnal.bridges.dcs.interface import (
     DCS,
+    EXPIRED_IN_QUEUE,
     DCSUnavailable,
     LeaseResult,
     TakeoverDCS,
@@ -45,7 +46,7 @@ def perform_lease_command(
     action = action_of(command)
     last_status = view.status if view else None
     if clock() >= command.deadline:
-        return LeaseUnconfirmed(action=action, error="the deadline passed in the queue")
+        return LeaseUnconfirmed(action=action, error=EXPIRED_IN_QUEUE)
     try:
         match command:
             case AcquireLeader(member=member, ttl=ttl, deadline=deadline):

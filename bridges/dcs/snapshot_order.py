@@ -49,6 +49,11 @@ class SnapshotEmitter:
         """The newest emitted snapshot, or a later one with the same content."""
         return self._newest
 
+    @property
+    def is_reachable(self) -> bool:
+        """False if a request has failed and no response has arrived since."""
+        return self._is_reachable
+
     def accept(
         self,
         view: ClusterView,

@@ -282,7 +282,8 @@ class SimulatedDCSBridge:
             self._member.emit(self._daemon, "dcs", build_unconfirmed(command), envelope)
 
         if deadline < scheduler.now:
-            time_out()  # a command past its deadline is not sent
+            # The command is not sent, so it shows nothing about the DCS.
+            self._member.emit(self._daemon, "dcs", build_unconfirmed(command), envelope)
             return
         self._send_to_dcs(arrive)
         scheduler.at(deadline, time_out)

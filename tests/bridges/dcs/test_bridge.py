@@ -296,13 +296,17 @@ def _has_old_position(dcs_name: str, dcs: Any) -> bool:
     return dcs._nodes.get(keys.LEGACY_OPTIME, deadline_in()) is not None
 
 
-def test_command_past_its_deadline_is_unconfirmed(join: JoinCluster) -> None:
+def test_command_past_its_deadline_is_no_dcs_failure(join: JoinCluster) -> None:
+    """DCS-13: a write is not sent, and a read is made late."""
     local = join("ours")
     late = boottime() - 0.001
     lease = RenewLeader(member="ours", ttl=TTL, deadline=late)
     key = WriteConfig(document="{}", if_revision=None, deadline=late, request="r")
     assert local.request(LeaseUnconfirmed, lease).action == "renew"
     assert local.request(KeyUnconfirmed, key).request == "r"
+    view = local.request(ClusterObserved, ReadCluster(deadline=late)).view
+    assert view.config is None
+    assert local.emitter.count(StoreUnreachable) == 0
 
 
 def test_response_after_lease_expiry_grants_nothing(join: JoinCluster) -> None:

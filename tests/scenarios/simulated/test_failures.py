@@ -5,7 +5,7 @@ The safety invariants are checked after every simulated event.
 
 import pytest
 
-from regnal.messages.lease import AcquireLeader
+from regnal.messages.lease import AcquireLeader, RenewLeader
 from regnal.replay.fakes.dcs import build_unconfirmed
 from regnal.replay.simulation.network import DCS_ENDPOINT
 from regnal.replay.simulation.world import SimulatedCluster
@@ -549,3 +549,28 @@ def test_two_members_recover_if_their_daemons_start_after_a_loss_of_dcs_data(
     assert (primary_of(world), world.dcs.keys.history) == (leader, history)
     world.kill_host(leader)
     run_until(world, lambda: world.primaries, 35, "a failover")
+
+
+def test_renewal_that_expires_during_a_stall_is_no_dcs_outage():
+    """DCS-13: the daemon stalls after it has decided to renew the lease."""
+    world = running()
+    leader = primary_of(world)
+    bridge = world.dcs_bridges[leader]
+    send, stalled = bridge._send_request, []
+
+    def stall_before_renewal(envelope, command, execute):
+        if stalled or not isinstance(command, RenewLeader):
+            return send(envelope, command, execute)
+        stalled.append(command)
+        world.freeze(leader)
+        bridge._daemon.backlog.append(lambda: send(envelope, command, execute))
+        return world.scheduler.at(command.deadline + 1, lambda: world.thaw(leader))
+
+    bridge._send_request = stall_before_renewal
+    clear_recorded_steps(world)
+    world.run(2 * TTL)
+
+    assert stalled
+    assert "tell_that_the_store_is_lost" not in rules_of(world, leader, "dcs_watcher")
+    assert phases_of(world, leader) == []
+    assert world.dcs.keys.holder == leader
