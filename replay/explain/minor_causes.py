@@ -15,12 +15,13 @@ from regnal.messages.postgres import PostmasterExited
 from regnal.messages.probes import PeersProbed
 from regnal.messages.requests import RequestAnswered
 from regnal.replay.evidence.coverage import find_unrecorded_members
+from regnal.replay.evidence.dcs_contact import find_onset
 from regnal.replay.evidence.decoding import (
     HandOverWithdrawn,
     SlowRenewal,
     SwitchoverJudged,
 )
-from regnal.replay.evidence.evidence import Evidence, MemberEvent, Timestamp
+from regnal.replay.evidence.evidence import Evidence, MemberEvent, StateSpan, Timestamp
 from regnal.replay.evidence.inferred_terms import DEFAULT_TTL
 from regnal.replay.evidence.minor_incident import MinorIncident, has_found_shutdown
 from regnal.replay.evidence.standby_clusters import DEMOTION_WINDOW, find_request
@@ -164,13 +165,30 @@ def _explain_dcs_outage(
         unknown=evidence.members_at(started) - {*affected, *unaffected},
     )
     # A client retries refused connections, so its renewal also ends late if the DCS is down.
-    is_down = bool(errors) and all(
-        classify_connection_error(one.content.error) == "refused" for one in errors
-    )
+    # A member's later errors can be those of reads that had no time left.
+    first_errors = {one.member: one.content.error for one in reversed(errors)}
+    is_down = set(map(classify_connection_error, first_errors.values())) == {"refused"}
     late = () if is_down else _find_late_responses(evidence, minor_incident)
     if failure.scope == "all" and late:
         failure = replace(failure, responses="late", is_certain=True, shown_by=late)
     return find_cause(failure)
+
+
+def _explain_span_without_dcs(
+    evidence: Evidence, result: MinorIncident, span: StateSpan
+) -> CauseFinding:
+    """Explain `result` by the DCS outage in which its member spent `span`."""
+    members = tuple(
+        member
+        for member in evidence.members
+        if any(
+            evidence.overlapping(
+                member, "store", "unreachable", span.since, result.started
+            )
+        )
+    )
+    outage = replace(result, started=span.since, members=members)
+    return _explain_dcs_outage(evidence, outage)
 
 
 def _find_late_responses(
@@ -374,8 +392,7 @@ def _explain_lost_standby_leader(
         missing = (f"the journal of {member} from that time",)
         return find_cause(symptoms.MissingRecords(extent=extent, missing=missing))
     for span in evidence.overlapping(member, "store", "unreachable", since, at):
-        outage = replace(change, started=span.since, members=(member,))
-        return _explain_dcs_outage(evidence, outage)
+        return _explain_span_without_dcs(evidence, change, span)
     exited = evidence.last(since, at, PostmasterExited, member=member)
     if exited is not None and not exited.content.expected:
         return find_cause(read_failure(exited))
@@ -398,8 +415,14 @@ def _explain_lost_key(
     evidence: Evidence, minor_incident: MinorIncident
 ) -> CauseFinding:
     """Determine whether the leader key was deleted, or expired while the daemon was
-    down.
+    down or could not reach the DCS.
     """
+    member, at = minor_incident.member, minor_incident.started
+    ttl = evidence.settings(member, at).get("ttl", DEFAULT_TTL)
+    since = at - RELATED_WINDOW
+    for span in evidence.overlapping(member, "store", "unreachable", since, at):
+        if min(span.until or at, at) - find_onset(evidence, span) >= ttl:
+            return _explain_span_without_dcs(evidence, minor_incident, span)
     rejected = evidence.first(
         _find_start_of_key_loss(evidence, minor_incident),
         minor_incident.ended + RELATED_WINDOW,

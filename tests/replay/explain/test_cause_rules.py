@@ -632,6 +632,7 @@ def test_dcs_that_refuses_connections_is_down_although_a_renewal_outlasts_it():
     for name in ("pg1", "pg2", "pg3"):
         scenario.lane(name, "store", 50.0, "unreachable")
         scenario.mark(name, 50.0, "store_unreachable", error="Connection refused")
+        scenario.mark(name, 55.0, "store_unreachable", error="the deadline passed")
         scenario.lane(name, "store", 58.0, "reachable")
     (incident,) = scenario.incidents()
     assert analyze_incident(scenario.evidence(), incident).cause.code == "dcs_down"

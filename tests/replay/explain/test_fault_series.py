@@ -171,6 +171,17 @@ def test_a_deleted_key_is_not_attributed_to_the_release_of_the_previous_term(tmp
     assert causes == ["bootstrap", "dcs_down", "dcs_key_deleted"]
 
 
+def test_a_key_that_expired_in_failsafe_mode_is_not_reported_as_deleted(tmp_path):
+    schedule = (parse_fault("35 cut_from_store @primary 50"),)
+    spec = RunSpec(NAMES, 0, schedule, {"failsafe_mode": True})
+    assert not simulate(spec, tmp_path).has_failed
+    found = Investigation({name: tmp_path / name for name in NAMES})
+
+    (loss,) = (one for one in found.incidents if one.kind == "leader_key_lost")
+
+    assert found.build_report(loss).verdict.cause == "leader_cut_off_from_dcs"
+
+
 LOST = "40.01 kill_host @sync 60"
 
 
