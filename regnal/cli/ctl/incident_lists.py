@@ -90,10 +90,16 @@ def _merge(views: Mapping[MemberName, ServedIncident]) -> dict[str, Any]:
     affected = {str(view.get("member")) for view in views.values()}
     base = next((name for name in names if name in affected), names[0])
     merged = dict(views[base])
+    explained = [views[name] for name in (base, *names) if views[name].get("cause")]
+    if explained:
+        # A later leader explains an uncertain incident again when it has more journals.
+        best = min(explained, key=lambda view: view.get("is_sure") is False)
+        merged |= {key: best.get(key) for key in EXPLANATION_FIELDS}
+    successor = _find_successors_record(views, base)
+    if successor is not None and merged.get("leader") != successor["leader"]:
+        merged |= {key: successor.get(key) for key in SUCCESSION_FIELDS}
     for name in names:
         view = views[name]
-        if merged.get("cause") is None and view.get("cause") is not None:
-            merged |= {key: view.get(key) for key in EXPLANATION_FIELDS}
         for key in ("leader", "change", "acknowledged_by", "comment"):
             if merged.get(key) is None:
                 merged[key] = view.get(key)
@@ -109,6 +115,24 @@ def _merge(views: Mapping[MemberName, ServedIncident]) -> dict[str, Any]:
     merged["bars"] = [name for name in names if views[name].get("bars_leadership")]
     return merged
 
+
+def _find_successors_record(
+    views: Mapping[MemberName, ServedIncident], base: MemberName
+) -> ServedIncident | None:
+    """Return the record of a member other than `base` that became the leader in the incident.
+
+    A former leader that was down takes the leader at its return for its successor.
+    """
+    found = (
+        view
+        for name, view in views.items()
+        if name != base
+        and (view.get("what"), view.get("leader")) == ("reign_ended", name)
+    )
+    return min(found, key=lambda view: str(view.get("settled") or "~"), default=None)
+
+
+SUCCESSION_FIELDS = ("leader", "change", "text", "settled")
 
 EXPLANATION_FIELDS = (
     *("cause", "root", "is_sure", "sentence", "author"),

@@ -400,3 +400,27 @@ def test_terms_that_ended_in_one_outage_share_a_row(ctl, members):
     serve_incidents_on_all(members, *records)
     (row,) = [line for line in ctl("incidents").stdout.splitlines() if "reign-" in line]
     assert {"reign-4", "reign-9"} <= set(row.split())
+
+
+def test_certain_diagnosis_replaces_a_probable_one(ctl, members):
+    probable = {
+        **DIAGNOSIS,
+        "cause": "host_lost",
+        "root": "host_lost",
+        "is_sure": False,
+    }
+    serve_incidents_on_all(members, incident_record(**probable))
+    serve_incidents(members["n3"], incident_record(**DIAGNOSIS))
+    assert "| postgres_killed " in ctl("incidents").stdout
+
+
+def test_former_leader_that_missed_its_successor_does_not_name_it(
+    with_history, members
+):
+    """n1 returned after n2 had handed over to n3."""
+    serve_incidents_on_all(members, incident_record(**DIAGNOSIS))
+    returned = incident_record(leader="n3", settled="2026-11-28T09:30:00+00:00")
+    serve_incidents(members["n1"], returned)
+    assert "n1 → n2" in with_history("incidents").stdout
+    rows = json.loads(with_history("history", "--causes", "-f", "json").stdout)
+    assert [row.get("Cause") for row in rows[:2]] == ["postgres_killed", None]
