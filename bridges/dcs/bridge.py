@@ -29,10 +29,10 @@ from regnal.bridges.dcs.key_commands import (
 from regnal.bridges.dcs.latency import LatencyMeter
 from regnal.bridges.dcs.lease_commands import action_of, perform_lease_command
 from regnal.bridges.dcs.pending_writes import PendingWrites
-from regnal.bridges.dcs.read_timeout import ReadTimeout
+from regnal.bridges.dcs.read_timeout import MIN_READ_TIMEOUT, ReadTimeout
 from regnal.bridges.dcs.snapshot_order import SnapshotEmitter
 from regnal.bridges.interface import Clock, Emitter
-from regnal.messages.base import Command, Message, Seconds
+from regnal.messages.base import Command, Instant, Message, Seconds
 from regnal.messages.cluster import (
     ClusterView,
     KeyUnconfirmed,
@@ -58,6 +58,9 @@ DENIED_RETRY_DELAY: Seconds = 5.0
 """Maximum delay before the watch is restarted after the DCS denied access, which only
 an administrator can fix.
 """
+
+MAX_OVERRUN: Seconds = 1.0
+"""Time after its deadline by which every request has ended, unless the daemon has stalled."""
 
 JOIN_TIMEOUT: Seconds = 2.0
 """Time that `stop` waits for each thread. A thread blocked on the network is abandoned."""
@@ -89,8 +92,7 @@ class DcsBridge:
         self._key_commands: queue.Queue[QueuedCommand] = queue.Queue(QUEUE_LIMIT)
         self._pending = PendingWrites()
         self._latency = LatencyMeter()
-        self._read_timeout = read_timeout or ReadTimeout()
-        self._views = SnapshotEmitter(dcs, emitter, clock, self._read_timeout)
+        self._views = SnapshotEmitter(dcs, emitter, clock, read_timeout)
         self._threads = (
             self._thread("dcs-watch", self._watch),
             self._thread("dcs-lease", self._serve_lease_commands),
@@ -226,7 +228,7 @@ class DcsBridge:
         )
         if report := self._latency.measure(outcome, sent_at, self._clock()):
             self._emitter.emit(report)
-        self._record_outcome(outcome)
+        self._record_outcome(outcome, command.deadline)
         return outcome
 
     def _perform_key(self, envelope: Envelope[Command]) -> Message | None:
@@ -238,25 +240,30 @@ class DcsBridge:
             self._emit_unconfirmed(envelope, "the DCS has not been read yet")
             return None
         outcome = perform_write(self._dcs, command, self._views.newest, self._clock)
-        self._record_outcome(outcome)
+        self._record_outcome(outcome, command.deadline)
         return outcome
 
-    def _read(self, command: ReadCluster, envelope: Envelope[Command]) -> None:
+    def _read(
+        self, command: ReadCluster, envelope: Envelope[Command], may_repeat: bool = True
+    ) -> None:
         """Respond with a snapshot, or with `StoreUnreachable`.
 
-        A read that has expired in the queue gets a new deadline, because it changes nothing
-        and the DCS may be available. If the DCS has already failed, the read fails at once,
-        so that a backlog cannot delay the commands behind it.
+        A late read does no harm, so it gets at least `MIN_READ_TIMEOUT`, and it is repeated
+        after a stall. Neither applies while the DCS is unreachable, because a backlog of
+        reads would then delay the commands behind it.
         """
-        deadline, now = command.deadline, self._clock()
-        if now >= deadline and self._views.is_reachable:
-            deadline = now + self._read_timeout.seconds
+        deadline = command.deadline
+        if self._views.is_reachable:
+            deadline = max(deadline, self._clock() + MIN_READ_TIMEOUT)
         try:
             view = self._dcs.read(deadline)
             if self._is_admitted(view):
                 self._views.accept(view, envelope, deadline)
         except DCSUnavailable as error:
-            self._record_failure(str(error), envelope)
+            if may_repeat and self._views.is_reachable and self._has_stalled(deadline):
+                self._read(command, envelope, may_repeat=False)
+            else:
+                self._record_failure(str(error), envelope)
 
     def _emit_unconfirmed(self, envelope: Envelope[Command], error: str) -> None:
         """Emit an "unknown" outcome for a command that was not executed or that failed."""
@@ -273,12 +280,18 @@ class DcsBridge:
             )
         self._emitter.emit(outcome, envelope)
 
-    def _record_outcome(self, outcome: Message) -> None:
+    def _record_outcome(self, outcome: Message, deadline: Instant) -> None:
         """Record what a command's outcome shows about the availability of the DCS."""
         if not isinstance(outcome, LeaseUnconfirmed | KeyUnconfirmed):
             self._views.record_response()
-        elif outcome.error != EXPIRED_IN_QUEUE:
+        elif outcome.error != EXPIRED_IN_QUEUE and not self._has_stalled(deadline):
             self._record_failure(outcome.error)
+
+    def _has_stalled(self, deadline: Instant) -> bool:
+        """Return True if the daemon did not run at the deadline of a request that has just
+        failed. The DCS may then have responded in time.
+        """
+        return self._clock() > deadline + MAX_OVERRUN
 
     def _record_failure(
         self, error: str, cause: Envelope[Command] | None = None

@@ -278,7 +278,8 @@ class SimulatedDCSBridge:
                 # bridges/dcs/etcd3 does.
                 daemon, number = self._session
                 self._session = FakeSession(daemon, number + 1)
-            self._mark_unreachable()
+            if not self._daemon.frozen:
+                self._mark_unreachable()
             self._member.emit(self._daemon, "dcs", build_unconfirmed(command), envelope)
 
         if deadline < scheduler.now:

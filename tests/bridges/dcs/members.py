@@ -65,10 +65,12 @@ class MessageRecorder:
 class BridgeMember:
     """A running DCS bridge and the recorder of its messages."""
 
-    def __init__(self, name: str, dcs: DCS) -> None:
+    def __init__(
+        self, name: str, dcs: DCS, clock: Callable[[], float] = boottime
+    ) -> None:
         self.name = name
         self.emitter = MessageRecorder()
-        self.bridge = DcsBridge(dcs, self.emitter)
+        self.bridge = DcsBridge(dcs, self.emitter, clock)
         self.bridge.start()
 
     def send(self, command: Command) -> str:

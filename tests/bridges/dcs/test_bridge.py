@@ -297,7 +297,7 @@ def _has_old_position(dcs_name: str, dcs: Any) -> bool:
 
 
 def test_command_past_its_deadline_is_no_dcs_failure(join: JoinCluster) -> None:
-    """DCS-13: a write is not sent, and a read is made late."""
+    """Covers requirement DCS-13."""
     local = join("ours")
     late = boottime() - 0.001
     lease = RenewLeader(member="ours", ttl=TTL, deadline=late)
