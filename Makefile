@@ -89,7 +89,8 @@ test-servers: servers  ## run only the tests against real servers
 test-pg-versions: servers  ## run the PostgreSQL tests on each version; select with PG_VERSIONS="12 18"
 	tools/on-each-postgresql "$(PG_DIR)" "$(PG_VERSIONS)" $(BIN)/python -m pytest -n $(WORKERS) -m "not slow" $(PG_TESTS) $(ARGS)
 
-test-slow: servers  ## run the slow tests, and the property tests with more examples
+test-slow: venv  ## run the slow tests, and the property tests with more examples
+	@tools/setup-test-servers $(VENV) slow
 	$(BIN)/python -m pytest -n $(WORKERS) -m "slow or (hypothesis and not server and not faults)" --hypothesis-profile=thorough $(ARGS)
 
 test-fuzz: venv  ## fuzz the parsers of external input; select with ARGS="-k dcs"

@@ -57,7 +57,10 @@ def test_release_suites_resume_in_any_clone_until_a_file_changes(tmp_path):
     (checkout / "tools").mkdir(parents=True)
     shutil.copy(ROOT / "tools" / "test-release", checkout / "tools")
     makefile = checkout / "Makefile"
-    makefile.write_text("good:\n\t@echo 3 passed\nbad:\n\t@echo 1 failed; false\n")
+    makefile.write_text(
+        "good:\n\t@echo 'SKIPPED [2] a.py:7: needs Citus'; echo 3 passed\n"
+        "bad:\n\t@echo 1 failed; false\n"
+    )
     author = ("-c", "user.name=test", "-c", "user.email=test@example.com")
     commit = (*author, "commit", "-m", "test")
     for command in (("init",), ("add", "."), commit, ("clone", ".", clone)):
@@ -78,6 +81,6 @@ def test_release_suites_resume_in_any_clone_until_a_file_changes(tmp_path):
     assert "bad FAILED in" in first
     assert " s 1 failed good passed in" in first
     assert "Running make bad" in second
-    assert "good passed in an earlier run 3 passed" in second
+    assert "good passed in an earlier run 3 passed skipped: needs Citus" in second
     makefile.write_text(makefile.read_text() + "\n")
     assert "Running make good" in run(checkout)
