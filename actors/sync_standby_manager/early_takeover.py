@@ -168,8 +168,7 @@ def stop_the_beats(manager: SyncManager, now: Instant) -> OptionalResult:
     may_be_sending = takeover.may_beat
     if may_be_sending is None:
         is_used = settings is not None and settings.takeover_after is not None
-        is_down = manager.phase == "stopped" and manager.cluster is not None
-        may_be_sending = is_used and (is_standby or (is_down and manager.has_lease))
+        may_be_sending = is_used and (is_standby or _is_resuming_as_leader(manager))
     if not may_be_sending:
         return None
     if not is_standby and (
@@ -180,6 +179,18 @@ def stop_the_beats(manager: SyncManager, now: Instant) -> OptionalResult:
         return None
     stopped = replace(manager, takeover=TakeoverPermission(may_beat=False))
     return RuleResult(stopped, emitted=(StopBeats(),))
+
+
+def _is_resuming_as_leader(manager: SyncManager) -> bool:
+    """Return True if the guard is or will be armed for a PostgreSQL that is not yet running.
+
+    The lease of an earlier daemon run can be regained before or during the start as a standby.
+    """
+    if manager.cluster is None:
+        return False
+    if manager.phase == "starting" and manager.intent_kind == "follow_leader":
+        return manager.has_lease or manager.cluster.leader_name == manager.member
+    return manager.phase == "stopped" and manager.has_lease
 
 
 def _has_stepped_down(manager: SyncManager, now: Instant) -> bool:

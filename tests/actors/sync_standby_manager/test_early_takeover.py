@@ -308,6 +308,15 @@ def test_heartbeats_stop_before_restart_unless_key_needs_them(after, is_ended):
     assert bool(harness.receive(acquired()).of(StopBeats)) == is_ended
 
 
+@pytest.mark.parametrize(("leader", "is_ended"), [("pg1", True), ("pg2", False)])
+def test_heartbeats_stop_if_the_lease_may_arrive_during_the_start(leader, is_ended):
+    """TAKE-07: the lease arms the guard, which would kill the starting standby."""
+    view = cluster_observed(*members(), leader=leader, sync=key("pg2"))
+    harness = start_actor(SYNC_STANDBY_MANAGER, ON, view, phase("stopped"))
+    starting = harness.receive(phase("starting", intent=FOLLOW))
+    assert bool(starting.of(StopBeats)) == is_ended
+
+
 def test_no_heartbeats_to_stop_when_takeover_is_off() -> None:
     settings = configured(synchronous_mode="quorum")
     harness = start_actor(
