@@ -2,6 +2,7 @@
 
 import os
 import signal
+import socket
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
@@ -19,6 +20,7 @@ from regnal.messages.postgres import (
     CheckpointPostgres,
     CreateSlot,
     DropSlot,
+    OperationFailed,
     PostgresPromoted,
     PostgresReloaded,
     PostgresStarted,
@@ -30,6 +32,7 @@ from regnal.messages.postgres import (
     SetSynchronousStandbys,
     SlotChanged,
     SlotRefused,
+    StartPostgres,
     SynchronousStandbysRefused,
     SynchronousStandbysSet,
 )
@@ -249,6 +252,23 @@ def test_commits_wait_if_the_primary_has_lost_its_generated_file(
     try:
         restarted.do(START_PRIMARY, PostgresStarted)
         assert sql(options, "SHOW synchronous_standby_names") == [(value,)]
+    finally:
+        restarted.bridge.stop()
+
+
+@pytest.mark.server
+def test_commits_wait_if_the_primary_restarts_after_a_failed_standby_start(primary):
+    """SYNC-27: the new daemon has removed the value that its predecessor set."""
+    primary.do(set_to("pg2"), SynchronousStandbysSet)
+    primary.do(STOP_FAST, PostgresStopped)
+    options = replace(primary.options, synchronous_mode=True)
+    restarted = MemberHarness(options)
+    try:
+        with socket.create_server(("127.0.0.1", int(options.port))):
+            as_standby = StartPostgres(role="standby", upstream=None, timeout=60.0)
+            restarted.do(as_standby, OperationFailed)
+        restarted.do(START_PRIMARY, PostgresStarted)
+        assert sql(options, "SHOW synchronous_standby_names") == [(PLACEHOLDER,)]
     finally:
         restarted.bridge.stop()
 
