@@ -110,7 +110,7 @@ def _write(
         # The control data affects only the start arguments, and reading it requires
         # running a program.
         control=None if _is_running(server) else read_fields(options),
-        synchronous_standby_names=_synchronous_standby_names(server, role),
+        synchronous_standby_names=_synchronous_standby_names(server),
         may_receive=server.promise is None,
         target_timeline=server.target_timeline,
         synchronized_slots=server.intent.synchronized_slots
@@ -184,7 +184,7 @@ def _desired_values(server: LocalServer, arguments: tuple[str, ...]) -> dict[str
     return {name: configured.get(name, value) for name, _, value in pairs}
 
 
-def _synchronous_standby_names(server: LocalServer, role: Role) -> str | None:
+def _synchronous_standby_names(server: LocalServer) -> str | None:
     """Return the `synchronous_standby_names` to write, or None to use the default,
     which is the user's value if synchronous mode is off.
     """
@@ -192,20 +192,21 @@ def _synchronous_standby_names(server: LocalServer, role: Role) -> str | None:
     if names == "" and not server.options.synchronous_mode:
         return None
     may_be_managed = server.options.synchronous_mode or not server.options.is_mode_known
-    is_existing_primary = role == "primary" and not server.is_being_created
+    is_existing = not server.is_being_created
     if (
-        names is None
-        and may_be_managed
-        and (is_existing_primary or _is_running(server))
+        names is not None
+        or not may_be_managed
+        or not (is_existing or _is_running(server))
     ):
-        is_synchronous_primary = is_existing_primary and server.options.synchronous_mode
-        if is_synchronous_primary and config_files.is_main_file_lost(server.options):
-            # The `sync` key may list standbys, so commits wait until the value is set.
-            return PLACEHOLDER
-        # Keep the written value. A previous daemon may have requested a promotion that
-        # relies on it, and a deposed primary would acknowledge commits without it.
-        return config_files.written_standby_names(server.options)
-    return names
+        return names
+    is_synchronous = is_existing and server.options.synchronous_mode
+    if is_synchronous and config_files.is_main_file_lost(server.options):
+        # The `sync` key may list standbys, so commits wait until the value is set.
+        return PLACEHOLDER
+    # Keep the written value. A previous daemon may have requested a promotion that relies
+    # on it, and a deposed primary would acknowledge commits without it. So would a former
+    # primary that fails to start as a standby and is then restarted in place (SYNC-27).
+    return config_files.written_standby_names(server.options)
 
 
 def _is_running(server: LocalServer) -> bool:

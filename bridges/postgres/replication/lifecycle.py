@@ -38,7 +38,6 @@ from regnal.bridges.postgres.replication.crash_recovery import is_fresh_backup
 from regnal.bridges.postgres.replication.foreign_timeline import choose_target_timeline
 from regnal.bridges.postgres.replication.node_connections import NodeConnections
 from regnal.bridges.postgres.replication.synchronous import (
-    hold_commits_after_a_standby_start,
     hold_commits_in_strict_mode,
     reset_standbys_after_restore,
 )
@@ -279,7 +278,6 @@ def _launch(operation: OperationContext, command: StartPostgres) -> PostmasterHa
         _archive_wal_of_former_primary(operation, command)
     else:
         reset_standbys_after_restore(operation)
-        hold_commits_after_a_standby_start(server)
     hold_commits_in_strict_mode(server, command.role)
     server.archive_differs, server.target_timeline = False, None
     server.prepared_history = None

@@ -20,7 +20,6 @@ from regnal.bridges.postgres.server.commit_waits import verify_commits_wait
 from regnal.bridges.postgres.server.config_files import written_standby_names
 from regnal.bridges.postgres.server.connections import PostgresSession
 from regnal.bridges.postgres.server.operation_context import OperationContext
-from regnal.bridges.postgres.server.recovery_files import has_standby_files
 from regnal.bridges.postgres.server.replication_view import WAL_SENDERS, is_other_client
 from regnal.bridges.postgres.server.shared_state import LocalServer, Role, ServerIntent
 from regnal.messages.application_name import PLACEHOLDER
@@ -110,21 +109,6 @@ def reset_standbys_after_restore(operation: OperationContext) -> None:
     local_end = find_local_wal_end(operation)
     if local_end is not None and local_end.timeline > intent.standbys_timeline:
         _hold_commits(operation.server)
-
-
-def hold_commits_after_a_standby_start(server: LocalServer) -> None:
-    """Make all commits wait if a primary starts from files that were written for a standby.
-
-    A new daemon starts a former primary as a standby, and restarts it in place if that fails.
-    The files then no longer name the synchronous standbys that `sync` lists (SYNC-27).
-    """
-    is_unknown = server.intent.synchronous_standby_names is None
-    if (
-        is_unknown
-        and server.options.synchronous_mode
-        and has_standby_files(server.options)
-    ):
-        _hold_commits(server)
 
 
 def hold_commits_in_strict_mode(server: LocalServer, role: Role) -> None:

@@ -10,11 +10,11 @@ import signal
 import time
 from typing import Literal
 
+from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.authentication_files import write_authentication
 from regnal.bridges.postgres.pgdata.role_settings import options_for_role
 from regnal.bridges.postgres.server.postmaster import PostmasterHandle
-from regnal.bridges.postgres.server.recovery_files import has_standby_files
 from regnal.messages.base import Seconds
 from regnal.messages.postgres import Upstream
 
@@ -53,7 +53,8 @@ class HbaRepair:
         if postmaster is None or time.monotonic() < self._next_repair_at:
             return False
         self._next_repair_at = time.monotonic() + MIN_REPAIR_INTERVAL
-        is_standby = has_standby_files(options)
+        signal_files = ("standby.signal", "recovery.conf")
+        is_standby = any(path_exists(options.data_dir / name) for name in signal_files)
         options = options_for_role(
             options, role or ("standby" if is_standby else "primary"), upstream
         )

@@ -4,7 +4,6 @@ import logging
 from collections.abc import Mapping
 from dataclasses import replace
 
-from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.atomic_write import (
     OWNER_ONLY,
@@ -53,12 +52,6 @@ def write_recovery(
             replace_file(path, "", file_mode(options, path))
         else:
             remove_file(path)
-
-
-def has_standby_files(options: PostgresOptions) -> bool:
-    """Return True if the files would start the server as a standby."""
-    names = ("standby.signal", "recovery.conf")
-    return any(path_exists(options.data_dir / name) for name in names)
 
 
 def read_recovery_conf(options: PostgresOptions) -> Mapping[str, str]:

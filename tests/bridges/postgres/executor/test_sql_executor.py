@@ -4,6 +4,7 @@ import os
 import signal
 import socket
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 
@@ -256,21 +257,36 @@ def test_commits_wait_if_the_primary_has_lost_its_generated_file(
         restarted.bridge.stop()
 
 
+@pytest.mark.extended_cases
 @pytest.mark.server
-def test_commits_wait_if_the_primary_restarts_after_a_failed_standby_start(primary):
-    """SYNC-27: the new daemon has removed the value that its predecessor set."""
+@pytest.mark.parametrize(
+    ("is_file_lost", "value"), [(False, "pg2"), (True, PLACEHOLDER)]
+)
+def test_commits_wait_if_the_primary_restarts_after_a_failed_standby_start(
+    primary, is_file_lost, value
+):
+    """SYNC-27: each start is made by a new daemon."""
     primary.do(set_to("pg2"), SynchronousStandbysSet)
     primary.do(STOP_FAST, PostgresStopped)
     options = replace(primary.options, synchronous_mode=True)
-    restarted = MemberHarness(options)
+    if is_file_lost:
+        main_file(options).unlink()
+    with ExitStack() as cleanup:
+        second = MemberHarness(options)
+        cleanup.callback(second.bridge.stop)
+        cleanup.enter_context(socket.create_server(("127.0.0.1", int(options.port))))
+        second.do(
+            StartPostgres(role="standby", upstream=None, timeout=60.0), OperationFailed
+        )
+    (options.data_dir / "standby.signal").unlink(
+        missing_ok=True
+    )  # as a crash recovery does
+    third = MemberHarness(options)
     try:
-        with socket.create_server(("127.0.0.1", int(options.port))):
-            as_standby = StartPostgres(role="standby", upstream=None, timeout=60.0)
-            restarted.do(as_standby, OperationFailed)
-        restarted.do(START_PRIMARY, PostgresStarted)
-        assert sql(options, "SHOW synchronous_standby_names") == [(PLACEHOLDER,)]
+        third.do(START_PRIMARY, PostgresStarted)
+        assert sql(options, "SHOW synchronous_standby_names") == [(value,)]
     finally:
-        restarted.bridge.stop()
+        third.bridge.stop()
 
 
 @pytest.mark.server
