@@ -47,6 +47,7 @@ from regnal.messages.cluster import (
 )
 from regnal.messages.daemon import ShutdownRequested
 from regnal.messages.envelope import Envelope
+from regnal.messages.fencing import GuardStarted
 from regnal.messages.frozen import replace
 from regnal.messages.operations import PhaseChanged
 from regnal.messages.postgres import (
@@ -147,6 +148,7 @@ SYNC_STANDBY_MANAGER = ActorDefinition(
         PostmasterExited,
         SynchronousStandbysSet,
         SynchronousStandbysRefused,
+        GuardStarted,
         BeatsBegun,
         StandbysHeard,
         ShutdownRequested,

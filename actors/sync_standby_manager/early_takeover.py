@@ -168,7 +168,8 @@ def stop_the_beats(manager: SyncManager, now: Instant) -> OptionalResult:
     may_be_sending = takeover.may_beat
     if may_be_sending is None:
         is_used = settings is not None and settings.takeover_after is not None
-        may_be_sending = is_used and (is_standby or _is_resuming_as_leader(manager))
+        is_idle = is_standby or _is_resuming_as_leader(manager)
+        may_be_sending = is_idle and (is_used or takeover.is_guard_reused)
     if not may_be_sending:
         return None
     if not is_standby and (

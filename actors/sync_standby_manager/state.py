@@ -71,6 +71,9 @@ class TakeoverPermission:
     None while it is unknown what the previous run commanded.
     """
 
+    is_guard_reused: bool = False
+    """True if the guard is that of an earlier daemon run, whose settings are unknown."""
+
     is_bound: bool = False
     """True if the guard has confirmed that it stops PostgreSQL when too few standbys
     respond.

@@ -39,6 +39,7 @@ from regnal.messages.cluster import (
 )
 from regnal.messages.daemon import ShutdownRequested
 from regnal.messages.dcs_commands import sync_request_id
+from regnal.messages.fencing import GuardStarted
 from regnal.messages.frozen import replace
 from regnal.messages.lease import LeaderAcquired
 from regnal.messages.operations import PhaseChanged
@@ -115,6 +116,9 @@ def update(
             return replace(
                 updated, takeover=replace(updated.takeover, store_answers=True)
             )
+        case GuardStarted(taken_over=True) if manager.takeover.may_beat is None:
+            takeover = replace(manager.takeover, is_guard_reused=True)
+            return replace(manager, takeover=takeover)
         case BeatsBegun(binding=binding):
             command = manager.takeover.order
             is_bound = binding and command is not None and command.binding

@@ -16,6 +16,7 @@ from regnal.messages.cluster import (
     SyncState,
 )
 from regnal.messages.dcs_commands import ReadCluster, WriteSync
+from regnal.messages.fencing import GuardStarted
 from regnal.messages.lease import LeaderHandedOver
 from regnal.messages.operations import Phase
 from regnal.messages.postgres import SetSynchronousStandbys, SynchronousStandbysRefused
@@ -317,12 +318,14 @@ def test_heartbeats_stop_if_the_lease_may_arrive_during_the_start(leader, is_end
     assert bool(starting.of(StopBeats)) == is_ended
 
 
-def test_no_heartbeats_to_stop_when_takeover_is_off() -> None:
+@pytest.mark.parametrize("is_reused", [False, True])
+def test_only_a_reused_guard_has_heartbeats_to_stop_when_takeover_is_off(is_reused):
+    """TAKE-07: `takeover_after` may have been removed since the guard was bound."""
+    guard = GuardStarted(pid=7, taken_over=is_reused, memory_locked=None, schedule=None)
     settings = configured(synchronous_mode="quorum")
-    harness = start_actor(
-        SYNC_STANDBY_MANAGER, settings, cluster_observed(*members()), phase("standby")
-    )
-    assert not harness.of(StopBeats)
+    view = cluster_observed(*members())
+    harness = start_actor(SYNC_STANDBY_MANAGER, guard, settings, view, phase("standby"))
+    assert bool(harness.of(StopBeats)) == is_reused
 
 
 @pytest.mark.parametrize("last", ["stopping", "stopped"])
