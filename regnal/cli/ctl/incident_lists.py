@@ -93,9 +93,9 @@ def _merge(views: Mapping[MemberName, ServedIncident]) -> dict[str, Any]:
     explained = [views[name] for name in (base, *names) if views[name].get("cause")]
     if explained:
         # A later leader explains an uncertain incident again when it has more journals.
-        best = min(explained, key=lambda view: view.get("is_sure") is False)
+        best = min(explained, key=_rank_explanation)
         merged |= {key: best.get(key) for key in EXPLANATION_FIELDS}
-    successor = _find_successors_record(views, base)
+    successor = _find_successors_record(views)
     if successor is not None and merged.get("leader") != successor["leader"]:
         merged |= {key: successor.get(key) for key in SUCCESSION_FIELDS}
     for name in names:
@@ -116,18 +116,21 @@ def _merge(views: Mapping[MemberName, ServedIncident]) -> dict[str, Any]:
     return merged
 
 
-def _find_successors_record(
-    views: Mapping[MemberName, ServedIncident], base: MemberName
-) -> ServedIncident | None:
-    """Return the record of a member other than `base` that became the leader in the incident.
+def _rank_explanation(view: ServedIncident) -> tuple[bool, bool]:
+    return view["cause"] == "unknown", view.get("is_sure") is False
 
-    A former leader that was down takes the leader at its return for its successor.
+
+def _find_successors_record(
+    views: Mapping[MemberName, ServedIncident],
+) -> ServedIncident | None:
+    """Return the record of the first member that became the leader after a term had ended.
+
+    A member that missed that change takes the next leader that it sees for the successor.
     """
     found = (
         view
         for name, view in views.items()
-        if name != base
-        and (view.get("what"), view.get("leader")) == ("reign_ended", name)
+        if view.get("what") == "reign_ended" and view.get("leader") == name
     )
     return min(found, key=lambda view: str(view.get("settled") or "~"), default=None)
 

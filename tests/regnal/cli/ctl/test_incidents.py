@@ -424,3 +424,10 @@ def test_former_leader_that_missed_its_successor_does_not_name_it(
     assert "n1 → n2" in with_history("incidents").stdout
     rows = json.loads(with_history("history", "--causes", "-f", "json").stdout)
     assert [row.get("Cause") for row in rows[:2]] == ["postgres_killed", None]
+
+
+def test_later_leader_does_not_replace_the_first_successor(ctl, members):
+    serve_incidents_on_all(members, incident_record(leader="n1", change="none"))
+    later = incident_record(leader="n3", settled="2026-11-28T15:00:00+00:00")
+    serve_incidents(members["n3"], later)
+    assert "n1 → n1" in ctl("incidents").stdout
