@@ -177,13 +177,17 @@ def _explain_dcs_outage(
 def _explain_span_without_dcs(
     evidence: Evidence, result: MinorIncident, span: StateSpan
 ) -> CauseFinding:
-    """Explain `result` by the DCS outage in which its member spent `span`."""
+    """Explain `result` by the DCS outage in which its member spent `span`.
+
+    Another member shares the outage only if its own lasted as long.
+    """
+    end = min(span.until or result.started, result.started)
     members = tuple(
         member
         for member in evidence.members
         if any(
             evidence.overlapping(
-                member, "store", "unreachable", span.since, result.started
+                member, "store", "unreachable", end - RELATED_WINDOW, end
             )
         )
     )
