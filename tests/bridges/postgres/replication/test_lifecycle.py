@@ -198,10 +198,9 @@ def test_sessions_are_reopened_after_a_server_restart(primary: MemberHarness) ->
 
     assert after.postmaster_pid != before.postmaster_pid
     assert after.postmaster_started_at != before.postmaster_started_at
-    assert sql(primary.options, DAEMON_SESSIONS) == [
-        ("Patroni",),
-        ("Patroni heartbeat",),
-    ]
+    # The login check reopens the shared session in the background.
+    expected = [("Patroni",), ("Patroni heartbeat",)]
+    wait_for("both sessions", lambda: sql(primary.options, DAEMON_SESSIONS) == expected)
 
 
 DAEMON_SESSIONS = (
