@@ -179,7 +179,7 @@ def _explain_span_without_dcs(
 ) -> CauseFinding:
     """Explain `result` by the DCS outage in which its member spent `span`.
 
-    Another member shares the outage only if its own lasted as long.
+    Another member shares the outage only if it also had no response near the end.
     """
     end = min(span.until or result.started, result.started)
     members = tuple(
