@@ -257,21 +257,24 @@ def run_low_priority(
     stdin: bytes = b"",
     timeout: Seconds = EXPLAIN_TIMEOUT,
     limit: Bytes = OUTPUT_LIMIT,
+    may_download: bool = True,
 ) -> ExplainProcessResult:
     """Run a program at the lowest priority. Its failures are returned, never raised.
 
-    `stdin` must fit in the pipe buffer (64 KiB, see pipe(7)).
+    `stdin` must fit in the pipe buffer (64 KiB, see pipe(7)). If `may_download` is set, the
+    program gets its own temporary directory.
     """
     with contextlib.ExitStack() as stack:
         environment = dict(os.environ)
         # A killed process cannot remove the journals that it has downloaded. Without
         # temporary storage, it can still read the local journal.
-        with contextlib.suppress(OSError):
-            environment["TMPDIR"] = stack.enter_context(
-                tempfile.TemporaryDirectory(
-                    prefix="regnal-", ignore_cleanup_errors=True
+        if may_download:
+            with contextlib.suppress(OSError):
+                environment["TMPDIR"] = stack.enter_context(
+                    tempfile.TemporaryDirectory(
+                        prefix="regnal-", ignore_cleanup_errors=True
+                    )
                 )
-            )
         try:
             process = start_session(
                 command,

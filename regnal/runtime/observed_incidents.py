@@ -114,6 +114,7 @@ class ObservedIncidents:
                 str(self._directory),
             ),
             self._stopping,
+            may_download=False,
         )
         if self._stopping.is_set():
             return
