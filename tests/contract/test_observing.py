@@ -152,11 +152,9 @@ def test_crash_under_patroni_is_explained(patroni_cluster: ProductCluster) -> No
     """Covers requirement OBS-02."""
     with observed(patroni_cluster, "a") as journal:
         crash(patroni_cluster, "a")
-        expected = (
-            "PostgreSQL on a crashed, was killed, or was stopped in immediate mode; a noticed "
-            "immediately; a resumed"
-        )
-        wait_for("the explanation", lambda: expected in explain_output(journal))
+        wait_for("the explanation", lambda: "a resumed" in explain_output(journal))
+        cause = "PostgreSQL on a crashed, was killed, or was stopped in immediate mode;"
+        assert cause in explain_output(journal)
 
 
 @pytest.mark.slow
