@@ -249,10 +249,15 @@ def test_commits_wait_if_the_primary_has_lost_its_generated_file(
     main_file(options).unlink()
     if text is not None:
         main_file(options).write_text(text)
+    assert standby_names_under_a_new_daemon(options) == [(value,)]
+
+
+def standby_names_under_a_new_daemon(options):
+    """Start the primary through a new bridge, and return the rows of its setting."""
     restarted = MemberHarness(options)
     try:
         restarted.do(START_PRIMARY, PostgresStarted)
-        assert sql(options, "SHOW synchronous_standby_names") == [(value,)]
+        return sql(options, "SHOW synchronous_standby_names")
     finally:
         restarted.bridge.stop()
 
@@ -278,15 +283,9 @@ def test_commits_wait_if_the_primary_restarts_after_a_failed_standby_start(
         second.do(
             StartPostgres(role="standby", upstream=None, timeout=60.0), OperationFailed
         )
-    (options.data_dir / "standby.signal").unlink(
-        missing_ok=True
-    )  # as a crash recovery does
-    third = MemberHarness(options)
-    try:
-        third.do(START_PRIMARY, PostgresStarted)
-        assert sql(options, "SHOW synchronous_standby_names") == [(value,)]
-    finally:
-        third.bridge.stop()
+    # A crash recovery removes this file.
+    (options.data_dir / "standby.signal").unlink(missing_ok=True)
+    assert standby_names_under_a_new_daemon(options) == [(value,)]
 
 
 @pytest.mark.server
