@@ -67,14 +67,7 @@ def split_into_runs(
     for number, faults in enumerate(_split_schedule(schedule)):
         shift = faults[0].at - SETUP_TIME - faults[0].at % _loop_interval(cluster)
         moved = tuple(replace(fault, at=round(fault.at - shift, 2)) for fault in faults)
-        yield RunSpec(
-            names=cluster.names,
-            seed=seed * SEED_MULTIPLIER + number,
-            schedule=moved,
-            settings=cluster.settings,
-            overrides=cluster.overrides,
-            dcs=cluster.dcs,
-        )
+        yield cluster.run(seed * SEED_MULTIPLIER + number, moved)
 
 
 def run_campaign(

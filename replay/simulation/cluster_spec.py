@@ -9,6 +9,8 @@ from regnal.bridges.dcs.etcd.backend import ETCD3
 from regnal.configuration.dcs_types import DCS_TYPES, selected_dcs
 from regnal.messages.base import MemberName
 from regnal.messages.settings import Settings
+from regnal.replay.simulation.faults import Schedule
+from regnal.replay.simulation.run import RunSpec
 
 NOT_SIMULATED = {
     "name",
@@ -40,6 +42,12 @@ class ClusterSpec:
     settings: Mapping[str, Any]
     overrides: Mapping[MemberName, Mapping[str, Any]] = field(default_factory=dict)
     dcs: BackendBehavior = ETCD3.behavior
+
+    def run(self, seed: int, schedule: Schedule) -> RunSpec:
+        """Return a run of this cluster with these faults."""
+        return RunSpec(
+            self.names, seed, schedule, self.settings, self.overrides, self.dcs
+        )
 
 
 def simulated_settings(settings: Settings) -> dict[str, Any]:

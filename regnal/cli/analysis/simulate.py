@@ -244,9 +244,7 @@ def _single_run(cluster: ClusterSpec, faults: tuple[Fault, ...], seed: int) -> R
                     f"{fault}: there is no member {target!r}; there are "
                     f"{', '.join(cluster.names)} (--members), {', '.join(ROLE_TARGETS)}"
                 )
-    return RunSpec(
-        cluster.names, seed, faults, cluster.settings, cluster.overrides, cluster.dcs
-    )
+    return cluster.run(seed, faults)
 
 
 def _require_empty_directory(journals: Path | None) -> None:
