@@ -17,16 +17,22 @@ ARGS ?=
 # One worker more than there are CPUs, because tests on real servers spend half of their time
 # waiting. WORKERS=0 runs all tests sequentially in one process.
 WORKERS ?= $(shell expr $$(nproc) + 1)
-# For test-pg-versions: the installation directory (pg12, pg13 ...), the versions, and the tests.
-PG_DIR ?= $(VENV)-postgresql
-PG_VERSIONS ?= 12 13 14 15 16 17 18 19
-PG_TESTS ?= tests/bridges/postgres $(addprefix tests/scenarios/test_,failover.py synchronous.py operation.py maintenance.py slots.py)
+# For test-release: the number of one part. By default, all parts run.
+PART ?=
+# For test-release: the versions of PostgreSQL in part 1, such as "12 18". By default, all.
+PG_VERSIONS ?=
+# For soak: the duration.
+MINUTES ?= 30
+# The daemons run as a user who cannot write bytecode, and would compile every module at each start.
+COMPILE = $(BIN)/python -m compileall -q actors bridges events journal messages regnal replay
+PYTEST = $(BIN)/python -m pytest -n $(WORKERS)
 
 # Allow bytecode caching: the tests start hundreds of Python processes.
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help deb packages venv check docs lint lint-types lint-style format test test-extended test-unit test-heavy test-servers test-pg-versions test-slow test-fuzz test-faults test-release compare check-model coverage servers conformance lists demo bench bench-dcs clean
+.PHONY: help deb packages venv check docs lint lint-types lint-style format test test-features test-release soak compare coverage servers conformance lists demo bench bench-dcs clean
+.PHONY: test-unit test-heavy test-servers test-extended test-slow test-faults test-fuzz test-pg-versions check-model release-servers
 
 help:  ## show this list
 	@sed -n 's/^\([a-z-]*\):.*## /  make \1	/p' $(MAKEFILE_LIST) | expand -t 26
@@ -70,46 +76,31 @@ format: venv  ## format the code and apply ruff's automatic fixes
 
 servers: venv  ## check for the servers that the tests need (installs them when root)
 	@tools/setup-test-servers $(VENV)
+	@$(COMPILE)
 
-test: servers  ## set up everything and run all tests except extended, slow and fault injection tests
-	$(BIN)/python -m pytest -n $(WORKERS) -m "not extended and not slow and not faults" $(ARGS)
+release-servers: venv
+	@tools/setup-test-servers $(VENV) release
+	@$(COMPILE)
 
-test-extended: servers  ## run the tests of a few seconds each that do not fit into `make test`
-	$(BIN)/python -m pytest -n $(WORKERS) -m "extended and not slow and not faults" $(ARGS)
+test: servers  ## set up everything and run the tests that are not slow (15 minutes)
+	$(PYTEST) -m "not slow" $(ARGS)
 
-test-unit: venv  ## run the fast tests that need no servers (after every change)
-	$(BIN)/python -m pytest -n $(WORKERS) -m "not server and not heavy and not extended and not slow and not faults" --hypothesis-profile=brief $(ARGS)
+# One worker for each CPU, because every test runs a cluster.
+test-features: WORKERS = $(shell nproc)
+test-features: servers  ## run a cluster scenario for every feature of the manual (as root; 20 minutes)
+	$(BIN)/python -m tests.suites features -- -n $(WORKERS) $(ARGS)
 
-test-heavy: venv  ## run cluster simulations and other CPU-heavy tests (after changing an actor)
-	$(BIN)/python -m pytest -n $(WORKERS) -m "heavy and not server and not slow" $(ARGS)
+test-release: release-servers  ## run all other tests, or one PART=3 of them (as root; 3 hours, 25 minutes a part)
+	$(BIN)/python -m tests.suites release $(if $(PART),--part $(PART)) -- -n $(WORKERS) $(ARGS)
 
-test-servers: servers  ## run only the tests against real servers
-	$(BIN)/python -m pytest -n $(WORKERS) -m "server and not slow and not faults" $(ARGS)
-
-test-pg-versions: servers  ## run the PostgreSQL tests on each version; select with PG_VERSIONS="12 18"
-	tools/on-each-postgresql "$(PG_DIR)" "$(PG_VERSIONS)" $(BIN)/python -m pytest -n $(WORKERS) -m "not slow" $(PG_TESTS) $(ARGS)
-
-test-slow: venv  ## run the slow tests, and the property tests with more examples
-	@tools/setup-test-servers $(VENV) slow
-	$(BIN)/python -m pytest -n $(WORKERS) -m "slow or (hypothesis and not server and not faults)" --hypothesis-profile=thorough $(ARGS)
-
-test-fuzz: venv  ## fuzz the parsers of external input; select with ARGS="-k dcs"
-	$(BIN)/python -m pytest tests/fuzzing --hypothesis-profile=thorough --timeout=3600 $(ARGS)
-
-test-faults: servers  ## inject real faults in network namespaces (as root; half an hour)
-	$(BIN)/python -m pytest -m faults $(ARGS)
-
-test-release: servers  ## run every slow suite, with a result for each (as root; hours; resumable)
-	tools/test-release $(ARGS)
+soak: venv  ## simulate all fault profiles with new seeds, for MINUTES=30
+	$(BIN)/python -m tests.soak.campaign $(MINUTES)
 
 compare: servers  ## run the same faults against Regnal and Patroni (as root; 90 minutes; resumable)
 	$(BIN)/python -m tests.faults.comparison $(ARGS)
 
-check-model: venv  ## run the model checker on small configurations (a minute each)
-	$(BIN)/regnal check-model $(ARGS)
-
-coverage: servers  ## measure the coverage of the tests that `make test` and `make test-extended` run
-	$(BIN)/coverage run -m pytest -m "not slow and not faults" $(ARGS)
+coverage: servers  ## measure the coverage of the tests that `make test` runs
+	$(BIN)/coverage run -m pytest -m "not slow" $(ARGS)
 	$(BIN)/coverage report
 
 conformance: servers  ## run the DCS conformance tests and regenerate their table in docs/store-promises.md
@@ -135,6 +126,31 @@ bench: servers  ## compare outages and idle cost with the last release and Patro
 
 bench-dcs: servers  ## measure outage durations and request counts for each DCS
 	$(BIN)/python -m benchmarks.compare_dcs $(ARGS)
+
+# Shorthands for subsets of the suites above, which `make help` omits.
+test-unit: venv
+	$(PYTEST) -m "not server and not heavy and not slow" --hypothesis-profile=brief $(ARGS)
+
+test-heavy: venv
+	$(PYTEST) -m "heavy and not server and not slow" $(ARGS)
+
+test-servers: servers
+	$(PYTEST) -m "server and not slow" $(ARGS)
+
+test-extended test-slow: release-servers
+	$(PYTEST) -m slow $(ARGS)
+
+test-faults: servers
+	$(PYTEST) -m slow $(if $(findstring tests/,$(ARGS)),,tests/faults) $(ARGS)
+
+test-fuzz: venv
+	$(PYTEST) tests/fuzzing --hypothesis-profile=thorough --timeout=3600 $(ARGS)
+
+test-pg-versions:
+	@$(MAKE) --no-print-directory test-release PART=1
+
+check-model: venv
+	$(BIN)/regnal check-model $(ARGS)
 
 clean:  ## remove build output, caches and .venv
 	rm -rf $(VENV) $(VENV)-* build dist htmlcov .coverage .coverage.* .hypothesis .mypy_cache .pytest_cache .ruff_cache .import_linter_cache

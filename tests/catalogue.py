@@ -69,7 +69,7 @@ def page() -> str:
     other: dict[str, list[str]] = defaultdict(list)
     for path in sorted(TESTS.rglob("test_*.py")):
         text = path.read_text(encoding="utf-8")
-        group = real if re.search(r"pytest\.mark\.(server|faults)\b", text) else other
+        group = real if re.search(r"pytest\.mark\.server\b", text) else other
         for row, names in tests_by_requirement(path, known).items():
             file = str(path.relative_to(TESTS))
             group[row] += [f"`{file}` {name}".rstrip() for name in sorted(names)]

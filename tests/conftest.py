@@ -12,12 +12,12 @@ from tests.examples import BRIEF, QUICK, THOROUGH
 pytest_plugins = [
     "tests.lagging",
     "tests.left_journals",
-    "tests.resuming",
     "tests.scheduling",
+    "tests.skips",
 ]
 
 # No deadline, because real servers keep the machine busy. The fast suite uses the same
-# examples every time; `make test-slow` generates new ones.
+# examples every time; `make test-release` generates new ones.
 settings.register_profile("regnal", deadline=None, max_examples=QUICK, derandomize=True)
 settings.register_profile("brief", deadline=None, max_examples=BRIEF, derandomize=True)
 settings.register_profile("thorough", deadline=None, max_examples=THOROUGH)
@@ -61,15 +61,21 @@ def collect_garbage() -> Iterator[None]:
     gc.freeze()
 
 
+SLOW_TIMEOUT = 900
+"""Seconds. The duration of a slow test can triple while other workers run clusters."""
+
 _SEEN_FUNCTIONS = pytest.StashKey[set[str]]()
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
-    """Mark every case but the first of an `extended_cases` test as `extended`."""
-    if item.get_closest_marker("extended_cases") is None:
-        return
-    function = item.nodeid.partition("[")[0]
-    seen = item.config.stash.setdefault(_SEEN_FUNCTIONS, set())
-    if function in seen:
-        item.add_marker(pytest.mark.extended)
-    seen.add(function)
+    """Mark every case but the first of a `slow_cases` test as `slow`, and give slow tests
+    their timeout.
+    """
+    if item.get_closest_marker("slow_cases"):
+        function = item.nodeid.partition("[")[0]
+        seen = item.config.stash.setdefault(_SEEN_FUNCTIONS, set())
+        if function in seen:
+            item.add_marker(pytest.mark.slow)
+        seen.add(function)
+    if item.get_closest_marker("slow") and not item.get_closest_marker("timeout"):
+        item.add_marker(pytest.mark.timeout(SLOW_TIMEOUT))

@@ -1,7 +1,7 @@
 """Scale the number of Hypothesis examples and parametrized cases by profile.
 
 Each test states a nominal number. `make test` runs half of it (always the same
-examples), `make test-unit` a tenth, and `make test-slow` ten times as many.
+examples), `make check` a tenth, and `make test-release` ten times as many.
 """
 
 from collections.abc import Sequence
@@ -33,18 +33,7 @@ def examples(count: int) -> settings:
 
 def slow_after(cases: Sequence[Any], count: int) -> list[Any]:
     """Return cases for `parametrize`, marking all but the first `count` as slow."""
-    return _mark_after(cases, count, pytest.mark.slow)
-
-
-def extended_after(cases: Sequence[Any], count: int) -> list[Any]:
-    """Return cases for `parametrize`, marking all but the first `count` as extended."""
-    return _mark_after(cases, count, pytest.mark.extended)
-
-
-def _mark_after(
-    cases: Sequence[Any], count: int, mark: pytest.MarkDecorator
-) -> list[Any]:
     return [
-        case if number < count else pytest.param(case, marks=mark)
+        case if number < count else pytest.param(case, marks=pytest.mark.slow)
         for number, case in enumerate(cases)
     ]

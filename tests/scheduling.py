@@ -2,7 +2,8 @@
 
 Tests on real servers spend much of their time waiting, and the others only compute. The queue
 has the first kind at its front and the second at its back. One worker takes files from the back
-and all others from the front, so both kinds run together, and the short files come last.
+and all others from the front, so both kinds run together, and the short files come last. With
+three workers, two clusters thus run at a time.
 """
 
 import contextlib
@@ -13,15 +14,11 @@ from xdist.remote import Producer
 from xdist.scheduler import LoadFileScheduling
 from xdist.workermanage import WorkerController
 
-CLUSTER_TESTS = ("tests/scenarios/test_",)
-"""Path prefixes of the tests that run a whole cluster of three members."""
+CLUSTER_TESTS = ("tests/scenarios/test_", "tests/faults/", "tests/contract/")
+"""Path prefixes of the tests that run whole clusters. They start first."""
 
-CONTRACT_TESTS = (
-    "tests/contract/",
-    "tests/scenarios/test_slots.py",
-    "tests/scenarios/test_telemetry.py",
-)
-"""Tests that share two small clusters, and cluster tests without timing requirements."""
+CONTRACT_TESTS = ("tests/contract/",)
+"""Tests that share two small clusters."""
 
 DCS_TESTS = tuple(
     f"tests/bridges/dcs/test_{name}.py"
@@ -29,14 +26,22 @@ DCS_TESTS = tuple(
 )
 """Tests that share the servers of every DCS. Kubernetes is slow to start."""
 
-GROUPS = (CONTRACT_TESTS, CLUSTER_TESTS, DCS_TESTS)
-"""Files that one worker runs in sequence. The deadlines of the cluster tests hold only while
-the machine runs one such cluster at a time.
-"""
+GROUPS = (CONTRACT_TESTS, DCS_TESTS)
+"""Files that one worker runs in sequence."""
+
+INDEPENDENT_TESTS = (
+    "tests/mutations/test_mutants.py",
+    "tests/replay/model_checker/test_scenarios.py",
+    "tests/scenarios/test_upgrade_checks.py",
+    "tests/scenarios/test_upgrade_failures.py",
+)
+"""Long files whose tests share nothing, so that any worker can run each of them."""
 
 
 def work_unit_of(node_id: str) -> str:
     """Return the test's group, or else its file, so that a module's servers start once."""
+    if node_id.startswith(INDEPENDENT_TESTS):
+        return node_id
     group = next((one for one in GROUPS if node_id.startswith(one)), None)
     return group[0] if group else node_id.partition("::")[0]
 
@@ -61,8 +66,7 @@ def pytest_xdist_make_scheduler(
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Sort the groups first, then the other files with servers, and the heavy files last."""
-    groups = [group[0] for group in GROUPS]
+    """Sort the clusters first, then the other files with servers, and the heavy files last."""
     with_servers, heavy = (
         {work_unit_of(one.nodeid) for one in items if one.get_closest_marker(marker)}
         for marker in ("server", "heavy")
@@ -70,9 +74,9 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
     def rank(item: pytest.Item) -> tuple[int, int]:
         unit = work_unit_of(item.nodeid)
-        if unit in groups:
-            return 0, groups.index(unit)
-        return (1, 0) if unit in with_servers else (2, unit in heavy)
+        if unit in with_servers:
+            return 0, not unit.startswith((*CLUSTER_TESTS, *DCS_TESTS))
+        return 1, unit in heavy
 
     items.sort(key=rank)
 

@@ -16,7 +16,7 @@ import pytest
 from regnal.demo.binaries import unprivileged_user
 from tests.pages import ROOT
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.slow
 
 PYTHON = str(Path(sys.executable).resolve())
 

@@ -118,11 +118,5 @@ def imported_names(path: Path) -> tuple[tuple[int, str], ...]:
 
 def test_tests_that_the_makefile_names_exist() -> None:
     """The slow suites run rarely, so a renamed file would go unnoticed."""
-    rule = "paths: ; @echo $(PG_TESTS)"
-    paths = subprocess.check_output(
-        ["make", "--silent", "--eval", rule, "paths"], cwd=ROOT, text=True
-    ).split()
-    paths += re.findall(
-        r"\btests/[\w/]+(?:\.py)?(?= )", (ROOT / "Makefile").read_text()
-    )
+    paths = re.findall(r"\btests/[\w/]+(?:\.py)?(?= )", (ROOT / "Makefile").read_text())
     assert [path for path in paths if not (ROOT / path).exists()] == []

@@ -67,7 +67,7 @@ def run(copy, *arguments, **variables):
     return done.stdout + done.stderr
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_new_rule_needs_only_a_function_and_a_table_entry(copy):
     replica = copy / "actors/election/replica.py"
     replica.write_text(replica.read_text() + RULE)
@@ -86,7 +86,7 @@ def test_new_rule_needs_only_a_function_and_a_table_entry(copy):
     assert any('"rule":"look_out_of_the_window"' in j.read_text() for j in journals)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_new_dcs_needs_only_a_package_and_a_registry_entry(copy):
     folder = copy / "bridges/dcs/attic"
     folder.mkdir()

@@ -33,7 +33,7 @@ from tests.actors.election.views import (
 )
 from tests.actors.operator_model import control
 from tests.actors.rest.requests import leader, replica, snapshot
-from tests.examples import extended_after
+from tests.examples import slow_after
 
 ANCESTORS = (1, 3, 4)
 CURRENT = 6
@@ -44,7 +44,7 @@ DIVERGED = ("beyond the fork", "abandoned", "abandoned last", "later")
 KEYS = ("complete", "truncated", "stale", "of another branch", "missing")
 TAGS: tuple[dict[str, Any], ...] = ({}, {"nostream": True}, {"replicatefrom": "pg3"})
 SENDERS = (None, "pg2", "pg3", "lost")
-SEEDS = extended_after(range(4), 1)
+SEEDS = slow_after(range(4), 1)
 
 
 @dataclass(frozen=True)
@@ -120,7 +120,7 @@ def status_fields(case: Case, sender: str | None) -> dict[str, Any]:
     }
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", SEEDS)
 def test_health_checks_fail_only_and_always_with_proof(seed: int) -> None:
     for tag, paused in itertools.product(TAGS, (False, True)):

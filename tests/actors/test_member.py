@@ -54,7 +54,7 @@ def test_only_listed_actors_override_shared_facts():
     }
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     "journal", JOURNALS, ids=lambda path: "/".join(path.parts[-2:])
 )

@@ -7,7 +7,7 @@ import pytest
 
 from tests.contract.comparison import assert_eventually_equal, run_both
 from tests.contract.product import SCOPE, ProductCluster, wait
-from tests.examples import extended_after
+from tests.examples import slow_after
 
 pytestmark = pytest.mark.server
 
@@ -90,7 +90,7 @@ CHANGING = (
 
 
 @pytest.mark.parametrize(
-    "command", [*extended_after(READ_ONLY, 6), *extended_after(REJECTED, 3)]
+    "command", [*slow_after(READ_ONLY, 6), *slow_after(REJECTED, 3)]
 )
 def test_command_output_and_status_match_patroni(
     regnal_cluster: ProductCluster, patroni_cluster: ProductCluster, command: str
@@ -100,7 +100,7 @@ def test_command_output_and_status_match_patroni(
     )
 
 
-@pytest.mark.parametrize("arguments", extended_after(SQL, 2))
+@pytest.mark.parametrize("arguments", slow_after(SQL, 2))
 def test_query_output_matches_patroni(
     regnal_cluster: ProductCluster,
     patroni_cluster: ProductCluster,
@@ -113,7 +113,7 @@ def test_query_output_matches_patroni(
     assert regnal_result == patroni_result
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("command", "typed"), DECLINED)
 def test_prompts_match_patroni(
     regnal_cluster: ProductCluster,
@@ -127,7 +127,7 @@ def test_prompts_match_patroni(
     assert regnal_result == patroni_result
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_nondisruptive_changes_match_patroni(
     regnal_cluster: ProductCluster, patroni_cluster: ProductCluster
 ) -> None:

@@ -32,7 +32,7 @@ def regnal_cluster(environment, etcd):
         yield cluster
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_unreplicated_rows_survive_a_clean_leader_shutdown(
     regnal_cluster: ProductCluster,
 ) -> None:

@@ -19,7 +19,7 @@ from tests.contract.test_read_requests import CHECKS, DOCUMENTS
 pytestmark = pytest.mark.server
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("mode", "role"), [(True, "sync_standby"), ("quorum", "quorum_standby")]
 )
@@ -51,7 +51,7 @@ def test_synchronous_modes_match_patroni(
             assert regnal_result.status == 412
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_failsafe_mode_matches_patroni(
     regnal_cluster: ProductCluster, patroni_cluster: ProductCluster
 ) -> None:
@@ -84,7 +84,7 @@ def test_failsafe_mode_matches_patroni(
             assert regnal_result == patroni_result
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_pause_with_manually_stopped_server_matches_patroni(
     regnal_cluster: ProductCluster, patroni_cluster: ProductCluster
 ) -> None:

@@ -200,7 +200,7 @@ def test_observer_publishes_crash_to_http_webhook_nats_and_otlp(
         assert re.search(rf"{re.escape(lasted)} [1-9]", http_get(port, "/metrics"))
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_doctor_checks_a_patroni_cluster(patroni_cluster: ProductCluster) -> None:
     """Covers requirement OBS-05."""
     command = [REGNAL, "doctor", "-f", "json", "-c", patroni_cluster.members["a"].file]

@@ -86,7 +86,7 @@ def test_standby_cluster_endpoints_match_patroni(
     assert_endpoints_match(regnal_cluster, patroni_cluster)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_standby_cluster_rejects_the_same_requests(
     branches: tuple[ProductCluster, ProductCluster],
 ) -> None:

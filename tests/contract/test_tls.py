@@ -94,7 +94,7 @@ def mode(
         )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_client_verification_matches_patroni(
     mode: str,
     clients: dict[str, ssl.SSLContext],
@@ -132,7 +132,7 @@ def test_client_verification_matches_patroni(
     }.get(mode)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_ctl_presents_its_client_certificate(
     mode: str, regnal_cluster: ProductCluster, patroni_cluster: ProductCluster
 ) -> None:

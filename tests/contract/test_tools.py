@@ -53,7 +53,7 @@ SERVICES = (
 """
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.skipif(not CHECK.exists(), reason="check_patroni: `make venv` installs it")
 @pytest.mark.parametrize(("service", "leader", "replica"), SERVICES)
 def test_check_patroni_reports_the_same_for_both_products(
@@ -123,7 +123,7 @@ max_client_conn = 100
 """
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.skipif(HAPROXY is None, reason="haproxy is not installed")
 def test_haproxy_follows_the_roles(regnal_cluster: ProductCluster) -> None:
     """REST-02, REST-05, REST-30: also with a bare `option httpchk`."""
@@ -153,7 +153,7 @@ def test_haproxy_follows_the_roles(regnal_cluster: ProductCluster) -> None:
             switch_over(regnal_cluster, leader, other)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.skipif(
     HAPROXY is None or PGBOUNCER is None, reason="haproxy or pgbouncer is not installed"
 )

@@ -23,7 +23,7 @@ from tests.servers.etcd import needs_etcd
 from tests.servers.members import journal_messages, last_record, postmaster_pid
 from tests.waiting import wait_for
 
-pytestmark = [pytest.mark.faults, needs_namespaces, needs_etcd]
+pytestmark = [pytest.mark.server, pytest.mark.slow, needs_namespaces, needs_etcd]
 
 
 def test_explains_killed_postmaster(lab: Lab) -> None:

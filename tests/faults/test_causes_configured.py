@@ -16,7 +16,7 @@ from tests.faults.network import needs_namespaces
 from tests.servers.etcd import needs_etcd
 from tests.servers.members import backends, postmaster_pid
 
-pytestmark = [pytest.mark.faults, needs_namespaces, needs_etcd]
+pytestmark = [pytest.mark.server, pytest.mark.slow, needs_namespaces, needs_etcd]
 
 DISK_SIZE = 220 * 1024 * 1024
 """Bytes of the small disk; a fresh cluster and a few segments of WAL fit."""

@@ -5,33 +5,32 @@ from pathlib import Path
 import pytest
 
 from tests.faults.fault_catalog import FAULTS, fault_by_name
-from tests.faults.lab import TTL
 from tests.faults.network import needs_namespaces
 from tests.faults.rounds import FaultRun, format_round, running, schedule
 from tests.servers.etcd import needs_etcd
 
 pytestmark = [
-    pytest.mark.faults,
+    pytest.mark.server,
+    pytest.mark.slow,
     needs_namespaces,
     needs_etcd,
-    pytest.mark.timeout(900),
 ]
 
-WORST = (
+SPLIT_BRAIN = (
     "daemon frozen",
     "host killed",
     "leader reached by clients only",
     "replies of DCS are lost",
-    "two DCS nodes stopped",
-    "switchover, host killed",
 )
+"""Faults after which a second primary is most likely."""
 
-ROWS_AT_RISK = (
-    "sync standby stopped",
-    "replicas restarted, host killed",
-    "promotion, large checkpoint",
-)
-"""Faults that once lost acknowledged rows or blocked all writes."""
+ROWS_AT_RISK = {
+    "partition": ("leader reached by clients only", "switchover, host killed"),
+    "leader": ("daemon frozen", "host killed", "promotion, large checkpoint"),
+    "dcs": ("replies of DCS are lost", "two DCS nodes stopped"),
+    "standbys": ("sync standby stopped", "replicas restarted, host killed"),
+}
+"""Faults that can lose acknowledged rows or block all writes. Each group shares a cluster."""
 
 
 def run_rounds(run: FaultRun, names: tuple[str, ...]) -> None:
@@ -40,24 +39,18 @@ def run_rounds(run: FaultRun, names: tuple[str, ...]) -> None:
         assert done.passed, format_round(done)
 
 
-def test_nothing_acknowledged_is_lost_in_synchronous_mode(tmp_path: Path) -> None:
+@pytest.mark.parametrize("group", ROWS_AT_RISK)
+def test_nothing_acknowledged_is_lost_in_synchronous_mode(
+    tmp_path: Path, group: str
+) -> None:
     with running("sync", 1, tmp_path) as run:
-        run_rounds(run, (*WORST, *ROWS_AT_RISK))
+        run_rounds(run, ROWS_AT_RISK[group])
         assert sum(one.lost for one in run.rounds) == 0
-
-
-def test_early_takeover_loses_no_rows(tmp_path: Path) -> None:
-    with running("sync", 1, tmp_path, quorum=True, takeover_after=2) as run:
-        run_rounds(
-            run, ("host killed", "leader parted from all", "host stalls for 1 s")
-        )
-        assert sum(one.lost for one in run.rounds) == 0
-        assert all(one.outage < TTL / 2 for one in run.rounds), run.rounds
 
 
 def test_no_split_brain_in_asynchronous_mode(tmp_path: Path) -> None:
     with running("async", 1, tmp_path) as run:
-        run_rounds(run, WORST[:4])
+        run_rounds(run, SPLIT_BRAIN)
 
 
 def test_a_seed_gives_the_same_faults_each_time() -> None:

@@ -15,7 +15,7 @@ from tests.faults.two_sites import PASSWORD, Site, SiteFactory, site_factory
 from tests.servers.etcd import needs_etcd
 from tests.servers.members import journal_messages, last_record
 
-pytestmark = [pytest.mark.faults, needs_namespaces, needs_etcd]
+pytestmark = [pytest.mark.server, pytest.mark.slow, needs_namespaces, needs_etcd]
 
 
 @pytest.fixture

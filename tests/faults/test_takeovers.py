@@ -1,9 +1,13 @@
-"""Early takeovers after a network failure, in which the former leader keeps running."""
+"""Early takeovers after injected faults."""
+
+from pathlib import Path
 
 import pytest
 
-from tests.faults.lab import running_lab
+from tests.faults.lab import TTL, running_lab
 from tests.faults.network import needs_namespaces
+from tests.faults.rounds import running
+from tests.faults.test_rounds import run_rounds
 from tests.scenarios.test_takeover import (
     assert_only_leads,
     let_standbys_take_over,
@@ -13,11 +17,20 @@ from tests.servers.etcd import needs_etcd
 from tests.servers.members import last_record, synchronous_standbys
 
 pytestmark = [
-    pytest.mark.faults,
+    pytest.mark.server,
+    pytest.mark.slow,
     needs_namespaces,
     needs_etcd,
-    pytest.mark.timeout(300),
 ]
+
+
+def test_early_takeover_loses_no_rows(tmp_path: Path) -> None:
+    with running("sync", 1, tmp_path, quorum=True, takeover_after=2) as run:
+        run_rounds(
+            run, ("host killed", "leader parted from all", "host stalls for 1 s")
+        )
+        assert sum(one.lost for one in run.rounds) == 0
+        assert all(one.outage < TTL / 2 for one in run.rounds), run.rounds
 
 
 def test_isolated_former_leader_does_not_act_on_stale_state() -> None:

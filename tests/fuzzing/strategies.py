@@ -2,7 +2,7 @@
 
 Each strategy follows the grammar of its format and breaks it in a few places, because
 random bytes would fail the first check and leave the rest untested. The number of
-examples is a fraction of the profile's; `make test-fuzz` uses the thorough profile.
+examples is a fraction of the profile's; `make test-release` uses the thorough profile.
 """
 
 import json

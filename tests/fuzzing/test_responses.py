@@ -173,7 +173,7 @@ STATUSES = st.sampled_from([200, 200, 200, 300, 400, 401, 404, 500, 503])
 VERSIONS = st.sampled_from(["3.5.1", "3.5.1", "3.5", "9" * 5000 + ".1.1", "\ud800", ""])
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @few_examples
 @example([(200, '{"header": {"revision": 1e999}, "events": [7]}')], "3.5.1")
 @example([(200, '{"members": ["x"]}')], "3.5.1")

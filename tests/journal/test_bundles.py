@@ -337,7 +337,7 @@ def test_bundle_with_too_many_files_is_rejected(
         unpack_bundle(tmp_path / "bundle", tmp_path / "out")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_decompression_bomb_is_rejected_before_it_fills_the_disk(
     tmp_path: Path,
 ) -> None:

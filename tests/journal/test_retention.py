@@ -122,7 +122,7 @@ def test_writer_compresses_segments_and_records_their_removal(tmp_path: Path) ->
     assert sum(s.path.stat().st_size for s in list_segments(tmp_path)) < 100_000
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.invented_steps
 def test_a_hole_that_retention_made_around_a_pin_is_no_damage(tmp_path: Path) -> None:
     options = replace(OPTIONS, segment_bytes=5_000, keep_bytes=10_000)

@@ -97,7 +97,7 @@ def test_masking_changes_only_secrets(text: str) -> None:
     assert mask.mask_text(shown) == shown, "a mask is not masked again"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_too_deeply_nested_document_is_masked_entirely() -> None:
     """Invariant 8: any client with write access to the DCS can store such a document."""
     text = '{"password":' * 50_000 + f'"{CANARY}"' + "}" * 50_000

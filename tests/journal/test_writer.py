@@ -286,7 +286,7 @@ with speaking(pathlib.Path(sys.argv[1])) as speaker:
 """
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("heartbeats", [1, 20, 300])
 def test_kill_9_loses_nothing_that_had_an_effect(
     tmp_path: Path, heartbeats: int

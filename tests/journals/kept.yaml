@@ -1,20 +1,20 @@
 # Results of the release that recorded each journal. The current version must do at least as well.
 #
-#   journals  number of steps and snapshots compared during replay
+#   journals  number of steps and snapshots compared during replay, up to a `from` in changed.yaml
 #   causes    by bundle, the cause that `regnal explain` reported
 journals:
-  0.1.0-demo/pg1: {steps: 252, states: 18}
-  0.1.0-demo/pg2: {steps: 332, states: 9}
+  0.1.0-demo/pg1: {steps: 58, states: 9}
+  0.1.0-demo/pg2: {steps: 300, states: 9}
   0.1.0-demo/pg3: {steps: 257, states: 9}
   0.1.0-fencing/pg1: {steps: 362, states: 10}
   0.1.0-fencing/pg2: {steps: 268, states: 20}
-  0.1.0-fencing/pg3: {steps: 354, states: 10}
+  0.1.0-fencing/pg3: {steps: 353, states: 10}
   db97242/daemon_frozen_and_thawed/0001: {steps: 198, states: 10}
   db97242/daemon_frozen_and_thawed/0002: {steps: 261, states: 10}
   db97242/daemon_frozen_and_thawed/0003: {steps: 229, states: 10}
-  db97242/disk_full_data/0001: {steps: 208, states: 10}
-  db97242/disk_full_data/0002: {steps: 255, states: 10}
-  db97242/disk_full_data/0003: {steps: 193, states: 10}
+  db97242/disk_full_data/0001: {steps: 179, states: 10}
+  db97242/disk_full_data/0002: {steps: 128, states: 10}
+  db97242/disk_full_data/0003: {steps: 181, states: 10}
   db97242/host_lost_and_back/0001: {steps: 233, states: 10}
   db97242/host_lost_and_back/0002: {steps: 152, states: 20}
   db97242/host_lost_and_back/0003: {steps: 194, states: 10}

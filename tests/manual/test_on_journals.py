@@ -62,7 +62,7 @@ def directory(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 @pytest.mark.parametrize(
     "words",
     [
-        pytest.param(words, marks=pytest.mark.extended) if "what-if" in words else words
+        pytest.param(words, marks=pytest.mark.slow) if "what-if" in words else words
         for words in DOCUMENTED_COMMANDS
     ],
     ids=" ".join,

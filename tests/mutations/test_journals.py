@@ -69,7 +69,7 @@ def counterexample(
         yield CounterexampleJournals(directory, decided)
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.invented_steps
 def test_journals_contain_the_decisions_of_the_model(
     counterexample: CounterexampleJournals,

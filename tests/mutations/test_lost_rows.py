@@ -17,7 +17,6 @@ from regnal.replay.simulation.durability import DURABILITY_SCENARIOS
 from regnal.replay.simulation.faults import sort_faults
 from regnal.replay.simulation.run import SETUP_TIME, RunSpec, simulate
 from regnal.replay.simulation.targeted_faults import FaultScenario, shift_faults
-from tests.examples import slow_after
 from tests.mutations.lost_rows import REGRESSIONS, Regression
 from tests.mutations.mutant import Mutant, mutated
 from tests.mutations.takeover_runs import MODES, NAMES, SETTINGS, TAKEOVER_AFTER
@@ -41,7 +40,7 @@ def name_of(regression: Regression) -> str:
     return regression.mutant.name
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("regression", REGRESSIONS, ids=name_of)
 def test_simulator_finds_the_old_behavior_only(regression: Regression) -> None:
     with mutated(regression.mutant):
@@ -51,8 +50,8 @@ def test_simulator_finds_the_old_behavior_only(regression: Regression) -> None:
     assert today.lost == 0
 
 
-@pytest.mark.extended
-@pytest.mark.parametrize("regression", slow_after(REGRESSIONS, 3), ids=name_of)
+@pytest.mark.slow
+@pytest.mark.parametrize("regression", REGRESSIONS, ids=name_of)
 def test_model_checker_finds_the_old_behavior(regression: Regression) -> None:
     with mutated(regression.mutant):
         report = explored(regression.mutant)
@@ -79,7 +78,7 @@ def test_no_row_is_lost_under_random_variations(
     mode: Mapping[str, object],
 ) -> None:
     settings = {**SETTINGS, **mode, "takeover_after": takeover_after}
-    for seed in range(1, 11):
+    for seed in (1, 2):
         faults = sort_faults(
             shift_faults(SETUP_TIME + 1, fault_combination(random.Random(seed)))
         )

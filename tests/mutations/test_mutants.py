@@ -28,27 +28,6 @@ WHOLE_SPACE = 60_000
 CAUGHT = (*MUTANTS, *RARE, *LIVENESS, *TAKEOVERS, *TAKEOVER_LIVENESS)
 
 
-SHORT = (
-    "take over with one vote less",
-    "forget a promise with the daemon",
-    "let a WAL receiver come back",
-)
-"""The takeover mutants that run in the quick suite."""
-
-LONG = (
-    "never follow another leader",
-    "never race for a free lease",
-    "never rewind what has diverged",
-    "ignore the maximum lag",
-    *(one.name for one in (*TAKEOVERS, *TAKEOVER_LIVENESS) if one.name not in SHORT),
-)
-"""The mutants that take a second or more, and run in the slow suite."""
-
-SHORT_FIRST = [
-    pytest.param(mutant, marks=pytest.mark.slow) if mutant.name in LONG else mutant
-    for mutant in CAUGHT
-]
-
 ONE_PER_MODEL = list(
     {
         (repr(one.bounds), one.initial_state, one.recovers): one for one in CAUGHT
@@ -71,9 +50,9 @@ def named(mutant: Mutant) -> str:
     return mutant.name
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.timeout(1200)
-@pytest.mark.parametrize("mutant", SHORT_FIRST, ids=named)
+@pytest.mark.parametrize("mutant", CAUGHT, ids=named)
 def test_model_checker_detects_mutant(mutant: Mutant) -> None:
     with mutated(mutant):
         report = explored(mutant)

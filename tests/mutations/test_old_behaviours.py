@@ -6,7 +6,6 @@ The current rules violate no invariant in the same runs.
 import pytest
 
 from regnal.replay.simulation.run import simulate
-from tests.examples import slow_after
 from tests.mutations.mutant import patched
 from tests.mutations.old_behaviours import OLD_BEHAVIOURS, OldBehavior, scenario_run
 
@@ -16,8 +15,8 @@ RUNS = 12
 """Each behavior must be detected within this many runs, in one of its modes."""
 
 
-@pytest.mark.extended
-@pytest.mark.parametrize("old", slow_after(OLD_BEHAVIOURS, 3), ids=lambda old: old.name)
+@pytest.mark.slow
+@pytest.mark.parametrize("old", OLD_BEHAVIOURS, ids=lambda old: old.name)
 def test_simulator_detects_old_behavior(old: OldBehavior) -> None:
     """Covers requirements KNOW-01, KNOW-02, KNOW-04, KNOW-06, KNOW-08, KNOW-09,
     WAIT-01, WAIT-02, WAIT-05.

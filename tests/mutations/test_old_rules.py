@@ -41,7 +41,7 @@ def simulate_with_rule(
     return simulate(RunSpec(members, 1, schedule, {**SETTINGS, **settings}))
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_ineffective_lease_renewal_is_not_trusted() -> None:
     """Invariant 1: trusting a renewal that had no effect causes split-brain.
 
@@ -93,7 +93,7 @@ def leader_after_a_switchover_under_load() -> tuple[set[str], set[str]]:
     return before, world.primaries
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_stale_published_positions_do_not_block_switchover() -> None:
     """ELEC-25: under load, published positions falsely exceed
     `maximum_lag_on_failover`.
@@ -137,7 +137,7 @@ KEEP_LEASE_DESPITE_SYNC = (
 )
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("mutant", "scenario"),
     [

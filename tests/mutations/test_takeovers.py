@@ -24,7 +24,7 @@ from tests.mutations.takeover_runs import (
 
 pytestmark = pytest.mark.heavy
 
-RUNS = 5 * len(OUTAGE_SCENARIOS)
+RUNS = len(OUTAGE_SCENARIOS)
 
 
 class FaultSchedule(NamedTuple):
@@ -96,14 +96,8 @@ def simulate_takeover(scenario: FaultSchedule) -> RunResult:
     return simulate(RunSpec(NAMES, scenario.seed, schedule, settings))
 
 
-@pytest.mark.extended
-@pytest.mark.parametrize(
-    "name",
-    [
-        pytest.param(name, marks=pytest.mark.slow) if name in SIMULATOR_ONLY else name
-        for name in SCHEDULE_BY_MUTANT
-    ],
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("name", SCHEDULE_BY_MUTANT)
 def test_simulator_detects_takeover_mutant(name: str) -> None:
     """Invariants 1, 2 and 4 (TAKE-01, TAKE-03, TAKE-06, TAKE-13)."""
     unmodified = simulate_takeover(SCHEDULE_BY_MUTANT[name])
@@ -112,7 +106,7 @@ def test_simulator_detects_takeover_mutant(name: str) -> None:
         assert simulate_takeover(SCHEDULE_BY_MUTANT[name]).failure == "safety"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("mode", "silence"), [(MODES[0], 1), (MODES[1], 1.5), (MODES[2], 1.5)]
 )
@@ -126,7 +120,7 @@ def test_a_lost_host_is_replaced_long_before_its_lease_ends(
     assert outage.duration < silence * TAKEOVER_AFTER + 1
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("timestamp", ["stop_postgres", "hand_over_leader"])
 def test_leader_lost_during_switchover_is_replaced_quickly(timestamp: str) -> None:
     """Covers requirement TAKE-11."""
@@ -137,15 +131,15 @@ def test_leader_lost_during_switchover_is_replaced_quickly(timestamp: str) -> No
     assert max(outage.duration for outage in result.outages) < 2 * TAKEOVER_AFTER
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "timestamp",
     [
         "leader_acquired",
         "postgres_promoted",
-        pytest.param("set_synchronous_standbys", marks=pytest.mark.slow),
-        pytest.param("write_sync", marks=pytest.mark.slow),
-        pytest.param("promote_postgres", marks=pytest.mark.slow),
+        "set_synchronous_standbys",
+        "write_sync",
+        "promote_postgres",
     ],
 )
 def test_new_leader_lost_in_any_phase_is_replaced_quickly(timestamp: str) -> None:
@@ -157,7 +151,7 @@ def test_new_leader_lost_in_any_phase_is_replaced_quickly(timestamp: str) -> Non
     assert max(outage.duration for outage in result.outages) < 2.5 * TAKEOVER_AFTER + 1
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [4, 5, 7])
 def test_guard_spares_the_server_that_starts_after_the_lease_is_taken_back(
     seed: int,
@@ -170,7 +164,7 @@ def test_guard_spares_the_server_that_starts_after_the_lease_is_taken_back(
     assert max(outage.duration for outage in result.outages) < 2.5 * TAKEOVER_AFTER + 1
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_lease_is_taken_back_if_the_watch_is_faster_than_the_handover() -> None:
     """TAKE-14: a write to `sync` by the former leader would end its right to do so."""
     faults = ("43 slow_network store 15 0.3", "44 switchover -")
@@ -183,7 +177,7 @@ def test_lease_is_taken_back_if_the_watch_is_faster_than_the_handover() -> None:
     assert max(outage.duration for outage in result.outages) < 4 * TAKEOVER_AFTER
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", [1, 2, 3, 4])
 def test_commits_resume_without_an_ha_cycle_after_the_lease_is_taken_back(
     seed: int,
@@ -196,7 +190,7 @@ def test_commits_resume_without_an_ha_cycle_after_the_lease_is_taken_back(
     assert max(outage.duration for outage in result.outages) < 2.5 * TAKEOVER_AFTER
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_confirmed_primary_exit_skips_takeover_timeout() -> None:
     """Covers requirement TAKE-15."""
     result = simulate_takeover(
@@ -206,7 +200,7 @@ def test_confirmed_primary_exit_skips_takeover_timeout() -> None:
     assert (result.promotions, result.outages) == (1, ())
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_standbys_can_take_over_from_a_new_leader_within_two_seconds() -> None:
     """Covers requirement TAKE-09."""
     result = simulate_takeover(

@@ -1,4 +1,4 @@
-"""An installation of the last release that can be upgraded in place."""
+"""An installation of a release that can be upgraded in place."""
 
 import shutil
 import subprocess
@@ -12,21 +12,26 @@ import pytest
 from regnal.demo.binaries import unprivileged_user
 
 ROOT = Path(__file__).parents[2]
-RELEASE = "38cfe64e"
+RELEASE = "0ef17483"
+"""The last release."""
+
+ADAPTED_RELEASE = "38cfe64e"
+"""The release whose running daemons need the modules in `UPGRADE_ADAPTERS`."""
+
 LINKED_PACKAGES = ("actors", "bridges", "events", "journal", "messages", "replay")
 
 
 @contextmanager
-def installed_release() -> Iterator[Path]:
+def installed_release(release: str = RELEASE) -> Iterator[Path]:
     """Yield a directory for `PYTHONPATH` that contains the release. Any user can read it.
 
     Skip the test if the commit is not available.
     """
-    command = ["git", "archive", RELEASE, "regnal", *LINKED_PACKAGES]
+    command = ["git", "archive", release, "regnal", "docs", *LINKED_PACKAGES]
     try:
         archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=True)
     except (FileNotFoundError, subprocess.CalledProcessError):
-        pytest.skip(f"needs Git and a clone that contains the commit {RELEASE}")
+        pytest.skip(f"needs Git and a clone that contains the commit {release}")
     with tempfile.TemporaryDirectory(prefix="regnal-release-", dir="/tmp") as name:
         directory = Path(name)
         directory.chmod(0o755)

@@ -14,7 +14,12 @@ import pytest
 
 from regnal.deprecated_imports import UPGRADE_ADAPTERS
 from regnal.renames import current_module
-from tests.released.installation import ROOT, installed_release, upgrade
+from tests.released.installation import (
+    ADAPTED_RELEASE,
+    ROOT,
+    installed_release,
+    upgrade,
+)
 
 pytestmark = pytest.mark.heavy
 
@@ -80,7 +85,7 @@ def results(tmp_path_factory):
         archive.extraction_filter = getattr(tarfile, "data_filter", None)
         archive.extractall(directory)
     journal = min(path.parent for path in directory.rglob("*.jsonl*"))
-    with installed_release() as site_packages:
+    with installed_release(ADAPTED_RELEASE) as site_packages:
         unchanged = run_program(site_packages, journal, lambda: None)
         upgraded = run_program(site_packages, journal, lambda: upgrade(site_packages))
     return unchanged, upgraded

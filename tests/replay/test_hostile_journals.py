@@ -147,7 +147,7 @@ def test_no_command_ends_with_a_traceback(data: st.DataObject) -> None:
     assert "\x1b" not in result.output
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_messages_of_a_newer_version_yield_the_same_causes(
     tmp_path: Path,
 ) -> None:
@@ -180,7 +180,7 @@ def test_journals_of_two_clusters_are_not_merged(tmp_path: Path) -> None:
     assert "other" in result.output
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_huge_record_does_not_prevent_a_report(tmp_path: Path) -> None:
     """One size fits within the journal's line limit; the other does not."""
     for size in (100_000, MAXIMUM_LINE):

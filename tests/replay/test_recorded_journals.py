@@ -9,7 +9,8 @@ journal export`, or as a directory `tests/journals/RELEASE/MEMBER`. `kept.yaml` 
 import json
 import tarfile
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
+from math import inf
 from pathlib import Path
 from typing import Any
 
@@ -21,8 +22,14 @@ from regnal.actors.registry import ACTORS
 from regnal.cli.main import regnal
 from regnal.journal.bundle_extract import unpack_bundle
 from regnal.journal.reader import scan
-from regnal.replay.playback.player import JournalReplayer, SnapshotRestored
-from regnal.replay.playback.verify import Verification, Verifier, verify_journal
+from regnal.replay.playback.player import (
+    JournalReplayer,
+    Replayed,
+    ReplayEvent,
+    SnapshotRestored,
+    replay_journal,
+)
+from regnal.replay.playback.verify import Verification, Verifier
 from regnal.replay.rendering.verify_diff import format_differences
 
 pytestmark = pytest.mark.heavy
@@ -97,8 +104,7 @@ def directory_of(journal: str, unpacked: Path) -> Path:
 def test_journal_replays_identically_except_for_intentional_changes(
     journal: str, unpacked: Path
 ) -> None:
-    result = verify_journal(directory_of(journal, unpacked), ACTORS)
-    check_that_nothing_is_skipped(journal, result)
+    result = verify(journal, replay_journal(directory_of(journal, unpacked), ACTORS))
     expected, end = expected_differences(journal), deviates_at(journal)
     differences = [d for d in result.differences if end is None or d.record < end]
     found = {(one.actor, one.record): one.rule for one in differences}
@@ -116,11 +122,23 @@ def test_journal_replays_identically_except_for_intentional_changes(
     assert end is None or any(d.record == end for d in result.differences)
 
 
-def check_that_nothing_is_skipped(journal: str, result: Verification) -> None:
-    """Check that at least as much is compared as when the journal was added."""
-    assert result.troubles == []
-    assert result.steps >= BASELINE["journals"][journal]["steps"]
-    assert result.states >= BASELINE["journals"][journal]["states"]
+def verify(journal: str, events: Iterable[ReplayEvent]) -> Verification:
+    """Verify a replay, and check that no less is compared than `kept.yaml` records.
+
+    Differences after the journal's cutoff are ignored, so nothing after it counts.
+    """
+    verifier, end = Verifier(), deviates_at(journal) or inf
+    steps = states = 0
+    for event in events:
+        verifier.process(event)
+        if isinstance(event, Replayed) and event.record < end:
+            steps = verifier.result.steps
+        elif isinstance(event, SnapshotRestored) and event.record.n < end:
+            states = verifier.result.states
+    assert verifier.result.troubles == []
+    assert steps >= BASELINE["journals"][journal]["steps"]
+    assert states >= BASELINE["journals"][journal]["states"]
+    return verifier.result
 
 
 @pytest.mark.parametrize("journal", [j for j in JOURNALS if SEGMENTS[j] > 1])
@@ -130,20 +148,23 @@ def test_journal_replays_from_every_snapshot(journal: str, unpacked: Path) -> No
     Journals with one segment are omitted: their only snapshots are at the start.
     """
     directory = directory_of(journal, unpacked)
-    player, verifier = JournalReplayer(ACTORS), Verifier()
-    restored = 0
-    for item in scan(directory, with_held=True, whole_segments=True):
-        for event in player.process(item):
-            verifier.process(event)
-            if isinstance(event, SnapshotRestored) and event.recorded is not None:
-                player.states[event.actor] = event.recorded
-                restored += 1
+    player, restored = JournalReplayer(ACTORS), 0
+
+    def restarting_at_snapshots() -> Iterator[ReplayEvent]:
+        nonlocal restored
+        for item in scan(directory, with_held=True, whole_segments=True):
+            for event in player.process(item):
+                yield event
+                if isinstance(event, SnapshotRestored) and event.recorded is not None:
+                    player.states[event.actor] = event.recorded
+                    restored += 1
+
+    result = verify(journal, restarting_at_snapshots())
     # The oldest journals predate the actors `takeover` and `cluster_keeper`.
     snapshots = SEGMENTS[journal] * (len(ACTORS) - 2)
     assert restored >= snapshots
-    check_that_nothing_is_skipped(journal, verifier.result)
     end = deviates_at(journal)
-    positions = {(d.actor, d.record) for d in verifier.result.differences}
+    positions = {(d.actor, d.record) for d in result.differences}
     assert {p for p in positions if end is None or p[1] < end} <= set(
         expected_differences(journal)
     )

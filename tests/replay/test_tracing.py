@@ -162,7 +162,7 @@ def test_trace_has_no_root_without_the_new_leaders_journal() -> None:
     assert trace.members == ("pg3",)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_skewed_clocks_are_aligned(tmp_path: Path) -> None:
     faults = map(parse_fault, ("30 set_clock pg3 100", "45 kill_host @primary 30"))
     simulate(RunSpec(("pg1", "pg2", "pg3"), 1, sort_faults(faults)), tmp_path)

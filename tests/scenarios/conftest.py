@@ -44,14 +44,24 @@ LIGHT_LOAD = {
 }
 
 
+def only_with(**values: object) -> pytest.MarkDecorator:
+    """Run a test with one value of each named fixture, instead of with all its parameters.
+
+    Keep the tests with equal values together, because each change starts a new cluster.
+    """
+    case = pytest.param(*values.values())
+    return pytest.mark.parametrize(list(values), [case], indirect=True)
+
+
 @pytest.fixture(autouse=True)
-def light_load(request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> None:
+def client_load(
+    request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Slow the clients down, which otherwise use more CPU time than the daemons.
 
-    The slow tests keep the full load, and with it the precision of their measured outages.
+    A module about the rows that are in flight during a fault overrides this fixture.
     """
-    node = request.node
-    if node.get_closest_marker("server") and not node.get_closest_marker("slow"):
+    if request.node.get_closest_marker("server"):
         for name, seconds in LIGHT_LOAD.items():
             monkeypatch.setattr(name, seconds)
 
@@ -83,9 +93,9 @@ def synchronous(request: pytest.FixtureRequest) -> bool:
 
 
 @pytest.fixture(scope="module")
-def backup_tool() -> str:
-    """The backup tool. Modules that test several parametrize this fixture."""
-    return "pgbackrest"
+def backup_tool(request: pytest.FixtureRequest) -> str:
+    """pgBackRest, unless a test parametrizes this fixture."""
+    return getattr(request, "param", "pgbackrest")
 
 
 @pytest.fixture(scope="module")

@@ -18,7 +18,7 @@ from tests.servers.citus import PASSWORD, Bank, CitusCluster, needs_citus, runni
 from tests.servers.etcd import needs_etcd
 from tests.servers.members import TIMEOUT, journal_messages, remove_from_dcs
 
-pytestmark = [pytest.mark.server, needs_citus, needs_etcd]
+pytestmark = [pytest.mark.server, pytest.mark.slow, needs_citus, needs_etcd]
 
 MOVE_SHARD = """
     SELECT citus_move_shard_placement(min(shardid), s.nodeid, t.nodeid, 'force_logical')
@@ -26,18 +26,21 @@ MOVE_SHARD = """
      WHERE (s.groupid, s.noderole, t.groupid, t.noderole) = (1, 'primary', 2, 'primary')
      GROUP BY s.nodeid, t.nodeid"""
 
-MIXED = [
-    pytest.mark.slow,
-    pytest.mark.skipif(find_patroni() is None, reason="no Patroni is installed"),
-]
+needs_patroni = pytest.mark.skipif(
+    find_patroni() is None, reason="no Patroni is installed"
+)
+
+regnal_only = pytest.mark.parametrize(
+    "patroni_groups", [()], ids=["regnal"], indirect=True
+)
 
 
 @pytest.fixture(
     scope="module",
     params=[
         pytest.param((), id="regnal"),
-        pytest.param((0,), id="patroni-coordinator", marks=MIXED),
-        pytest.param((1, 2), id="patroni-workers", marks=MIXED),
+        pytest.param((0,), id="patroni-coordinator", marks=needs_patroni),
+        pytest.param((1, 2), id="patroni-workers", marks=needs_patroni),
     ],
 )
 def patroni_groups(request):
@@ -76,18 +79,6 @@ def cluster(shared):
     bank.check()
 
 
-@pytest.fixture
-def regnal_coordinator(patroni_groups):
-    if 0 in patroni_groups:
-        pytest.skip("only a Regnal coordinator does this")
-
-
-@pytest.fixture
-def regnal_only(patroni_groups):
-    if patroni_groups:
-        pytest.skip("needs Regnal in every group")
-
-
 @pytest.mark.parametrize("action", ["switch_over", "restart"])
 def test_planned_stop_of_a_worker_causes_no_write_error(cluster, bank, action):
     """Covers requirement P-CITUS-03."""
@@ -97,7 +88,7 @@ def test_planned_stop_of_a_worker_causes_no_write_error(cluster, bank, action):
     assert bank.errors_since(since) == []
 
 
-@pytest.mark.usefixtures("regnal_coordinator")
+@regnal_only
 def test_hold_does_not_deadlock_with_transactions_on_many_shards(cluster):
     coordinator, stopping = cluster.coordinator, threading.Event()
     coordinator.sql("CREATE TABLE scattered (id int)")
@@ -166,7 +157,7 @@ def test_shard_move_during_a_failover_loses_nothing(cluster, bank, patroni_group
     assert target.sql("SELECT 1 FROM pg_subscription") == []
 
 
-@pytest.mark.usefixtures("regnal_coordinator")
+@regnal_only
 def test_move_that_subscribes_to_a_former_primary_is_canceled(cluster, bank):
     """A disabled subscription keeps the move in the phase in which it polls only its target."""
     source, target = cluster.groups[1], cluster.groups[2]
@@ -180,7 +171,7 @@ def test_move_that_subscribes_to_a_former_primary_is_canceled(cluster, bank):
         assert "canceling statement" in str(moving.exception(timeout=TIMEOUT))
 
 
-@pytest.mark.usefixtures("regnal_coordinator")
+@regnal_only
 def test_row_locks_of_a_lost_coordinator_are_released(cluster, bank):
     """Covers requirement P-CITUS-04. The workers cannot tell that their client is gone."""
     with contextlib.closing(cluster.coordinator.connect()) as connection:
@@ -189,7 +180,7 @@ def test_row_locks_of_a_lost_coordinator_are_released(cluster, bank):
             bank.wait_for_commits(100)
 
 
-@pytest.mark.usefixtures("regnal_only")
+@regnal_only
 def test_lost_coordinator_leaves_no_lock_on_a_reference_table(cluster):
     """Covers requirement P-CITUS-04. The second writer waits before it has a transaction ID."""
     coordinator, update = cluster.coordinator, "UPDATE rate SET value = 1 WHERE id = %s"
@@ -220,8 +211,7 @@ def test_lost_coordinator_leaves_no_lock_on_a_reference_table(cluster):
     coordinator.sql("DROP TABLE rate")
 
 
-@pytest.mark.slow
-@pytest.mark.usefixtures("regnal_only")
+@regnal_only
 def test_worker_stops_while_another_group_hangs(cluster):
     worker, hung = cluster.groups[1], cluster.groups[2]
     primary, is_waiting = worker.primary(), "wait_event_type = 'Extension'"
@@ -245,7 +235,6 @@ def test_worker_stops_while_another_group_hangs(cluster):
             hung.start(member)
 
 
-@pytest.mark.slow
 def test_idle_writer_is_terminated_without_a_free_background_worker():
     def limit_workers(_, document):
         parameters = document["bootstrap"]["dcs"]["postgresql"]["parameters"]
@@ -267,7 +256,7 @@ def test_idle_writer_is_terminated_without_a_free_background_worker():
         assert "could not start background worker" in log
 
 
-@pytest.mark.usefixtures("regnal_only")
+@regnal_only
 def test_row_locks_of_a_lost_worker_on_the_coordinator_are_released(cluster):
     sql, update = cluster.coordinator.sql, "UPDATE rate SET value = value + 1"
     sql("CREATE TABLE rate AS SELECT 0 AS value")
@@ -285,7 +274,7 @@ def test_row_locks_of_a_lost_worker_on_the_coordinator_are_released(cluster):
     sql("DROP TABLE rate")
 
 
-@pytest.mark.usefixtures("regnal_coordinator")
+@regnal_only
 def test_switchover_works_with_nontransactional_metadata_sync(cluster):
     sql = cluster.coordinator.sql
     sql("ALTER SYSTEM SET citus.metadata_sync_mode = nontransactional")
@@ -298,7 +287,7 @@ def test_switchover_works_with_nontransactional_metadata_sync(cluster):
         sql("SELECT pg_reload_conf()")
 
 
-@pytest.mark.usefixtures("regnal_coordinator")
+@regnal_only
 def test_commit_record_is_kept_while_a_standby_has_the_address_of_a_primary(cluster):
     """Covers requirement P-CITUS-06. The standby does not list the prepared transaction."""
     coordinator, worker = cluster.coordinator, cluster.groups[2]
@@ -311,7 +300,7 @@ def test_commit_record_is_kept_while_a_standby_has_the_address_of_a_primary(clus
     cluster.wait("the deletion of the record", lambda: not coordinator.sql(recorded))
 
 
-@pytest.mark.usefixtures("regnal_coordinator")
+@regnal_only
 def test_committed_transaction_survives_a_recovery_at_another_groups_address(cluster):
     """Covers requirement P-CITUS-06. Citus looks for the record under the row's group."""
     coordinator, worker, gid = cluster.coordinator, cluster.groups[2], "citus_0_2_0_0"
@@ -322,7 +311,7 @@ def test_committed_transaction_survives_a_recovery_at_another_groups_address(clu
     worker.sql("DROP TABLE committed")
 
 
-@pytest.mark.usefixtures("regnal_coordinator")
+@regnal_only
 def test_commit_record_is_kept_while_a_worker_lacks_the_shards_of_its_group(cluster):
     """Covers requirement P-CITUS-06. A group that was bootstrapped again has no shards."""
     coordinator, worker = cluster.coordinator, cluster.groups[2]
@@ -390,7 +379,7 @@ def recovered_with_wrong_address(cluster, group, member):
     request_recovery(cluster)
 
 
-@pytest.mark.usefixtures("regnal_only")
+@regnal_only
 def test_prepared_transactions_of_a_worker_and_of_another_database_are_resolved(
     cluster,
 ):
@@ -417,7 +406,7 @@ def test_prepared_transactions_of_a_worker_and_of_another_database_are_resolved(
     worker.sql("DROP DATABASE other WITH (FORCE)")
 
 
-@pytest.mark.usefixtures("regnal_coordinator")
+@regnal_only
 def test_open_transaction_is_terminated_after_the_cooldown(cluster):
     with contextlib.closing(cluster.coordinator.connect()) as idle:
         idle.cursor().execute(
@@ -428,7 +417,7 @@ def test_open_transaction_is_terminated_after_the_cooldown(cluster):
             idle.commit()
 
 
-@pytest.mark.usefixtures("regnal_coordinator")
+@regnal_only
 def test_transaction_on_another_worker_survives_a_change_of_primary(cluster):
     """Only the transactions of a former coordinator are orphans."""
     leader = cluster.coordinator.primary()
@@ -449,7 +438,7 @@ def test_transaction_on_another_worker_survives_a_change_of_primary(cluster):
         connection.commit()
 
 
-@pytest.mark.usefixtures("regnal_only")
+@regnal_only
 @pytest.mark.parametrize("daemon_hangs", [False, True])
 def test_hold_ends_at_its_deadline_if_no_other_notice_follows(
     cluster, bank, daemon_hangs
@@ -479,7 +468,7 @@ def test_hold_ends_at_its_deadline_if_no_other_notice_follows(
     )
 
 
-@pytest.mark.usefixtures("regnal_only")
+@regnal_only
 def test_changed_password_reaches_pg_dist_authinfo_in_every_group(cluster, bank):
     """Covers requirement P-CITUS-05."""
 
@@ -518,9 +507,8 @@ def test_changed_password_reaches_pg_dist_authinfo_in_every_group(cluster, bank)
     )
 
 
-@pytest.mark.slow
-@pytest.mark.skipif(find_patroni() is None, reason="no Patroni is installed")
-@pytest.mark.usefixtures("regnal_only")
+@needs_patroni
+@regnal_only
 @pytest.mark.parametrize("number", [1, 0])
 def test_group_migrates_to_patroni_and_back(cluster, bank, number):
     group = cluster.groups[number]
@@ -534,7 +522,7 @@ def test_group_migrates_to_patroni_and_back(cluster, bank, number):
         cluster.wait_until_healthy()
 
 
-@pytest.mark.usefixtures("regnal_only")
+@regnal_only
 def test_copy_of_the_coordinator_leaves_the_workers_alone(cluster):
     source = cluster.coordinator.primary()
 
@@ -565,7 +553,6 @@ def test_copy_of_the_coordinator_leaves_the_workers_alone(cluster):
         copy.kill(member)
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("number", [0, 1])
 def test_former_primary_in_another_scope_leaves_the_cluster_alone(number):
     """Covers requirement P-CITUS-06."""
@@ -595,7 +582,6 @@ def test_former_primary_in_another_scope_leaves_the_cluster_alone(number):
         assert other.sql(nodes) == rows
 
 
-@pytest.mark.slow
 def test_empty_coordinator_does_not_add_a_worker_with_shards():
     with running_citus(groups=(0, 1)) as cluster:
         coordinator, worker = cluster.coordinator, cluster.groups[1]
@@ -626,7 +612,6 @@ def make_strict(_, document):
     document["bootstrap"]["dcs"]["synchronous_mode_strict"] = True
 
 
-@pytest.mark.slow
 def test_failover_is_followed_while_another_worker_cannot_commit():
     """The first change starts a synchronization of the metadata, which waits for that worker."""
     with running_citus(amend=make_strict) as cluster:
@@ -645,7 +630,6 @@ def test_failover_is_followed_while_another_worker_cannot_commit():
             cluster.wait("the second change", is_followed)
 
 
-@pytest.mark.slow
 def test_worker_is_added_once_it_can_commit_and_after_a_canceled_attempt():
     with running_citus(groups=(0,)) as cluster:
         coordinator = cluster.coordinator
@@ -693,7 +677,7 @@ def test_worker_is_added_once_it_can_commit_and_after_a_canceled_attempt():
         assert cluster.prepared_transactions() == []
 
 
-@pytest.mark.usefixtures("regnal_only")
+@regnal_only
 def test_worker_with_a_wrong_group_number_changes_no_row(cluster):
     """The group has no members left in the DCS that would claim the address."""
     group = cluster.groups[2]

@@ -6,6 +6,7 @@ import shutil
 import pytest
 
 from regnal.demo.cluster import Amend
+from tests.scenarios.conftest import only_with
 from tests.scenarios.restores import run_restore
 from tests.servers.archives import Archive, needs_barman, needs_pgbackrest
 from tests.servers.etcd import needs_etcd
@@ -32,8 +33,8 @@ def synchronous() -> bool:
 @pytest.fixture(
     scope="module",
     params=[
-        pytest.param("barman", marks=needs_barman),
         pytest.param("pgbackrest", marks=needs_pgbackrest),
+        pytest.param("barman", marks=needs_barman),
     ],
 )
 def backup_tool(request: pytest.FixtureRequest) -> str:
@@ -106,12 +107,12 @@ def test_cluster_is_recovered_with_an_empty_dcs(cluster: ScenarioCluster) -> Non
     assert_restored(cluster, "emptied")
 
 
-def test_backup_replaces_a_rebuilt_cluster(
-    cluster: ScenarioCluster, backup_tool: str
-) -> None:
-    """The daemons were started first, and have created an empty database system."""
-    if backup_tool == "barman":
-        pytest.skip("Barman would archive the empty cluster's WAL under the same names")
+@needs_pgbackrest
+@only_with(backup_tool="pgbackrest")
+def test_backup_replaces_a_rebuilt_cluster(cluster: ScenarioCluster) -> None:
+    """The daemons were started first, and have created an empty database system. Barman would
+    archive its WAL under the same names.
+    """
     lose_all_hosts(cluster, "rebuilt")
     remove_from_dcs(cluster.members[0])
     start_all(cluster)

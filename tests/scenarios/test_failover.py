@@ -1,4 +1,6 @@
-"""The main failover scenarios, on real PostgreSQL with every DCS."""
+"""The main failover scenarios. The bootstrap, the switchover, the DCS outage and the lost
+host run on every DCS, and the others on etcd.
+"""
 
 import os
 import re
@@ -14,9 +16,10 @@ import yaml
 
 from regnal.bridges.dcs.clock import boottime
 from regnal.demo.cluster import DemoMember
-from tests.scenarios.conftest import ALL_DCS
+from tests.scenarios.conftest import ALL_DCS, only_with
 from tests.scenarios.journals import assert_explained, assert_traced
 from tests.scenarios.lease_timing import assert_ended_within_its_lease, lease_ends_at
+from tests.servers.etcd import needs_etcd
 from tests.servers.members import (
     TIMEOUT,
     TTL,
@@ -30,7 +33,9 @@ from tests.servers.members import (
 from tests.servers.ports import free_port
 from tests.servers.postgres import HAS_EVERY_PROGRAM
 
-pytestmark = pytest.mark.server
+pytestmark = [pytest.mark.server, needs_etcd]
+
+on_etcd = only_with(dcs_name="etcd3")
 
 
 @pytest.fixture(scope="module", params=ALL_DCS)
@@ -76,6 +81,7 @@ def test_a_switchover_makes_the_named_candidate_the_primary(
     assert_traced(cluster.members, "switchover", former=former, leader=candidate)
 
 
+@on_etcd
 def test_a_killed_postmaster_is_started_again(cluster: ScenarioCluster) -> None:
     """PostgreSQL crashes while its host keeps running."""
     leader = cluster.leader()
@@ -90,6 +96,7 @@ def test_a_killed_postmaster_is_started_again(cluster: ScenarioCluster) -> None:
     assert_explained(cluster.members, "postgres_killed", former=leader, leader=now)
 
 
+@on_etcd
 def test_a_daemon_killed_alone_leaves_postgresql_running(
     cluster: ScenarioCluster,
 ) -> None:
@@ -130,6 +137,7 @@ def test_no_member_accepts_writes_without_the_dcs(cluster: ScenarioCluster) -> N
     )
 
 
+@on_etcd
 def test_failsafe_mode_keeps_writes_without_the_dcs(cluster: ScenarioCluster) -> None:
     """P-FSAFE-01, P-FSAFE-02, P-FSAFE-06: beyond the lease, because all members agree."""
     leader = cluster.leader()
@@ -152,6 +160,7 @@ def test_failsafe_mode_keeps_writes_without_the_dcs(cluster: ScenarioCluster) ->
 
 
 @pytest.mark.slow
+@on_etcd
 def test_paused_leader_survives_a_dcs_outage(cluster: ScenarioCluster) -> None:
     """PAUSE-03, PAUSE-07: no other member takes the lock that it could not renew."""
     leader = cluster.leader()
@@ -165,6 +174,7 @@ def test_paused_leader_survives_a_dcs_outage(cluster: ScenarioCluster) -> None:
 
 
 @pytest.mark.slow
+@on_etcd
 def test_synchronous_standby_takes_over_without_data_loss(
     cluster: ScenarioCluster,
 ) -> None:
@@ -225,13 +235,10 @@ def test_a_killed_host_is_replaced_and_rejoins_by_rewind(
     assert promoted.end < by["rewind_postgres", victim.name].start
 
 
-@pytest.mark.extended
-def test_a_second_daemon_of_the_same_name_is_refused(
-    cluster: ScenarioCluster, dcs_name: str
-) -> None:
+@pytest.mark.slow
+@on_etcd
+def test_a_second_daemon_of_the_same_name_is_refused(cluster: ScenarioCluster) -> None:
     """Covers requirement P-ELEC-14."""
-    if dcs_name == "raft":
-        pytest.skip("a twin has an address of its own, which the others do not know")
     member = cluster.replicas()[0]
     document = twin_configuration(member, "127.0.0.1")
     elsewhere = member.directory / "twin"

@@ -98,6 +98,11 @@ HOLDS = [
 ]
 
 
+@pytest.fixture(autouse=True)
+def client_load() -> None:
+    """Keep the full load, so that rows are in flight at every fault."""
+
+
 @pytest.fixture
 def cluster(cluster: ScenarioCluster, synchronous: bool) -> Iterator[ScenarioCluster]:
     """The cluster, with a final check that only permitted rows were lost."""

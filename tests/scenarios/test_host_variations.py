@@ -1,7 +1,8 @@
 """The life cycle of a cluster on realistic hosts (`tests/servers/variations.py`).
 
-One cluster has all variations. The slow tests repeat the life cycle with each variation
-alone. Every cluster is bootstrapped once and goes through the tests in their order.
+Two clusters have all variations. Two others have half of them each, because one variation can
+hide the effect of another. Every cluster is bootstrapped once and goes through the tests in
+their order.
 """
 
 import contextlib
@@ -135,16 +136,17 @@ class Site:
     params=[
         pytest.param((WITHOUT_LATENCY, "pgbackrest"), id="all"),
         pytest.param(
-            (WITHOUT_LATENCY, "barman"),
-            id="all-with-barman",
+            (AVAILABLE, "barman"),
+            id="all-with-barman-and-dcs-latency",
             marks=[pytest.mark.slow, needs_barman],
         ),
-        pytest.param(
-            (AVAILABLE, "pgbackrest"), id="all-with-dcs-latency", marks=pytest.mark.slow
-        ),
         *(
-            pytest.param(((one,), "pgbackrest"), id=one, marks=pytest.mark.slow)
-            for one in AVAILABLE
+            pytest.param(
+                (WITHOUT_LATENCY[start::2], "pgbackrest"),
+                id=f"half-{start + 1}",
+                marks=pytest.mark.slow,
+            )
+            for start in range(2)
         ),
     ],
 )

@@ -17,6 +17,11 @@ pytestmark = [pytest.mark.server, pytest.mark.slow, needs_etcd]
 ROUNDS = 6
 
 
+@pytest.fixture(autouse=True)
+def client_load() -> None:
+    """Keep the full load, so that rows are in flight at every fault."""
+
+
 @pytest.fixture(scope="module")
 def dcs_name() -> str:
     return "etcd3"

@@ -41,7 +41,7 @@ def test_suspended_daemon_records_the_stall(
     assert diagnose(stall).code == "stopped", stall
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_replica_is_reinitialized_on_request(cluster: ScenarioCluster) -> None:
     """Covers requirement BOOT-29."""
     replica = cluster.replicas()[0]
@@ -51,7 +51,7 @@ def test_a_replica_is_reinitialized_on_request(cluster: ScenarioCluster) -> None
     assert not (replica.data / "left-over").exists()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_replica_that_comes_back_without_data_is_rebuilt(
     cluster: ScenarioCluster,
 ) -> None:
@@ -82,7 +82,7 @@ def test_a_replica_whose_data_directory_was_removed_is_rebuilt(
     cluster.wait_until_healthy()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_primary_whose_data_directory_was_removed_is_replaced(
     cluster: ScenarioCluster,
 ) -> None:

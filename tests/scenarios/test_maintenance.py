@@ -69,7 +69,7 @@ def test_restarted_cascading_replica_keeps_its_upstream(
     cluster.wait("its return", lambda: streams(cluster, cascading, cluster.leader()))
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("name", ["replicatefrom", "nostream"])
 def test_manually_promoted_member_that_does_not_stream_from_the_leader_rejoins(
     cluster: ScenarioCluster, name: str
@@ -90,7 +90,7 @@ def test_manually_promoted_member_that_does_not_stream_from_the_leader_rejoins(
     assert cluster.writer.missing_rows() == []
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_no_password_is_in_the_dcs(cluster: ScenarioCluster) -> None:
     """REPL-31: each member has its own from its file."""
     document = yaml.safe_load(cluster.leader().configuration.read_text())
@@ -107,7 +107,7 @@ def test_no_password_is_in_the_dcs(cluster: ScenarioCluster) -> None:
         assert account["password"].encode() not in stored
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_password_file_is_reread_after_a_failed_login(
     cluster: ScenarioCluster,
 ) -> None:
@@ -146,7 +146,7 @@ def test_password_file_is_reread_after_a_failed_login(
         )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_replica_whose_slot_was_given_up_comes_back(cluster: ScenarioCluster) -> None:
     """P-PG-07: idle_replication_slot_timeout invalidates the slot of a stopped member."""
     if postgres_major() < 18:

@@ -106,7 +106,7 @@ def test_no_promotion_after_pause_while_an_unmanaged_primary_runs(
     assert cluster.writer.missing_rows() == []
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_doctor_reports_an_unreachable_member(cluster: ScenarioCluster) -> None:
     """A healthy cluster has no critical findings."""
     leader, other = cluster.leader(), cluster.replicas()[0]
@@ -126,7 +126,7 @@ def doctor(member: DemoMember) -> tuple[int, str]:
     return result.exit_code, result.stdout
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_parameter_that_needs_a_restart_waits_for_one(
     cluster: ScenarioCluster,
 ) -> None:
@@ -174,7 +174,7 @@ def test_reload_applies_the_configuration_file(cluster: ScenarioCluster) -> None
     cluster.cluster.configure(member, document)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_journals_can_be_exported_through_any_member(
     cluster: ScenarioCluster, tmp_path: Path
 ) -> None:
@@ -205,7 +205,7 @@ def passwords(member: DemoMember) -> set[str]:
     return found
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_leader_that_is_stopped_hands_over(cluster: ScenarioCluster) -> None:
     """On SIGTERM, PostgreSQL stops and the lease is transferred with its last WAL
     position.
@@ -262,7 +262,7 @@ def test_a_member_is_promoted_after_a_script_that_outlasts_ttl(
     cluster.record_outage("switchover with a slow pre_promote", before)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_member_whose_script_refuses_is_not_promoted(
     cluster: ScenarioCluster,
 ) -> None:

@@ -1,4 +1,4 @@
-"""A package upgrade replaces the files of a running cluster of the last release."""
+"""A package upgrade replaces the files of a running cluster of an earlier release."""
 
 import io
 import json
@@ -13,15 +13,20 @@ import urllib3
 import yaml
 
 from regnal.demo.cluster import DemoCluster, DemoMember, Document, member_pids
-from tests.released.installation import installed_release, upgrade
+from tests.released.installation import (
+    ADAPTED_RELEASE,
+    RELEASE,
+    installed_release,
+    upgrade,
+)
 from tests.scenarios.journals import (
     assert_hash_chains_intact,
     assert_one_primary_at_a_time,
 )
+from tests.servers.dcs_backends import DCS_BACKENDS
 from tests.servers.etcd import needs_etcd
 from tests.servers.members import (
     TIMEOUT,
-    DCSControl,
     ScenarioCluster,
     journal_messages,
     last_record,
@@ -37,14 +42,13 @@ journals, and some of their decisions have since been changed on purpose.
 """
 
 
-@pytest.fixture(scope="module")
-def dcs_name() -> str:
-    return "etcd3"
-
-
-def test_a_cluster_stays_available_during_an_upgrade_in_place(dcs: DCSControl) -> None:
+@pytest.mark.parametrize("release", [RELEASE, ADAPTED_RELEASE], ids=["last", "adapted"])
+def test_a_cluster_stays_available_during_an_upgrade_in_place(
+    tmp_path: Path, release: str
+) -> None:
     with (
-        installed_release() as site_packages,
+        DCS_BACKENDS["etcd3"](tmp_path) as dcs,
+        installed_release(release) as site_packages,
         running_cluster(
             dcs, send_heartbeats, synchronous=True, kind=pair_from(site_packages)
         ) as cluster,

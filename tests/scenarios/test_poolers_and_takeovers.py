@@ -59,9 +59,15 @@ def pause_dcs(cluster: ScenarioCluster, seconds: float) -> None:
     cluster.dcs.resume(cluster)
 
 
-@pytest.mark.parametrize("phase", ["held", "stopped", "prepared", "promoted"])
 @pytest.mark.parametrize(
-    "victim", ["successor", "daemon", "agent", "pgbouncer", "store"]
+    ("victim", "phase"),
+    [
+        ("successor", "prepared"),
+        ("daemon", "stopped"),
+        ("agent", "held"),
+        ("pgbouncer", "promoted"),
+        ("store", "stopped"),
+    ],
 )
 def test_clients_resume_within_ten_seconds(
     cluster: ScenarioCluster, bouncer: Pooler, victim: str, phase: str

@@ -1,4 +1,8 @@
-"""Point-in-time recovery of the whole cluster under write load (BACK-11 to BACK-14)."""
+"""Point-in-time recovery of the whole cluster under write load (BACK-11 to BACK-14).
+
+`test_restores_by_dcs.py` and `test_disaster_recovery.py` have the other two pairs of a backup
+tool and a mode.
+"""
 
 import signal
 import subprocess
@@ -7,6 +11,7 @@ import pytest
 
 from regnal.bridges.postgres.pgdata.recovery_settings import RELOADABLE_ARCHIVE_SINCE
 from regnal.demo.cluster import SCOPE, Amend
+from tests.scenarios.conftest import only_with
 from tests.scenarios.restores import (
     DroppedTable,
     incidents,
@@ -20,7 +25,17 @@ from tests.servers.archives import Archive, needs_barman, needs_pgbackrest
 from tests.servers.etcd import needs_etcd
 from tests.servers.members import ScenarioCluster
 
-pytestmark = [pytest.mark.server, pytest.mark.slow, needs_etcd]
+pytestmark = [
+    pytest.mark.server,
+    pytest.mark.slow,
+    pytest.mark.usefixtures("backed_up"),
+    needs_etcd,
+    needs_barman,
+    needs_pgbackrest,
+]
+
+asynchronous_with_barman = only_with(backup_tool="barman", synchronous=False)
+synchronous_with_pgbackrest = only_with(backup_tool="pgbackrest", synchronous=True)
 
 
 @pytest.fixture(scope="module")
@@ -28,29 +43,12 @@ def dcs_name() -> str:
     return "etcd3"
 
 
-@pytest.fixture(scope="module", params=[False, True], ids=["async", "sync"])
-def synchronous(request: pytest.FixtureRequest) -> bool:
-    return bool(request.param)
-
-
-@pytest.fixture(
-    scope="module",
-    params=[
-        pytest.param("pgbackrest", marks=needs_pgbackrest),
-        pytest.param("barman", marks=needs_barman),
-    ],
-)
-def backup_tool(request: pytest.FixtureRequest) -> str:
-    name: str = request.param
-    return name
-
-
 @pytest.fixture(scope="module")
 def modify(archived: Archive) -> Amend:
     return archived.amend
 
 
-@pytest.mark.usefixtures("backed_up")
+@synchronous_with_pgbackrest
 def test_a_dropped_table_is_back_on_all_members(cluster: ScenarioCluster) -> None:
     """Covers requirements BACK-11, BACK-12."""
     dropped, leader = DroppedTable(cluster), cluster.leader()
@@ -76,7 +74,7 @@ def test_a_dropped_table_is_back_on_all_members(cluster: ScenarioCluster) -> Non
     assert len(preserved_directories(leader)) == 1
 
 
-@pytest.mark.usefixtures("backed_up")
+@synchronous_with_pgbackrest
 def test_latest_keeps_what_was_written_during_the_inspection(
     cluster: ScenarioCluster,
 ) -> None:
@@ -93,7 +91,7 @@ def test_latest_keeps_what_was_written_during_the_inspection(
     assert is_fast == (int(version) >= RELOADABLE_ARCHIVE_SINCE)
 
 
-@pytest.mark.usefixtures("backed_up")
+@synchronous_with_pgbackrest
 def test_undone_restore_changes_nothing(cluster: ScenarioCluster) -> None:
     """Covers requirement BACK-12."""
     dropped, leader = DroppedTable(cluster), cluster.leader()
@@ -105,8 +103,7 @@ def test_undone_restore_changes_nothing(cluster: ScenarioCluster) -> None:
     assert preserved_directories(leader) == before
 
 
-@pytest.mark.timeout(900)  # It runs five restores and a backup.
-@pytest.mark.usefixtures("backed_up")
+@synchronous_with_pgbackrest
 def test_accepted_restore_can_be_undone(
     cluster: ScenarioCluster, archived: Archive
 ) -> None:
@@ -145,7 +142,7 @@ def test_accepted_restore_can_be_undone(
         run_restore(leader, "--remove", str(side_directory))
 
 
-@pytest.mark.usefixtures("backed_up")
+@asynchronous_with_barman
 @pytest.mark.parametrize(
     "step", ["Stopping PostgreSQL", "Restoring the backup", "Replaying WAL"]
 )
@@ -171,7 +168,7 @@ def test_killed_restore_can_be_rerun(cluster: ScenarioCluster, step: str) -> Non
     assert cluster.ctl("list", SCOPE)
 
 
-@pytest.mark.usefixtures("backed_up")
+@asynchronous_with_barman
 def test_restore_to_before_an_incident(cluster: ScenarioCluster) -> None:
     """BACK-11: a table is dropped after a failover, and the cluster is restored to
     before that failover.
@@ -196,7 +193,7 @@ def test_restore_to_before_an_incident(cluster: ScenarioCluster) -> None:
     dropped.assert_undone(cluster, leader)
 
 
-@pytest.mark.usefixtures("backed_up")
+@asynchronous_with_barman
 def test_restore_to_an_abandoned_timeline(cluster: ScenarioCluster) -> None:
     """BACK-11: the target is on a timeline that an earlier restore abandoned."""
     first, leader = DroppedTable(cluster), cluster.leader()
@@ -215,7 +212,7 @@ def test_restore_to_an_abandoned_timeline(cluster: ScenarioCluster) -> None:
         assert cluster.sql(member, "SELECT count(*) FROM written_later") == [(0,)]
 
 
-@pytest.mark.usefixtures("backed_up")
+@asynchronous_with_barman
 def test_successor_right_after_a_restore_has_the_restored_data(
     cluster: ScenarioCluster,
 ) -> None:
@@ -231,7 +228,7 @@ def test_successor_right_after_a_restore_has_the_restored_data(
     dropped.assert_undone(cluster, leader)
 
 
-@pytest.mark.usefixtures("backed_up")
+@asynchronous_with_barman
 def test_another_host_can_undo_the_restore_of_a_lost_host(
     cluster: ScenarioCluster,
 ) -> None:

@@ -77,7 +77,6 @@ def test_a_consumer_misses_nothing_through_two_switchovers(
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(900)  # of which a machine that does little else needs a fifth
 def test_a_consumer_misses_nothing_through_ten_changes_of_the_leader(
     cluster: ScenarioCluster, consumer: Consumer
 ) -> None:

@@ -63,7 +63,7 @@ def test_the_synchronous_standby_replaces_a_primary_that_crashed(
     assert cluster.writer.missing_rows() == []
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_standbys_reconnect_as_soon_as_a_slow_restart_has_finished(
     cluster: ScenarioCluster,
 ) -> None:
@@ -89,7 +89,7 @@ def test_standbys_reconnect_as_soon_as_a_slow_restart_has_finished(
     assert cluster.writer.missing_rows() == []
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_synchronous_standby_is_restarted_once_it_was_replaced(
     cluster: ScenarioCluster,
 ) -> None:

@@ -81,7 +81,7 @@ def test_lost_leader_is_replaced_before_its_lease_expires(
     assert_explained(cluster.members, "host_lost", former=victim, leader=successor)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_leader_that_exits_after_a_crash_does_not_keep_the_lease(
     cluster: ScenarioCluster,
 ) -> None:

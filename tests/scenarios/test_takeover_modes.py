@@ -1,4 +1,4 @@
-"""Early takeover in each synchronous mode, with each DCS that supports it."""
+"""Early takeover with each DCS that supports it, in alternating synchronous modes."""
 
 import time
 from typing import NamedTuple
@@ -13,7 +13,7 @@ from tests.servers.members import ScenarioCluster, journal_messages, last_record
 from tests.servers.nats import needs_nats
 from tests.servers.zookeeper import needs_zookeeper
 
-pytestmark = [pytest.mark.server, pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.server, pytest.mark.slow]
 
 ROUNDS = 3
 
@@ -27,20 +27,24 @@ class TakeoverSetup(NamedTuple):
     scope="module",
     params=[
         pytest.param(TakeoverSetup(dcs, mode), marks=marks)
-        for dcs, marks in (
-            ("etcd3", needs_etcd),
-            ("raft", ()),
-            ("zookeeper", needs_zookeeper),
-            ("consul", needs_consul),
-            ("nats_kv", needs_nats),
+        for dcs, mode, marks in (
+            ("etcd3", "on", needs_etcd),
+            ("raft", "quorum", ()),
+            ("zookeeper", "on", needs_zookeeper),
+            ("consul", "quorum", needs_consul),
+            ("nats_kv", "on", needs_nats),
         )
-        for mode in ("quorum", "on")
     ],
     ids="-".join,
 )
 def environment(request: pytest.FixtureRequest) -> TakeoverSetup:
     setup: TakeoverSetup = request.param
     return setup
+
+
+@pytest.fixture(autouse=True)
+def client_load() -> None:
+    """Keep the full load, so that rows are in flight at every fault."""
 
 
 @pytest.fixture(scope="module")

@@ -26,11 +26,10 @@ pytestmark = [pytest.mark.server, needs_etcd]
             id=f"{old}-{new}-{'quorum' if quorum else 'asynchronous'}",
             marks=[
                 needs_versions(old, new),
-                *([] if (old, quorum) == (15, True) else [pytest.mark.slow]),
+                *([] if old == 15 else [pytest.mark.slow]),
             ],
         )
-        for old, new in ((15, 18), (13, 17), (17, 18))
-        for quorum in (True, False)
+        for old, new, quorum in ((15, 18, True), (13, 17, False), (17, 18, True))
     ],
 )
 def test_upgrade_loses_no_row_and_no_client(tmp_path, old, new, quorum):

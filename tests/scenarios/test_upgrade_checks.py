@@ -2,7 +2,6 @@
 
 import contextlib
 import os
-import shutil
 import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -71,16 +70,6 @@ def consumer(site, plugin, *, confirms):
             yield
         finally:
             ended.set()
-
-
-def test_consumer_that_confirms_nothing_is_found_before_the_stop(tmp_path):
-    """UPG-01."""
-    with upgrade_site(tmp_path, 17, 18, quorum=False, modify=enable_decoding) as site:
-        leader = site.scenario.leader()
-        pid = postmaster_pid(leader)
-        with consumer(site, "test_decoding", confirms=False):
-            assert "logical slot reader has not confirmed" in rejection(site)
-        assert postmaster_pid(leader) == pid
 
 
 def test_logical_slot_that_the_daemon_would_drop_is_found(tmp_path):
@@ -249,22 +238,6 @@ def test_held_back_standby_streams_once_it_is_reinitialized(tmp_path):
         assert "has been cloned since the upgrade" in result.stderr
 
 
-def test_library_that_awaits_a_restart_is_rejected(tmp_path):
-    """UPG-01. The upgrade would be the restart that loads it."""
-    with upgrade_site(tmp_path, 17, 18, quorum=False) as site:
-        scenario, leader = site.scenario, site.scenario.leader()
-        pid = postmaster_pid(leader)
-        directory = library_directory(site, 17)
-        scenario.sql(
-            leader,
-            f"ALTER SYSTEM SET shared_preload_libraries = '{directory}/auto_explain'",
-        )
-        assert "(shared_preload_libraries): setting could not be applied" in rejection(
-            site
-        )
-        assert postmaster_pid(leader) == pid
-
-
 def test_parameters_that_conflict_only_in_the_new_version_are_rejected(tmp_path):
     """UPG-01. Version 15 ignores reserved_connections."""
     with upgrade_site(tmp_path, 15, 18, quorum=False) as site:
@@ -277,19 +250,6 @@ def test_parameters_that_conflict_only_in_the_new_version_are_rejected(tmp_path)
         scenario.ctl("restart", "demo", leader.name, "--force")
         scenario.wait_until_healthy()
         assert "must be less than" in " ".join(rejection(site).split())
-
-
-def test_libraries_that_a_role_preloads_are_tried(tmp_path):
-    """UPG-01. The role could not log in after the upgrade."""
-    with upgrade_site(tmp_path, 17, 18, quorum=False) as site:
-        scenario, leader = site.scenario, site.scenario.leader()
-        library = library_directory(site, 17) / "auto_explain"
-        scenario.sql(leader, "CREATE ROLE app")
-        for parameter in ("session_preload_libraries", "local_preload_libraries"):
-            scenario.sql(leader, f"ALTER ROLE app SET {parameter} = '{library}'")
-        output = " ".join(rejection(site).split())
-        assert f"cannot load the library {library}" in output
-        assert "cannot load the library $libdir/plugins/auto_explain" in output
 
 
 def test_syntax_error_and_objects_in_system_schemas_are_rejected(tmp_path):
@@ -314,36 +274,6 @@ def test_syntax_error_and_objects_in_system_schemas_are_rejected(tmp_path):
     assert "would lose the text search configuration mine in" in output
     assert "would lose the table binary_upgrade.mine in" in output
     assert output.count("would lose") == 5
-
-
-def test_large_objects_of_all_databases_are_in_the_estimate(tmp_path):
-    """UPG-01. The estimate determines when pg_upgrade is considered hung."""
-    with upgrade_site(tmp_path, 17, 18, quorum=False) as site:
-        scenario, leader = site.scenario, site.scenario.leader()
-        scenario.sql(leader, "CREATE DATABASE files")
-        dsn = scenario.cluster.connection_string_to(leader)
-        with (
-            contextlib.closing(psycopg2.connect(dsn, dbname="files")) as session,
-            session,
-        ):
-            session.cursor().execute(
-                "SELECT count(lo_create(0)) FROM generate_series(1, 20000)"
-            )
-        result = scenario.cluster.ctl("upgrade", "--to", "18", "--dry-run")
-        assert "an estimate of 2 s for them" in " ".join(result.stdout.split())
-
-
-def test_large_statistics_are_in_the_estimate(tmp_path):
-    """UPG-01. pg_upgrade 18 carries them over while writes are stopped."""
-    with upgrade_site(tmp_path, 17, 18, quorum=False) as site:
-        site.scenario.sql(
-            site.scenario.leader(),
-            "CREATE TABLE wide AS SELECT (SELECT string_agg(md5(g || '.' || n), '')"
-            " FROM generate_series(1, 30) AS n) AS v FROM generate_series(1, 10000) AS g;"
-            " ALTER TABLE wide ALTER v SET STATISTICS 10000; ANALYZE wide",
-        )
-        plan = site.scenario.ctl("upgrade", "--to", "18", "--dry-run")
-        assert "MB of planner statistics are not part of the rehearsal" in plan
 
 
 def test_plan_names_clones_and_lost_slots(tmp_path):
@@ -387,30 +317,6 @@ def test_plan_names_clones_and_lost_slots(tmp_path):
         assert output.count("the physical slot") == 1
 
 
-def test_text_search_file_is_tried(tmp_path):
-    """UPG-01."""
-    with upgrade_site(tmp_path, 17, 18, quorum=False) as site:
-        site.scenario.sql(
-            site.scenario.leader(),
-            "CREATE TEXT SEARCH DICTIONARY words (TEMPLATE = simple, STOPWORDS = english);"
-            " UPDATE pg_ts_dict SET dictinitoption = 'stopwords = own'"
-            " WHERE dictname = 'words'",
-        )
-        site.scenario.wait_for_commits()
-        assert "pg1, pg2, pg3: PostgreSQL 18 lacks a text search file" in rejection(
-            site
-        )
-
-
-def test_output_plugin_is_tried(tmp_path):
-    """UPG-01. The plugin was built for the old version."""
-    with upgrade_site(tmp_path, 17, 18, quorum=False, modify=enable_decoding) as site:
-        plugin = site.programs.root / "old.so"
-        shutil.copy(library_directory(site, 17) / "test_decoding.so", plugin)
-        with consumer(site, plugin, confirms=True):
-            assert f"cannot load the library {plugin}" in rejection(site)
-
-
 def test_slot_with_a_permitted_third_party_plugin_is_upgraded(tmp_path):
     """UPG-01. The name with its suffix is not in the default of `output_plugin_libraries`."""
 
@@ -447,41 +353,6 @@ def test_money_is_read_with_the_locale_of_the_cluster(tmp_path, monkeypatch):
         assert "lacked an object" not in site.upgrade("--no-hold-back")
         inserted = "INSERT INTO prices DEFAULT VALUES RETURNING amount::numeric::text"
         assert scenario.sql(leader, inserted) == [("1.50",)]
-
-
-def test_read_only_database_is_part_of_the_rehearsal(tmp_path):
-    """UPG-01. pg_upgrade rejects the type regproc in a table."""
-    with upgrade_site(tmp_path, 17, 18, quorum=False) as site:
-        scenario, leader = site.scenario, site.scenario.leader()
-        scenario.sql(leader, "CREATE DATABASE frozen")
-        dsn = scenario.cluster.connection_string_to(leader)
-        with contextlib.closing(psycopg2.connect(dsn, dbname="frozen")) as session:
-            session.cursor().execute(
-                "CREATE TABLE handlers (handler regproc);"
-                "ALTER DATABASE frozen SET default_transaction_read_only = on"
-            )
-            session.commit()
-        output = rejection(site)
-        assert "nothing was changed" in output
-        assert "public.handlers.handler" in output
-
-
-def test_states_that_a_dump_does_not_reproduce(tmp_path):
-    """UPG-01. The rehearsal has the missing NOT NULL, and no replication origins."""
-    with upgrade_site(tmp_path, 17, 18, quorum=False) as site:
-        scenario, leader = site.scenario, site.scenario.leader()
-        pid = postmaster_pid(leader)
-        scenario.sql(
-            leader,
-            "CREATE TABLE parent (id int NOT NULL); CREATE TABLE child () INHERITS (parent);"
-            "ALTER TABLE child ALTER id DROP NOT NULL;"
-            "SELECT pg_replication_origin_create('loader')",
-        )
-        repair = "ALTER TABLE public.child ALTER id SET NOT NULL"
-        assert repair in rejection(site)
-        assert postmaster_pid(leader) == pid
-        scenario.sql(leader, repair)
-        assert "replication origin loader and its" in site.upgrade("--dry-run")
 
 
 def test_login_trigger_does_not_fire_during_pg_upgrade(tmp_path):

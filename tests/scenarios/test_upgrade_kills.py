@@ -20,8 +20,6 @@ from tests.servers.postgres import needs_versions
 pytestmark = [
     pytest.mark.server,
     pytest.mark.slow,
-    # The teardown of the last test replays the journals of all upgrades.
-    pytest.mark.timeout(900),
     needs_etcd,
     needs_versions(15, 18),
 ]
@@ -124,9 +122,15 @@ def assert_one_version_with_all_rows(site, began):
     site.assert_amcheck_is_clean(*upgraded)
 
 
-@pytest.mark.parametrize("step", STEPS)
-@pytest.mark.parametrize("victim", ["daemon", "host"])
-@pytest.mark.parametrize("role", ["leader", "standby"])
+KILLS = [
+    (role, ("daemon", "host")[(number + offset) % 2], step)
+    for offset, role in enumerate(("standby", "leader"))
+    for number, step in enumerate(STEPS)
+]
+"""Every pair of a role, a victim and a step occurs."""
+
+
+@pytest.mark.parametrize(("role", "victim", "step"), KILLS)
 def test_upgrade_survives_a_kill(site, role, victim, step):
     scenario, cluster = site.scenario, site.scenario.cluster
     leader, (standby, held) = scenario.leader(), scenario.replicas()

@@ -34,7 +34,7 @@ def postgres_major() -> int:
 
 
 HAS_EVERY_PROGRAM = (postgres_programs() / "pg_rewind").exists()
-"""False for a server-only installation, such as 19 in tools/on-each-postgresql."""
+"""False for a server-only installation, such as 19 in tools/install-postgresql."""
 
 needs_every_program = pytest.mark.skipif(
     not HAS_EVERY_PROGRAM, reason="pg_rewind, pg_waldump and others are not there"
@@ -42,8 +42,12 @@ needs_every_program = pytest.mark.skipif(
 
 
 def installed_version(version: int) -> Path | None:
-    """Return the programs of a major version, from a package or `tools/setup-test-servers`."""
-    roots = (DEBIAN_POSTGRES_ROOT, Path(f"{sys.prefix}-postgresql"))
+    """Return the programs of a major version, for the upgrade tests.
+
+    Those of `tools/install-postgresql` come first, because pg_upgrade supports every pair of
+    them. A package can be a later minor release, whose dump the next version cannot read.
+    """
+    roots = (Path(f"{sys.prefix}-postgresql"), DEBIAN_POSTGRES_ROOT)
     directories = (root / str(version) / "bin" for root in roots)
     return next((one for one in directories if (one / "pg_upgrade").exists()), None)
 
@@ -52,5 +56,5 @@ def needs_versions(*versions: int) -> pytest.MarkDecorator:
     missing = " ".join(str(one) for one in versions if installed_version(one) is None)
     return pytest.mark.skipif(
         bool(missing),
-        reason=f"run POSTGRES_VERSIONS='{missing}' tools/setup-test-servers",
+        reason=f"run tools/install-postgresql .venv-postgresql {missing}",
     )

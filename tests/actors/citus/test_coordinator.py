@@ -29,7 +29,7 @@ from tests.actors.citus.world import (
     group_member,
     nodes,
 )
-from tests.examples import extended_after
+from tests.examples import slow_after
 
 GROUPS = (group(0, "c1", "c2"), group(1, "a1", "a2"), group(2, "b1", "b2"))
 ROWS = {
@@ -336,7 +336,7 @@ def random_groups(generator):
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize("seed", extended_after(range(40), 10))
+@pytest.mark.parametrize("seed", slow_after(range(40), 10))
 def test_any_sequence_of_faults_ends_with_the_right_rows(seed):
     """Notices are lost, late or wrong; statements are slow or fail; the DCS comes and goes."""
     generator = random.Random(seed)

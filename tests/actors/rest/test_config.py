@@ -232,7 +232,7 @@ def has_null(value: Any) -> bool:
     return value is None
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @given(OBJECTS, OBJECTS)
 def test_merge_is_idempotent(current: dict[str, Any], change: dict[str, Any]) -> None:
     """Merging follows RFC 7396. Nested nulls are excluded here, because they have a

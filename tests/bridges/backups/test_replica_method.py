@@ -34,7 +34,7 @@ def run_with(program: str, directory: Path) -> "subprocess.CompletedProcess[str]
     )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_replica_has_the_databases_that_pgbackrest_conf_omits() -> None:
     with archived_by("pgbackrest") as server:
@@ -49,7 +49,7 @@ def test_replica_has_the_databases_that_pgbackrest_conf_omits() -> None:
         assert any(pg_class.read_bytes())
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 @pytest.mark.parametrize("option", ["link-all=y", "link-map=log={outside}"])
 def test_replica_method_changes_no_file_behind_a_link(option) -> None:

@@ -108,7 +108,7 @@ def test_etcd_restored_from_a_backup_is_detected(
         write(member, '{"ttl":23}')
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @needs_etcd
 @pytest.mark.parametrize(
     ("section", "feed"), [("etcd", Etcd2Feed), ("etcd3", Etcd3Feed)]
@@ -193,7 +193,7 @@ def advance_revision(server: EtcdServer, section: str) -> None:
         urllib.request.urlopen(request, timeout=5).close()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @needs_etcd
 def test_reinitialized_etcd_is_adopted_after_all_original_servers_are_lost(
     join: JoinCluster, tmp_path: Path
@@ -239,7 +239,7 @@ def test_emptied_nats_is_detected(join: JoinCluster, tmp_path: Path) -> None:
         write(member, LATER)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @needs_zookeeper
 def test_emptied_zookeeper_is_detected(join: JoinCluster, tmp_path: Path) -> None:
     """ZooKeeper rejects a client that has seen a later transaction until its session

@@ -77,7 +77,7 @@ def test_the_diagram_and_the_forecast_show_the_servers_data(browser: Browser) ->
     assert browser.text("#outcome") == "Unknown"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_the_backup_age_is_marked_as_a_periodic_result(browser: Browser) -> None:
     cluster = small_cluster()
     ended = datetime.now(UTC) - timedelta(days=3, hours=1)
@@ -90,7 +90,7 @@ def test_the_backup_age_is_marked_as_a_periodic_result(browser: Browser) -> None
         assert "a newer backup may exist" in browser.text("#backup-note")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_thirty_members_with_html_fit_every_width_and_theme(browser: Browser) -> None:
     backgrounds: dict[str, Any] = {}
     with serving_cluster(large_cluster()) as api:
@@ -241,7 +241,7 @@ def test_a_dcs_on_the_leaders_host_puts_the_takeover_in_doubt(browser: Browser) 
         assert "configured DCS address" in browser.text("#outcome-note")
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     "restriction",
     [{"allowlist": ("127.0.0.2",)}, {"credentials": BasicCredentials("a", "b")}],
@@ -284,7 +284,7 @@ def test_member_that_is_gone_after_its_incident_is_named_in_the_headline(browser
         assert browser.text("#verdict.warn li").startswith("pg9 has an unacknowledged")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_leader_that_nothing_confirms_is_not_drawn_as_healthy(browser):
     with serving_cluster(small_cluster()) as api:
         open_console(browser, api)

@@ -35,7 +35,6 @@ from tests.actors.builders import start_actor
 from tests.actors.rest import requests
 from tests.bridges.http.api_harness import FixedJournal, RunningApi, serving
 from tests.bridges.http.console_page import large_cluster
-from tests.examples import slow_after
 from tests.pages import ROOT
 
 FAILOVER = ROOT / "tests" / "journals" / "38cfe64" / "host_lost_and_back.tar.gz"
@@ -49,8 +48,7 @@ CHECKS = (
 error is a 500, which is not a described status.
 """
 
-BRIEF = ("--max-examples=3", "--phases=fuzzing", "--exclude-method-regex=HEAD|OPTIONS")
-THOROUGH = ("--max-examples=30", "--phases=examples,coverage,fuzzing")
+EXTENT = ("--max-examples=30", "--phases=examples,coverage,fuzzing")
 
 
 def respond_as_leader(request: Message) -> RequestAnswered | None:
@@ -146,14 +144,11 @@ def test_a_flag_may_have_the_value_that_generated_clients_send(api: RunningApi) 
     assert api.status("/incidents?open=true") == 200
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.heavy
-@pytest.mark.timeout(1200)  # The thorough case needs minutes of CPU time.
-@pytest.mark.parametrize(
-    "extent", slow_after([BRIEF, THOROUGH], 1), ids=["brief", "thorough"]
-)
+@pytest.mark.timeout(1200)  # It needs minutes of CPU time.
 def test_schemathesis_finds_no_response_that_differs_from_the_description(
-    api: RunningApi, tmp_path: Path, extent: tuple[str, ...]
+    api: RunningApi, tmp_path: Path
 ) -> None:
     """Schemathesis runs as a program, because importing it modifies Hypothesis."""
     done = subprocess.run(
@@ -164,7 +159,7 @@ def test_schemathesis_finds_no_response_that_differs_from_the_description(
             "--generation-deterministic",
             "--suppress-health-check=all",
             "--no-color",
-            *extent,
+            *EXTENT,
         ],
         cwd=tmp_path,
         capture_output=True,

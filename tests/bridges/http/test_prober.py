@@ -203,7 +203,7 @@ with serving() as api:
 """
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_first_name_lookup_starts_no_thread() -> None:
     """libuv's threads exist once per process, so the test needs a new one."""
     output = subprocess.check_output(

@@ -273,7 +273,7 @@ def test_a_missing_client_certificate_fails_only_requests_until_it_appears(
         assert asyncio.run(caller.call("GET", url, TIMEOUT)).status == 200
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_no_client_is_dropped_during_a_certificate_change(
     signer: CertificateAuthority,
 ) -> None:

@@ -279,7 +279,7 @@ def test_closing_aborts_a_send_in_progress() -> None:
     assert errors == ["the daemon is shutting down"]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_nats_library_is_imported_only_when_used() -> None:
     code = (
         "import sys, regnal.runtime.publisher_factory; "

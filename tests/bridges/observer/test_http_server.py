@@ -130,7 +130,7 @@ def test_reports_and_events_require_the_rest_api_credentials() -> None:
         assert request(port, "GET", "/incidents")[0] == 200
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 @pytest.mark.skipif(bool(browser_skip_reason()), reason=str(browser_skip_reason()))
 def test_observer_page_has_incidents_and_no_buttons(tmp_path: Path) -> None:

@@ -93,7 +93,7 @@ def assert_reinit_keeps_needed_certificates(
     replica.do(check, CloneChecked)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_replica_authenticates_by_certificate(
     primary: MemberHarness, sandbox: Path, certificates: Path
 ) -> None:

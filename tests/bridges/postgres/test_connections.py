@@ -123,7 +123,7 @@ def test_a_full_primary_changes_its_synchronous_standbys(
         assert primary.observe().synchronous_standby_names == ""
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_both_sessions_survive_a_stall_of_a_server_that_refuses_logins(
     primary: MemberHarness,
 ) -> None:
@@ -161,7 +161,7 @@ def test_late_result_is_not_mistaken_for_that_of_the_next_statement(
                 assert second.query("SELECT 2", timeout=60) == [(2,)]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.skipif(postgres_major() < 14, reason="early takeover needs version 14")
 def test_a_full_standby_takes_over(pair: tuple[MemberHarness, MemberHarness]) -> None:
     """CONN-01."""
@@ -173,7 +173,7 @@ def test_a_full_standby_takes_over(pair: tuple[MemberHarness, MemberHarness]) ->
         standby.do(PromotePostgres(timeout=30), PostgresPromoted)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.skipif(postgres_major() < 14, reason="early takeover needs version 14")
 def test_a_standby_that_refuses_logins_in_another_language_takes_over(
     pair: tuple[MemberHarness, MemberHarness], monkeypatch: pytest.MonkeyPatch
@@ -254,7 +254,7 @@ def test_blocked_statements_do_not_accumulate(primary: MemberHarness) -> None:
     server.connect("blocked", statement_timeout=0, timeout=60).close()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_changed_password_is_reported_until_it_is_corrected(
     primary: MemberHarness,
 ) -> None:
@@ -315,7 +315,7 @@ def test_a_missing_session_library_is_reported(
     assert report.affects_every_client == affects_every_client
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_server_with_slow_logins_is_monitored(primary: MemberHarness) -> None:
     """CONN-03."""
     sql(
@@ -334,7 +334,7 @@ def test_a_server_with_slow_logins_is_monitored(primary: MemberHarness) -> None:
     wait_for("a session", lambda: monitor.observe().process == "accepting")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("line", ["work_mem = 64 MB oops", "no_such_parameter = 1"])
 def test_an_error_that_defeats_a_reload_is_reported_until_it_is_corrected(
     primary: MemberHarness, line: str
@@ -351,7 +351,7 @@ def test_an_error_that_defeats_a_reload_is_reported_until_it_is_corrected(
     )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_an_ignored_reload_is_repeated_until_the_file_is_corrected(
     primary: MemberHarness,
 ) -> None:
@@ -372,7 +372,7 @@ def test_an_ignored_reload_is_repeated_until_the_file_is_corrected(
     assert sql(primary.options, "SHOW work_mem") == [("77MB",)]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("databases", "affects_every_client"), [("%", True), ("postgres", False)]
 )
@@ -458,7 +458,7 @@ def test_a_failure_during_recovery_is_quoted_from_the_log(
     assert "could not locate a valid checkpoint record" in str(reason)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_refused_replication_login_is_reported_until_the_standby_streams(
     pair: tuple[MemberHarness, MemberHarness],
 ) -> None:
@@ -481,7 +481,7 @@ def test_a_refused_replication_login_is_reported_until_the_standby_streams(
     )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_standby_restores_its_password_file(
     pair: tuple[MemberHarness, MemberHarness],
 ) -> None:

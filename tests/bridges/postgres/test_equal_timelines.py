@@ -106,7 +106,7 @@ def diverged_pair(
     return first, second
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @needs_every_program
 def test_independently_promoted_member_has_diverged_even_if_it_is_behind(
     diverged_pair: tuple[MemberHarness, MemberHarness],
@@ -122,7 +122,7 @@ def test_independently_promoted_member_has_diverged_even_if_it_is_behind(
     assert (checked.lost_commits or 0) > 0
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_divergence_is_found_after_the_upstream_moves_to_a_newer_timeline(
     diverged_pair: tuple[MemberHarness, MemberHarness],
 ) -> None:
@@ -139,7 +139,7 @@ def test_divergence_is_found_after_the_upstream_moves_to_a_newer_timeline(
     assert not checked.rewind_sees_it
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_no_rewind_to_a_fork_that_follows_the_real_divergence(
     diverged_pair: tuple[MemberHarness, MemberHarness],
 ) -> None:
@@ -158,7 +158,7 @@ def test_no_rewind_to_a_fork_that_follows_the_real_divergence(
     assert not checked.rewind_sees_it
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_rewind_waits_until_the_wal_before_the_fork_was_compared(
     pair: tuple[MemberHarness, MemberHarness], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -179,7 +179,7 @@ def test_rewind_waits_until_the_wal_before_the_fork_was_compared(
     assert (checked.verdict, checked.rewind_sees_it) == ("diverged", True)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_divergence_verdict_persists_after_the_evidence_is_gone(
     diverged_pair: tuple[MemberHarness, MemberHarness],
 ) -> None:
@@ -206,7 +206,7 @@ def restarted_daemon(member: MemberHarness, **changes: Any) -> Iterator[MemberHa
     restarted.close()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_two_primaries_on_one_timeline_have_diverged_even_without_old_wal(
     diverged_pair: tuple[MemberHarness, MemberHarness],
 ) -> None:
@@ -219,7 +219,7 @@ def test_two_primaries_on_one_timeline_have_diverged_even_without_old_wal(
     assert "both servers were primaries on timeline 2" in checked.explanation
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_segment_with_the_local_end_of_wal_proves_divergence(
     diverged_pair: tuple[MemberHarness, MemberHarness],
 ) -> None:
@@ -239,7 +239,7 @@ def test_segment_with_the_local_end_of_wal_proves_divergence(
     assert "differ from the upstream's" in checked.explanation
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_records_before_a_wal_switch_are_compared_without_its_padding(
     pair, monkeypatch
 ):
@@ -263,7 +263,7 @@ def test_records_before_a_wal_switch_are_compared_without_its_padding(
     assert sum(lengths) < 4 << 20
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("started_at", ["at the same place", "elsewhere"])
 def test_archive_of_another_history_is_not_used(
     diverged_pair: tuple[MemberHarness, MemberHarness],
@@ -292,7 +292,7 @@ def test_archive_of_another_history_is_not_used(
     assert "the archive has a different history" in caplog.text
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_standby_has_diverged_if_the_next_record_does_not_link(
     diverged_pair: tuple[MemberHarness, MemberHarness], new_member: MemberFactory
 ) -> None:
@@ -316,7 +316,7 @@ def test_standby_has_diverged_if_the_next_record_does_not_link(
     assert "does not link to the last local record" in checked.explanation
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_standby_follows_only_the_primary_that_shares_its_history(
     diverged_pair: tuple[MemberHarness, MemberHarness], new_member: MemberFactory
 ) -> None:
@@ -348,7 +348,7 @@ def test_standby_follows_only_the_primary_that_shares_its_history(
     assert last.do(check_command(first), DivergenceChecked).verdict == "diverged"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @needs_every_program
 def test_no_op_rewind_does_not_clear_the_divergence(
     diverged_pair: tuple[MemberHarness, MemberHarness],
@@ -364,7 +364,7 @@ def test_no_op_rewind_does_not_clear_the_divergence(
     assert read_divergence_marker(first.options) is not None
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @needs_every_program
 def test_snapshot_of_the_primary_has_not_diverged(
     new_member: MemberFactory, sandbox: Path
@@ -397,7 +397,7 @@ def test_snapshot_of_the_primary_has_not_diverged(
     snapshot.observe_until(is_streaming, "streamed")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("age", [0, 2 * MAX_AGE])
 def test_restored_data_are_promoted_without_the_archive_only_after_a_recent_check(
     pair: tuple[MemberHarness, MemberHarness], sandbox: Path, age: float

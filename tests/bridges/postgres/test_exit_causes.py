@@ -119,7 +119,7 @@ def small_disk() -> Iterator[Path]:
     directory.rmdir()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_exit_reports_a_full_wal_disk(
     small_disk: Path, new_member: MemberFactory
 ) -> None:

@@ -36,7 +36,7 @@ def guard(primary: MemberHarness) -> Iterator[GuardBridge]:
     bridge.stop()
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("stopped", [False, True], ids=["running", "stopped"])
 def test_fencing_kills_all_processes_and_postgres_can_start_again(
     primary: MemberHarness, guard: GuardBridge, stopped: bool

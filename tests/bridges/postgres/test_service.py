@@ -76,7 +76,7 @@ def wait_for_recovery(member: MemberHarness) -> None:
     )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_a_postmaster_that_hangs_is_seen_by_a_new_connection(
     primary: MemberHarness,
@@ -146,7 +146,7 @@ def waits_for_the_wal(session: Any) -> bool:
     return bool(waits)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_blocked_commits_are_detected_by_a_probe_commit(primary: MemberHarness) -> None:
     """WAIT-05: with a hung disk, logins and reads still work."""
@@ -180,7 +180,7 @@ def test_one_hung_backend_is_not_a_server_hang(primary: MemberHarness) -> None:
         assert client.is_served()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_server_at_its_connection_limit_is_not_hung(primary: MemberHarness) -> None:
     """A rejected connection is a response."""
@@ -223,7 +223,7 @@ def test_wal_disk_probe_leaves_no_files(tmp_path: Path) -> None:
     assert list(wal.iterdir()) == []
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_hang_that_ends_before_it_is_reported_is_recorded_afterward(
     new_member: MemberFactory,
 ) -> None:

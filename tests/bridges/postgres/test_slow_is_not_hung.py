@@ -57,7 +57,7 @@ def test_slow_logins_are_not_a_hang(
         assert_only_slow(primary, caplog)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_lock_that_blocks_only_the_probe_is_not_a_hang(
     primary: MemberHarness, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -93,7 +93,7 @@ def test_an_older_session_without_a_title_is_not_taken_for_the_probe(
             assert older.info.backend_pid not in sample.awaited
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_server_that_cannot_be_inspected_is_not_reported(
     primary: MemberHarness,
     caplog: pytest.LogCaptureFixture,
@@ -106,7 +106,7 @@ def test_a_server_that_cannot_be_inspected_is_not_reported(
         assert_only_slow(primary, caplog)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_stopped_postmaster_is_hung_only_once_commits_have_stopped(
     primary: MemberHarness,
 ) -> None:

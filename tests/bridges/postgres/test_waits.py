@@ -46,7 +46,7 @@ def test_a_hanging_pre_promote_is_reported_until_it_ends(
     )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_removed_wal_and_an_unreachable_upstream_are_reported(
     primary: MemberHarness, new_member: MemberFactory
 ) -> None:

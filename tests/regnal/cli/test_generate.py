@@ -61,7 +61,7 @@ def dsn_of(server: dict[str, Any]) -> str:
     )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_configuration_contains_the_running_servers_settings(
     server: dict[str, Any],
@@ -102,7 +102,7 @@ def daemon(file: Path) -> Iterator[None]:
         process.wait(timeout=TIMEOUT)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @needs_etcd
 @pytest.mark.server
 def test_the_configuration_is_valid_and_takes_the_server_over(

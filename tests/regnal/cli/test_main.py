@@ -93,7 +93,7 @@ def test_the_version_is_printed(program: str, text: str) -> None:
 
 
 @pytest.mark.heavy
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("arguments", "text"),
     [

@@ -91,7 +91,7 @@ def observer(*hosts: Host, password: str | None = None) -> DCS:
     )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_raft_cluster_survives_adding_and_removing_nodes(hosts: Hosts) -> None:
     """Covers requirement DCS-RAFT-07."""
     first = hosts.add()

@@ -66,7 +66,7 @@ def test_valid_configuration_exits_with_status_0(
     assert not (tmp_path / "data").exists()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_printed_configuration_is_equivalent_to_the_input(
     valid: dict[str, Any], tmp_path: Path
 ) -> None:
@@ -90,7 +90,7 @@ def test_printed_configuration_is_equivalent_to_the_input(
     )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_problems_are_lines_on_stderr_and_status_1(
     valid: dict[str, Any], tmp_path: Path
 ) -> None:
@@ -108,7 +108,7 @@ def test_problems_are_lines_on_stderr_and_status_1(
     assert ignoring.stderr.startswith("warning: etcd3: no response from ")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("number", [0, 1, 2])
 def test_the_shipped_examples_pass(number: int, tmp_path: Path, programs: Path) -> None:
     """Paths and addresses are replaced with ones that exist on this machine."""
@@ -153,7 +153,7 @@ def test_yaml_error_is_one_line_with_the_line_number(tmp_path: Path) -> None:
     assert result.stderr.count("\n") == 1
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_unknown_options_are_warnings(valid: dict[str, Any], tmp_path: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as dcs:
         valid["etcd3"]["host"] = f"127.0.0.1:{dcs.getsockname()[1]}"

@@ -123,7 +123,7 @@ def request_for(incident: str, since: str | None = None) -> ExplainRequest:
     return ExplainRequest(incident, "json", since)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.heavy
 def test_a_journal_is_explained() -> None:
     explained = Explainer(DEMO_JOURNAL).explain(request_for("latest"), never_canceled())
@@ -167,7 +167,7 @@ def test_other_members_are_queried_with_the_configured_credentials(
     }
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.heavy
 def test_local_journal_is_used_if_no_member_responds() -> None:
     explainer = Explainer(DEMO_JOURNAL)
@@ -190,7 +190,7 @@ def test_search_for_a_cause_starts_before_the_incident() -> None:
     assert lookback_start("soon") == "soon"
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.heavy
 @pytest.mark.parametrize("name", ["--full", "-h", "--causes"])
 def test_incident_name_is_never_parsed_as_an_option(name: str) -> None:
@@ -223,7 +223,7 @@ def test_terminal_signals_do_not_reach_the_process() -> None:
     assert run_low_priority(python(program), never_canceled()).output == b"True\n"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_incident_before_migration_is_explained_from_the_observer_journal(
     tmp_path: Path,
 ) -> None:

@@ -87,7 +87,7 @@ def test_small_cluster_emits_every_position_immediately() -> None:
     assert len(cluster.views) == 1 + MAXIMUM_UNTHROTTLED_MEMBERS
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_load_per_member_does_not_grow_with_cluster_size() -> None:
     """The load is the number of views multiplied by their size."""
     load = {}

@@ -100,7 +100,7 @@ def test_stall_caused_by_sigstop_is_diagnosed(watched: MonitoredProcess) -> None
     assert diagnose(stall).code == "stopped", stall
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_stall_caused_by_holding_the_gil_is_diagnosed(
     watched: MonitoredProcess,
@@ -113,7 +113,7 @@ def test_stall_caused_by_holding_the_gil_is_diagnosed(
     assert diagnose(stall).code in ("busy", "starved"), stall
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_stall_caused_by_cpu_starvation_is_diagnosed(watched: MonitoredProcess) -> None:
     """The process has idle priority on a CPU that other processes saturate."""
@@ -131,7 +131,7 @@ def test_stall_caused_by_cpu_starvation_is_diagnosed(watched: MonitoredProcess) 
     assert diagnose(stall).code == "starved", stall
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_stall_caused_by_a_cpu_quota_is_diagnosed() -> None:
     with cgroup("cpu") as group:

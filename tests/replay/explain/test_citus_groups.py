@@ -117,7 +117,7 @@ def explain(root: Path, *options: str) -> Any:
     return json.loads(result.stdout)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_groups_are_explained_separately(tmp_path: Path) -> None:
     write_group(tmp_path, 1)
     write_group(tmp_path, 2)

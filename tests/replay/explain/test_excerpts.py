@@ -23,7 +23,6 @@ from regnal.replay.evidence.wall_clock import parse_wall_time
 from regnal.replay.explain.investigation import Investigation
 from regnal.replay.explain.report import Outage, Story
 from regnal.replay.rendering.text import render_text
-from tests.examples import slow_after
 from tests.replay.explain.excerpts import (
     BUNDLES,
     Journals,
@@ -170,10 +169,8 @@ def assert_true(report: Story, complete: Sequence[Story]) -> None:
         assert counts & {None, report.loss.transactions}, "wrong loss"
 
 
-@pytest.mark.extended_cases
-@pytest.mark.parametrize(
-    "seed", slow_after((74, 85, 152, 164, 232, *range(74), 185), 12)
-)
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("seed", [74, 85, 152, 164, 232, *range(12), 185])
 def test_excerpt_is_never_wrong_and_certain(seed: int) -> None:
     random = Random(seed)
     name = random.choice(list(BUNDLES))
@@ -234,7 +231,7 @@ def subsets(journals: Journals) -> Iterator[Journals]:
             yield {member: journals[member] for member in members}
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("name", [name for name in BUNDLES if "observed" not in name])
 def test_missing_journal_makes_no_statement_false(name: str) -> None:
     for journals in subsets(recording(name)):
@@ -243,7 +240,7 @@ def test_missing_journal_makes_no_statement_false(name: str) -> None:
             assert_absence_is_not_evidence(report, truth(name))
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_journals_that_end_before_a_shutdown_do_not_show_that_nobody_took_over(
     tmp_path: Path,
 ) -> None:
@@ -263,7 +260,7 @@ def test_journals_that_end_before_a_shutdown_do_not_show_that_nobody_took_over(
     assert "journals are needed" in report.verdict.sentence
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "fault", ["40 stop_daemon @primary 60", "40 cut_off @primary 90"]
 )
@@ -286,7 +283,7 @@ def test_former_leader_alone_does_not_show_that_nobody_took_over(
     assert_absence_is_not_evidence(report, [real])
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_key_that_expired_unseen_gives_no_upper_bound(tmp_path: Path) -> None:
     journals = record_faults(tmp_path, "40 store_unreachable 70")
     records = {member: read_records(path) for member, path in journals.items()}
@@ -300,8 +297,8 @@ def start_of(records: Sequence[Record]) -> float:
     return parse_wall_time(records[0]["wall"])
 
 
-@pytest.mark.extended_cases
-@pytest.mark.parametrize("seed", slow_after((9100, *range(10), 36, 54), 4))
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("seed", [9100, *range(10), 36, 54])
 def test_concatenated_incidents_are_not_confused(seed: int) -> None:
     random = Random(seed)
     names = random.sample([name for name in BUNDLES if "observed" not in name], 2)

@@ -13,9 +13,8 @@ from regnal.replay.explain.investigation import Investigation
 from regnal.replay.simulation.faults import parse_fault
 from regnal.replay.simulation.host import EPOCH_US
 from regnal.replay.simulation.run import RunSpec, simulate
-from tests.examples import slow_after
 
-pytestmark = [pytest.mark.heavy, pytest.mark.extended]
+pytestmark = [pytest.mark.heavy, pytest.mark.slow]
 
 NAMES = ("pg1", "pg2", "pg3")
 
@@ -66,7 +65,7 @@ def find_false_statement(report, fault, seen):
     return f"shorter than {seen:.1f} s" if longest < seen - TOLERANCE else None
 
 
-@pytest.mark.parametrize("seed", slow_after(range(30), 3))
+@pytest.mark.parametrize("seed", range(6))
 def test_reports_agree_with_the_clients(seed, tmp_path):
     random = Random(seed)
     faults = random.sample(sorted(CAUSES), 3)

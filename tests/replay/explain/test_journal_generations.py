@@ -29,7 +29,7 @@ def generations() -> Iterator[CombinedInvestigation]:
         yield CombinedInvestigation(past, now)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_incidents_are_numbered_across_observer_and_daemon_journals(
     generations: CombinedInvestigation,
 ) -> None:
@@ -44,7 +44,7 @@ def test_incidents_are_numbered_across_observer_and_daemon_journals(
     assert found == names
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_incidents_are_found_by_name_and_the_latest_is_the_daemons(
     generations: CombinedInvestigation,
 ) -> None:

@@ -68,13 +68,13 @@ def test_observer_emits_the_same_events_as_a_regnal_cluster() -> None:
     ]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_report_shows_what_regnal_would_have_done() -> None:
     """Covers requirement OBS-03."""
     assert "Patroni → Regnal: in a simulation" in explained("host_lost", "-i", "2")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_daemon_that_dies_with_postgresql_is_not_a_crash_of_postgresql() -> None:
     """The observer outlives both, as when their service or container is killed."""
     recorded = json.dumps(records_of("observed/switchover"))
@@ -104,7 +104,7 @@ def what_if(*options: str) -> tuple[int, str]:
     return result.exit_code, result.output
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_what_if_simulates_a_setting_under_regnal() -> None:
     """Covers requirement OBS-05."""
     lease = "--set=ttl=15"
@@ -115,7 +115,7 @@ def test_what_if_simulates_a_setting_under_regnal() -> None:
     assert "under Regnal, with ttl=15" in what_if("-i", "reign-67", lease)[1]
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("options", "reason"),
     [

@@ -77,7 +77,7 @@ def lost_host(tmp_path_factory: pytest.TempPathFactory) -> Journals:
     return record(directory, "118 kill_host @primary 40")
 
 
-@pytest.mark.parametrize("keep", [0, pytest.param(1, marks=pytest.mark.extended)])
+@pytest.mark.parametrize("keep", [0, pytest.param(1, marks=pytest.mark.slow)])
 def test_outage_is_explained_without_the_earlier_segments(
     lost_host: Journals, tmp_path: Path, keep: int
 ) -> None:
@@ -86,7 +86,7 @@ def test_outage_is_explained_without_the_earlier_segments(
     assert summarize(Investigation(rest)) == summarize(whole)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_initial_states_come_from_the_snapshot(tmp_path: Path) -> None:
     journals = record(
         tmp_path,
@@ -108,7 +108,7 @@ def test_initial_states_come_from_the_snapshot(tmp_path: Path) -> None:
     assert texts == [one.text for one in incident.minor_incidents]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_report_of_a_failover_names_a_later_switchover(tmp_path: Path) -> None:
     journals = record(tmp_path, "40 kill_host @primary 40", "110 switchover @standby")
     found = Investigation(journals)
@@ -118,7 +118,7 @@ def test_report_of_a_failover_names_a_later_switchover(tmp_path: Path) -> None:
     assert "changed later" not in render_text(found.build_report(switchover), width=200)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_pause_that_began_before_the_first_segment_is_found(tmp_path: Path) -> None:
     journals = record(tmp_path / "all", "25 pause 25", "35 kill_postgres @primary")
     whole = Investigation(journals)
@@ -129,7 +129,7 @@ def test_pause_that_began_before_the_first_segment_is_found(tmp_path: Path) -> N
     assert any("paused for at least" in text for text in texts)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("target", ["@primary", "@standby"])
 def test_missing_end_of_a_run_is_no_crash(target: str, tmp_path: Path) -> None:
     journals = record(tmp_path, f"50 stop_daemon {target} 20")
@@ -151,7 +151,7 @@ def end_early(journal: Path, before: float) -> None:
             segment.path.unlink()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_primary_whose_journal_has_ended_is_not_said_to_accept_writes(
     tmp_path: Path,
 ) -> None:
@@ -165,7 +165,7 @@ def test_primary_whose_journal_has_ended_is_not_said_to_accept_writes(
     assert not any("kept accepting writes" in text for text in texts)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_journal_that_ends_early_shows_neither_a_fencing_nor_protected_commits(
     tmp_path: Path,
 ) -> None:
@@ -183,7 +183,7 @@ def test_journal_that_ends_early_shows_neither_a_fencing_nor_protected_commits(
     )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_hang_ends_with_the_host_and_does_not_hide_a_later_one(tmp_path: Path) -> None:
     journals = record(
         tmp_path,

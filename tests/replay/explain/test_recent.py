@@ -12,7 +12,7 @@ from regnal.replay.explain.investigation import LATEST, Investigation
 from regnal.replay.simulation import recording
 from tests.replay.recorded_cluster import RecordedCluster
 
-pytestmark = pytest.mark.extended
+pytestmark = pytest.mark.slow
 
 
 def test_latest_incident_is_reported_without_the_old_segments(tmp_path, monkeypatch):
@@ -81,7 +81,6 @@ def explain_both_ways(directory):
     return quick, complete
 
 
-@pytest.mark.slow
 def test_old_incident_is_reported_without_the_later_segments(cluster, tmp_path):
     cluster.start("pg1")
     cluster.run(400)
@@ -93,7 +92,6 @@ def test_old_incident_is_reported_without_the_later_segments(cluster, tmp_path):
     assert "DAMAGED" not in {one.code for one in quick.troubles}
 
 
-@pytest.mark.slow
 def test_later_return_of_the_former_leader_is_read(cluster, tmp_path):
     cluster.run(300)
     cluster.start("pg1")
@@ -103,7 +101,6 @@ def test_later_return_of_the_former_leader_is_read(cluster, tmp_path):
     assert "nothing was lost" in quick.verdict.sentence
 
 
-@pytest.mark.slow
 def test_later_outage_that_no_daemon_recorded_is_found(cluster, tmp_path):
     cluster.start("pg1")
     cluster.run(200)

@@ -71,7 +71,7 @@ def test_an_undo_loses_an_unknown_number_of_transactions() -> None:
     assert report.advice == ()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_the_journal_of_a_standby_suffices_for_the_causes() -> None:
     listed = investigation("undone", "pg3").list_incidents()
     causes = [one.cause for one in listed if one.outage is not None]
@@ -87,7 +87,7 @@ def test_an_abandoned_upgrade_is_an_outage_without_loss() -> None:
     assert report.outage.seconds == pytest.approx(4.81, abs=0.01)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_an_upgrade_in_progress_has_no_outcome() -> None:
     records = read_records(RECORDED / "abandoned" / "pg1")
     _, (report,) = investigate(
@@ -110,7 +110,7 @@ def test_a_daemon_that_is_killed_during_pg_upgrade_is_named() -> None:
     assert moments == sorted(moments)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_an_upgrade_and_its_undo_are_each_one_trace_of_all_members() -> None:
     traces = traces_of("undone")
     assert traces["upgrade"].members == traces["upgrade undo"].members == ("pg1", "pg3")

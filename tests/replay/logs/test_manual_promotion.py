@@ -11,7 +11,7 @@ from itertools import combinations
 
 import pytest
 
-from tests.examples import extended_after
+from tests.examples import slow_after
 from tests.replay.logs.test_excerpts import assert_traceable, reports_on, times_in
 from tests.replay.logs.test_series_excerpts import SERIES
 
@@ -64,7 +64,7 @@ def test_standby_reports_each_loss_of_its_stream():
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize("first_seed", extended_after(range(0, 200, 50), 1))
+@pytest.mark.parametrize("first_seed", slow_after(range(0, 200, 50), 1))
 def test_two_timelines_of_one_number_shift_no_clock(first_seed):
     for seed in range(first_seed, first_seed + 50):
         generator, files = random.Random(seed), {}

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.examples import extended_after
+from tests.examples import slow_after
 from tests.replay.logs.real_logs import REAL
 from tests.replay.logs.test_excerpts import assert_traceable, reports_on, times_in
 
@@ -92,7 +92,7 @@ def test_complete_logs_show_all_incidents():
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize("first_seed", extended_after(range(0, 1000, 200), 1))
+@pytest.mark.parametrize("first_seed", slow_after(range(0, 1000, 200), 1))
 def test_excerpts_are_never_wrong_and_certain(first_seed):
     for seed in range(first_seed, first_seed + 200):
         files = excerpts(seed)

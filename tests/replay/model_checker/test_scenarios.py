@@ -1,6 +1,6 @@
 """Every invariant holds in each named model configuration.
 
-Configurations that take minutes are explored only partially here; `make check-model`
+Configurations that take minutes are explored only partially here; `regnal check-model`
 explores them for as long as requested.
 """
 
@@ -39,7 +39,7 @@ def test_every_invariant_holds(named: ModelScenario) -> None:
     assert_invariants_hold(named, STATES)
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     "named",
     [w for w in SCENARIOS if w.name in ("failover", "switchover")],
@@ -49,7 +49,7 @@ def test_every_invariant_holds_in_the_first_states(named: ModelScenario) -> None
     assert_invariants_hold(named, QUICK_STATES)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_standby_that_stays_stalled_leaves_the_state_space_finite() -> None:
     (named,) = (one for one in SCENARIOS if one.name == "one-fault-synchronous")
     model = Model(named.bounds)

@@ -56,7 +56,7 @@ def test_truncation_or_bit_flip_is_not_a_difference(corruption: Corruption) -> N
         assert result.troubles
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @given(
     corruption=st.one_of(multiple_corruptions(SHORT), forgeries(SHORT)),
     when=st.none() | st.integers(1, 130) | st.just("2026-11-28T06:42:41"),

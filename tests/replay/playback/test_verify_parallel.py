@@ -20,7 +20,7 @@ pytestmark = pytest.mark.heavy
 DEMO_JOURNALS = Path(__file__).parents[2] / "journals" / "0.1.0-fencing"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("is_significant", [10**12, 0], ids=["one process", "several"])
 def test_verifying_by_segment_matches_verifying_the_whole_journal(
     monkeypatch: pytest.MonkeyPatch, is_significant: int
@@ -37,7 +37,7 @@ def test_verifying_by_segment_matches_verifying_the_whole_journal(
     assert progress == sorted(progress)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_states_at_the_end_of_a_segment_are_compared(tmp_path: Path) -> None:
     """One run of a daemon continues in a second segment."""
     whole = record_takeover(tmp_path / "takeover") / "pg3"

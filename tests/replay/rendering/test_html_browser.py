@@ -51,7 +51,7 @@ def test_times_can_be_shown_in_the_local_time_zone(demo: Browser) -> None:
         demo.command("Emulation.setTimezoneOverride", timezoneId="")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_printout_is_complete_and_has_no_controls(demo: Browser) -> None:
     demo.focus("#chart")
     demo.press("+", "+")
@@ -106,7 +106,7 @@ def test_question_mark_shows_the_keyboard_shortcuts(demo: Browser) -> None:
     assert not demo.is_shown("dialog table")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_page_never_scrolls_horizontally(demo: Browser) -> None:
     for width in (360, 768, 3840):
         demo.size(width, 800)

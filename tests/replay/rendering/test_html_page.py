@@ -64,7 +64,7 @@ def test_key_figures_are_shown() -> None:
     assert "requested bynone" in figures
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_requester_is_shown() -> None:
     figures = page(demo_report("reign-33")).one("dl", class_="figures").text
     assert "requested by127.0.0.1" in figures

@@ -51,7 +51,7 @@ def test_the_timeline_opens_on_the_outage(opened: Opener) -> None:
     assert shading["width"] >= 0.66 * plot["width"]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_keys_zoom_and_pan_the_timeline(demo: Browser) -> None:
     whole = visible_range(demo)
     demo.focus("#chart")
@@ -265,7 +265,7 @@ INVALID_FRAGMENTS = (
 )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_invalid_link_is_ignored(demo: Browser, pages: Path) -> None:
     demo.open(pages / "demo.html", INVALID_FRAGMENTS[0])
     opening = demo.text("#visible")

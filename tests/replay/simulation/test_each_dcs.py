@@ -9,7 +9,7 @@ from regnal.replay.simulation.run import RunSpec, simulate
 pytestmark = pytest.mark.heavy
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("name", DCS_TYPES)
 def test_a_lost_leader_is_replaced(name: str) -> None:
     """This also holds for a DCS in which member keys never expire."""

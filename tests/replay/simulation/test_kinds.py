@@ -66,7 +66,7 @@ def test_dcs_restarts_leases_after_an_outage() -> None:
     assert cluster.dcs.keys.lock.ends_at == pytest.approx(105, abs=0.5)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_full_disk_stops_a_primary_that_writes() -> None:
     cluster = cluster_with("35 full_disk @primary 20", until=34)
     old = primary_of(cluster)

@@ -45,7 +45,7 @@ def test_same_run_writes_byte_identical_journals(tmp_path: Path) -> None:
     assert written == content(tmp_path / "second")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_simulated_journals_can_be_verified_and_explained(tmp_path: Path) -> None:
     result = simulate(RUN, tmp_path)
     assert not result.has_failed
@@ -64,7 +64,7 @@ def test_simulated_journals_can_be_verified_and_explained(tmp_path: Path) -> Non
         assert verification.steps > 50
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_end_of_the_run_is_not_an_incident(tmp_path: Path) -> None:
     """The daemons were not stopped, so their journals end as if read while live."""
     simulate(RUN, tmp_path)
@@ -110,7 +110,7 @@ def test_unrepairable_member_is_stranded_but_not_a_failure() -> None:
     assert result.lost > 0
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("seed", "faults"),
     [

@@ -56,7 +56,7 @@ def test_upgrade_and_its_undo_survive_daemon_kills() -> None:
     assert (result.reason, result.promotions) == ("", 1)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["takeover", "synchronous"])
 @pytest.mark.parametrize(
     "fault", ["", "; 31:upgrade_installed kill_daemon @sender 1"], ids=["", "killed"]
@@ -69,7 +69,7 @@ def test_first_commits_wait_for_an_upgraded_standby(mode: str, fault: str) -> No
         assert "UPG-11" in run(mode, faults).reason
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_primary_continues_alone_if_no_standby_returns() -> None:
     """UPG-11. The durations are simulated."""
     result = run("synchronous", "31 upgrade 1; 31:stage_upgrade kill_host b 90")
@@ -103,14 +103,14 @@ REGRESSIONS = {
 }
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("faults", REGRESSIONS.values(), ids=REGRESSIONS)
 def test_cluster_recovers(faults: str) -> None:
     """UPG-03, UPG-08."""
     assert run("takeover", faults).reason == ""
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.parametrize("mode", MODES)
 def test_invariants_hold_with_random_faults_at_the_steps(mode: str, seed: int) -> None:
@@ -132,7 +132,7 @@ MUTANTS = {
 """The faults and the expected violation, keyed by the names of the removed rules."""
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("removed", MUTANTS)
 def test_removed_safety_rule_is_detected(removed: str) -> None:
     faults, violation = MUTANTS[removed]
@@ -141,7 +141,7 @@ def test_removed_safety_rule_is_detected(removed: str) -> None:
         assert violation in run("asynchronous", faults).reason
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_overwriting_the_standby_that_is_held_back_is_detected() -> None:
     def ignore_the_hold(may_replace: Any) -> Any:
         return lambda state, now: may_replace(replace(state, member="other"), now)

@@ -80,7 +80,7 @@ def survivors(tmp_path_factory):
     return path, successor
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_replay_without_the_leaders_journal_does_not_claim_the_same_decisions(
     survivors,
 ):
@@ -89,7 +89,7 @@ def test_replay_without_the_leaders_journal_does_not_claim_the_same_decisions(
     assert "valid up to its end" not in text
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_loss_of_the_successor_after_its_promotion_is_not_simulated(survivors):
     path, successor = survivors
     report = CliRunner().invoke(regnal, ["explain", "-f", "json", str(path)]).stdout
@@ -107,7 +107,7 @@ def test_longer_takeover_delay_lengthens_the_outage(quorum):
     assert baseline["longest"] == pytest.approx(outcome["recorded_outage"], abs=1)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_without_takeover_the_outage_lasts_until_the_lease_expires(quorum):
     outcome = outcome_of(quorum, "--set", "takeover_after=null")
     assert outcome["loss"] == "none"
@@ -124,7 +124,7 @@ def test_asynchronous_mode_is_answered_in_two_lines(quorum):
     )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_host_that_returns_early_does_not_hide_the_risk_of_asynchronous_mode():
     lines = what_if(QUORUM_DEMO, "--set", "synchronous_mode=off").split("\n\n")[0]
     outage, loss = " ".join(lines.split()).split(" Data loss: ")
@@ -136,14 +136,14 @@ def test_host_that_returns_early_does_not_hide_the_risk_of_asynchronous_mode():
     )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_unchanged_decisions_keep_the_recorded_outcome(quorum):
     outcome = outcome_of(quorum, "--set", "takeover_after=2")
     assert (outcome["basis"], outcome["outage"]) == ("recorded", None)
     assert 2 <= outcome["recorded_outage"] < 4
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_fault_lasts_as_long_as_in_the_recording():
     frozen = JOURNALS / "db97242" / "daemon_frozen_and_thawed.tar.gz"
     outcome = outcome_of(frozen, "--set", "ttl=40")
@@ -151,27 +151,27 @@ def test_fault_lasts_as_long_as_in_the_recording():
     assert (outcome["outage"]["longest"], outcome["loss"]) == (0, "no_failover")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_dcs_fault_includes_the_time_until_it_was_noticed():
     isolated = JOURNALS / "38cfe64" / "leader_isolated_healed.tar.gz"
     outcome = outcome_of(isolated, "--set", "ttl=40")
     assert outcome["fault_duration"] == pytest.approx(2.87 + 17.48, abs=0.1)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_outage_without_a_successor_has_no_end(quorum):
     downs = [f"--set={name}:tags.nofailover=true" for name in ("pg2", "pg3")]
     assert outcome_of(quorum, *downs)["outage"] == {"shortest": None, "longest": None}
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("value", ["off", "local"])
 def test_commits_that_wait_for_no_standby_can_be_lost(quorum, value):
     option = f"postgresql.parameters.synchronous_commit={value}"
     assert outcome_of(quorum, "--set", option)["loss"] == "possible"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_effect_of_another_parameter_is_unknown(quorum):
     outcome = outcome_of(quorum, "--set", "postgresql.parameters.fsync=off")
     assert outcome["basis"] == "unknown"
@@ -191,12 +191,12 @@ def replay_demo():
     return " ".join(member["end"]["text"] for member in result["members"])
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_assumed_sync_key_satisfies_a_new_leader():
     assert "stable state" not in replay_demo()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_replay_ends_if_an_assumed_result_never_satisfies_the_actors(monkeypatch):
     build = assumed_results.SyncState
     monkeypatch.setattr(
@@ -207,7 +207,7 @@ def test_replay_ends_if_an_assumed_result_never_satisfies_the_actors(monkeypatch
     assert "stable state" in replay_demo()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_standbys_that_were_down_do_not_take_over_in_the_simulation(tmp_path):
     names = ("pg1", "pg2", "pg3")
     cluster = RecordedCluster(
@@ -227,7 +227,7 @@ def test_standbys_that_were_down_do_not_take_over_in_the_simulation(tmp_path):
     assert outcome["outage"]["shortest"] >= 15
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_limit_on_the_lag_is_not_simulated(quorum):
     """The simulated standbys never lag, so every limit would seem to cost nothing."""
     changes = ("--set", "takeover_after=5", "--set", "maximum_lag_on_failover=0")
@@ -256,7 +256,7 @@ def test_setting_without_effect_is_explained_and_changes_no_decision():
     assert "takeover_after 5 has no effect" in result.output
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "reason"),
     [("maximum_lag_on_failover=2000000", None), ("retry_timeout=6", "inexact")],
@@ -273,7 +273,7 @@ def test_errors_of_simulated_idle_periods_are_not_attributed_to_the_change(
     assert (result["end"] or {}).get("why") == reason
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_recorded_failover_is_not_ruled_out_by_another_election_result():
     """After a DCS outage b replaced a, whereas a wins the simulated election."""
     bundle = QUORUM_DEMO.with_name("other_leader_after_dcs_outage.tar.gz")
@@ -293,7 +293,7 @@ def record(directory, act, **settings):
     return directory
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_change_that_makes_a_standby_eligible_ends_the_outage(tmp_path):
     def lose_leader(cluster):
         cluster.kill_host("pg1")
@@ -306,7 +306,7 @@ def test_change_that_makes_a_standby_eligible_ends_the_outage(tmp_path):
     assert 20 < outcome["outage"]["longest"] < 35
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_switchover_to_a_member_with_other_tags_is_not_simulated(tmp_path):
     def switch_over(cluster):
         cluster.request_switchover("pg1", candidate="pg2")
@@ -318,7 +318,7 @@ def test_switchover_to_a_member_with_other_tags_is_not_simulated(tmp_path):
     assert "the tags of pg2" in outcome["reason"]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_recorded_outage_includes_the_commit_wait_like_the_simulated_one(tmp_path):
     cluster = RecordedCluster(
         tmp_path,
@@ -340,7 +340,7 @@ def test_recorded_outage_includes_the_commit_wait_like_the_simulated_one(tmp_pat
     assert 50 < outcome["recorded_outage"] < 65
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_stalled_host_is_not_simulated_as_a_stalled_daemon(tmp_path):
     cluster = RecordedCluster(
         tmp_path,
@@ -365,7 +365,7 @@ def test_stalled_host_is_not_simulated_as_a_stalled_daemon(tmp_path):
     assert not outcome["assumes_working_postgres"]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_simulation_of_a_frozen_daemon_states_its_assumption(tmp_path):
     cluster = RecordedCluster(tmp_path, ("pg1", "pg2"), seed=1)
     cluster.start()
@@ -390,7 +390,7 @@ def start_quorum_cluster(directory):
     return cluster
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_takeover_gains_nothing_while_the_dcs_is_down(tmp_path):
     cluster = start_quorum_cluster(tmp_path)
     (leader,) = cluster.primaries
@@ -407,7 +407,7 @@ def test_takeover_gains_nothing_while_the_dcs_is_down(tmp_path):
     assert outcome["outage"]["shortest"] > 20
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_takeover_is_not_promised_if_a_standby_was_not_streaming(tmp_path):
     cluster = start_quorum_cluster(tmp_path)
     (leader,) = cluster.primaries
@@ -421,7 +421,7 @@ def test_takeover_is_not_promised_if_a_standby_was_not_streaming(tmp_path):
     assert "was not streaming" in outcome["reason"]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_standby_does_not_act_on_a_release_that_would_not_happen():
     bundle = QUORUM_DEMO.with_name("stopped_during_a_pause.tar.gz")
     output = what_if(bundle, "--set", "pause=false")

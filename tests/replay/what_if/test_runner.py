@@ -43,13 +43,13 @@ def end_reasons(result: WhatIfResult) -> dict[str, str]:
     return {member.member: member.end.why for member in result.members}
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fixture_name", "original"),
     [
         ("takeover", "ttl=30"),
-        pytest.param("lagging", "ttl=30", marks=pytest.mark.slow),
-        pytest.param("lost_store", "ttl=30", marks=pytest.mark.slow),
+        ("lagging", "ttl=30"),
+        ("lost_store", "ttl=30"),
     ],
 )
 def test_unchanged_value_changes_no_decision(
@@ -96,7 +96,7 @@ def test_a_shorter_ttl_brings_an_earlier_takeover(takeover: Path) -> None:
     assert set(end_reasons(result).values()) == {"recording"}
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_change_takes_effect_at_the_given_time(
     takeover: Path,
 ) -> None:
@@ -113,7 +113,7 @@ def test_change_takes_effect_at_the_given_time(
     assert ("pg1", "set_synchronous_standbys") in assumed
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_in_synchronous_mode_the_other_standby_is_promoted() -> None:
     """A real cluster: pg3 would be the synchronous standby, and not pg2."""
     result = run_what_if(DEMO_JOURNALS, "synchronous_mode=true", incident="reign-10")
@@ -136,7 +136,7 @@ def test_in_synchronous_mode_the_other_standby_is_promoted() -> None:
     assert result.end.record == 327
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_lagging_candidate_does_not_request_the_key(lagging: Path) -> None:
     result = run_what_if(lagging, "maximum_lag_on_failover=1000", since=40)
     (text, *_) = proven_consequences(result)
@@ -202,7 +202,7 @@ def test_no_member_requests_the_key_if_all_candidates_are_down(takeover: Path) -
     }
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("change", "text"),
     [

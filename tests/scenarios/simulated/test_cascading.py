@@ -13,7 +13,7 @@ from regnal.messages.postgres import RewindPostgres
 from regnal.replay.simulation.world import SimulatedCluster
 from tests.scenarios.simulated.builders import others, run_until
 
-pytestmark = [pytest.mark.heavy, pytest.mark.extended]
+pytestmark = [pytest.mark.heavy, pytest.mark.slow]
 
 NOFAILOVER = Tags(nofailover=True, document='{"nofailover":true}')
 CASCADING = Tags(replicatefrom="b", document='{"replicatefrom":"b"}')

@@ -45,7 +45,7 @@ def switched_over(world: SimulatedCluster) -> tuple[str, ClusterKeys]:
     return old, backup
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("mode", ["off", "on", "quorum"])
 def test_cluster_elects_a_leader_after_total_dcs_data_loss(
     mode: str,
@@ -62,7 +62,7 @@ def test_cluster_elects_a_leader_after_total_dcs_data_loss(
     assert world.dcs.keys.config is not None
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_members_that_are_not_back_yet_are_waited_for() -> None:
     """KNOW-04: a lagging member is not promoted while the others may still return."""
     world = running(synchronous_mode="on")
@@ -88,7 +88,7 @@ def test_members_that_are_not_back_yet_are_waited_for() -> None:
     assert world.has_all_acknowledged(primary_of(world))
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("role", "is_restored"), [("standby", False), ("leader", False), ("leader", True)]
 )
@@ -116,7 +116,7 @@ def test_member_that_missed_a_change_of_sync_is_not_promoted(
     assert world.has_all_acknowledged(synchronous)
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("mode", "role", "witness"),
     [
@@ -157,7 +157,7 @@ def test_member_that_a_restored_sync_key_lists_is_not_promoted(
     assert world.has_all_acknowledged(synchronous)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_empty_member_does_not_bootstrap_after_dcs_data_loss() -> None:
     """KNOW-05: it clones a member that has data."""
     world = SimulatedCluster(("a", "b", "c"), ACTORS)
@@ -171,7 +171,7 @@ def test_empty_member_does_not_bootstrap_after_dcs_data_loss() -> None:
     assert world.has_all_acknowledged("c")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("unreachable", [0.0, LONGER_THAN_THE_LEASE])
 @pytest.mark.parametrize("mode", ["off", "on", "quorum"])
 def test_stale_leader_key_in_restored_dcs_is_not_trusted(
@@ -191,7 +191,7 @@ def test_stale_leader_key_in_restored_dcs_is_not_trusted(
     assert world.has_all_acknowledged(primary_of(world))
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_daemon_starting_on_restored_dcs_checks_for_a_later_leader() -> None:
     """KNOW-06: the daemon has not seen the later state that the others have."""
     world = running(synchronous_mode="on")
@@ -206,7 +206,7 @@ def test_daemon_starting_on_restored_dcs_checks_for_a_later_leader() -> None:
     assert world.has_all_acknowledged(primary_of(world))
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("seed", "faults"),
     [

@@ -56,7 +56,7 @@ def test_primary_in_failsafe_mode_outlives_its_leader_key() -> None:
     assert (result.ended_terms, result.outages) == (0, ())
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_primary_in_failsafe_mode_is_replaced_when_it_loses_its_standbys_too() -> None:
     """TAKE-18: invariants 1 and 4 hold."""
     result = run(
@@ -67,7 +67,7 @@ def test_primary_in_failsafe_mode_is_replaced_when_it_loses_its_standbys_too() -
     assert (result.promotions, result.lost) == (1, 0)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("names", ["ab", "abc"])
 @pytest.mark.parametrize("grant", ["known", "assumed after a restart"])
 def test_failsafe_grant_does_not_delay_a_takeover(grant: str, names: str) -> None:
@@ -89,7 +89,7 @@ def test_failsafe_grant_does_not_delay_a_takeover(grant: str, names: str) -> Non
     wait_for_another_primary(world, leader, within=5)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_takeover_without_a_response_ends_the_failsafe_grant() -> None:
     """TAKE-22"""
     world = running(*"abc", failsafe_mode=True, ttl=60, **SETTINGS)
@@ -117,7 +117,7 @@ def test_takeover_without_a_response_ends_the_failsafe_grant() -> None:
     assert "leave_the_lease_to_a_primary_without_a_store" not in rules
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_leader_with_a_slow_dcs_survives_the_loss_of_all_heartbeats() -> None:
     """TAKE-23: the time suffices for one DCS request, but not for two."""
     world = running(*"abc", **SETTINGS)
@@ -132,7 +132,7 @@ def test_leader_with_a_slow_dcs_survives_the_loss_of_all_heartbeats() -> None:
     assert "step_down_before_the_standbys_take_over" not in rules_of(world, leader)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("cut_at", [62, 68])
 def test_takeover_from_a_primary_in_failsafe_mode_is_safe(cut_at: int) -> None:
     """TAKE-22: invariants 1 and 4 hold before and after the leader key expires."""
@@ -144,7 +144,7 @@ def test_takeover_from_a_primary_in_failsafe_mode_is_safe(cut_at: int) -> None:
     assert (result.promotions, result.lost) == (1, 0)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_primary_without_the_dcs_survives_a_restart_of_its_only_standby() -> None:
     """TAKE-18"""
     result = run(
@@ -157,7 +157,7 @@ def test_primary_without_the_dcs_survives_a_restart_of_its_only_standby() -> Non
     assert result.ended_terms == 0
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fault", "names"),
     [("44 kill_host @sync 30", "ab"), ("44 cut_from_peers @primary 30", "abc")],
@@ -182,7 +182,7 @@ def test_leader_lost_two_seconds_after_a_standby_is_replaced(is_idle: bool) -> N
     wait_for_another_primary(world, leader, within=5)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_standby_whose_daemon_is_down_stays_synchronous() -> None:
     """TAKE-10, TAKE-20: it still confirms WAL, but no takeover is promised."""
     world = running(**SETTINGS)
@@ -194,14 +194,14 @@ def test_standby_whose_daemon_is_down_stays_synchronous() -> None:
     assert (sync.standbys, sync.takeover_after) == (standbys, None)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_leader_that_cannot_receive_leaves_its_standbys_in_the_key() -> None:
     """TAKE-20: its writes still reach the DCS, and would prevent the takeover."""
     result = run("44 deafen @primary 60", takeover_after=12.0)
     assert longest_outage(result) < 15
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_no_takeover_is_promised_while_the_standbys_cannot_exchange_votes() -> None:
     """TAKE-10"""
     world = running(**SETTINGS)
@@ -214,7 +214,7 @@ def test_no_takeover_is_promised_while_the_standbys_cannot_exchange_votes() -> N
     run_until(world, lambda: permits_takeover(world), 5, "the permission")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("latency", [0.7, 1.0])
 def test_switchover_is_not_reverted_because_the_dcs_is_slow(latency: float) -> None:
     """TAKE-14: the successor's claim of `sync` takes longer than `takeover_after`."""
@@ -228,7 +228,7 @@ def test_switchover_is_not_reverted_because_the_dcs_is_slow(latency: float) -> N
     assert primary_of(world) == candidate
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_lease_is_taken_back_from_a_successor_whose_postgres_hangs() -> None:
     """TAKE-14: the server hangs while its daemon waits for the first standbys."""
     world = running(**SETTINGS)
@@ -250,7 +250,7 @@ def test_lease_is_taken_back_from_a_successor_whose_postgres_hangs() -> None:
     world.check_nothing_is_lost(leader)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("end", ["leader returns", "voter returns", "lease expires"])
 def test_standby_publishes_that_it_waits_for_an_unresponsive_leader(end: str) -> None:
     world = running(**SETTINGS)
@@ -290,7 +290,7 @@ def reported_takeover(world: SimulatedCluster) -> EarlyTakeoverStatus:
     return early_takeover_status(daemon.member.states["election"].cluster)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(("unfenced", "after"), [(1, 2.0), (2, None)])
 def test_takeover_is_reported_only_if_a_standby_can_be_fenced(
     unfenced: int, after: float | None
@@ -307,7 +307,7 @@ def test_takeover_is_reported_only_if_a_standby_can_be_fenced(
     assert ("the guard failed: no memory" in status.blocker) == (after is None)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_takeover_is_not_reported_while_the_policy_suspends_failovers() -> None:
     world = running(min_time_between_failovers=120, primary_start_timeout=0, **SETTINGS)
     run_until(world, lambda: permits_takeover(world), 30, "permission to take over")

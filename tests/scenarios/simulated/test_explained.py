@@ -88,7 +88,7 @@ def test_explains_lost_host_without_its_journal(
     assert 29 < report.outage.seconds < 32
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_explains_leader_shutdown_without_its_journal(
     explained: Callable[..., Story],
 ) -> None:
@@ -105,7 +105,7 @@ def test_explains_leader_shutdown_without_its_journal(
     assert report.loss.wal_bytes == 0
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_failover_after_crash_is_attributed_to_the_crash(
     explained: Callable[..., Story],
 ) -> None:
@@ -119,7 +119,7 @@ def test_failover_after_crash_is_attributed_to_the_crash(
     assert (report.kind, report.verdict.cause) == ("leader_changed", "postgres_crashed")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_explains_manual_failover_during_pause(
     explained: Callable[..., Story],
 ) -> None:
@@ -138,7 +138,7 @@ def test_explains_manual_failover_during_pause(
     assert "paused" in verdict.hindrances
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_explains_slow_promotion_in_switchover(
     explained: Callable[..., Story],
 ) -> None:
@@ -157,7 +157,7 @@ def test_explains_slow_promotion_in_switchover(
     assert report.weight == "outage", "the outage was not planned"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_explains_successor_lost_during_switchover(
     explained: Callable[..., Story],
 ) -> None:
@@ -179,7 +179,7 @@ def test_explains_successor_lost_during_switchover(
     )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_later_minor_incident_does_not_hide_an_outage(
     explained: Callable[..., Story],
 ) -> None:
@@ -194,7 +194,7 @@ def test_later_minor_incident_does_not_hide_an_outage(
     assert explained(lose_host_and_fail_again).verdict.cause == "host_lost"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_refused_switchover_names_the_candidate_and_the_reason(
     explained: Callable[..., Story],
 ) -> None:
@@ -214,7 +214,7 @@ def test_a_refused_switchover_names_the_candidate_and_the_reason(
     assert reason in render_text(report, width=80)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_invalid_switchover_request_is_not_blamed_on_the_candidates(
     explained: Callable[..., Story],
 ) -> None:
@@ -225,7 +225,7 @@ def test_invalid_switchover_request_is_not_blamed_on_the_candidates(
     assert explained(refuse).verdict.cause == "request_refused"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_refused_switchover_does_not_take_the_cause_of_the_next(
     explained: Callable[..., Story],
 ) -> None:
@@ -242,7 +242,7 @@ def test_refused_switchover_does_not_take_the_cause_of_the_next(
     assert (first.kind, first.verdict.cause) == ("switchover_failed", "request_refused")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_failed_election_reports_why_each_candidate_is_ineligible(
     explained: Callable[..., Story],
 ) -> None:
@@ -265,7 +265,7 @@ def test_failed_election_reports_why_each_candidate_is_ineligible(
     assert "bytes behind, and the limit is 1000" in brief
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("damage", "cause", "certainty"),
     [
@@ -304,7 +304,7 @@ def causes_in(journals: Path, *names: MemberName) -> list[str]:
     return [report.verdict.cause for report in reports if report.outage is not None]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("fault", "cause"),
     [
@@ -325,7 +325,7 @@ def test_host_loss_after_resolved_incident_is_reported_separately(
     assert causes_in(tmp_path, *sorted(set(NAMES) - {lost})) == [cause, "host_lost"]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("mode", "cut", "is_reported"),
     [
@@ -347,7 +347,7 @@ def test_commits_that_waited_for_all_standbys(
     assert bool(run.outages) == ("standby_silent" in causes) == is_reported
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("faults", "causes"),
     [

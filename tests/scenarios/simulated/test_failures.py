@@ -64,7 +64,7 @@ def with_short_leases(**settings: bool) -> SimulatedCluster:
     return world
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_short_lease_is_renewed_in_time_and_ends_before_the_next_begins() -> None:
     world = with_short_leases()
     old = primary_of(world)
@@ -116,7 +116,7 @@ def test_a_postmaster_that_dies_is_started_again_on_its_timeline() -> None:
     assert "start_the_primary_again" in rules_of(world, leader)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_crashed_standby_restarts_without_a_dcs_change() -> None:
     """Covers requirement ELEC-19."""
     world = running()
@@ -128,7 +128,7 @@ def test_crashed_standby_restarts_without_a_dcs_change() -> None:
     assert_stable(world)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_with_no_start_timeout_a_crash_fails_over_at_once() -> None:
     """Covers requirement ELEC-11."""
     world = running(primary_start_timeout=0)
@@ -148,7 +148,7 @@ def test_sole_primary_is_restarted_despite_zero_start_timeout() -> None:
     assert world.postgres["a"].timeline == 1
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_primary_cut_off_from_dcs_stops_before_lease_expiry() -> None:
     """ELEC-01, ELEC-03, P-ELEC-09: another member takes over when the lease expires."""
     world = running()
@@ -163,7 +163,7 @@ def test_primary_cut_off_from_dcs_stops_before_lease_expiry() -> None:
     assert_stable(world)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_frozen_daemon_is_fenced_by_its_guard() -> None:
     """Invariant 2, P-ELEC-05: when it resumes much later, it does not return as
     primary.
@@ -374,7 +374,7 @@ def test_primary_stops_when_another_member_takes_the_leader_key() -> None:
     assert_stable(world)
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("timestamp", [0.0, 0.001, 0.003, 0.01])
 def test_a_key_that_vanishes_at_a_heartbeat_is_taken_back(timestamp: float) -> None:
     """ELEC-21: the renewal is rejected, and no member holds the key."""
@@ -449,7 +449,7 @@ def in_failsafe_mode() -> SimulatedCluster:
     return world
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_failsafe_mode_keeps_writes_during_dcs_outage() -> None:
     """Covers requirements P-FSAFE-01, P-FSAFE-02, P-FSAFE-05, P-FSAFE-06, P-FSAFE-07."""
     world = in_failsafe_mode()
@@ -476,7 +476,7 @@ def test_failsafe_primary_stops_when_one_member_is_unreachable() -> None:
     run_until(world, lambda: not world.primaries, TTL, "the primary stops")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_standby_that_granted_failsafe_does_not_start_an_election() -> None:
     """P-FSAFE-06: the standby reaches the DCS again, but the primary does not."""
     world = in_failsafe_mode()
@@ -516,7 +516,7 @@ def test_sole_member_continues_in_failsafe_mode() -> None:
     assert world.primaries == {"a"}
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("loss", ["history deleted", "backup restored"])
 @pytest.mark.parametrize("mode", ["on", "off", "quorum"])
 def test_two_members_recover_if_their_daemons_start_after_a_loss_of_dcs_data(

@@ -16,7 +16,6 @@ from regnal.replay.simulation.campaign import (
 from regnal.replay.simulation.cluster_spec import ClusterSpec
 from regnal.replay.simulation.profiles import PROFILES
 from regnal.replay.simulation.world import SimulatedCluster
-from tests.examples import slow_after
 from tests.scenarios.simulated.builders import (
     assert_stable,
     clear_recorded_steps,
@@ -131,7 +130,7 @@ def test_a_leader_that_is_cut_off_has_one_incident() -> None:
     assert {only(world, name).name for name in world.members} == {incident.name}
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_an_idle_cluster_has_no_incidents() -> None:
     world = running()
     world.run(120)
@@ -153,7 +152,7 @@ def test_incidents_survive_a_daemon_restart() -> None:
     )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_by_default_one_failover_follows_another() -> None:
     world = running(**CRASH_AT_ONCE)
     first = fail_over(world)
@@ -179,7 +178,7 @@ def test_a_second_failover_is_held_until_its_time() -> None:
     run_until(world, lambda: bool(world.primaries), 30, "a primary")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_an_acknowledgement_ends_the_hold() -> None:
     world = running(**HELD)
     fail_over(world)
@@ -210,7 +209,7 @@ def test_a_switchover_is_not_held_and_holds_nothing() -> None:
     run_until(world, lambda: world.primaries == {candidate}, 10, "the candidate")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_the_leader_itself_may_lead_again_while_failovers_are_held() -> None:
     """Its PostgreSQL crashes, and no other member may take over."""
     world = running(**HELD)
@@ -221,7 +220,7 @@ def test_the_leader_itself_may_lead_again_while_failovers_are_held() -> None:
     assert_stable(world)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_restarted_standby_holds_the_failover_still() -> None:
     world = running(**HELD)
     fail_over(world)
@@ -246,7 +245,7 @@ def crash_twice(world: SimulatedCluster) -> MemberName:
     return leader
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_crash_loop_ends_with_another_primary() -> None:
     world = running(**LIMITED)
     old = crash_twice(world)
@@ -316,8 +315,8 @@ POLICY: dict[str, Any] = {
 }
 
 
-@pytest.mark.extended
-@pytest.mark.parametrize("seed", slow_after([101, 102], 1))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", [101, 102])
 def test_invariants_hold_with_incident_policy(seed: int) -> None:
     """A member that is ineligible at the end is acknowledged by the administrator."""
     schedule = draw_schedule(PROFILES["hell"], 0.1, NAMES, seed)

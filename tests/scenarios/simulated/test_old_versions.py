@@ -21,7 +21,7 @@ def running_before_13(mode: str) -> SimulatedCluster:
     return world
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("mode", ["off", "on", "quorum"])
 def test_after_a_switchover_the_third_member_is_started_again(mode: str) -> None:
     """REPL-19: the third member is restarted only once, and no row is lost."""

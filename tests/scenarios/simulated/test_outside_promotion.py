@@ -34,7 +34,7 @@ def test_synchronous_standby_is_elected(mode: str) -> None:
     assert world.has_all_acknowledged(standby)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["quorum", "on"])
 def test_restarted_standby_waits_until_the_promoted_one_is_stopped(mode: str) -> None:
     """KNOW-06: to a daemon that has just started, the DCS may have been restored."""

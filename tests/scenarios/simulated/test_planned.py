@@ -54,7 +54,7 @@ def test_a_switchover_loses_nothing_in_asynchronous_mode_either() -> None:
     world.check_nothing_is_lost(primary_of(world))
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("keeps_lease", [True, False])
 def test_a_pre_promote_that_outlasts_ttl_promotes_only_with_the_lease(
     keeps_lease: bool, monkeypatch: pytest.MonkeyPatch
@@ -72,7 +72,7 @@ def test_a_pre_promote_that_outlasts_ttl_promotes_only_with_the_lease(
     assert (candidate in world.primaries) == keeps_lease
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_switchover_to_unresponsive_candidate_is_canceled() -> None:
     """docs/flows.md 4: without confirmation the key is reacquired and the request is
     discarded.
@@ -93,7 +93,7 @@ def test_switchover_to_unresponsive_candidate_is_canceled() -> None:
     assert primary_of(world) != candidate
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_candidate_that_dies_with_the_key_is_replaced_when_its_lease_ends() -> None:
     """Covers requirement ELEC-27."""
     world = running()
@@ -213,7 +213,7 @@ def test_standby_waits_for_stopped_leader_with_unreplicated_rows(
         run_until(world, lambda: world.primaries == {standby}, 15, "the lease's time")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("mode", ["on", "quorum"])
 def test_synchronous_standby_replaces_a_leader_whose_wal_senders_exited_first(
     mode: str,
@@ -299,7 +299,7 @@ def test_no_failover_during_pause() -> None:
     assert len(world.primaries) == 1
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("daemon_state", ["killed", "frozen"])
 def test_no_promotion_after_pause_while_an_unmanaged_primary_runs(
     daemon_state: str,
@@ -331,7 +331,7 @@ def test_no_promotion_after_pause_while_an_unmanaged_primary_runs(
     assert world.dcs.keys.lock is not None
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_in_pause_a_postgres_stopped_by_hand_stays_stopped() -> None:
     """PAUSE-10, PAUSE-03: the lease is released."""
     world = running()
@@ -345,7 +345,7 @@ def test_in_pause_a_postgres_stopped_by_hand_stays_stopped() -> None:
     assert world.dcs.keys.lock is None
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_in_pause_a_restart_starts_what_was_stopped_by_hand() -> None:
     """PAUSE-02, REST-18: each server is started in its previous role."""
     world = running()
@@ -400,7 +400,7 @@ def test_in_pause_a_failover_to_a_named_member_works() -> None:
     assert world.primaries == {candidate}
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_in_pause_a_switchover_to_a_named_member_works() -> None:
     """PAUSE-02, PAUSE-10: the old primary follows it, and stays down once stopped
     manually.

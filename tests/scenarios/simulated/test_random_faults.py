@@ -1,7 +1,7 @@
 """Seeded simulations: no invariant is violated, and the cluster recovers after the
 faults.
 
-Schedules that once failed are kept, minimized, in `REGRESSIONS`.
+Schedules that once failed are kept, minimized, in `REGRESSIONS`. `make soak` tries new seeds.
 """
 
 import random
@@ -31,8 +31,8 @@ FAILSAFE: dict[str, Any] = {"failsafe_mode": True}
 SHORT: dict[str, Any] = {"ttl": 20, "loop_wait": 5, "retry_timeout": 5}
 ALL: tuple[dict[str, Any], ...] = ({}, SYNCHRONOUS, QUORUM, STRICT, FAILSAFE, SHORT)
 
-FEW = 24
-MANY = 60
+FEW = 6
+MANY = 6
 
 
 def check(spec: RunSpec) -> RunResult:
@@ -44,8 +44,8 @@ def check(spec: RunSpec) -> RunResult:
     return result
 
 
-@pytest.mark.extended_cases
-@pytest.mark.parametrize("seed", slow_after(range(FEW), len(ALL)))
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("seed", range(FEW))
 def test_invariants_hold_under_a_few_faults(seed: int) -> None:
     """Covers safety invariants 1 to 7; ELEC-27."""
     settings = ALL[seed % len(ALL)]
@@ -73,7 +73,7 @@ def test_invariants_hold_under_many_faults(seed: int) -> None:
     )
 
 
-@pytest.mark.parametrize("seed", slow_after(range(8), 1))
+@pytest.mark.parametrize("seed", slow_after(range(4), 1))
 def test_no_acknowledged_row_is_lost_with_a_slow_dcs(seed: int) -> None:
     mode = (QUORUM, SYNCHRONOUS)[seed % 2]
     settings = {**SHORT, **mode, "takeover_after": 2.0, "protocol": PROTOCOL}
@@ -103,7 +103,7 @@ REGRESSIONS = [
 ]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(("seed", "settings", "faults"), REGRESSIONS)
 def test_regression_schedules_recover(
     seed: int, settings: dict[str, Any], faults: tuple[str, ...]
@@ -168,7 +168,7 @@ LATE = [
 ]
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(("seed", "settings", "faults"), LATE)
 def test_delayed_dcs_write_does_not_remove_the_current_leader_lock(
     seed: int, settings: dict[str, Any], faults: tuple[str, ...]

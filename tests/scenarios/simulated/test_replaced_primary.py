@@ -8,7 +8,7 @@ import pytest
 from regnal.messages.reasons import because
 from regnal.messages.requests import ReinitializeRequested
 from regnal.replay.simulation.world import ADMINISTRATOR, SimulatedCluster
-from tests.examples import extended_after
+from tests.examples import slow_after
 from tests.scenarios.simulated.builders import (
     ACTORS,
     assert_stable,
@@ -143,7 +143,7 @@ def test_its_next_daemon_does_not_keep_that_lease_after_the_pause():
     assert "take_up_our_lease" in rules_of(world, former)
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("has_seen_expiry", [True, False])
 def test_it_does_not_remove_its_successor_from_the_failsafe_key(has_seen_expiry):
     world, former, rows = replace_the_leader(
@@ -158,7 +158,7 @@ def test_it_does_not_remove_its_successor_from_the_failsafe_key(has_seen_expiry)
     assert_successor_prevails(world, former, rows, before)
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("mode", ["on", "off"])
 def test_no_member_is_rewound_to_it_while_its_daemon_is_down(mode):
     """The daemon exits before it can release the lease."""
@@ -184,7 +184,7 @@ def test_no_member_is_rewound_to_it_while_its_daemon_is_down(mode):
     assert rows <= world.rows(primary_of(world))
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("mode", ["on", "off"])
 def test_it_releases_a_lease_whose_grant_it_never_received(mode):
     world, former, rows = replace_the_leader(mode)
@@ -203,7 +203,7 @@ def test_it_releases_a_lease_whose_grant_it_never_received(mode):
     assert rows <= world.rows(primary_of(world))
 
 
-@pytest.mark.parametrize("seed", extended_after(range(5), 2))
+@pytest.mark.parametrize("seed", slow_after(range(5), 2))
 @pytest.mark.parametrize("mode", ["on", "off"])
 def test_it_does_not_reuse_the_leader_key_after_a_reboot(mode, seed):
     world, former, rows = replace_the_leader(mode, failsafe_mode=True)
@@ -288,7 +288,7 @@ def test_no_member_copies_it_while_its_daemon_is_down():
     assert not world.postgres[third].exists
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("mode", ["on", "off"])
 def test_a_confirmed_leader_removes_later_timelines_from_the_history(mode):
     """Such a history remains when an administrator restores an older backup."""

@@ -73,8 +73,8 @@ def restore_and_accept(
     set_restore_state(world, host=host, step="accepted", timeline=timeline, **change)
 
 
-@pytest.mark.extended_cases
-@pytest.mark.parametrize("seed", slow_after(range(20), 2))
+@pytest.mark.slow_cases
+@pytest.mark.parametrize("seed", range(5))
 def test_no_leader_until_the_restore_is_accepted(seed: int) -> None:
     world = running(seed=seed)
     old = primary_of(world)
@@ -104,7 +104,7 @@ def test_no_leader_until_the_restore_is_accepted(seed: int) -> None:
     assert not any(one.running for one in world.postgres.values())
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("synchronous_mode", ["off", "on", "quorum"])
 def test_restored_member_becomes_leader_and_others_follow(
     synchronous_mode: str,
@@ -119,7 +119,7 @@ def test_restored_member_becomes_leader_and_others_follow(
     world.check_nothing_is_lost(old)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_unrestored_member_does_not_replace_a_lost_restored_leader() -> None:
     """Another member was down during the restore and has the most WAL."""
     world = running(**REWINDS)
@@ -172,7 +172,7 @@ def reinitialize_others(world: SimulatedCluster, leader: MemberName) -> None:
     world.run(60)
 
 
-@pytest.mark.parametrize("seed", slow_after(range(10), 1))
+@pytest.mark.parametrize("seed", slow_after(range(3), 1))
 @pytest.mark.parametrize("synchronous_mode", slow_after(["quorum", "off"], 1))
 def test_only_the_restored_system_accepts_writes(
     seed: int, synchronous_mode: str

@@ -49,7 +49,7 @@ def test_a_rewound_member_that_is_stopped_in_pause_stays_stopped() -> None:
     assert set(phases_of(world, old)) == {"stopped"}
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("use_pg_rewind", [True, False])
 def test_in_pause_a_member_that_diverged_is_not_started_again_and_again(
     use_pg_rewind: bool,

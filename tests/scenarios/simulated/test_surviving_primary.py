@@ -18,7 +18,7 @@ FAULTS = (
 TIMERS = {"ttl": 20, "loop_wait": 5, "retry_timeout": 5, "protocol": PROTOCOL}
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     "settings",
     [

@@ -13,7 +13,6 @@ from regnal.replay.simulation.faults import parse_fault, sort_faults
 from regnal.replay.simulation.network import DCS_ENDPOINT, OUTSIDE
 from regnal.replay.simulation.run import RunSpec, simulate
 from regnal.replay.simulation.world import SimulatedCluster
-from tests.examples import slow_after
 from tests.scenarios.simulated.builders import (
     assert_failover_and_rejoin,
     assert_stable,
@@ -44,9 +43,9 @@ def standbys_of(world: SimulatedCluster) -> tuple[str, ...]:
     return world.dcs.keys.sync.standbys
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @MODES
-@pytest.mark.parametrize("seed", slow_after(range(3), 1))
+@pytest.mark.parametrize("seed", range(3))
 def test_failover_promotes_a_standby_with_all_commits(mode: str, seed: int) -> None:
     """Covers requirements SYNC-01, SYNC-02, P-QUORUM-03, invariant 4."""
     world = synchronous(mode, seed=seed)
@@ -62,7 +61,7 @@ def test_failover_promotes_a_standby_with_all_commits(mode: str, seed: int) -> N
     assert standbys_of(world)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @MODES
 def test_leader_that_exits_after_a_crash_is_replaced_quickly(mode: str) -> None:
     """Covers requirement ELEC-16, invariant 4."""
@@ -77,7 +76,7 @@ def test_leader_that_exits_after_a_crash_is_replaced_quickly(mode: str) -> None:
     assert_stable(world)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_shutdown_during_the_restart_after_a_crash_keeps_commits_synchronous() -> None:
     """Covers invariant 4."""
     world = synchronous()
@@ -90,7 +89,7 @@ def test_shutdown_during_the_restart_after_a_crash_keeps_commits_synchronous() -
     world.check_nothing_is_lost(primary_of(world))
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @MODES
 def test_frozen_primary_is_replaced_quickly(mode: str) -> None:
     """Covers requirement WAIT-05, invariant 4."""
@@ -147,7 +146,7 @@ def test_isolated_former_leader_does_not_act_on_stale_state() -> None:
     assert_only_leads(world, standby)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_member_elected_on_stale_state_releases_the_lease() -> None:
     """SYNC-15, invariant 4: a standby loses the DCS while there is no leader. The
     leader returns and chooses another standby. Both have failed when the DCS is
@@ -217,7 +216,7 @@ def test_a_switchover_loses_nothing(mode: str) -> None:
     assert standbys_of(world)
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @MODES
 def test_switchover_to_a_member_with_a_full_disk_leaves_a_primary(mode: str) -> None:
     world = synchronous(mode)
@@ -259,7 +258,7 @@ def test_failed_synchronous_standby_is_replaced() -> None:
     assert len(world.acknowledged) > before
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("seed", range(3))
 def test_unresponsive_standby_is_replaced_before_the_leader_fails(
     seed: int,
@@ -285,7 +284,7 @@ def test_unresponsive_standby_is_replaced_before_the_leader_fails(
     world.check_nothing_is_lost(other)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_without_standbys_the_mode_degrades_unless_strict() -> None:
     """Covers requirements SYNC-01, SYNC-03."""
     for strict in (False, True):
@@ -320,7 +319,7 @@ def test_sync_key_is_rewritten_after_dcs_wipe() -> None:
     assert standbys_of(world)
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @MODES
 @pytest.mark.parametrize("takeover_after", [None, 2.0])
 @pytest.mark.parametrize("problem", ["no second start", "full disk"])

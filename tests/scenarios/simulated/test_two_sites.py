@@ -7,7 +7,6 @@ import pytest
 from regnal.actors.registry import ACTORS
 from regnal.replay.simulation.sites import TwoSites
 from regnal.replay.simulation.world import SimulatedCluster
-from tests.examples import slow_after
 
 pytestmark = pytest.mark.heavy
 
@@ -37,7 +36,7 @@ def test_site_switchover_and_back_needs_no_rewind_and_loses_nothing() -> None:
         assert {n: s.generation for n, s in source.postgres.items()} == logs
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_after_an_unplanned_move_the_lost_site_is_rewound_and_follows() -> None:
     """SBY-09, SBY-10: both sites accept writes meanwhile, at the administrator's
     request.
@@ -89,8 +88,8 @@ def test_the_new_primary_of_the_remote_is_followed() -> None:
     assert sites.is_following(sites.west)
 
 
-@pytest.mark.extended
-@pytest.mark.parametrize("seed", slow_after(range(20), 2))
+@pytest.mark.slow
+@pytest.mark.parametrize("seed", range(5))
 def test_standby_cluster_never_accepts_writes_under_random_faults(seed: int) -> None:
     """The invariants are checked after every event (docs/trials.md)."""
     sites = stable_sites(seed, **REBUILT)

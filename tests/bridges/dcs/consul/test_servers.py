@@ -130,7 +130,7 @@ def test_lock_delay_applies_to_a_lock_tied_to_the_agent_node(tmp_path: Path) -> 
             local.acquire_leader("pg1", 60.0, deadline_in())
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_reload_applies_a_replaced_token(tmp_path: Path) -> None:
     """DCS-CONSUL-03, DCS-CONSUL-17, SEC-07: Consul rejects an unknown token."""
     admin_token = "11111111-2222-3333-4444-555555555555"

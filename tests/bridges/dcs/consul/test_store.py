@@ -287,7 +287,7 @@ def test_member_session_is_renewed_every_second_cycle(agent: ConsulAgent) -> Non
         assert renewed == [1, 2, 1, 2]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_request_is_retried_until_the_deadline_while_consul_has_no_leader(
     agent: ConsulAgent,
 ) -> None:

@@ -4,6 +4,7 @@ import json
 import socket
 import threading
 from collections.abc import Iterator
+from contextlib import closing
 from urllib.parse import parse_qsl
 
 import dns.message
@@ -16,7 +17,7 @@ from regnal.bridges.dcs.clock import boottime
 from regnal.bridges.dcs.etcd.settings import etcd_settings
 from regnal.bridges.dcs.etcd2.client import Etcd2Client, SingleRequest
 from regnal.bridges.dcs.etcd2.transport import Etcd2Request, Etcd2Response
-from regnal.bridges.dcs.etcd2.watch import STREAM_QUERY, Etcd2Feed
+from regnal.bridges.dcs.etcd2.watch import Etcd2Feed
 from regnal.bridges.dcs.etcd3.cache import MAX_WATCH_LAG, WatchCache, WatchEvent
 from regnal.bridges.dcs.etcd3.protocol import (
     Header,
@@ -36,7 +37,8 @@ from regnal.bridges.dcs.http.resolver import HostResolver
 from regnal.bridges.dcs.http.retry import AttemptResult, FailoverClient, ServerFailed
 from regnal.bridges.dcs.http.srv import SrvDomain
 from regnal.bridges.dcs.interface import DCSUnavailable
-from tests.waiting import TIMEOUT
+from tests.servers.http_responder import Request, http_responder
+from tests.waiting import FOREVER, TIMEOUT, wait_for
 
 
 @pytest.mark.parametrize(
@@ -264,12 +266,23 @@ def test_reload_applies_a_new_password_to_api_v2() -> None:
 )
 def test_cleared_watch_ends_and_requests_no_index(code: int, message: str) -> None:
     """Covers requirement DCS-ETCD-13."""
+    watches: list[dict[str, str]] = []
+    error = {"errorCode": code, "message": message, "cause": "", "index": 9}
+
+    def respond(request: Request) -> tuple[int, str]:
+        watches.append(dict(parse_qsl(request.line.partition("?")[2])))
+        return 200, ""
+
     client = Etcd2Client(etcd_settings("etcd", {"host": "h"}), boottime)
     feed = Etcd2Feed(client, "/service/demo", boottime)
-    with pytest.raises(StreamEnded):
-        feed.apply({"errorCode": code, "message": message, "cause": "", "index": 9})
-    assert "waitIndex" not in STREAM_QUERY
-    client.close()
+    with closing(client), http_responder(respond) as server:
+        for number in (1, 2):
+            with closing(LineStream()) as stream:
+                feed.open(stream, server, FOREVER)
+                wait_for("the request", lambda n=number: len(watches) == n)
+            with pytest.raises(StreamEnded, match=message):
+                feed.apply(error)
+    assert watches == 2 * [{"wait": "true", "recursive": "true", "stream": "true"}]
 
 
 @pytest.mark.parametrize("end", ["", "\n"])

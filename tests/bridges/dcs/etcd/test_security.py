@@ -49,7 +49,7 @@ def administer(cluster: EtcdCluster, path: str, **content: Any) -> None:
         pass
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_reload_applies_a_new_password(guarded: EtcdCluster) -> None:
     """CFG-12, SEC-07: the member keeps the lock."""
 

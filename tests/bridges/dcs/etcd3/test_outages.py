@@ -21,7 +21,6 @@ from regnal.runtime.open_dcs import open_dcs
 from tests.bridges.dcs.background_watch import BackgroundWatch
 from tests.bridges.dcs.fake_etcd import FakeEtcdServer
 from tests.bridges.dcs.offset_clock import OffsetClock
-from tests.examples import slow_after
 from tests.servers.etcd import (
     EtcdCluster,
     EtcdServer,
@@ -165,8 +164,8 @@ def test_a_write_does_not_wait_for_the_timeout_of_a_frozen_server(
     disposable_cluster.wait_until_ready()
 
 
-@pytest.mark.extended
-@pytest.mark.parametrize("section", slow_after(["etcd3", "etcd"], 1))
+@pytest.mark.slow
+@pytest.mark.parametrize("section", ["etcd3", "etcd"])
 def test_a_watch_leaves_a_frozen_server(
     section: str, tmp_path: Path, opener: OpenDCS, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -250,7 +249,7 @@ def test_without_a_majority_nothing_is_granted(
     disposable_cluster.wait_until_ready()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_watch_reports_when_no_server_responds(
     disposable_cluster: EtcdCluster, opener: OpenDCS
 ) -> None:
@@ -376,7 +375,7 @@ def test_next_server_is_assumed_to_have_the_known_version(
             server.close()
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("version", ["3.0.3", "2.3.8", "", "new"])
 def test_unsupported_version_is_reported(version: str, opener: OpenDCS) -> None:
     server = FakeEtcdServer(lambda path: (200, b"{}"), version)
@@ -397,7 +396,7 @@ def test_disabled_grpc_gateway_is_reported(opener: OpenDCS, tmp_path: Path) -> N
             dcs.read(deadline_in())
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_timeout_adapts_to_slow_servers(opener: OpenDCS) -> None:
     """After responses have exceeded an equal share of the timeout, the share grows."""
 
@@ -467,7 +466,7 @@ def test_server_of_another_cluster_is_skipped(section: str, tmp_path: Path) -> N
         leader.close()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_lease_on_a_server_restored_from_backup_is_not_renewed(
     tmp_path: Path, opener: OpenDCS
 ) -> None:
@@ -559,7 +558,7 @@ def test_lease_survives_an_etcd_leader_with_a_hung_disk(
             assert remote.read(deadline_in(), consistent=True).leader_name == "ours"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_watch_that_delivers_no_events_is_abandoned(
     disposable_cluster: EtcdCluster, opener: OpenDCS
 ) -> None:
@@ -573,7 +572,7 @@ def test_watch_that_delivers_no_events_is_abandoned(
             watching.until(lambda view: view.leader_name == "ours")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_unacknowledged_watch_moves_to_the_next_server(
     disposable_cluster: EtcdCluster, opener: OpenDCS
 ) -> None:

@@ -369,7 +369,7 @@ def test_request_is_not_repeated_before_retry_after(api: KubernetesApi) -> None:
     assert received_at[1] >= received_at[0] + 1
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_long_retry_after_leaves_time_for_another_attempt(api: KubernetesApi) -> None:
     statuses = iter([429])
     api.injected_status = lambda method, path: next(statuses, None)
@@ -388,7 +388,7 @@ def test_write_conflict_does_not_lose_the_lock(api: KubernetesApi) -> None:
     assert dcs.renew_leader("pg-0", TTL, deadline_in()).granted
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_transient_api_errors_are_retried(api: KubernetesApi) -> None:
     """Covers requirements DCS-K8S-07, DCS-K8S-17, P-DCS-15."""
     dcs = open_dcs_for(retriable_http_codes=[418])

@@ -97,7 +97,7 @@ def test_slow_response_is_accepted_after_a_retry() -> None:
     )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_requests_fail_without_a_majority(cluster: NatsCluster) -> None:
     local = open_dcs_on(cluster.urls)
     assert local.acquire_leader("pg1", TTL, deadline_in()).granted

@@ -260,7 +260,7 @@ def test_member_with_a_hung_disk_can_release_its_lease(
         assert remote.renew_leader("theirs", TTL, deadline_in()).granted
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_nodes_resume_immediately_after_all_disks_hung(
     disk: FreezableDisk,
     monkeypatch: pytest.MonkeyPatch,
@@ -281,7 +281,7 @@ def test_nodes_resume_immediately_after_all_disks_hung(
         assert local.renew_leader("ours", TTL, deadline_in()).granted
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_node_needed_for_a_majority_waits_for_its_disk(
     disk: FreezableDisk, caplog: pytest.LogCaptureFixture
 ) -> None:
@@ -336,7 +336,7 @@ def test_without_a_majority_nothing_is_granted(start: StartNodes) -> None:
     assert local.renew_leader("ours", TTL, deadline_in()).granted
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_watch_reports_the_loss_of_the_majority(start: StartNodes) -> None:
     nodes = start()
     local = open_dcs_on(nodes[0], "ours")
@@ -398,7 +398,7 @@ def test_a_node_that_lost_its_data_gets_all_of_it_back(
         new.shut_down()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_password_protected_cluster_admits_only_clients_with_the_password(
     start: StartNodes,
 ) -> None:
@@ -419,7 +419,7 @@ def test_password_protected_cluster_admits_only_clients_with_the_password(
     authenticated.close()
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("changed", ["password", "address"])
 def test_rolling_restart_changes_the_password_or_an_address(
     changed: str, tmp_path: Path
@@ -456,7 +456,7 @@ def test_rolling_restart_changes_the_password_or_an_address(
             node.shut_down()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_node_keeps_contact_if_its_new_address_is_announced_early(
     tmp_path: Path,
 ) -> None:
@@ -529,7 +529,7 @@ def test_ctl_does_not_hang_if_no_node_is_reachable() -> None:
     ctl.close()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_node_waits_for_a_port_that_is_in_use(tmp_path: Path) -> None:
     """The previous daemon may still be shutting down."""
     with socket.create_server(("127.0.0.1", 0)) as taken:

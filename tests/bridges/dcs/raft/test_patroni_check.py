@@ -75,7 +75,7 @@ def is_rejected(address: str, partners: tuple[str, ...], folder: Path) -> bool:
     return True
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_node_does_not_join_a_patroni_raft_cluster(
     others: list[PatroniRaftMap], addresses: tuple[str, ...], tmp_path: Path
 ) -> None:

@@ -67,7 +67,7 @@ def test_expected_wait_event_names_exist(primary: MemberHarness) -> None:
     } <= {name for (name,) in rows}
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_connecting_wal_receiver_is_not_reported(
     pair: tuple[MemberHarness, MemberHarness],
@@ -135,7 +135,7 @@ def test_a_standby_is_observed(pair: tuple[MemberHarness, MemberHarness]) -> Non
     assert status.system_identifier == primary.observe().system_identifier
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_a_standby_is_observed_without_new_connections(
     pair: tuple[MemberHarness, MemberHarness],
@@ -267,7 +267,7 @@ def test_server_is_accepting_if_only_the_monitoring_session_is_terminated(
     assert primary.observe().process == "accepting"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_unresponsive_server_is_distinguished_from_a_dead_one(
     primary: MemberHarness,
@@ -300,7 +300,7 @@ def test_unresponsive_server_is_distinguished_from_a_dead_one(
     )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_a_server_that_restarts_by_itself_is_seen_at_once(
     primary: MemberHarness,
@@ -337,7 +337,7 @@ def test_a_server_that_restarts_by_itself_is_seen_at_once(
     )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_the_loss_of_a_standby_is_seen_by_its_primary(
     pair: tuple[MemberHarness, MemberHarness],
@@ -395,7 +395,7 @@ def test_server_is_observed_automatically_after_an_operation(
     assert observed.status.server_version >= 100000
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_status_from_before_a_promotion_is_not_reported_after_it(
     pair: tuple[MemberHarness, MemberHarness], monkeypatch: pytest.MonkeyPatch
@@ -418,7 +418,7 @@ def test_status_from_before_a_promotion_is_not_reported_after_it(
     assert standby.observe().is_primary
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_a_cascading_standby_shows_the_timeline_that_it_replays(
     pair: tuple[MemberHarness, MemberHarness], new_member: MemberFactory
@@ -493,7 +493,7 @@ def test_the_size_that_the_server_chose_for_wal_buffers_is_no_change(
     }
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_a_standby_that_starts_with_more_than_configured_is_pending(
     pair: tuple[MemberHarness, MemberHarness],
@@ -521,7 +521,7 @@ def test_a_standby_that_starts_with_more_than_configured_is_pending(
     }
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_status_poll_uses_little_cpu(pair: tuple[MemberHarness, MemberHarness]) -> None:
     for member in pair:
@@ -540,7 +540,7 @@ def test_status_poll_uses_little_cpu(pair: tuple[MemberHarness, MemberHarness]) 
         assert cpu < 50
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_server_that_rejects_the_login_is_not_considered_dead(
     new_member: MemberFactory,

@@ -87,7 +87,7 @@ def test_every_sender_must_act_on_the_value() -> None:
     assert senders_agree("*", [("anybody", 1)])
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_synchronous_standbys_are_in_effect_when_confirmed(
     pair: tuple[MemberHarness, MemberHarness],
@@ -125,7 +125,7 @@ def test_commits_wait_once_the_checkpointer_has_read_the_files(
     assert later.lsn > early.lsn
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_missed_wait_does_not_keep_a_standby_from_becoming_synchronous(
     pair, monkeypatch
@@ -139,7 +139,7 @@ def test_missed_wait_does_not_keep_a_standby_from_becoming_synchronous(
     )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_read_only_default_does_not_prevent_setting_synchronous_standbys(
     pair: tuple[MemberHarness, MemberHarness],
@@ -154,7 +154,7 @@ def test_read_only_default_does_not_prevent_setting_synchronous_standbys(
     assert primary.do(set_to("pg2"), SynchronousStandbysSet).commits_wait
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_new_synchronous_standby_releases_a_waiting_commit(pair):
     """P-SYNC-14: the standby has no new WAL to confirm, and sends no periodic reply."""
@@ -229,7 +229,7 @@ def test_primary_starts_with_its_synchronous_standbys_while_the_mode_is_unknown(
         restarted.bridge.stop()
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.server
 @pytest.mark.parametrize(
     ("text", "value"),
@@ -262,7 +262,7 @@ def standby_names_under_a_new_daemon(options):
         restarted.bridge.stop()
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.server
 @pytest.mark.parametrize(
     ("is_file_lost", "value"), [(False, "pg2"), (True, PLACEHOLDER)]
@@ -431,7 +431,7 @@ def test_paused_replay_is_resumed(pair: tuple[MemberHarness, MemberHarness]) -> 
     standby.observe_until(lambda status: not status.replay_paused, "resumed")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_logical_slots_of_the_leader_are_copied(
     new_member: MemberFactory, sandbox: Path

@@ -62,7 +62,7 @@ SPELLINGS = {
 }
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_accepted_spelling_keeps_its_meaning(sandbox: Path) -> None:
     options, compared = options_for(sandbox), 0
     for name, values in SPELLINGS.items():
@@ -93,6 +93,24 @@ def test_no_accepted_value_of_any_parameter_is_dropped(
         if value_in_postgresql(sandbox, f"{name} = '{value}'\n", "port"):
             main_file(options).unlink(missing_ok=True)
             assert name.lower() in written(options, {name: value}), (name, value)
+
+
+def test_parameter_without_a_rule_reaches_postgresql(
+    sandbox: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """CFG-23: as after a minor release. `--describe-config` omits `zero_damaged_pages`."""
+    monkeypatch.setattr("regnal.bridges.postgres.guc.rules.load_rules", dict)
+    options = options_for(sandbox)
+    values = {
+        "search_path": "a, b",
+        "work_mem": "5MB",
+        "enable_seqscan": "off",
+        "log_statement": "ddl",
+        "zero_damaged_pages": "on",
+    }
+    found = written(options, values | {"no_such_parameter": "on"})
+    assert values.items() <= found.items()
+    assert "no_such_parameter" not in found
 
 
 def test_typo_keeps_the_previous_value_instead_of_the_default(sandbox: Path) -> None:

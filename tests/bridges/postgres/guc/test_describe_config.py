@@ -12,6 +12,7 @@ from regnal.bridges.postgres.guc.describe_config import (
 from regnal.bridges.postgres.guc.restart_required import RESTART_REQUIRED
 from regnal.bridges.postgres.guc.rules import find_rule
 from regnal.bridges.postgres.pgdata.binary_version import binary_version
+from regnal.bridges.postgres.pgdata.parameters import check_parameter
 from tests.bridges.postgres.servers import options_for
 
 OUTPUT = (
@@ -50,7 +51,28 @@ CONTEXT_DIFFERS = (
 
 @pytest.mark.server
 def test_the_rules_agree_with_the_binary(sandbox: Path) -> None:
-    """CFG-23: each parameter that PostgreSQL describes has a rule with its limits."""
+    """CFG-23: every parameter that PostgreSQL describes can be set, within its limits.
+
+    A minor release can add a parameter or change a limit, and needs no new rule for that.
+    """
+    options = options_for(sandbox)
+    found, version = describe_parameters(options), binary_version(options)
+    assert sum(find_rule(name, version) is not None for name in found) > 200
+    for name, described in found.items():
+        if described.type == "integer":
+            values = [str(int(described.minimum)), str(int(described.maximum))]
+        else:
+            rule = find_rule(name, version)
+            values = [(*(rule.choices if rule else ()), "on")[0]]
+        for value in values if described.type != "real" else [str(described.minimum)]:
+            canonical, checked = check_parameter(name, value, version, found)
+            assert (canonical, checked.warning) == (described.name, None), value
+
+
+@pytest.mark.slow
+@pytest.mark.server
+def test_the_rules_are_current(sandbox: Path) -> None:
+    """CFG-23: commands that have no binary to ask depend on the rules."""
     options = options_for(sandbox)
     found = describe_parameters(options)
     assert len(found) > 200

@@ -336,17 +336,14 @@ FIELDS = (
 )
 
 
-@pytest.mark.extended
-@pytest.mark.parametrize(
-    "count", [25, pytest.param(600, marks=pytest.mark.slow)], ids=["few", "many"]
-)
+@pytest.mark.slow
 def test_line_is_installed_exactly_if_the_running_server_accepts_it(
-    primary: MemberHarness, count: int
+    primary: MemberHarness,
 ) -> None:
-    options, rng = primary.options, random.Random(count)
+    options, rng = primary.options, random.Random(600)
     good = hba(options).read_text()
     verdicts = set()
-    for _ in range(count):
+    for _ in range(600):
         line = rng.choice(" \t").join(rng.choice(field) for field in FIELDS)
         hba(options).write_text(f"{good}{line}\n")
         # The view also reports warnings, such as for hostssl without SSL.

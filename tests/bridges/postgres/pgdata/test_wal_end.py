@@ -126,7 +126,7 @@ def test_end_of_wal_is_found_beside_preallocated_segments(
     assert end_of(primary) == WalEnd(1, control.checkpoint_end_lsn)
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("switches", [0, 1, 5])
 def test_wal_ends_at_the_last_record_after_a_crash(
     primary: MemberHarness, switches: int
@@ -181,7 +181,7 @@ def test_wal_ends_at_a_hole(primary: MemberHarness) -> None:
         assert start <= found.lsn <= start + hole
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_end_of_wal_is_found_on_a_timeline_newer_than_the_last_checkpoint(
     pair: tuple[MemberHarness, MemberHarness],
 ) -> None:
@@ -196,7 +196,7 @@ def test_end_of_wal_is_found_on_a_timeline_newer_than_the_last_checkpoint(
     assert found.lsn > end - PAGE
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_history_file_of_a_foreign_timeline_does_not_hide_local_wal(
     pair: tuple[MemberHarness, MemberHarness], new_member: MemberFactory
 ) -> None:
@@ -221,7 +221,7 @@ def test_history_file_of_a_foreign_timeline_does_not_hide_local_wal(
     assert (found.timeline, found.lsn >= end) == (2, True)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_restarted_standby_reports_wal_that_it_has_not_replayed(
     delayed: MemberHarness,
 ) -> None:
@@ -241,7 +241,7 @@ def test_restarted_standby_reports_wal_that_it_has_not_replayed(
     assert (status.replayed_lsn or 0) < stopped.position == status.position
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_standby_reports_unreplayed_wal_after_a_backend_crash(
     delayed: MemberHarness,
 ) -> None:
@@ -263,7 +263,7 @@ def test_standby_reports_unreplayed_wal_after_a_backend_crash(
     assert status.position >= received - 8
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_unresponsive_standby_does_not_report_an_outdated_scan_as_its_end(
     pair: tuple[MemberHarness, MemberHarness],
 ) -> None:

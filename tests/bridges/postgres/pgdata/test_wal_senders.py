@@ -99,7 +99,7 @@ def start_with_logical_session(new_member: MemberFactory, **parameters: str):
     return primary, session
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @needs_every_program
 @pytest.mark.parametrize(
     ("reader", "slot"),
@@ -138,11 +138,11 @@ def test_shutdown_waits_only_for_standbys(
     assert ended.by == ("consumer" if reader == CONSUMER else "copy")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @needs_every_program
 @pytest.mark.parametrize(
     "has_backlog",
-    [True, pytest.param(False, marks=pytest.mark.slow)],
+    [True, False],
     ids=["much", "little"],
 )
 def test_shutdown_does_not_wait_for_a_hung_standby(
@@ -184,7 +184,7 @@ def processes_of(options: PostgresOptions) -> list[int]:
     return [postmaster.pid, *(child.pid for child in children_of(postmaster.pid))]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_consumer_that_responds_is_disconnected_although_it_has_unsent_data(
     new_member: MemberFactory, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -224,7 +224,7 @@ def test_logical_consumer_has_no_replay_lsn(new_member: MemberFactory) -> None:
     ]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @needs_every_program
 def test_other_client_with_the_name_of_a_synchronous_standby_is_disconnected(
     new_member: MemberFactory,

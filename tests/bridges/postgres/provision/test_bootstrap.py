@@ -198,7 +198,7 @@ def test_option_that_would_break_initdb_is_rejected(new_cluster: NewCluster) -> 
     assert examine(member.options) in ("missing", "empty")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_the_hook_gets_a_connection_string_without_a_password(
     new_cluster: NewCluster, sandbox: Path
 ) -> None:
@@ -279,7 +279,7 @@ def test_a_failing_hook_fails_the_bootstrap_and_stops_the_server(
     assert member.observe().process == "absent"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_bootstrap_fails_if_the_server_rejects_all_connections(
     new_cluster: NewCluster, sandbox: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -478,7 +478,7 @@ def test_a_custom_method_must_leave_a_data_directory(new_cluster: NewCluster) ->
     assert outcome.reason.code == "DATA_DIRECTORY_INVALID"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_cluster_is_recovered_from_a_backup_and_its_archive(
     new_cluster: NewCluster, sandbox: Path, backup: Path
 ) -> None:
@@ -527,7 +527,7 @@ def test_a_cluster_is_recovered_from_a_backup_and_its_archive(
     )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_recovery_ends_at_the_target_that_was_given(
     new_cluster: NewCluster, sandbox: Path, backup: Path
 ) -> None:
@@ -547,7 +547,7 @@ def test_a_recovery_ends_at_the_target_that_was_given(
     assert member.observe().is_primary
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_recovery_settings_of_a_custom_method_can_be_kept(
     new_cluster: NewCluster, sandbox: Path, backup: Path
 ) -> None:

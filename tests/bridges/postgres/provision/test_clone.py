@@ -146,7 +146,7 @@ def test_a_clone_has_the_group_access_of_its_source(
     assert replica.options.data_dir.stat().st_mode & 0o777 == 0o750
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_changed_accounts_are_used_without_a_restart(
     primary: MemberHarness, new_replica: NewReplica
 ) -> None:
@@ -192,7 +192,7 @@ def test_changed_accounts_are_used_without_a_restart(
     replica.wait_until(lambda: users(primary, daemon_sessions) == {"boss", "copier"})
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_clone_reports_its_progress(
     primary: MemberHarness, new_replica: NewReplica
 ) -> None:
@@ -210,7 +210,7 @@ def test_clone_reports_its_progress(
     assert 0 < progress[-1].done <= progress[-1].total * 1.1
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_clone_replaces_what_is_in_the_data_directory(
     primary: MemberHarness, new_replica: NewReplica
 ) -> None:
@@ -226,7 +226,7 @@ def test_a_clone_replaces_what_is_in_the_data_directory(
     assert stat.S_IMODE(data_dir.stat().st_mode) == 0o700
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_options_that_would_break_a_base_backup_are_ignored(
     primary: MemberHarness, new_replica: NewReplica, sandbox: Path
 ) -> None:
@@ -239,7 +239,7 @@ def test_options_that_would_break_a_base_backup_are_ignored(
     assert not (sandbox / "elsewhere").exists()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_base_backup_is_tried_twice_then_the_next_method(
     primary: MemberHarness, new_replica: NewReplica, sandbox: Path
 ) -> None:
@@ -259,7 +259,7 @@ def test_a_base_backup_is_tried_twice_then_the_next_method(
     assert (sandbox / "attempts").read_text().count("again") == 2
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_base_backup_error_is_reported(
     primary: MemberHarness, new_replica: NewReplica, sandbox: Path
 ) -> None:
@@ -273,7 +273,7 @@ def test_base_backup_error_is_reported(
     assert str(failed.reason) == f"pg_basebackup failed: {error}"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_base_backup_error_is_reported_on_a_host_with_another_language(
     primary: MemberHarness,
     new_replica: NewReplica,
@@ -319,7 +319,7 @@ def test_custom_method_receives_source_and_destination(
     assert str(REPLICATION.password) not in connstring
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_replica_is_restored_from_a_wal_e_archive(
     monkeypatch: pytest.MonkeyPatch,
     primary: MemberHarness,
@@ -579,7 +579,7 @@ def test_the_remote_cluster_may_have_several_hosts(
     assert conninfo in (replica.options.data_dir / "postgresql.conf").read_text()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_backup_of_another_database_system_is_replaced_by_a_base_backup(
     primary: MemberHarness, new_replica: NewReplica, sandbox: Path
 ) -> None:
@@ -591,7 +591,7 @@ def test_backup_of_another_database_system_is_replaced_by_a_base_backup(
     assert replica.do(from_primary(primary), PostgresCloned).method == "basebackup"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_backup_of_an_abandoned_history_is_replaced_by_a_base_backup(
     primary: MemberHarness, new_replica: NewReplica, sandbox: Path
 ) -> None:
@@ -672,7 +672,7 @@ def test_wal_directory_is_reused_after_a_method_has_replaced_another_system(
     assert (data / "pg_wal").readlink() == wal
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_method_of_the_backup_tool_gets_the_present_pg_hba(
     primary: MemberHarness, new_replica: NewReplica, sandbox: Path
 ) -> None:
@@ -687,7 +687,7 @@ def test_method_of_the_backup_tool_gets_the_present_pg_hba(
     assert hba.read_text() == (primary.options.data_dir / "pg_hba.conf").read_text()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize(
     "listing", ["echo ' tablespaces:'; echo ' s (9) => /old'", "exit 1"]
 )
@@ -714,7 +714,7 @@ def test_method_of_the_backup_tool_needs_a_backup_without_other_tablespaces(
     assert not ran.exists()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("is_mapped", [True, False])
 def test_method_of_the_backup_tool_spares_the_tablespace_of_another_server(
     primary: MemberHarness, new_replica: NewReplica, sandbox: Path, is_mapped: bool

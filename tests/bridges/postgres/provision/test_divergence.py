@@ -338,7 +338,7 @@ WRITER_AND_FLUSHED = (
 )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_after_a_clean_switchover_nothing_has_diverged(
     pair: tuple[MemberHarness, MemberHarness],
@@ -434,7 +434,7 @@ def test_a_crashed_primary_is_found_diverged_recovered_and_rewound(
     primary.wait_until(lambda: sql(primary.options, "SELECT a FROM t") == [(42,)])
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @needs_every_program
 @pytest.mark.server
 def test_crashed_primary_without_extra_wal_follows_without_a_rewind(
@@ -463,7 +463,7 @@ def test_crashed_primary_without_extra_wal_follows_without_a_rewind(
     primary.wait_until(lambda: sql(primary.options, "SELECT a FROM t") == [(42,)])
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 @needs_every_program
 def test_rewind_is_rejected_if_the_source_lacks_the_needed_wal(
@@ -480,7 +480,7 @@ def test_rewind_is_rejected_if_the_source_lacks_the_needed_wal(
     assert primary.observe().data_directory == "valid"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_records_are_compared_with_an_upstream_in_recovery(
     pair: tuple[MemberHarness, MemberHarness], new_member: MemberFactory
@@ -499,7 +499,7 @@ def test_records_are_compared_with_an_upstream_in_recovery(
     assert checked.verdict == "can_follow", checked.explanation
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @needs_every_program
 @pytest.mark.server
 def test_cascading_replica_is_rewound_from_a_standby(
@@ -530,7 +530,7 @@ def test_cascading_replica_is_rewound_from_a_standby(
     primary.observe_until(is_streaming, "streamed")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @needs_every_program
 @pytest.mark.server
 def test_a_rewind_recovers_a_crashed_server_itself(
@@ -609,7 +609,7 @@ def test_primary_that_crashed_before_its_first_checkpoint_is_rewound(
     assert sql(second.options, "TABLE t") == [(42,)]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @needs_every_program
 @pytest.mark.server
 def test_rewind_fetches_missing_wal_from_the_archive(
@@ -681,7 +681,7 @@ def test_a_server_that_starts_is_compared_by_its_control_file(
     assert f"Compared timeline histories: {checked.explanation}." in caplog.text
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @needs_every_program
 @pytest.mark.server
 def test_histories_are_compared_with_only_replication_access(
@@ -707,7 +707,7 @@ def test_histories_are_compared_with_only_replication_access(
 REWIND_FUNCTIONS = "pg_read_binary_file(text), pg_ls_dir(text, boolean, boolean)"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @needs_every_program
 @pytest.mark.server
 def test_missing_rewind_privileges_are_reported_and_the_superuser_is_used(
@@ -734,7 +734,7 @@ def test_missing_rewind_privileges_are_reported_and_the_superuser_is_used(
     primary.do(rewind_command(standby), PostgresRewound)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @needs_every_program
 @pytest.mark.server
 def test_rewind_makes_an_idle_source_write_a_record(
@@ -754,7 +754,7 @@ def test_rewind_makes_an_idle_source_write_a_record(
     assert sql(standby.options, insert_lsn_query) > before
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_running_standby_past_the_fork_point_has_diverged(
     pair: tuple[MemberHarness, MemberHarness], new_member: MemberFactory
@@ -999,7 +999,7 @@ def test_a_backup_that_was_never_started_can_follow(
     assert checked.verdict == "can_follow"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_server_is_never_started_after_an_interrupted_rewind(
     pair: tuple[MemberHarness, MemberHarness], sandbox: Path
@@ -1027,7 +1027,7 @@ def test_server_is_never_started_after_an_interrupted_rewind(
     assert primary.observe().data_directory == "empty"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @needs_every_program
 @pytest.mark.server
 def test_rewind_that_could_not_start_leaves_the_data_valid(

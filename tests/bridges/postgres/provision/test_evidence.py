@@ -190,7 +190,7 @@ def give_to_root(path: Path) -> None:
         os.seteuid(user)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @needs_every_program
 @pytest.mark.server
 def test_read_only_files_do_not_make_a_rewind_fail_halfway(
@@ -254,7 +254,7 @@ def test_interrupted_rewind_is_broken_only_if_files_changed(
     assert has_rewind_marker(options) == was_modified
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @needs_every_program
 @pytest.mark.server
 def test_standby_without_full_page_writes_is_no_clone_source(
@@ -278,7 +278,7 @@ def test_standby_without_full_page_writes_is_no_clone_source(
     member.do(CheckClone(source=upstream_of(primary)), CloneChecked)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @needs_every_program
 @pytest.mark.server
 def test_clone_check_names_each_obstacle(
@@ -428,7 +428,7 @@ member.do(ClonePostgres(source=None, replace_data=True), PostgresCloned)
 """
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_clone_of_a_killed_daemon_is_terminated_and_never_started(
     new_member: MemberFactory, sandbox: Path
@@ -553,7 +553,7 @@ MemberHarness(pickle.load(sys.stdin.buffer)).do(InitialiseDatabase(), DatabaseIn
 """
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 @pytest.mark.parametrize("server_survives", [False, True])
 def test_bootstrap_of_a_killed_daemon_is_not_started(
@@ -634,7 +634,7 @@ def test_cluster_moved_into_an_interrupted_clone_is_kept(
     assert (moved / "global" / "pg_control").exists()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @needs_every_program
 @pytest.mark.server
 def test_archived_wal_is_found_after_two_promotions_within_one_segment(
@@ -671,7 +671,7 @@ def test_data_that_reappeared_is_not_removed(new_member: MemberFactory) -> None:
     member.do(remove, DataDirectoryRemoved)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_wal_that_the_upstream_could_not_read_is_not_taken_for_removed(
     pair: tuple[MemberHarness, MemberHarness],
@@ -688,7 +688,7 @@ def test_wal_that_the_upstream_could_not_read_is_not_taken_for_removed(
     assert standby.do(follow, OperationFailed).reason.code == "HISTORY_NOT_VERIFIED"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_clone_check_fails_while_the_source_has_no_free_connection(
     pair: tuple[MemberHarness, MemberHarness],
 ) -> None:
@@ -702,7 +702,7 @@ def test_clone_check_fails_while_the_source_has_no_free_connection(
     assert "too many clients" in str(failed.reason)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_backup_of_pg_hba_follows_an_edit(
     new_member: MemberFactory, sandbox: Path
 ) -> None:

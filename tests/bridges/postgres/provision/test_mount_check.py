@@ -47,7 +47,7 @@ def member(
         yield harness
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_reinit_waits_for_the_volume_of_a_tablespace(
     primary: MemberHarness, member: MemberHarness, mount_point: Path
 ) -> None:

@@ -150,7 +150,7 @@ def test_bootstrap_rewind_and_reinit_keep_lost_and_found(
     volumes.assert_intact()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("is_volume", [False, True])
 def test_rewind_keeps_the_files_of_others_in_a_tablespace_directory(
     primary: MemberHarness, sandbox: Path, is_volume: bool
@@ -212,7 +212,7 @@ def test_primary_removes_an_unreadable_lost_and_found_only_if_it_is_empty(
     assert (full / "#12").exists()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("method", ["basebackup", "custom", "keep_data"])
 def test_links_survive_a_rebuild(
     primary: MemberHarness, new_member: MemberFactory, sandbox: Path, method: str
@@ -349,7 +349,7 @@ def test_pg_basebackup_does_not_touch_a_volume_that_is_mounted_while_it_runs(
     assert examine(options) == "invalid"  # so it is not cloned automatically
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_rewind_waits_for_tablespace_directories_and_leaves_the_data_valid(
     primary: MemberHarness, sandbox: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -417,7 +417,7 @@ def test_rewind_on_a_volume_keeps_a_tablespace_inside_the_data_directory(
         assert sql(primary.options, "SELECT one FROM in_space") == [(1,)]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_rewind_keeps_symbolic_links_and_what_they_lead_to(
     pair: tuple[MemberHarness, MemberHarness], sandbox: Path
 ) -> None:
@@ -444,7 +444,7 @@ def test_rewind_keeps_symbolic_links_and_what_they_lead_to(
     first.observe_until(is_streaming, "streamed")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_rewind_keeps_a_volume_that_is_mounted_in_the_data_directory(
     pair: tuple[MemberHarness, MemberHarness], monkeypatch: pytest.MonkeyPatch
 ) -> None:

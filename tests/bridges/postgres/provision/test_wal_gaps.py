@@ -29,7 +29,7 @@ from tests.servers.postgres import needs_every_program
 pytestmark = [pytest.mark.server, needs_every_program]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_wal_that_the_source_wrote_during_a_rewind_is_no_divergence(
     pair: tuple[MemberHarness, MemberHarness],
     sandbox: Path,

@@ -112,7 +112,7 @@ def test_a_standby_that_is_ahead_does_not_connect(
     assert third.observe().has_diverged
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_standby_receives_nothing_between_its_check_and_the_change_of_upstream(
     trio: tuple[MemberHarness, MemberHarness, MemberHarness],
     monkeypatch: pytest.MonkeyPatch,
@@ -138,7 +138,7 @@ def test_a_standby_receives_nothing_between_its_check_and_the_change_of_upstream
     assert sql(third.options, "SELECT origin FROM t") == [("new timeline",)]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_standby_that_must_restart_to_leave_its_upstream_does_not_reconnect(
     pair: tuple[MemberHarness, MemberHarness], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -196,7 +196,7 @@ def test_a_standby_without_a_free_wal_sender_knows_its_position(
     assert checked.verdict == "diverged" or checked.is_certain
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_standby_does_not_connect_to_an_upstream_that_it_could_not_check(
     pair: tuple[MemberHarness, MemberHarness], new_member: MemberFactory
 ) -> None:
@@ -204,10 +204,8 @@ def test_a_standby_does_not_connect_to_an_upstream_that_it_could_not_check(
     assert_does_not_follow(standby, new_member.make("stopped"))
 
 
-@pytest.mark.extended
-@pytest.mark.parametrize(
-    "source", ["archive", pytest.param("pg_wal", marks=pytest.mark.slow)]
-)
+@pytest.mark.slow
+@pytest.mark.parametrize("source", ["archive", "pg_wal"])
 def test_a_starting_standby_does_not_replay_the_old_timeline_beyond_the_fork(
     trio: tuple[MemberHarness, MemberHarness, MemberHarness], sandbox: Path, source: str
 ) -> None:
@@ -250,7 +248,7 @@ def test_a_starting_standby_does_not_replay_the_old_timeline_beyond_the_fork(
         restarted.close()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_delayed_standby_with_unreplayed_wal_beyond_the_fork_takes_the_new_timeline(
     pair: tuple[MemberHarness, MemberHarness], new_member: MemberFactory
 ) -> None:
@@ -340,7 +338,7 @@ def test_no_server_starts_in_strict_mode_with_commits_that_do_not_wait(
     assert names_at(START_DETACHED, then="") == PLACEHOLDER
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_upgraded_primary_holds_commits_if_it_starts_as_a_standby(
     new_member: MemberFactory,
 ) -> None:
@@ -350,7 +348,7 @@ def test_upgraded_primary_holds_commits_if_it_starts_as_a_standby(
     assert member.observe().synchronous_standby_names == PLACEHOLDER
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_standby_names_that_alter_system_overrides_are_reported_as_such(
     new_member: MemberFactory,
 ) -> None:
@@ -391,7 +389,7 @@ def test_a_standby_ahead_of_a_lagging_standby_has_not_diverged(
     third.wait_until(lambda: verdict(lagging) == "can_follow")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_backup_without_wal_streams_from_a_standby(
     pair: tuple[MemberHarness, MemberHarness], new_member: MemberFactory
 ) -> None:

@@ -87,7 +87,7 @@ def test_first_commit_waits_after_a_promotion_during_a_restartpoint(
     assert_commits_wait_after_promotion(standby)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_frozen_checkpointer_gives_no_guarantee_that_commits_wait(
     pair: tuple[MemberHarness, MemberHarness],
 ) -> None:

@@ -12,7 +12,7 @@ from regnal.bridges.postgres.pgdata.control_data import read_control_data
 from regnal.messages.postgres import CrashRecovered, RecoverCrashed
 from tests.bridges.postgres.recorder import MemberFactory, MemberHarness
 
-pytestmark = [pytest.mark.server, pytest.mark.extended]
+pytestmark = [pytest.mark.server, pytest.mark.slow]
 
 
 def crash(member: MemberHarness) -> Path:

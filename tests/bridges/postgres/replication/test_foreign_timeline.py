@@ -110,7 +110,7 @@ def test_crashed_standby_keeps_its_commits_and_is_followed_after_its_promotion(
     assert not third.do(follow, UpstreamFollowed).restarted
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @needs_every_program
 def test_standby_that_is_rewound_from_the_foreign_timeline_stays_off_it(
     primary: MemberHarness, new_member: MemberFactory, archive: Path
@@ -136,7 +136,7 @@ def test_standby_that_is_rewound_from_the_foreign_timeline_stays_off_it(
     assert sql(member.options, "SELECT * FROM t") == [("cluster",)]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_former_primary_starts_as_a_standby_after_a_clean_stop(
     primary: MemberHarness, new_member: MemberFactory, archive: Path
 ) -> None:
@@ -154,7 +154,7 @@ def test_former_primary_starts_as_a_standby_after_a_clean_stop(
     assert sql(member.options, "SELECT * FROM t") == [("cluster",)]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_former_primary_follows_a_timeline_that_is_not_archived_yet(
     primary: MemberHarness, new_member: MemberFactory, archive: Path
 ) -> None:
@@ -180,7 +180,7 @@ def test_former_primary_follows_a_timeline_that_is_not_archived_yet(
     assert sql(former.options, "SELECT * FROM t") == [("cluster",)]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_standby_without_later_wal_follows_the_archive_without_an_upstream(
     primary: MemberHarness, new_member: MemberFactory, archive: Path
 ) -> None:
@@ -195,7 +195,7 @@ def test_standby_without_later_wal_follows_the_archive_without_an_upstream(
     member.observe_until(lambda status: status.timeline == 2, "reached timeline 2")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_old_data_do_not_continue_the_timeline_of_an_undone_upgrade(
     primary: MemberHarness, new_member: MemberFactory, archive: Path
 ) -> None:

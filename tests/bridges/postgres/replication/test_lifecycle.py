@@ -156,7 +156,7 @@ def test_postmaster_exit_is_reported_automatically(
     busy.join()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_the_exit_of_a_single_user_backend_is_expected(primary: MemberHarness) -> None:
     """Crash recovery and pg_rewind run one, and it also writes postmaster.pid."""
     data_dir = primary.options.data_dir
@@ -260,7 +260,7 @@ def test_postgresql_keeps_running_when_the_daemon_stops(
     os.waitpid(started.postmaster_pid, 0)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_fast_stop_reports_the_end_of_the_shutdown_checkpoint(
     pair: tuple[MemberHarness, MemberHarness],
 ) -> None:
@@ -278,7 +278,7 @@ def test_fast_stop_reports_the_end_of_the_shutdown_checkpoint(
     assert received == control.checkpoint_end_lsn > control.checkpoint_lsn
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("duration", [0.5, 600])
 def test_stop_for_a_restore_does_not_wait_for_the_archive(
     new_member: MemberFactory, sandbox: Path, duration: float
@@ -435,7 +435,7 @@ def test_no_promotion_in_strict_mode_unless_commits_will_wait(
     assert sql(standby.options, "SHOW synchronous_standby_names") != [("",)]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_promoted_server_gets_the_settings_of_its_role(
     primary: MemberHarness, new_member: MemberFactory
 ) -> None:
@@ -453,7 +453,7 @@ def test_a_promoted_server_gets_the_settings_of_its_role(
     standby.wait_until(lambda: sql(standby.options, "SHOW work_mem") == [("2MB",)])
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_promoted_server_stays_primary_after_a_configuration_write(
     pair: tuple[MemberHarness, MemberHarness],
 ) -> None:
@@ -473,7 +473,7 @@ def test_promoted_server_stays_primary_after_a_configuration_write(
     assert not status.pending_restart
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_manually_promoted_server_is_not_made_a_standby_again(
     pair: tuple[MemberHarness, MemberHarness],
 ) -> None:
@@ -545,7 +545,7 @@ def test_a_standby_follows_another_upstream(
     assert third.observe().primary_conninfo_port == standby.options.port
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_following_the_current_upstream_needs_no_restart(
     pair: tuple[MemberHarness, MemberHarness],
 ) -> None:
@@ -608,7 +608,7 @@ def test_restarted_standby_keeps_its_upstream(
     standby.observe_until(is_streaming, "streamed again")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_standby_that_rejects_logins_keeps_its_upstream_across_a_restart(
     pair: tuple[MemberHarness, MemberHarness],
 ) -> None:
@@ -741,7 +741,7 @@ def test_missing_socket_directories_are_made(
     assert directory.is_dir()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_standby_with_an_emptied_pg_wal_names_the_file_that_it_waits_for(
     pair: tuple[MemberHarness, MemberHarness], monkeypatch: pytest.MonkeyPatch
 ) -> None:

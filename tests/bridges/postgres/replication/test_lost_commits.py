@@ -255,7 +255,7 @@ def test_unreplicated_commits_of_a_crashed_primary_are_counted(
     assert explanation_without_pg_waldump(primary, standby) == checked.explanation
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_crashed_primary_reports_the_actual_end_of_its_wal(
     pair: tuple[MemberHarness, MemberHarness],
@@ -289,7 +289,7 @@ def test_crashed_primary_reports_the_actual_end_of_its_wal(
     assert explanation_without_pg_waldump(primary, standby) == checked.explanation
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_commits_are_not_counted_beyond_the_size_limit(
     pair: tuple[MemberHarness, MemberHarness], monkeypatch: pytest.MonkeyPatch
@@ -313,7 +313,7 @@ exec sleep 600
 """
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_slow_count_can_be_canceled_and_times_out(
     pair: tuple[MemberHarness, MemberHarness],

@@ -116,7 +116,7 @@ def startup_pid(member: MemberHarness) -> int:
     return int(row[0])
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_standby_stalled_for_an_unknown_reason_is_not_promoted(
     primary: MemberHarness,
     long_timeout_client: MemberHarness,
@@ -139,7 +139,7 @@ def test_standby_stalled_for_an_unknown_reason_is_not_promoted(
     assert is_closed(report)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_backend_crash_does_not_abort_the_promotion(
     primary: MemberHarness, long_timeout_client: MemberHarness
 ) -> None:
@@ -154,7 +154,7 @@ def test_backend_crash_does_not_abort_the_promotion(
     assert sql(long_timeout_client.options, "SELECT i FROM later") == [(1,)]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_query_with_a_conflicting_lock_is_terminated(
     primary: MemberHarness, long_timeout_client: MemberHarness
 ) -> None:
@@ -166,7 +166,7 @@ def test_query_with_a_conflicting_lock_is_terminated(
     assert blocker_of(long_timeout_client) == "query"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_query_with_a_conflicting_snapshot_is_terminated(
     primary: MemberHarness, long_timeout_client: MemberHarness
 ) -> None:
@@ -186,7 +186,7 @@ def test_query_with_a_conflicting_snapshot_is_terminated(
     assert is_closed(report)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_promotion_proceeds_without_a_hung_archive(
     primary: MemberHarness, new_member: MemberFactory, sandbox: Path
 ) -> None:
@@ -231,7 +231,7 @@ def test_hung_archive_is_used_again_at_the_next_start(
     assert sql(standby.options, "SHOW restore_command") == [(command,)]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.skipif(major_version() < 12, reason="the target would be in recovery.conf")
 def test_standby_is_not_promoted_at_a_recovery_target(
     primary: MemberHarness, long_timeout_client: MemberHarness
@@ -265,7 +265,7 @@ def test_standby_is_not_promoted_at_a_recovery_target(
     assert sql(standby.options, "SELECT i FROM later") == [(1,)]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_promotion_resumes_paused_replay(
     primary: MemberHarness, long_timeout_client: MemberHarness
 ) -> None:
@@ -280,7 +280,7 @@ def test_promotion_resumes_paused_replay(
     assert blocker_of(long_timeout_client) == "pause"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.skipif(
     major_version() < 14, reason="before version 14 the server shuts down instead"
 )

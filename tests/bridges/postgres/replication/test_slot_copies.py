@@ -130,7 +130,7 @@ def begin_insert(driven: MemberHarness, name: str) -> Any:
     return driven.open_transaction(f"INSERT INTO rows VALUES ('{name}')")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_leader_retains_rows_once_standby_feedback_arrives(
     leader: MemberHarness, new_standby: Callable[[], MemberHarness]
@@ -164,7 +164,7 @@ def test_unreachable_leader_is_reported(
     assert compare(standby, leader).error is not None
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_commit_among_overlapping_transactions_reaches_the_consumer(
     leader: MemberHarness, new_standby: Callable[[], MemberHarness]
@@ -198,7 +198,7 @@ def test_commit_among_overlapping_transactions_reaches_the_consumer(
     first.close()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_wal_needed_by_a_slot_is_copied_with_it(
     leader: MemberHarness, new_standby: Callable[[], MemberHarness]
@@ -223,7 +223,7 @@ def test_wal_needed_by_a_slot_is_copied_with_it(
     assert any("'early'" in row[0] for row in sql(standby.options, CHANGES))
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_a_slot_without_its_wal_is_dead(
     leader: MemberHarness, new_standby: Callable[[], MemberHarness]
@@ -245,7 +245,7 @@ def test_a_slot_without_its_wal_is_dead(
     assert standby.do(advance, SlotRefused).is_dead
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_slot_copy_yields_to_a_promotion(
     leader: MemberHarness, new_standby: Callable[[], MemberHarness]

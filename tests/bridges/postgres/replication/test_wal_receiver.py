@@ -132,7 +132,7 @@ def replay_blocked(primary: MemberHarness, standby: MemberHarness) -> Iterator[N
         reader.close()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_standby_with_blocked_replay_sets_no_fence(
     pair: tuple[MemberHarness, MemberHarness],
 ) -> None:
@@ -160,7 +160,7 @@ def test_standby_with_blocked_replay_sets_no_fence(
     standby.observe_until(is_streaming, "kept streaming")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_redirected_standby_leaves_its_upstream_while_replay_is_blocked(
     pair: tuple[MemberHarness, MemberHarness],
 ) -> None:
@@ -177,7 +177,7 @@ def test_redirected_standby_leaves_its_upstream_while_replay_is_blocked(
     standby.observe_until(is_streaming, "streamed again")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_redirected_standby_ends_a_connecting_receiver_while_replay_is_paused(
     pair: tuple[MemberHarness, MemberHarness],
 ) -> None:

@@ -687,7 +687,7 @@ def test_reload_applies_changes(primary: MemberHarness) -> None:
     )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_a_standby_starts_although_its_primary_has_more_connections(
     new_member: MemberFactory,

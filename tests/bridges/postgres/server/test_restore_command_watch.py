@@ -36,7 +36,7 @@ def standby(
     return new_member.copy(primary, "pg2", recovery_conf={"restore_command": command})
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_standby_starts_despite_a_hung_archive(
     primary: MemberHarness, standby: MemberHarness, hangs: Path
 ) -> None:
@@ -47,7 +47,7 @@ def test_standby_starts_despite_a_hung_archive(
     standby.observe_until(is_streaming, "streamed")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_standby_changes_its_upstream_despite_a_hung_archive(
     primary: MemberHarness,
     standby: MemberHarness,

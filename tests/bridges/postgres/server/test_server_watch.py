@@ -63,7 +63,7 @@ def test_backend_crash_is_detected_even_if_recovery_is_fast(
     assert again.status.postmaster_pid == first.status.postmaster_pid
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_single_user_backend_is_not_watched(
     primary: MemberHarness, request: pytest.FixtureRequest
 ) -> None:

@@ -48,7 +48,7 @@ def test_violated_invariant_is_reported_and_fails() -> None:
     assert found["broken"] in found["story"][-1]
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.invented_steps  # A mutated rule made these steps; they replay only while it is active.
 def test_counterexample_journals_can_be_explained(tmp_path: Path) -> None:
     directory = tmp_path / "way"

@@ -191,7 +191,7 @@ def published(event: CloudEvent) -> Published:
     return Published(subject, event.json_bytes(), message_id(event))
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 @needs_nats
 def test_a_stream_is_read_and_followed_across_a_restart(tmp_path: Path) -> None:

@@ -21,7 +21,7 @@ def run(*arguments: object) -> Result:
     return CliRunner().invoke(regnal, ["replay", "what-if", *map(str, arguments)])
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_first_differing_decision_is_reported_with_its_consequences() -> None:
     result = run(DEMO_JOURNALS, "--down", "pg2@06:42:58", "-i", "reign-10")
     assert result.exit_code == 1
@@ -35,7 +35,7 @@ def test_first_differing_decision_is_reported_with_its_consequences() -> None:
     assert "\x1b[" not in output, "no colours where there is no terminal"
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_changed_lease_expiry_is_reported_even_if_decisions_are_the_same() -> None:
     result = run(DEMO_JOURNALS, "--set", "ttl=40", "-i", "reign-10")
     assert result.exit_code == 0
@@ -45,7 +45,7 @@ def test_changed_lease_expiry_is_reported_even_if_decisions_are_the_same() -> No
     assert "otherwise 37.4 to 42.2 s (simulated); recorded: 16.9 s" in text
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_no_difference_is_shown_if_no_setting_changes() -> None:
     changed = run_what_if(DEMO_JOURNALS, "ttl=40")
     assert "DIFFER" in format_what_if(changed, width=100)
@@ -62,7 +62,7 @@ def test_setting_that_the_daemon_would_correct_is_reported() -> None:
     )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_json_has_the_documented_keys() -> None:
     result = run(
         DEMO_JOURNALS, "--set", "pg3:tags.nofailover=true", "--json", "-i", "reign-10"
@@ -149,7 +149,7 @@ def checkout(tmp_path: Path) -> Path:
     return tmp_path
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_another_version_is_compared_step_by_step(checkout: Path) -> None:
     race = checkout / "actors" / "election" / "race.py"
     code = race.read_text()

@@ -53,7 +53,7 @@ def test_simulation_uses_the_daemons_configuration_file(config: Path) -> None:
     assert cluster.dcs == ETCD3.behavior
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_single_run_is_reported_and_its_journals_can_be_explained(
     config: Path, tmp_path: Path
 ) -> None:
@@ -70,7 +70,7 @@ def test_single_run_is_reported_and_its_journals_can_be_explained(
     assert "is not empty; specify a new directory" in again.output
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_a_campaign_as_json_is_the_same_for_the_same_seed(config: Path) -> None:
     arguments = (
         "-c",
@@ -93,7 +93,7 @@ def test_a_campaign_as_json_is_the_same_for_the_same_seed(config: Path) -> None:
     assert output["broken"] == []
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_failed_run_exits_with_status_1_and_prints_how_to_reproduce_it(
     config: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -154,7 +154,7 @@ def test_profiles_and_kinds_are_listed() -> None:
     assert set(output["moments"]) == set(TRIGGERS)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_message_triggered_fault_is_injected_and_reported() -> None:
     output = simulate(
         *("--fault", "40 kill_host @primary 60", "--json"),
@@ -164,7 +164,7 @@ def test_message_triggered_fault_is_injected_and_reported() -> None:
     assert json.loads(output.output)["outage_seconds"] > 30 + 15
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_members_missing_from_the_failsafe_key_wait_and_record_why(config, tmp_path):
     """P-FSAFE-03: the leader was the only member when it wrote that key, and is then
     lost.

@@ -79,7 +79,7 @@ def test_generated_test_passes(current_version: Path) -> None:
     assert "3 passed" in done.stdout
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_generated_docstring_describes_the_incident_and_decisions(
     written: Path,
 ) -> None:

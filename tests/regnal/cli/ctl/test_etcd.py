@@ -75,7 +75,7 @@ def test_a_cluster_is_shown_changed_and_removed(
     assert json.loads(regnalctl(*run, "list", "-f", "json").stdout) == []
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_an_etcd_that_is_out_of_space_is_reported(tmp_path: Path) -> None:
     """Members cannot publish this problem, and their keys look healthy."""
     with EtcdCluster(tmp_path, size=1) as full:
@@ -129,7 +129,7 @@ def test_dcs_url_and_patronictl_symlink_work(etcd: EtcdCluster, tmp_path: Path) 
     assert usage.stderr.startswith("Usage: patronictl restart ")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("section", ["etcd", "etcd3"])
 def test_unreachable_dcs_is_reported_in_time(section: str) -> None:
     """P-CTL-21: the error names the DCS type, its address and the remedy."""
@@ -147,7 +147,7 @@ def test_unreachable_dcs_is_reported_in_time(section: str) -> None:
     assert "Traceback" not in result.stderr
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_dcs_without_quorum_is_reported(tmp_path: Path) -> None:
     """P-CTL-01: a server without a quorum still has the keys but cannot confirm them."""
     with EtcdCluster(tmp_path, size=2) as two_nodes:

@@ -340,7 +340,7 @@ def test_certificates_are_verified_by_the_configured_ca_or_not_at_all(
         assert "paused" in ctl("pause").stdout
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize("insecure", [False, True])
 def test_a_client_certificate_is_presented(
     tmp_path: Path, certificate: Path, insecure: bool

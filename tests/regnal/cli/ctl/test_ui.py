@@ -164,7 +164,7 @@ def test_a_loopback_console_rejects_other_host_names(tmp_path: Path) -> None:
         assert console.request("GET", "/clusters", Host="localhost:1").status == 200
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 @pytest.mark.skipif(bool(browser_skip_reason()), reason=str(browser_skip_reason()))
 def test_the_list_leads_to_each_clusters_page(tmp_path: Path) -> None:

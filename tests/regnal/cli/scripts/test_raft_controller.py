@@ -103,7 +103,7 @@ def test_with_the_controller_one_of_two_members_may_fail(
         dcs.renew_leader("ours", 30.0, boottime() + 1.0)
 
 
-@pytest.mark.extended_cases
+@pytest.mark.slow_cases
 @pytest.mark.parametrize(
     ("text", "message"),
     [

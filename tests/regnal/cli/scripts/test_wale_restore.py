@@ -94,7 +94,7 @@ def test_backup_list_is_parsed_by_column_name() -> None:
             parse_backup_list(empty_list)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_archive_is_used_if_little_wal_was_written_since_the_backup(
     monkeypatch: pytest.MonkeyPatch,

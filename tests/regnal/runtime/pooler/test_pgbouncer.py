@@ -273,7 +273,7 @@ os.kill(os.getpid(), signal.SIGKILL)
 """
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_login_retry_is_restored_after_the_agent_is_killed(running: Running) -> None:
     """POOL-05: without a delay, PgBouncer would flood a failed server with logins."""
     running.console.execute("SET server_login_retry = 7")
@@ -365,7 +365,7 @@ def test_leader_learns_that_pgbouncer_ignores_the_agent(
     )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_logins_are_retried_at_once_when_the_same_primary_returns(
     running: Running, leader: FakeMember, caplog: pytest.LogCaptureFixture
 ) -> None:

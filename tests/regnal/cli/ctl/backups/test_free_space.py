@@ -22,7 +22,7 @@ from tests.regnal.cli.ctl.backups.archives import (
 from tests.regnal.cli.ctl.backups.side_instances import ctl_for
 from tests.waiting import wait_for
 
-pytestmark = [pytest.mark.server, pytest.mark.extended]
+pytestmark = [pytest.mark.server, pytest.mark.slow]
 
 MB = 1 << 20
 

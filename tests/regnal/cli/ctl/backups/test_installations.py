@@ -85,7 +85,7 @@ def restored_value(
         ctl("restore", "--remove", str(side))
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_local_leader_is_reached_with_peer_authentication(
     archived: ArchivedServer, tmp_path: Path
 ) -> None:
@@ -123,7 +123,7 @@ def test_only_barman_needs_a_reset_after_a_restore(
     )
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_wal_that_barman_streams_is_awaited(tmp_path: Path) -> None:
     with archived_by("barman") as server:
         server.archive_all()
@@ -153,7 +153,7 @@ def test_wal_that_barman_streams_is_awaited(tmp_path: Path) -> None:
             receiver.wait()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_prepared_transactions_that_were_enabled_after_the_backup_are_replayed(
     tmp_path: Path,
 ) -> None:
@@ -166,7 +166,7 @@ def test_prepared_transactions_that_were_enabled_after_the_backup_are_replayed(
         assert restored_value(server, ctl, now, "TABLE prepared") == 7
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_more_tables_than_the_lock_table_holds_are_verified(tmp_path: Path) -> None:
     with archived_by("commands") as server:
         with (server.folder / "base/1/postgresql.conf").open("a") as file:
@@ -179,7 +179,7 @@ def test_more_tables_than_the_lock_table_holds_are_verified(tmp_path: Path) -> N
         assert result.exit_code == 0, result.output
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_name_in_a_database_without_an_encoding_is_verified(tmp_path: Path) -> None:
     with archived_by("commands") as server:
         server.sql(
@@ -193,7 +193,7 @@ def test_name_in_a_database_without_an_encoding_is_verified(tmp_path: Path) -> N
         assert result.exit_code == 0, result.output
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_cluster_without_the_database_postgres_is_verified(tmp_path: Path) -> None:
     with archived_by("commands") as server:
         login = ("-h", str(server.folder), "-p", str(server.port), "-U", "postgres")
@@ -207,7 +207,7 @@ def test_cluster_without_the_database_postgres_is_verified(tmp_path: Path) -> No
         assert result.exit_code == 0, result.output
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_database_that_pgbackrest_excludes_by_default_is_restored(
     tmp_path: Path,
 ) -> None:
@@ -220,7 +220,7 @@ def test_database_that_pgbackrest_excludes_by_default_is_restored(
         assert result.exit_code == 0, result.output
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_lock_of_a_prepared_transaction_does_not_block_verification(
     tmp_path: Path,
 ) -> None:
@@ -231,7 +231,7 @@ def test_lock_of_a_prepared_transaction_does_not_block_verification(
         assert result.exit_code == 0, result.output
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_compressed_barman_backup_needs_a_staging_directory(tmp_path: Path) -> None:
     with archived_by("barman") as server:
         back_up_with_barman(server, "backup_compression = gzip")
@@ -245,7 +245,7 @@ def test_compressed_barman_backup_needs_a_staging_directory(tmp_path: Path) -> N
         assert result.exit_code == 0, result.output
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_pgbackrest_restores_on_this_host_despite_pg1_host(tmp_path: Path) -> None:
     with archived_by("pgbackrest") as server:
         with (server.folder / "pgbackrest.conf").open("a") as file:

@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 
 from tests.bridges.postgres.conftest import as_postgres
-from tests.examples import slow_after
 from tests.regnal.cli.ctl.backups.archives import (
     ArchivedServer,
     archived_by,
@@ -31,8 +30,8 @@ def archived() -> Iterator[ArchivedServer]:
         yield server
 
 
-@pytest.mark.extended
-@pytest.mark.parametrize("tool", slow_after(["commands", "pgbackrest", "barman"], 1))
+@pytest.mark.slow
+@pytest.mark.parametrize("tool", ["commands", "pgbackrest", "barman"])
 def test_tablespace_created_after_the_backup_is_relocated(
     tool: str, tmp_path: Path
 ) -> None:
@@ -69,8 +68,8 @@ def test_tablespace_in_the_backup_is_relocated(tool: str, tmp_path: Path) -> Non
         assert contents(live) == before
 
 
-@pytest.mark.extended
-@pytest.mark.parametrize("tool", slow_after(["commands", "pgbackrest", "barman"], 1))
+@pytest.mark.slow
+@pytest.mark.parametrize("tool", ["commands", "pgbackrest", "barman"])
 def test_directory_name_is_not_interpreted_by_a_shell(
     tool: str, tmp_path: Path
 ) -> None:
@@ -113,7 +112,7 @@ def test_restored_settings_do_not_act_outside(
     assert archived.sql("SELECT 1") == 1
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("has_landlock", [True, False])
 def test_restore_command_cannot_overwrite_a_live_tablespace(
     archived: ArchivedServer,
@@ -157,7 +156,7 @@ def test_existing_public_directory_does_not_expose_the_server(
             assert (side / name).stat().st_mode & 0o077 == 0
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_empty_directory_name_is_not_the_current_directory(
     archived: ArchivedServer, tmp_path: Path
 ) -> None:

@@ -16,7 +16,6 @@ from regnal.cli.ctl.restore.target import parse_recovery_target
 from regnal.cli.ctl.session import CtlSession
 from tests.bridges.postgres.conftest import as_postgres
 from tests.bridges.postgres.servers import BIN_DIR
-from tests.examples import slow_after
 from tests.regnal.cli.ctl.backups.archives import (
     ArchivedServer,
     archived_by,
@@ -84,8 +83,8 @@ def whole_cluster(
         server.remove()
 
 
-@pytest.mark.extended
-@pytest.mark.parametrize("tool", slow_after(["commands", "pgbackrest", "barman"], 1))
+@pytest.mark.slow
+@pytest.mark.parametrize("tool", ["commands", "pgbackrest", "barman"])
 def test_foreign_timeline_and_its_backup_are_ignored(tool: str, tmp_path: Path) -> None:
     with archived_by(tool) as archived:
         leave_foreign_timeline(archived, with_backup=tool == "commands")
@@ -147,8 +146,8 @@ def test_restored_cluster_skips_the_foreign_timeline_number(tmp_path: Path) -> N
             assert server.prepare_for_swap() == 3
 
 
-@pytest.mark.extended
-@pytest.mark.parametrize("kind", slow_after(["name", "xid", "lsn", "time"], 1))
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["name", "xid", "lsn", "time"])
 def test_target_before_the_newest_backup_uses_an_older_one(
     kind: str, tmp_path: Path
 ) -> None:
@@ -180,8 +179,8 @@ def archived() -> Iterator[ArchivedServer]:
         yield server
 
 
-@pytest.mark.extended
-@pytest.mark.parametrize("target", slow_after(["name:typo", "xid:999999", "FF/0"], 1))
+@pytest.mark.slow
+@pytest.mark.parametrize("target", ["name:typo", "xid:999999", "FF/0"])
 def test_unreached_target_stops_the_restore_of_the_cluster(
     archived: ArchivedServer, tmp_path: Path, target: str
 ) -> None:
@@ -301,7 +300,7 @@ def test_parent_timeline_is_not_replayed_past_the_fork(tmp_path: Path) -> None:
             assert query_value(side, "SELECT one FROM kept") == 1
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_database_that_was_dropped_after_the_target_is_reported(
     archived: ArchivedServer, tmp_path: Path
 ) -> None:
@@ -315,7 +314,7 @@ def test_database_that_was_dropped_after_the_target_is_reported(
         assert query_value(side, "SELECT one FROM kept") == 1
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_tablespace_that_was_dropped_after_the_target_is_reported(
     archived: ArchivedServer, tmp_path: Path
 ) -> None:
@@ -329,7 +328,7 @@ def test_tablespace_that_was_dropped_after_the_target_is_reported(
         assert "the empty tablespace space has no directory" in done.output
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_database_that_is_marked_as_dropped_is_reported(tmp_path: Path) -> None:
     with archived_by("commands") as archived:
         archived.sql("CREATE DATABASE app")
@@ -376,7 +375,7 @@ def test_verification_ignores_the_libpq_environment(
     assert "WARNING" not in result.output
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.parametrize("scope", ["SYSTEM", "ROLE ALL"])
 def test_cluster_with_serializable_transactions_is_restored(tmp_path, scope):
     with archived_by("commands") as archived:

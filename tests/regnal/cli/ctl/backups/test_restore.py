@@ -49,7 +49,7 @@ def ctl(archived: ArchivedServer, tmp_path: Path) -> Ctl:
     return local_ctl
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_dropped_table_is_recovered_in_a_side_instance(
     archived: ArchivedServer, ctl: Ctl
 ) -> None:

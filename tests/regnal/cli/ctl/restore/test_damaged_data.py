@@ -16,7 +16,7 @@ from tests.regnal.cli.ctl.runs import CONFIGURATION, Ctl, dcs_with, member_key
 
 __all__ = ["kept"]
 
-pytestmark = [pytest.mark.server, pytest.mark.extended]
+pytestmark = [pytest.mark.server, pytest.mark.slow]
 
 
 @pytest.fixture

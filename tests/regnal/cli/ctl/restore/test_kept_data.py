@@ -57,7 +57,7 @@ def test_kept_data_are_promoted_only_when_accepted(
     assert "restore_command" not in (kept / "postgresql.auto.conf").read_text()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_kept_data_with_a_conflicting_timeline_are_refused(
     kept: Path, server: RestoredServer
 ) -> None:

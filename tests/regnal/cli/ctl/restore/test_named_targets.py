@@ -40,7 +40,7 @@ def archived(request: pytest.FixtureRequest) -> Iterator[ArchivedServer]:
         yield server
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 @pytest.mark.parametrize("target", ["name:archive", "xid:999999"])
 def test_unknown_target_does_not_stop_the_cluster(
@@ -54,7 +54,7 @@ def test_unknown_target_does_not_stop_the_cluster(
     assert read_record(ctl.store.read(0.0, consistent=True)) is None
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_existing_targets_pass(archived: ArchivedServer, tmp_path: Path) -> None:
     xid = archived.sql("SELECT txid_current()")
@@ -64,7 +64,7 @@ def test_existing_targets_pass(archived: ArchivedServer, tmp_path: Path) -> None
         assert "WARNING" not in result.output
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 @pytest.mark.server
 def test_unreadable_archive_does_not_prove_a_name_wrong(
     archived: ArchivedServer, tmp_path: Path, monkeypatch: pytest.MonkeyPatch

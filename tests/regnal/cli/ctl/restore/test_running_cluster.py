@@ -79,7 +79,7 @@ def test_data_are_not_accepted_after_the_cluster_has_begun_a_timeline(
     assert "has begun timeline 4" in ctl("restore", "--accept", "--dry-run").output
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_undo_succeeds_if_the_restored_server_exits_meanwhile(
     archived: ArchivedServer, ctl: Ctl
 ) -> None:
@@ -110,7 +110,7 @@ def test_leader_that_is_slow_to_accept_connections_is_still_asked(
         archived.sql("SELECT pg_reload_conf()")
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_accept_looks_for_the_new_timelines_in_the_archive(
     archived: ArchivedServer, ctl: Ctl
 ) -> None:
@@ -136,7 +136,7 @@ def test_accept_looks_for_the_new_timelines_in_the_archive(
             file.unlink(missing_ok=True)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_restored_data_get_the_present_configuration(
     archived: ArchivedServer, ctl: Ctl
 ) -> None:
@@ -164,7 +164,7 @@ def test_restored_data_get_the_present_configuration(
         assert restored.stat().st_mode == present.stat().st_mode
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_accepted_wal_has_the_original_create_tablespace_record(tmp_path: Path) -> None:
     """A standby would otherwise create the tablespace inside its data directory."""
     with archived_by("commands") as archived:
@@ -184,7 +184,7 @@ def test_accepted_wal_has_the_original_create_tablespace_record(tmp_path: Path) 
         assert bytes(location) in without_page_headers(first.read_bytes())
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_tablespace_stays_on_its_volume_if_its_name_was_reused(tmp_path: Path) -> None:
     with archived_by("pgbackrest") as archived:
         ctl = ctl_for(archived, tmp_path)
@@ -207,7 +207,7 @@ def test_tablespace_stays_on_its_volume_if_its_name_was_reused(tmp_path: Path) -
         assert (server.data / "pg_tblspc" / str(oid)).resolve().is_relative_to(old)
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_failure_names_the_state_the_log_and_the_next_commands(ctl: Ctl) -> None:
     result = ctl("restore", "--to", "name:no such", "--force")
     assert result.exit_code == 1

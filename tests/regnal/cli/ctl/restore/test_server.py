@@ -17,7 +17,6 @@ from regnal.cli.ctl.restore.server import RestoredServer
 from regnal.cli.ctl.restore.target import parse_recovery_target
 from regnal.cli.ctl.session import CtlSession
 from tests.bridges.postgres.servers import BIN_DIR
-from tests.examples import slow_after
 from tests.regnal.cli.ctl.backups.archives import (
     ArchivedServer,
     archived_by,
@@ -65,8 +64,8 @@ def targets_before_drop(archived: ArchivedServer, table: str) -> dict[str, str]:
     return targets
 
 
-@pytest.mark.extended
-@pytest.mark.parametrize("target_kind", slow_after(["moment", "lsn", "xid", "name"], 1))
+@pytest.mark.slow
+@pytest.mark.parametrize("target_kind", ["moment", "lsn", "xid", "name"])
 def test_recovery_pauses_just_before_the_table_is_dropped(
     archived: ArchivedServer, local_member: LocalMember, target_kind: str
 ) -> None:
@@ -119,7 +118,7 @@ def test_target_after_the_last_commit_restores_all_transactions(
         server.remove()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_new_host_keeps_the_archive_command_that_barman_disabled(
     archived: ArchivedServer, local_member: LocalMember, tmp_path: Path
 ) -> None:
@@ -136,7 +135,7 @@ def test_new_host_keeps_the_archive_command_that_barman_disabled(
         server.remove()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_new_timeline_does_not_begin_with_a_shutdown_checkpoint(
     archived: ArchivedServer, local_member: LocalMember
 ) -> None:
@@ -152,7 +151,7 @@ def test_new_timeline_does_not_begin_with_a_shutdown_checkpoint(
         server.remove()
 
 
-@pytest.mark.extended
+@pytest.mark.slow
 def test_unknown_timeline_is_rejected_before_the_restore_begins(
     local_member: LocalMember,
 ) -> None:

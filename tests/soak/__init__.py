@@ -1,0 +1,1 @@
+"""`make soak`: simulations with new seeds, and the runs that once failed."""

@@ -1,0 +1,20 @@
+# The settings of `regnal generate-sample-config`.
+scope: demo
+name: pg1
+restapi: {listen: "127.0.0.1:8008"}
+etcd3: {host: "127.0.0.1:2379"}
+postgresql:
+  listen: 127.0.0.1:5432
+  data_dir: data
+  authentication:
+    superuser: {username: postgres}
+    replication: {username: replicator}
+bootstrap:
+  dcs:
+    ttl: 30
+    loop_wait: 10
+    retry_timeout: 10
+    maximum_lag_on_failover: 1048576
+    synchronous_mode: quorum
+    takeover_after: 2
+    postgresql: {use_pg_rewind: true, use_slots: true}
