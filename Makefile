@@ -19,7 +19,7 @@ ARGS ?=
 WORKERS ?= $(shell expr $$(nproc) + 1)
 # For test-release: the number of one part. By default, all parts run.
 PART ?=
-# For test-release: the versions of PostgreSQL in part 1, such as "12 18". By default, all.
+# For test-release: other versions of PostgreSQL for parts 1 and 2, such as "12 18".
 PG_VERSIONS ?=
 # For soak: the duration.
 MINUTES ?= 30
@@ -140,6 +140,7 @@ test-servers: servers
 test-extended test-slow: release-servers
 	$(PYTEST) -m slow $(ARGS)
 
+test-faults: WORKERS = 0
 test-faults: servers
 	$(PYTEST) -m slow $(if $(findstring tests/,$(ARGS)),,tests/faults) $(ARGS)
 
@@ -147,7 +148,7 @@ test-fuzz: venv
 	$(PYTEST) tests/fuzzing --hypothesis-profile=thorough --timeout=3600 $(ARGS)
 
 test-pg-versions:
-	@$(MAKE) --no-print-directory test-release PART=1
+	@$(MAKE) --no-print-directory test-release PART=1 PG_VERSIONS="$(or $(PG_VERSIONS),12 13 14 15 16 17 18 19)"
 
 check-model: venv
 	$(BIN)/regnal check-model $(ARGS)

@@ -14,10 +14,10 @@ EXPECTED = (
     "this DCS ",
     "no pod can have this name",
     "the member key exists as long as its pod",
-    "root can create directories anywhere",
+    "root bypasses permission checks",
     "intentional difference, covered by another test",
-    # The case needs another version of PostgreSQL. The release suite runs them all.
-    "needs PostgreSQL ",
+    # The release suite runs these cases on version 18.
+    "applies from PostgreSQL ",
 )
 """The beginnings of the accepted reasons."""
 

@@ -11,21 +11,23 @@ import os
 import subprocess
 import sys
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
 import click
 
-from tests.features import SCENARIOS
+from tests.features import LOST_HOST, SCENARIOS
 
 POSTGRES_ROOT = Path(f"{sys.prefix}-postgresql")
+
+LOST_HOST_ON_ETCD = f"scenarios/test_failover.py::{LOST_HOST}[etcd3]"
 
 
 class Part(NamedTuple):
     title: str
     paths: str
-    """Directories and files in `tests/`, with `*` as a wildcard. Tests on servers start in this
+    """Directories, files and tests in `tests/`, with `*` as a wildcard. Tests on servers start in this
     order, and those that only compute in the reverse order, so the longest are at the ends.
     """
 
@@ -38,18 +40,25 @@ class Part(NamedTuple):
 
     def files(self) -> list[str]:
         """Return the paths, relative to the checkout."""
-        patterns = self.paths.split()
-        return list(
-            dict.fromkeys(str(one) for name in patterns for one in _expand(name))
-        )
+        found = (one for pattern in self.paths.split() for one in _expand(pattern))
+        return list(dict.fromkeys(found))
 
 
 PARTS = (
     Part(
-        "other versions of PostgreSQL",
+        "the oldest and the newest stable PostgreSQL",
+        f"{LOST_HOST_ON_ETCD} scenarios/test_synchronous.py "
+        "scenarios/test_slots.py::test_a_consumer_misses_nothing_through_two_switchovers "
+        "scenarios/test_maintenance.py::test_a_replica_whose_slot_was_given_up_comes_back "
         "bridges/postgres",
+        repeats="server",
+        versions="12 18",
+    ),
+    Part(
+        "the other versions of PostgreSQL",
+        f"{LOST_HOST_ON_ETCD} bridges/postgres",
         repeats="server and not slow",
-        versions="12 13 14 16 17 18 19",
+        versions="13 14 16 17 19",
     ),
     Part(
         "durations, one test at a time",
@@ -90,18 +99,17 @@ PARTS = (
     Part(
         "properties with more examples",
         ".",
-        repeats="hypothesis and not server and not slow",
+        repeats="hypothesis and not server",
         options=("--hypothesis-profile=thorough",),
     ),
     Part("bridges, simulations and reports", "."),
 )
 
 
-def _expand(pattern: str) -> list[Path]:
-    found = [Path("tests")] if pattern == "." else sorted(Path("tests").glob(pattern))
-    if not found:
-        raise click.ClickException(f"tests/suites.py: there is no tests/{pattern}")
-    return found
+def _expand(pattern: str) -> list[str]:
+    if "*" not in pattern:
+        return [str(Path("tests", pattern))]
+    return sorted(map(str, Path("tests").glob(pattern)))
 
 
 def selection(part: Part) -> list[str]:
@@ -113,20 +121,34 @@ def selection(part: Part) -> list[str]:
     return ["-m", "slow", *(f"--deselect={one}" for one in taken), *part.files()]
 
 
-def environments(part: Part) -> Iterator[dict[str, str]]:
-    """Yield the variables for each run of a part, installing its versions of PostgreSQL."""
-    if not part.versions:
-        yield {}
-        return
-    for version in (os.environ.get("PG_VERSIONS") or part.versions).split():
-        click.echo(f"\nOn PostgreSQL {version}:")
-        subprocess.run(["tools/install-postgresql", POSTGRES_ROOT, version], check=True)
-        yield {"POSTGRES_BIN_DIR": str(POSTGRES_ROOT / version / "bin")}
-
-
-def run_pytest(arguments: Sequence[str], variables: dict[str, str]) -> int:
+def run_pytest(arguments: Sequence[str], **variables: str) -> int:
+    """Return pytest's exit status. After an interrupt, wait until it has stopped its servers."""
     command = [sys.executable, "-m", "pytest", *arguments]
-    return subprocess.call(command, env=os.environ | variables)
+    with subprocess.Popen(command, env=os.environ | variables) as process:
+        try:
+            return process.wait()
+        except KeyboardInterrupt:
+            process.wait()
+            raise
+
+
+def run_on_version(version: str, arguments: Sequence[str]) -> int:
+    """Install a version of PostgreSQL and run pytest on it. Many tests skip some versions."""
+    click.echo(f"\nOn PostgreSQL {version}:")
+    status = subprocess.call(["tools/install-postgresql", POSTGRES_ROOT, version])
+    programs = POSTGRES_ROOT / version / "bin"
+    return status or run_pytest(arguments, POSTGRES_BIN_DIR=str(programs))
+
+
+def has_passed(part: Part, arguments: Sequence[str]) -> bool:
+    words = [*selection(part), *arguments, *part.options]
+    if not part.versions:
+        return run_pytest([*words, "--no-unexpected-skips"]) == 0
+    versions = (os.environ.get("PG_VERSIONS") or part.versions).split()
+    failed = [version for version in versions if run_on_version(version, words)]
+    if failed:
+        click.echo(f"Failed on PostgreSQL {', '.join(failed)}")
+    return not failed
 
 
 @click.group(help=__doc__)
@@ -137,30 +159,25 @@ def main() -> None:
 @main.command()
 @click.argument("arguments", nargs=-1)
 def features(arguments: tuple[str, ...]) -> None:
-    sys.exit(run_pytest([*SCENARIOS, *arguments], {}))
+    sys.exit(run_pytest([*SCENARIOS, *arguments]))
 
 
 @main.command()
 @click.option("--part", "chosen", type=click.IntRange(1, len(PARTS)))
 @click.argument("arguments", nargs=-1)
 def release(chosen: int | None, arguments: tuple[str, ...]) -> None:
-    results, has_failed = [], False
+    results = {}
     for number, part in enumerate(PARTS, start=1):
-        if chosen not in (None, number):
-            continue
-        name, started = f"Part {number} of {len(PARTS)}, {part.title}", time.monotonic()
-        click.echo(f"\n{name}")
-        words = [*selection(part), *arguments, *part.options]
-        if not part.versions:  # Many tests apply to some versions only.
-            words.append("--no-unexpected-skips")
-        statuses = [run_pytest(words, variables) for variables in environments(part)]
-        has_failed |= any(statuses)
-        minutes = (time.monotonic() - started) / 60
-        results.append(
-            f"{name}: {'FAILED' if any(statuses) else 'passed'} in {minutes:.1f} min"
-        )
+        if chosen in (None, number):
+            name = f"Part {number} of {len(PARTS)}, {part.title}"
+            click.echo(f"\n{name}")
+            started = time.monotonic()
+            passed = has_passed(part, arguments)
+            minutes = (time.monotonic() - started) / 60
+            verdict = "passed" if passed else "FAILED"
+            results[f"{name}: {verdict} in {minutes:.1f} min"] = passed
     click.echo("\n".join(["", *results]))
-    sys.exit(has_failed)
+    sys.exit(not all(results.values()))
 
 
 if __name__ == "__main__":

@@ -114,9 +114,3 @@ def imported_names(path: Path) -> tuple[tuple[int, str], ...]:
             case _:
                 pass
     return tuple(names)
-
-
-def test_tests_that_the_makefile_names_exist() -> None:
-    """The slow suites run rarely, so a renamed file would go unnoticed."""
-    paths = re.findall(r"\btests/[\w/]+(?:\.py)?(?= )", (ROOT / "Makefile").read_text())
-    assert [path for path in paths if not (ROOT / path).exists()] == []

@@ -55,6 +55,16 @@ def test_scenario_runs_a_cluster_and_hides_no_other_test(scenario):
     assert [one for one in names if one.startswith(case) and one != function] == []
 
 
+def test_every_path_of_a_part_exists():
+    for part in PARTS:
+        for pattern in part.paths.split():
+            files = part._replace(paths=pattern).files()
+            assert files, pattern
+            assert all((ROOT / one.partition("::")[0]).exists() for one in files), (
+                pattern
+            )
+
+
 def test_every_other_test_file_is_in_exactly_one_part():
     selections = [suites.selection(part) for part in PARTS if not part.repeats]
     for path in ROOT.glob("tests/**/test_*.py"):

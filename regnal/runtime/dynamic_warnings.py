@@ -208,9 +208,9 @@ def _check_parameter(name: str, value: object) -> str | None:
     rules = load_rules()
     if name.lower() not in rules:
         if (place := _find_place(name)) is not None:
-            return f"is not a known PostgreSQL parameter; did you mean {place}?"
+            return f"is not a PostgreSQL parameter that Regnal knows; did you mean {place}?"
         close = difflib.get_close_matches(name.lower(), rules, n=1, cutoff=0.75)
         suggestion = f"; did you mean {rules[close[0]][0].name}?" if close else ""
-        return f"is not a known PostgreSQL parameter{suggestion}"
+        return f"is not a PostgreSQL parameter that Regnal knows{suggestion}"
     warnings = [check_value(rule, value).warning for rule in rules[name.lower()]]
     return warnings[-1] if all(warnings) else None

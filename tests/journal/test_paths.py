@@ -35,7 +35,7 @@ def test_relative_data_directory_is_resolved_against_cwd(
     assert default_directory(Path("data")) == tmp_path / "data.journal"
 
 
-@pytest.mark.skipif(os.geteuid() == 0, reason="root can create directories anywhere")
+@pytest.mark.skipif(os.geteuid() == 0, reason="root bypasses permission checks")
 def test_fallback_directory_is_used_if_default_is_not_writable(tmp_path: Path) -> None:
     """The parent of the data directory is not writable, as when root owns it."""
     data, home = tmp_path / "roots" / "data", tmp_path / "home"

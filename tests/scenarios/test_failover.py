@@ -1,4 +1,4 @@
-"""The main failover scenarios. The bootstrap, the switchover, the DCS outage and the lost
+"""The main failover scenarios. The bootstrap, the switchover, the DCS outages and the lost
 host run on every DCS, and the others on etcd.
 """
 
@@ -137,7 +137,6 @@ def test_no_member_accepts_writes_without_the_dcs(cluster: ScenarioCluster) -> N
     )
 
 
-@on_etcd
 def test_failsafe_mode_keeps_writes_without_the_dcs(cluster: ScenarioCluster) -> None:
     """P-FSAFE-01, P-FSAFE-02, P-FSAFE-06: beyond the lease, because all members agree."""
     leader = cluster.leader()

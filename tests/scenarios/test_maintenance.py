@@ -24,7 +24,7 @@ from tests.servers.members import (
     postmaster_pid,
     stop_sending,
 )
-from tests.servers.postgres import postgres_major
+from tests.servers.postgres import needs_postgres
 
 pytestmark = [pytest.mark.server, needs_etcd]
 
@@ -147,10 +147,9 @@ def test_password_file_is_reread_after_a_failed_login(
 
 
 @pytest.mark.slow
+@needs_postgres(18, "it invalidates idle slots")
 def test_a_replica_whose_slot_was_given_up_comes_back(cluster: ScenarioCluster) -> None:
     """P-PG-07: idle_replication_slot_timeout invalidates the slot of a stopped member."""
-    if postgres_major() < 18:
-        pytest.skip("no slot ends for being idle")
     leader, replica = cluster.leader(), cluster.replicas()[0]
     cluster.ctl("edit-config", "--force", "-p", "idle_replication_slot_timeout=1s")
     cluster.cluster.kill(replica)

@@ -41,6 +41,13 @@ needs_every_program = pytest.mark.skipif(
 )
 
 
+def needs_postgres(since: int, why: str) -> pytest.MarkDecorator:
+    """Skip a test on earlier major versions."""
+    return pytest.mark.skipif(
+        postgres_major() < since, reason=f"applies from PostgreSQL {since}: {why}"
+    )
+
+
 def installed_version(version: int) -> Path | None:
     """Return the programs of a major version, for the upgrade tests.
 

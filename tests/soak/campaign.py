@@ -75,6 +75,7 @@ def find_failure(trial: Trial) -> tuple[str, str] | None:
     result = simulate(run)
     if not result.has_failed:
         return None
+    click.echo(f"Minimizing a failure of: {command_for(run)}")
     run, result = minimize(run, result)
     return f"{result.failure}: {result.reason.strip().splitlines()[-1]}", command_for(
         run
@@ -87,7 +88,11 @@ def soak(deadline: float, record: Path) -> Counter[bool]:
     for trial in trials(random.Random()):
         if time.monotonic() > deadline:
             break
-        failure = find_failure(trial)
+        try:
+            failure = find_failure(trial)
+        except Exception:
+            click.echo(f"The soak itself failed in {trial}", err=True)
+            raise
         passed[failure is None] += 1
         if failure is not None:
             reason, command = failure

@@ -37,7 +37,7 @@ from tests.bridges.postgres.servers import (
     sql,
     suspended,
 )
-from tests.servers.postgres import postgres_major
+from tests.servers.postgres import needs_postgres
 from tests.waiting import wait_for
 
 
@@ -157,7 +157,7 @@ def test_blocked_commits_are_detected_by_a_probe_commit(primary: MemberHarness) 
 
 
 @pytest.mark.server
-@pytest.mark.skipif(postgres_major() < 17, reason="pg_wait_events is new in 17")
+@needs_postgres(17, "pg_wait_events is new")
 def test_expected_wait_event_names_exist(primary: MemberHarness) -> None:
     """WAIT-05: PostgreSQL occasionally renames wait events."""
     waits = sql(primary.options, "SELECT name FROM pg_wait_events")

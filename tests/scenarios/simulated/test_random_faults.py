@@ -31,9 +31,6 @@ FAILSAFE: dict[str, Any] = {"failsafe_mode": True}
 SHORT: dict[str, Any] = {"ttl": 20, "loop_wait": 5, "retry_timeout": 5}
 ALL: tuple[dict[str, Any], ...] = ({}, SYNCHRONOUS, QUORUM, STRICT, FAILSAFE, SHORT)
 
-FEW = 6
-MANY = 6
-
 
 def check(spec: RunSpec) -> RunResult:
     result = simulate(spec)
@@ -45,7 +42,7 @@ def check(spec: RunSpec) -> RunResult:
 
 
 @pytest.mark.slow_cases
-@pytest.mark.parametrize("seed", range(FEW))
+@pytest.mark.parametrize("seed", range(len(ALL)))
 def test_invariants_hold_under_a_few_faults(seed: int) -> None:
     """Covers safety invariants 1 to 7; ELEC-27."""
     settings = ALL[seed % len(ALL)]
@@ -60,7 +57,7 @@ def _is_short(spec: RunSpec) -> bool:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", range(100, 100 + MANY))
+@pytest.mark.parametrize("seed", range(100, 100 + len(ALL)))
 def test_invariants_hold_under_many_faults(seed: int) -> None:
     """Covers safety invariants 1 to 7; ELEC-27."""
     cluster = ClusterSpec(NAMES, ALL[seed % len(ALL)])

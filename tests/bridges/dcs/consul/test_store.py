@@ -27,6 +27,7 @@ from regnal.bridges.interface import Clock
 from regnal.runtime.open_dcs import open_dcs
 from tests.bridges.dcs.background_watch import BackgroundWatch
 from tests.bridges.dcs.offset_clock import OffsetClock
+from tests.contract.product import find_patroni
 from tests.servers.certificates import make_certificates
 from tests.servers.fake_consul import AGENT_NODE, ConsulAgent
 from tests.waiting import TIMEOUT, wait_for
@@ -171,20 +172,15 @@ def test_consul_environment_variables_are_ignored(
     assert open_dcs_on(agent).acquire_leader("pg1", TTL, deadline_in()).granted
 
 
-PY_CONSUL = os.environ.get("PY_CONSUL")
-"""The directory where `pip install --target` put py-consul. Both libraries are imported
-as `consul`.
-"""
-
-
-@pytest.mark.skipif(
-    not PY_CONSUL, reason="PY_CONSUL is not set to a py-consul directory"
-)
-def test_py_consul_works_in_place_of_python_consul() -> None:
-    """Covers requirements DCS-CONSUL-12, P-DCS-23."""
+@pytest.mark.slow
+@pytest.mark.skipif(find_patroni() is None, reason="no Patroni is installed")
+def test_py_consul_works_in_place_of_python_consul(tmp_path) -> None:
+    """DCS-CONSUL-12, P-DCS-23. Patroni uses py-consul. Both are imported as `consul`."""
+    (metadata,) = find_patroni().parent.glob("lib/*/site-packages/py_consul-*")
+    (tmp_path / "consul").symlink_to(metadata.with_name("consul"))
     selection = "lost or service or environment or options"
     command = [sys.executable, "-m", "pytest", "-q", __file__, "-k", selection]
-    environment = {**os.environ, "PYTHONPATH": str(PY_CONSUL), "PY_CONSUL": ""}
+    environment = {**os.environ, "PYTHONPATH": str(tmp_path)}
     done = subprocess.run(command, env=environment, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout
 

@@ -38,7 +38,7 @@ from tests.bridges.postgres.recorder import (
     start_standby,
 )
 from tests.bridges.postgres.servers import sql
-from tests.servers.postgres import postgres_major
+from tests.servers.postgres import needs_postgres
 
 figures = logging.getLogger("figures")
 
@@ -54,7 +54,7 @@ def test_there_is_one_statement_for_each_version(version: int) -> None:
     assert ("failover" in statement) == (version >= 170000)
 
 
-@pytest.mark.skipif(postgres_major() < 17, reason="pg_wait_events is new in 17")
+@needs_postgres(17, "pg_wait_events is new")
 @pytest.mark.server
 def test_expected_wait_event_names_exist(primary: MemberHarness) -> None:
     """P-PG-07: releases rename wait events, and no query would fail on an obsolete

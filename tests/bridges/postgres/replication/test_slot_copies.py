@@ -41,6 +41,7 @@ from tests.bridges.postgres.recorder import (
     start_standby,
 )
 from tests.bridges.postgres.servers import BIN_DIR, sql
+from tests.servers.postgres import needs_postgres
 
 VERSION_PATTERN = re.compile(r"postgres \(PostgreSQL\) (\d+)")
 
@@ -55,9 +56,7 @@ def major_version() -> int:
     return int(found[1]) if found else 0
 
 
-needs_17 = pytest.mark.skipif(
-    major_version() < 17, reason="PostgreSQL synchronizes slots from version 17"
-)
+needs_17 = needs_postgres(17, "it synchronizes slots")
 
 FEED = CreateSlot(
     name="feed", slot_type="logical", database="postgres", plugin="test_decoding"

@@ -142,12 +142,11 @@ def test_unknown_backup_tool_error_shows_archive_command(tmp_path: Path) -> None
 
 
 @pytest.mark.slow
+@pytest.mark.parametrize("archived", ["commands"], indirect=True)
 def test_failed_verification_keeps_its_log_and_does_not_block_the_next(
     archived: ArchivedServer, ctl: Ctl
 ) -> None:
     """BACK-03: the tool restores the backup, but fetches no WAL."""
-    if archived.section.get("tool") != "commands":
-        pytest.skip("needs a restore_command that can be replaced")
     intact, broken = ctl.store, configuration_of(archived)
     commands = {**archived.section["commands"], "restore_command": "exit 200"}
     broken["backup"] = {"tool": "commands", "commands": commands}
