@@ -67,34 +67,38 @@ PARTS = (
         options=("-n0",),
     ),
     Part(
-        "upgrades of PostgreSQL",
-        "scenarios/test_upgrade_kills.py scenarios/test_upgrade*.py",
+        "upgrades of PostgreSQL, and their interruptions",
+        "scenarios/test_upgrade_kills.py scenarios/test_upgrade.py "
+        "scenarios/test_upgrade_backups.py scenarios/test_upgrade_rehearsals.py",
     ),
+    Part("checks and failures of upgrades", "scenarios/test_upgrade*.py"),
     Part(
         "backups and restores",
         "scenarios/test_restores*.py scenarios/test_disaster_recovery.py "
         "regnal/cli/ctl/backups regnal/cli/ctl/restore",
     ),
     Part(
-        "operation on varied hosts",
+        "operation on varied hosts, and incident reports",
         "scenarios/test_host_variations.py scenarios/test_slots.py "
         "scenarios/test_poolers.py scenarios/test_maintenance.py "
-        "scenarios/test_operation.py scenarios/test_citus.py",
+        "scenarios/test_operation.py scenarios/test_citus.py replay/explain",
     ),
     Part(
-        "Patroni and injected faults",
-        "contract scenarios/test_mixed.py faults",
+        "Patroni, and the DCS bridges", "contract scenarios/test_mixed.py bridges/dcs"
     ),
+    Part("injected faults and mutants", "faults mutations"),
     Part(
-        "failovers",
+        "failovers and fencing, real and simulated",
         "scenarios/test_failover.py scenarios/test_fencing.py "
-        "scenarios/test_takeover*.py scenarios/test_*.py",
+        "scenarios/test_takeover*.py scenarios/simulated",
+    ),
+    Part(
+        "the other scenarios, and the PostgreSQL bridge", "scenarios bridges/postgres"
     ),
     Part("the model checker", "replay/model_checker"),
-    Part("mutants", "mutations"),
     Part(
-        "packages and the manual",
-        "manual test_debian_package.py test_packaging.py test_installers.py",
+        "packages, the manual and all other tests",
+        "manual test_debian_package.py test_packaging.py .",
     ),
     Part(
         "properties with more examples",
@@ -102,7 +106,6 @@ PARTS = (
         repeats="hypothesis and not server",
         options=("--hypothesis-profile=thorough",),
     ),
-    Part("bridges, simulations and reports", "."),
 )
 
 

@@ -175,7 +175,8 @@ def read_until_closed(api: RunningApi, request: bytes) -> bytes:
         contextlib.suppress(ConnectionError),
     ):
         client.sendall(request)
-        client.shutdown(socket.SHUT_WR)
+        with contextlib.suppress(OSError):  # ENOTCONN after the server's reset
+            client.shutdown(socket.SHUT_WR)
         while data := client.recv(65536):
             received += data
     return received

@@ -12,6 +12,7 @@ from importlib import import_module
 
 import pytest
 
+from regnal.bridges.postgres.guc.rules import load_rules
 from regnal.deprecated_imports import UPGRADE_ADAPTERS
 from regnal.renames import current_module
 from tests.released.installation import (
@@ -68,7 +69,7 @@ print(json.dumps({
     "filtered events": events("leader.*"),
     "bundle": bundle(None),
     "bundle of an earlier time": bundle("2001-01-01T00:00:00Z"),
-    "parameter rules": repr(load_rules()),
+    "parameter rules": {name: repr(rules) for name, rules in load_rules().items()},
     "resume timer": timer._process.wait(),
     "imported": sorted(released_modules() - before),
 }))
@@ -114,13 +115,21 @@ def run_program(site_packages, journal, after_start):
         "filtered events",
         "bundle",
         "bundle of an earlier time",
-        "parameter rules",
     ],
 )
 def test_the_upgrade_does_not_change_a_result(results, name):
     unchanged, upgraded = results
     assert unchanged[name]
     assert upgraded[name] == unchanged[name]
+
+
+def test_the_release_reads_the_current_parameter_rules(results):
+    """The rules themselves change with PostgreSQL. The release calls their class `Rule`."""
+    _, upgraded = results
+    assert upgraded["parameter rules"] == {
+        name: repr(rules).replace("ParameterRule(", "Rule(")
+        for name, rules in load_rules().items()
+    }
 
 
 def test_the_pooler_agent_can_still_start_its_resume_timer(results):

@@ -447,24 +447,9 @@ def test_own_synchronous_standby_is_not_held_back_by_default(tmp_path):
         site.assert_intact(18, leader, needed)
 
 
-def test_text_indexes_and_stale_privileges_are_reported(tmp_path):
+def test_stale_privileges_are_reported(tmp_path):
     with upgrade_site(tmp_path, 15, 18, quorum=False) as site:
         scenario, leader = site.scenario, site.scenario.leader()
-        scenario.sql(
-            leader,
-            "CREATE DATABASE app TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'en-US'",
-        )
-        index = "CREATE INDEX words ON note USING gin (to_tsvector('simple', body))"
-        for database in ("app", "postgres"):
-            dsn = scenario.cluster.connection_string_to(leader)
-            with contextlib.closing(psycopg2.connect(dsn, dbname=database)) as session:
-                session.cursor().execute(
-                    f"CREATE TABLE note (body text); {index}; COMMIT"
-                )
-        output = site.upgrade("--dry-run")
-        assert "database app; searches can miss rows until you REINDEX" in output
-        assert output.count("REINDEX") == 1
-        assert "words and recompute" in output
 
         scenario.sql(
             leader,

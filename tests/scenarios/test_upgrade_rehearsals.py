@@ -171,3 +171,21 @@ def test_states_that_a_dump_does_not_reproduce(site, undo):
     assert postmaster_pid(leader) == pid
     scenario.sql(leader, repair)
     assert "replication origin loader and its" in site.upgrade("--dry-run")
+
+
+def test_text_indexes_are_reported(site, undo):
+    undo.extend(["DROP DATABASE app WITH (FORCE)", "DROP TABLE note"])
+    scenario, leader = site.scenario, site.scenario.leader()
+    scenario.sql(
+        leader,
+        "CREATE DATABASE app TEMPLATE template0 LOCALE_PROVIDER icu ICU_LOCALE 'en-US'",
+    )
+    index = "CREATE INDEX words ON note USING gin (to_tsvector('simple', body))"
+    for database in ("app", "postgres"):
+        dsn = scenario.cluster.connection_string_to(leader)
+        with contextlib.closing(psycopg2.connect(dsn, dbname=database)) as session:
+            session.cursor().execute(f"CREATE TABLE note (body text); {index}; COMMIT")
+    output = site.upgrade("--dry-run")
+    assert "database app; searches can miss rows until you REINDEX" in output
+    assert output.count("REINDEX") == 1
+    assert "words and recompute" in output
