@@ -131,7 +131,10 @@ class SegmentTracker:
         return spans
 
     def _may_be_over(self, segment: TraceSegment) -> bool:
-        if self.is_busy(segment):
+        is_successor = segment.ending and segment.ending.leader == self.reporter.member
+        if self.is_busy(segment) or (
+            is_successor and self.memory.facts.phase == "standby"
+        ):
             return False
         return segment.ending is not None or segment.what not in _PROVISIONAL_ROOTS
 

@@ -87,6 +87,7 @@ class _Replay:
 
     def _replay_remainder(self) -> Verification:
         """Replay the rest, including the records that a killed daemon had only coalesced."""
+        self._items.close()
         window = JournalWindow(after=self._last)
         result = self._replay(scan(self._journal, window, with_held=True))
         for replayed in self._replayer.finish():

@@ -359,10 +359,14 @@ def test_former_leader_emits_handover_spans_in_switchover() -> None:
     assert find_violations(traced.spans) == []
 
 
-def test_new_leader_emits_switchover_root_without_detect_span() -> None:
+@pytest.mark.parametrize("key_is_first", [False, True])
+def test_new_leader_emits_switchover_root_without_detect_span(key_is_first) -> None:
+    """The watch can report the new key before the monitor reports the end of the stream."""
     traced, former = replica(), leader()
     run_switchover(former)
     traced.emit(led_by("pg1", 10, request=SWITCHOVER_REQUEST))
+    if key_is_first:
+        traced.emit(led_by("pg2", 54, request=SWITCHOVER_REQUEST))
     traced.emit(ReplicationEnded(received_lsn=None), after=0.1)
     seen = traced.emit(led_by("pg2", 54, request=SWITCHOVER_REQUEST))
     acquire = traced.emit(ACQUIRE, cause=seen, rule="take_up_our_lease")
@@ -374,6 +378,7 @@ def test_new_leader_emits_switchover_root_without_detect_span() -> None:
     traced.advance(700.0)
     assert traced.span("switchover").parent is None
     assert "decision" not in traced.names
+    assert traced.parent("promotion") == "switchover"
     (link,) = traced.span("promotion").links
     assert link.span == former.span("hand over").span
 
