@@ -5,7 +5,7 @@ from collections.abc import Generator, Iterator
 from typing import Any
 
 import pytest
-from hypothesis import settings
+from hypothesis import HealthCheck, settings
 
 from tests.examples import BRIEF, QUICK, THOROUGH
 
@@ -16,11 +16,14 @@ pytest_plugins = [
     "tests.skips",
 ]
 
-# No deadline, because real servers keep the machine busy. The fast suite uses the same
+# No time limits, because real servers keep the machine busy. The fast suite uses the same
 # examples every time; `make test-release` generates new ones.
-settings.register_profile("regnal", deadline=None, max_examples=QUICK, derandomize=True)
-settings.register_profile("brief", deadline=None, max_examples=BRIEF, derandomize=True)
-settings.register_profile("thorough", deadline=None, max_examples=THOROUGH)
+_UNTIMED = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
+settings.register_profile("regnal", _UNTIMED, max_examples=QUICK, derandomize=True)
+settings.register_profile("brief", _UNTIMED, max_examples=BRIEF, derandomize=True)
+settings.register_profile(
+    "thorough", _UNTIMED, max_examples=THOROUGH, derandomize=False
+)
 settings.load_profile("regnal")
 
 
