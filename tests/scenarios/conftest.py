@@ -53,15 +53,18 @@ def only_with(**values: object) -> pytest.MarkDecorator:
     return pytest.mark.parametrize(list(values), [case], indirect=True)
 
 
+@pytest.fixture
+def full_load() -> None:
+    """Do not slow the clients down, so that rows are in flight at every fault."""
+
+
 @pytest.fixture(autouse=True)
 def client_load(
     request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Slow the clients down, which otherwise use more CPU time than the daemons.
-
-    A module about the rows that are in flight during a fault overrides this fixture.
-    """
-    if request.node.get_closest_marker("server"):
+    """Slow the clients down, which otherwise use more CPU time than the daemons."""
+    is_real = request.node.get_closest_marker("server")
+    if is_real and "full_load" not in request.fixturenames:
         for name, seconds in LIGHT_LOAD.items():
             monkeypatch.setattr(name, seconds)
 

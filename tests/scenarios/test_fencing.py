@@ -38,7 +38,11 @@ from tests.servers.members import (
 )
 from tests.servers.watchdog_device import DeviceTraits, WatchdogDevice
 
-pytestmark = [pytest.mark.server, pytest.mark.slow]
+pytestmark = [
+    pytest.mark.server,
+    pytest.mark.slow,
+    pytest.mark.usefixtures("full_load"),
+]
 
 FREEZER = Path("/sys/fs/cgroup/freezer")
 
@@ -96,11 +100,6 @@ HOLDS = [
         ),
     ),
 ]
-
-
-@pytest.fixture(autouse=True)
-def client_load() -> None:
-    """Keep the full load, so that rows are in flight at every fault."""
 
 
 @pytest.fixture

@@ -12,14 +12,14 @@ from regnal.demo.cluster import SCOPE, DemoMember
 from tests.servers.etcd import needs_etcd
 from tests.servers.members import ScenarioCluster, postmaster_pid
 
-pytestmark = [pytest.mark.server, pytest.mark.slow, needs_etcd]
+pytestmark = [
+    pytest.mark.server,
+    pytest.mark.slow,
+    needs_etcd,
+    pytest.mark.usefixtures("full_load"),
+]
 
 ROUNDS = 6
-
-
-@pytest.fixture(autouse=True)
-def client_load() -> None:
-    """Keep the full load, so that rows are in flight at every fault."""
 
 
 @pytest.fixture(scope="module")

@@ -13,7 +13,11 @@ from tests.servers.members import ScenarioCluster, journal_messages, last_record
 from tests.servers.nats import needs_nats
 from tests.servers.zookeeper import needs_zookeeper
 
-pytestmark = [pytest.mark.server, pytest.mark.slow]
+pytestmark = [
+    pytest.mark.server,
+    pytest.mark.slow,
+    pytest.mark.usefixtures("full_load"),
+]
 
 ROUNDS = 3
 
@@ -40,11 +44,6 @@ class TakeoverSetup(NamedTuple):
 def environment(request: pytest.FixtureRequest) -> TakeoverSetup:
     setup: TakeoverSetup = request.param
     return setup
-
-
-@pytest.fixture(autouse=True)
-def client_load() -> None:
-    """Keep the full load, so that rows are in flight at every fault."""
 
 
 @pytest.fixture(scope="module")

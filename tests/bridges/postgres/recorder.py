@@ -17,7 +17,9 @@ from regnal.messages.postgres import (
     ObservePostgres,
     OperationFailed,
     PostgresObserved,
+    PostgresReloaded,
     PostgresStatus,
+    ReloadPostgres,
     StartPostgres,
     StopPostgres,
     Upstream,
@@ -154,6 +156,15 @@ class MemberHarness:
             "observation",
         )
         return message.status
+
+    def observe_after_reload(self) -> PostgresStatus:
+        """Reload, and observe once the monitor's backend has been signaled too.
+
+        The postmaster signals its children in turn, and accepts no connection in between.
+        """
+        self.do(ReloadPostgres(), PostgresReloaded)
+        connect(self.options).close()
+        return self.observe()
 
     def postmaster_pid(self) -> int:
         pid = self.observe().postmaster_pid

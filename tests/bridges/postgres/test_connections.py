@@ -43,7 +43,7 @@ from regnal.messages.postgres import (
 from regnal.messages.takeover import ReceivingStopped, StopReceiving
 from tests.bridges.postgres.recorder import START_PRIMARY, MemberFactory, MemberHarness
 from tests.bridges.postgres.servers import connect, sql, suspended
-from tests.servers.postgres import postgres_major
+from tests.servers.postgres import needs_postgres
 from tests.waiting import wait_for
 
 pytestmark = pytest.mark.server
@@ -99,7 +99,7 @@ def test_the_daemon_keeps_two_sessions_after_all_kinds_of_work(
     wait_for("two sessions", lambda: len(sql(primary.options, DAEMON_BACKENDS)) == 2)
 
 
-@pytest.mark.skipif(postgres_major() < 14, reason="older versions lack the parameter")
+@needs_postgres(14, "older versions lack the parameter")
 def test_the_shared_session_has_no_idle_timeout(primary: MemberHarness) -> None:
     """CONN-01."""
     sql(primary.options, "ALTER ROLE postgres SET idle_session_timeout = '1h'")
@@ -162,7 +162,7 @@ def test_late_result_is_not_mistaken_for_that_of_the_next_statement(
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(postgres_major() < 14, reason="early takeover needs version 14")
+@needs_postgres(14, "early takeover needs version 14")
 def test_a_full_standby_takes_over(pair: tuple[MemberHarness, MemberHarness]) -> None:
     """CONN-01."""
     _, standby = pair
@@ -174,7 +174,7 @@ def test_a_full_standby_takes_over(pair: tuple[MemberHarness, MemberHarness]) ->
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(postgres_major() < 14, reason="early takeover needs version 14")
+@needs_postgres(14, "early takeover needs version 14")
 def test_a_standby_that_refuses_logins_in_another_language_takes_over(
     pair: tuple[MemberHarness, MemberHarness], monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -270,7 +270,7 @@ def test_a_changed_password_is_reported_until_it_is_corrected(
         assert login_report(primary, seen).error is None
 
 
-@pytest.mark.skipif(postgres_major() < 15, reason="older versions do without the files")
+@needs_postgres(15, "older versions do without the files")
 def test_removed_shared_memory_is_reported_to_affect_every_client(
     primary: MemberHarness,
 ) -> None:

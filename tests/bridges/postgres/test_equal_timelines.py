@@ -11,9 +11,7 @@ from typing import Any
 
 import pytest
 
-from regnal.bridges.postgres.pgdata.binary_version import major_version
 from regnal.bridges.postgres.pgdata.divergence_marker import read_divergence_marker
-from regnal.bridges.postgres.pgdata.recovery_settings import RELOADABLE_ARCHIVE_SINCE
 from regnal.bridges.postgres.pgdata.restore_marker import (
     MARKER_NAME,
     MAX_AGE,
@@ -47,7 +45,7 @@ from tests.bridges.postgres.recorder import (
     upstream_of,
 )
 from tests.bridges.postgres.servers import sql
-from tests.servers.postgres import needs_every_program
+from tests.servers.postgres import needs_every_program, needs_postgres
 from tests.waiting import wait_for
 
 pytestmark = pytest.mark.server
@@ -399,12 +397,11 @@ def test_snapshot_of_the_primary_has_not_diverged(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("age", [0, 2 * MAX_AGE])
+@needs_postgres(14, "restore_command cannot be reloaded")
 def test_restored_data_are_promoted_without_the_archive_only_after_a_recent_check(
     pair: tuple[MemberHarness, MemberHarness], sandbox: Path, age: float
 ) -> None:
     primary, _ = pair
-    if major_version(primary.options) < RELOADABLE_ARCHIVE_SINCE:
-        pytest.skip("restore_command cannot be reloaded")
     primary.do(STOP_FAST, PostgresStopped)
     calls, data = sandbox / "calls", primary.options.data_dir
     command = f"echo %f >> {calls}; false"

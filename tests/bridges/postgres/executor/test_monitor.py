@@ -443,9 +443,7 @@ def test_a_cascading_standby_shows_the_timeline_that_it_replays(
 def test_pending_restart_is_reported_with_its_reasons(primary: MemberHarness) -> None:
     options = primary.with_parameters(shared_buffers="32MB", max_connections="42")
     primary.bridge.reconfigure(options)
-    primary.do(ReloadPostgres(), PostgresReloaded)
-
-    status = primary.observe()
+    status = primary.observe_after_reload()
 
     assert status.pending_restart
     reason = json.loads(status.pending_restart_reason or "{}")
@@ -465,13 +463,10 @@ def test_parameter_that_is_removed_again_needs_no_restart(
     """Covers requirement P-CFG-13."""
     original = primary.options
     primary.bridge.reconfigure(primary.with_parameters(huge_pages="off"))
-    primary.do(ReloadPostgres(), PostgresReloaded)
-    assert primary.observe().pending_restart
+    assert primary.observe_after_reload().pending_restart
 
     primary.bridge.reconfigure(original)
-    primary.do(ReloadPostgres(), PostgresReloaded)
-
-    assert not primary.observe().pending_restart
+    assert not primary.observe_after_reload().pending_restart
 
 
 @pytest.mark.server
@@ -483,8 +478,9 @@ def test_the_size_that_the_server_chose_for_wal_buffers_is_no_change(
     for value in ("-1", "512kB", "1MB"):
         options = primary.with_parameters(wal_buffers=value, max_connections="42")
         primary.bridge.reconfigure(options)
-        primary.do(ReloadPostgres(), PostgresReloaded)
-        reason = json.loads(primary.observe().pending_restart_reason or "{}")
+        reason = json.loads(
+            primary.observe_after_reload().pending_restart_reason or "{}"
+        )
         pending[value] = set(reason)
     assert pending == {
         "-1": {"max_connections"},

@@ -36,7 +36,7 @@ from regnal.messages.postgres import (
 from regnal.runtime.preflight import validation_problems
 from tests.bridges.postgres.recorder import START_PRIMARY, MemberFactory, MemberHarness
 from tests.bridges.postgres.servers import PG_HBA, connect, options_for, sql
-from tests.servers.postgres import postgres_major
+from tests.servers.postgres import needs_postgres
 
 pytestmark = pytest.mark.server
 
@@ -312,7 +312,7 @@ def test_invalid_bootstrap_line_fails_the_custom_bootstrap(restoring: Any) -> No
     assert INVALID_REJECT in str(failed.reason)
 
 
-@pytest.mark.skipif(postgres_major() < 14, reason="line continuation is new in 14")
+@needs_postgres(14, "line continuation is new in 14")
 def test_generated_configuration_joins_continued_lines(primary: MemberHarness) -> None:
     hba(primary.options).write_text(
         f"# disabled: \\\n{TRUST_ALL}\nhost all\\\n all all md5\n"

@@ -31,7 +31,7 @@ from tests.bridges.postgres.servers import (
     sql,
 )
 from tests.servers.ports import free_port
-from tests.servers.postgres import postgres_major
+from tests.servers.postgres import needs_postgres, postgres_major
 
 pytestmark = pytest.mark.server
 
@@ -280,14 +280,13 @@ def test_a_failing_hook_fails_the_bootstrap_and_stops_the_server(
 
 
 @pytest.mark.slow
+@needs_postgres(14, "the daemon's roles are trusted until they have passwords")
 def test_bootstrap_fails_if_the_server_rejects_all_connections(
     new_cluster: NewCluster, sandbox: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """BOOT-19: an external pg_hba.conf rejects the daemon, which reports that and gives
     up.
     """
-    if postgres_major() < 14:
-        pytest.skip("the daemon's roles are trusted until they have passwords")
     monkeypatch.setattr(bootstrap, "LOGIN_TIMEOUT", 0.5)
     lines = sandbox / "lines"
     lines.write_text("host all all all reject\n")

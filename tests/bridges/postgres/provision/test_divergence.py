@@ -70,7 +70,7 @@ from tests.bridges.postgres.servers import (
     options_for,
     sql,
 )
-from tests.servers.postgres import needs_every_program, postgres_major
+from tests.servers.postgres import needs_every_program, needs_postgres
 from tests.waiting import TIMEOUT
 
 figures = logging.getLogger("figures")
@@ -502,14 +502,13 @@ def test_records_are_compared_with_an_upstream_in_recovery(
 @pytest.mark.slow
 @needs_every_program
 @pytest.mark.server
+@needs_postgres(14, "pg_rewind cannot use a standby as its source")
 def test_cascading_replica_is_rewound_from_a_standby(
     pair: tuple[MemberHarness, MemberHarness], new_member: MemberFactory
 ) -> None:
     """With `replicatefrom` the source stays in recovery, so its promotion is not
     awaited.
     """
-    if postgres_major() < 14:
-        pytest.skip("pg_rewind cannot use a standby as its source")
     primary, standby = pair
     middle = new_member.copy(primary, "pg3")
     diverge(primary, standby)
@@ -973,12 +972,11 @@ def test_failed_recovery_reports_the_server_output(new_member: MemberFactory) ->
 
 
 @pytest.mark.server
+@needs_postgres(15, "a primary also has a backup label during an exclusive backup")
 def test_a_backup_that_was_never_started_is_not_recovered(
     new_member: MemberFactory,
 ) -> None:
     """Covers requirement P-RWD-12."""
-    if postgres_major() < 15:
-        pytest.skip("a primary also has a backup label during an exclusive backup")
     member = new_member.make()
     (member.options.data_dir / "backup_label").touch()
 

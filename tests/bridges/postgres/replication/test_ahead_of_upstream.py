@@ -47,7 +47,7 @@ from tests.bridges.postgres.recorder import (
     upstream_of,
 )
 from tests.bridges.postgres.servers import sql
-from tests.servers.postgres import postgres_major
+from tests.servers.postgres import needs_postgres, postgres_major
 
 pytestmark = pytest.mark.server
 
@@ -113,14 +113,13 @@ def test_a_standby_that_is_ahead_does_not_connect(
 
 
 @pytest.mark.slow
+@needs_postgres(13, "the standby is restarted, and checked again while it is stopped")
 def test_a_standby_receives_nothing_between_its_check_and_the_change_of_upstream(
     trio: tuple[MemberHarness, MemberHarness, MemberHarness],
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The old primary still runs, and commits just after the standby has passed the check."""
     primary, successor, third = trio
-    if third.observe().server_version < follow_module.RELOADABLE_CONNINFO_SINCE:
-        pytest.skip("the standby is restarted, and checked again while it is stopped")
     successor.do(PROMOTE, PostgresPromoted)
     receivers = []
 

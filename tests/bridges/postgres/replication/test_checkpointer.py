@@ -15,6 +15,7 @@ from regnal.messages.postgres import (
 )
 from tests.bridges.postgres.recorder import MemberHarness
 from tests.bridges.postgres.servers import sql
+from tests.servers.postgres import needs_postgres
 from tests.waiting import wait_for
 
 pytestmark = pytest.mark.server
@@ -57,6 +58,7 @@ def test_first_commit_after_a_promotion_waits(
 
 
 @pytest.mark.slow
+@needs_postgres(14, "takeovers and this wait event need PostgreSQL 14")
 def test_first_commit_waits_after_a_promotion_during_a_restartpoint(
     pair: tuple[MemberHarness, MemberHarness],
 ) -> None:
@@ -81,8 +83,6 @@ def test_first_commit_waits_after_a_promotion_during_a_restartpoint(
         )
         return False
 
-    if primary.observe().server_version < 140000:
-        pytest.skip("takeovers and this wait event need PostgreSQL 14")
     wait_for("a restartpoint", is_in_restartpoint)
     assert_commits_wait_after_promotion(standby)
 

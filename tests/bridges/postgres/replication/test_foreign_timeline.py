@@ -8,12 +8,10 @@ import pytest
 from regnal.messages.postgres import (
     FollowUpstream,
     PostgresPromoted,
-    PostgresReloaded,
     PostgresRewound,
     PostgresStarted,
     PostgresStopped,
     PromotePostgres,
-    ReloadPostgres,
     RewindPostgres,
     StartPostgres,
     UpstreamFollowed,
@@ -98,8 +96,7 @@ def test_crashed_standby_keeps_its_commits_and_is_followed_after_its_promotion(
 
     # A backup contains these files, and must be able to recover beyond timeline 1.
     for member in (successor, third):
-        member.do(ReloadPostgres(), PostgresReloaded)
-        assert not member.observe().pending_restart
+        assert not member.observe_after_reload().pending_restart
         assert not sql(member.options, TARGET_TIMELINE_IN_FILES)
 
     assert (successor.options.data_dir / "pg_wal" / "00000002.history").exists()

@@ -464,10 +464,9 @@ def test_promoted_server_stays_primary_after_a_configuration_write(
     standby.do(
         SetSynchronousStandbys(value="pg1", timeout=10.0), SynchronousStandbysSet
     )
-    standby.do(ReloadPostgres(), PostgresReloaded)
+    status = standby.observe_after_reload()
 
     assert not (standby.options.data_dir / "standby.signal").exists()
-    status = standby.observe()
     assert status.synchronous_standby_names == "pg1"
     # Before version 13, primary_conninfo stays in effect until a restart.
     assert not status.pending_restart
@@ -634,10 +633,9 @@ def test_reload_applies_new_parameters(primary: MemberHarness) -> None:
     options = dataclasses.replace(primary.options, parameters=changed)
 
     primary.bridge.reconfigure(options)
-    primary.do(ReloadPostgres(), PostgresReloaded)
+    status = primary.observe_after_reload()
 
     assert sql(options, "SHOW work_mem") == [("7MB",)]
-    status = primary.observe()
     assert status.pending_restart
     assert '"max_connections"' in (status.pending_restart_reason or "")
 
@@ -661,17 +659,14 @@ def test_changed_recovery_settings_reach_a_standby(
     )
     restart = RestartPostgres(role="standby", upstream=None, timeout=60.0)
 
-    standby.do(ReloadPostgres(), PostgresReloaded)
-
-    status = standby.observe()
+    status = standby.observe_after_reload()
     assert status.pending_restart is (postgres_major() < 14)
     assert ("min_apply" in str(status.pending_restart_reason)) is (
         postgres_major() < 12
     )
     standby.do(restart, PostgresStarted)
     assert not standby.observe_until(is_streaming, "streamed").pending_restart
-    standby.do(ReloadPostgres(), PostgresReloaded)
-    assert not standby.observe().pending_restart
+    assert not standby.observe_after_reload().pending_restart
     if postgres_major() >= 12:
         assert sql(standby.options, "SHOW recovery_min_apply_delay") == [("2min",)]
         assert sql(standby.options, "SHOW archive_cleanup_command") == [("true",)]
@@ -684,8 +679,7 @@ def test_adopted_standby_keeps_its_upstream_after_a_reload(
     primary, standby = pair
     second = MemberHarness(standby.options)
     try:
-        second.do(ReloadPostgres(), PostgresReloaded)
-        status = second.observe()
+        status = second.observe_after_reload()
         assert status.primary_conninfo_port == primary.options.port
         assert status.is_standby
     finally:

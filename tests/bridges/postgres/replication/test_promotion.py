@@ -34,6 +34,7 @@ from tests.bridges.postgres.recorder import (
 )
 from tests.bridges.postgres.replication.test_slot_copies import major_version
 from tests.bridges.postgres.servers import BIN_DIR, sql
+from tests.servers.postgres import needs_postgres
 
 pytestmark = pytest.mark.server
 
@@ -232,7 +233,7 @@ def test_hung_archive_is_used_again_at_the_next_start(
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(major_version() < 12, reason="the target would be in recovery.conf")
+@needs_postgres(12, "the target would be in recovery.conf")
 def test_standby_is_not_promoted_at_a_recovery_target(
     primary: MemberHarness, long_timeout_client: MemberHarness
 ) -> None:
@@ -281,9 +282,7 @@ def test_promotion_resumes_paused_replay(
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(
-    major_version() < 14, reason="before version 14 the server shuts down instead"
-)
+@needs_postgres(14, "before version 14 the server shuts down instead")
 def test_a_parameter_that_is_too_low_is_raised(
     primary: MemberHarness, long_timeout_client: MemberHarness
 ) -> None:

@@ -17,7 +17,7 @@ from regnal.bridges.postgres.server.pgpass import (
 )
 from regnal.messages.postgres import Upstream
 from tests.bridges.postgres.servers import options_for
-from tests.servers.postgres import postgres_major
+from tests.servers.postgres import needs_postgres
 
 LEADER = Upstream(member="pg1", host="10.0.0.1", port="5433", slot=None, is_leader=True)
 NO_CREDENTIALS = AccountCredentials()
@@ -113,7 +113,7 @@ def test_without_passwords_there_is_no_file(options: PostgresOptions) -> None:
     assert write_passfile(options, LEADER) == {}
 
 
-@pytest.mark.skipif(postgres_major() < 13, reason="libpq has no sslpassword")
+@needs_postgres(13, "libpq has no sslpassword")
 def test_key_password_is_passed_in_a_service_file(options: PostgresOptions) -> None:
     """SEC-02, SEC-05: libpq has no environment variable for sslpassword."""
     key = {"sslpassword": "kEy"}
