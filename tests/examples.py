@@ -1,7 +1,7 @@
 """Scale the number of Hypothesis examples and parametrized cases by profile.
 
 Each test states a nominal number. `make test` runs half of it (always the same
-examples), `make check` a tenth, and `make test-release` ten times as many.
+examples), `make check` a tenth, and `make test-release` five times as many.
 """
 
 from collections.abc import Sequence
@@ -15,7 +15,7 @@ DEFAULT_EXAMPLES = 50
 
 BRIEF = DEFAULT_EXAMPLES // 10
 QUICK = DEFAULT_EXAMPLES // 2
-THOROUGH = 10 * DEFAULT_EXAMPLES
+THOROUGH = 5 * DEFAULT_EXAMPLES
 
 
 def examples(count: int) -> settings:

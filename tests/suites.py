@@ -7,6 +7,7 @@ The release suite has every `slow` test that is not in `tests/features.py`. A te
 first part that names its path. No part needs anything from another.
 """
 
+import contextlib
 import os
 import subprocess
 import sys
@@ -16,8 +17,10 @@ from pathlib import Path
 from typing import NamedTuple
 
 import click
+import psutil
 
 from tests.features import LOST_HOST, SCENARIOS
+from tests.servers.scratch import MEMORY, has_room_in_memory
 
 POSTGRES_ROOT = Path(f"{sys.prefix}-postgresql")
 
@@ -125,14 +128,25 @@ def selection(part: Part) -> list[str]:
 
 
 def run_pytest(arguments: Sequence[str], **variables: str) -> int:
-    """Return pytest's exit status. After an interrupt, wait until it has stopped its servers."""
+    """Return pytest's exit status."""
     command = [sys.executable, "-m", "pytest", *arguments]
     with subprocess.Popen(command, env=os.environ | variables) as process:
         try:
             return process.wait()
         except KeyboardInterrupt:
-            process.wait()
+            _clean_up_after(process)
             raise
+
+
+def _clean_up_after(interrupted: subprocess.Popen[bytes]) -> None:
+    """Wait for pytest, and kill what it leaves. xdist gives its workers only ten seconds."""
+    started: set[psutil.Process] = set()
+    while interrupted.poll() is None:
+        started.update(psutil.Process().children(recursive=True))
+        time.sleep(0.1)
+    for one in started:
+        with contextlib.suppress(psutil.NoSuchProcess):
+            one.kill()
 
 
 def run_on_version(version: str, arguments: Sequence[str]) -> int:
@@ -169,6 +183,9 @@ def features(arguments: tuple[str, ...]) -> None:
 @click.option("--part", "chosen", type=click.IntRange(1, len(PARTS)))
 @click.argument("arguments", nargs=-1)
 def release(chosen: int | None, arguments: tuple[str, ...]) -> None:
+    if has_room_in_memory():
+        # The other suites use the disk. Flushing the files of a new server takes seconds there.
+        os.environ.setdefault("TMPDIR", str(MEMORY))
     results = {}
     for number, part in enumerate(PARTS, start=1):
         if chosen in (None, number):

@@ -16,6 +16,7 @@ from tests.contract.product import (
     running,
 )
 from tests.servers.etcd import EtcdCluster
+from tests.servers.scratch import SCRATCH
 
 
 @pytest.fixture(scope="package")
@@ -23,7 +24,7 @@ def environment() -> Iterator[Path]:
     """A directory that the PostgreSQL user can enter, with a path short enough for
     sockets.
     """
-    made = Path(tempfile.mkdtemp(prefix="regnal-contract-", dir="/tmp"))
+    made = Path(tempfile.mkdtemp(prefix="regnal-contract-", dir=SCRATCH))
     made.chmod(0o755)
     yield made
     shutil.rmtree(made, ignore_errors=True)

@@ -30,6 +30,7 @@ from tests.contract.product import (
 from tests.servers.consul import ConsulCluster
 from tests.servers.etcd import EtcdCluster
 from tests.servers.kubernetes import LABELS, KubernetesCluster
+from tests.servers.scratch import SCRATCH
 from tests.servers.zookeeper import ZooKeeperEnsemble
 
 pytestmark = [pytest.mark.server, pytest.mark.slow, pytest.mark.timeout(1500)]
@@ -164,7 +165,7 @@ DCS_BACKENDS = (etcd3, etcd, zookeeper, consul, kubernetes, raft)
 
 @pytest.fixture
 def folder() -> Iterator[Path]:
-    made = Path(tempfile.mkdtemp(prefix="regnal-day-", dir="/tmp"))
+    made = Path(tempfile.mkdtemp(prefix="regnal-day-", dir=SCRATCH))
     made.chmod(0o755)
     yield made
     shutil.rmtree(made, ignore_errors=True)

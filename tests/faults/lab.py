@@ -43,6 +43,7 @@ from tests.faults.dcs_servers import (
 )
 from tests.faults.network import Network, NetworkHost
 from tests.servers.members import EmbeddedRaft, ScenarioCluster
+from tests.servers.scratch import SCRATCH
 from tests.servers.variations import Variation, in_operation, varied_cluster
 
 TTL, LOOP_WAIT, RETRY_TIMEOUT = 20, 2, 5
@@ -200,7 +201,7 @@ def running_lab(
     `may_be_slow` allows delaying etcd's traffic. `program` is the daemon; the default
     is Regnal.
     """
-    directory = Path(tempfile.mkdtemp(prefix="regnal-lab-", dir="/tmp"))
+    directory = Path(tempfile.mkdtemp(prefix="regnal-", dir=SCRATCH))
     directory.chmod(0o755)
     user = unprivileged_user()
     with contextlib.ExitStack() as cleanup:

@@ -29,6 +29,7 @@ from tests.faults.dcs_servers import EtcdOnHosts
 from tests.faults.lab import KEEP_VARIABLE, LOOP_WAIT, RETRY_TIMEOUT, TTL
 from tests.faults.network import Network, NetworkHost
 from tests.servers.members import TIMEOUT
+from tests.servers.scratch import SCRATCH
 
 PASSWORD = "the-same-at-both-sites"
 
@@ -224,7 +225,7 @@ class SiteFactory:
 
 @contextlib.contextmanager
 def site_factory() -> Iterator[SiteFactory]:
-    directory = Path(tempfile.mkdtemp(prefix="regnal-sites-", dir="/tmp"))
+    directory = Path(tempfile.mkdtemp(prefix="regnal-sites-", dir=SCRATCH))
     directory.chmod(0o755)
     with contextlib.ExitStack() as cleanup:
         if KEEP_VARIABLE not in os.environ:

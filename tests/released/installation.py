@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from regnal.demo.binaries import unprivileged_user
+from tests.servers.scratch import SCRATCH
 
 ROOT = Path(__file__).parents[2]
 RELEASE = "0ef17483"
@@ -32,7 +33,7 @@ def installed_release(release: str = RELEASE) -> Iterator[Path]:
         archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=True)
     except (FileNotFoundError, subprocess.CalledProcessError):
         pytest.skip(f"needs Git and a clone that contains the commit {release}")
-    with tempfile.TemporaryDirectory(prefix="regnal-release-", dir="/tmp") as name:
+    with tempfile.TemporaryDirectory(prefix="regnal-release-", dir=SCRATCH) as name:
         directory = Path(name)
         directory.chmod(0o755)
         subprocess.run(["tar", "-x"], cwd=directory, input=archive.stdout, check=True)

@@ -36,6 +36,7 @@ from tests.servers.members import (
     running_cluster,
     stop_sending,
 )
+from tests.servers.scratch import SCRATCH
 from tests.servers.watchdog_device import DeviceTraits, WatchdogDevice
 
 pytestmark = [
@@ -340,7 +341,7 @@ def test_nothing_is_lost_in_synchronous_mode(cluster: ScenarioCluster) -> None:
 @pytest.fixture
 def open_folder() -> Iterator[Path]:
     """A folder that every user may enter."""
-    with tempfile.TemporaryDirectory(prefix="regnal-device-", dir="/tmp") as name:
+    with tempfile.TemporaryDirectory(prefix="regnal-device-", dir=SCRATCH) as name:
         Path(name).chmod(0o755)
         yield Path(name)
 

@@ -18,6 +18,7 @@ from tests.scenarios.test_takeover import let_standbys_take_over
 from tests.servers.dcs_backends import DCS_BACKENDS
 from tests.servers.members import ScenarioCluster, journal_messages, running_cluster
 from tests.servers.postgres import installed_version
+from tests.servers.scratch import SCRATCH
 from tests.servers.variations import Variation
 
 SCHEMA = """
@@ -65,7 +66,7 @@ class Installations:
 
 @contextlib.contextmanager
 def installations(*versions: int) -> Iterator[Installations]:
-    root = Path(tempfile.mkdtemp(prefix="regnal-versions-", dir="/tmp"))
+    root = Path(tempfile.mkdtemp(prefix="regnal-versions-", dir=SCRATCH))
     root.chmod(0o755)
     try:
         yield Installations(root, versions)

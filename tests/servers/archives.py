@@ -15,6 +15,7 @@ import pytest
 from regnal.demo.binaries import unprivileged_user
 from regnal.demo.cluster import SCOPE, DemoMember, Document
 from tests.servers.postgres import postgres_programs
+from tests.servers.scratch import SCRATCH
 
 needs_pgbackrest = pytest.mark.skipif(
     not shutil.which("pgbackrest"), reason="pgbackrest is not installed"
@@ -185,7 +186,7 @@ ARCHIVES: Mapping[str, Callable[[Path], Archive]] = {
 
 @contextmanager
 def archive(tool: str) -> Iterator[Archive]:
-    folder = Path(tempfile.mkdtemp(prefix="regnal-archive-", dir="/tmp"))
+    folder = Path(tempfile.mkdtemp(prefix="regnal-archive-", dir=SCRATCH))
     try:
         instance = ARCHIVES[tool](folder)
         unprivileged_user().chown_tree(folder)

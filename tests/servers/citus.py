@@ -22,6 +22,7 @@ from tests.contract.product import find_patroni
 from tests.servers.etcd import EtcdCluster
 from tests.servers.members import LOOP_WAIT, RETRY_TIMEOUT, TIMEOUT, TTL
 from tests.servers.postgres import postgres_programs
+from tests.servers.scratch import SCRATCH
 
 DATABASE = "app"
 PASSWORD = "it's a secret"
@@ -232,7 +233,7 @@ class CitusCluster:
 @contextlib.contextmanager
 def running_citus(groups=(0, 1, 2), patroni_groups=(), amend=leave_unchanged):
     """Yield a new cluster. Afterward it is stopped, and removed unless the block failed."""
-    directory = Path(tempfile.mkdtemp(prefix="regnal-citus-", dir="/tmp"))
+    directory = Path(tempfile.mkdtemp(prefix="regnal-citus-", dir=SCRATCH))
     directory.chmod(0o755)
     (directory / "etcd").mkdir()
     with EtcdCluster(directory / "etcd", size=1) as etcd:

@@ -10,6 +10,8 @@ from unittest import mock
 
 import yaml
 
+from tests.servers.scratch import SCRATCH
+
 CONTEXT = "test"
 
 
@@ -36,7 +38,7 @@ def kubeconfig(url: str, token: str, ca: Path | None = None) -> str:
 def in_use(text: str) -> Iterator[None]:
     """Make all programs started in the block use this kubeconfig, as any user."""
     with (
-        tempfile.TemporaryDirectory(prefix="regnal-kubeconfig-", dir="/tmp") as folder,
+        tempfile.TemporaryDirectory(prefix="regnal-kubeconfig-", dir=SCRATCH) as folder,
         mock.patch.dict(os.environ),
     ):
         file = Path(folder) / "config"

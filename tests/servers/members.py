@@ -37,6 +37,7 @@ from regnal.journal.chain_check import Damage
 from regnal.journal.reader import JournalRecord, follow
 from tests.servers.postgres import HAS_EVERY_PROGRAM, postgres_programs
 from tests.servers.processes import ServerProcess
+from tests.servers.scratch import SCRATCH
 from tests.servers.variations import LAB_ONLY, Variation, in_operation, varied_cluster
 
 TTL = 20
@@ -309,7 +310,7 @@ def running_cluster(
     """
     assert LAB_ONLY.isdisjoint(variations), "these variations need `running_lab`"
     assert kind is DemoCluster or not variations, "variations need their own class"
-    directory = Path(tempfile.mkdtemp(prefix="regnal-scenario-", dir="/tmp"))
+    directory = Path(tempfile.mkdtemp(prefix="regnal-scenario-", dir=SCRATCH))
     directory.chmod(0o755)
 
     def configure(member: DemoMember, document: Document) -> None:

@@ -30,13 +30,14 @@ from tests.bridges.postgres.servers import (
     initdb,
     options_for,
 )
+from tests.servers.scratch import SCRATCH
 
 
 @pytest.fixture(scope="session")
 def template() -> Iterator[Path]:
     """An initialized data directory with all roles, created once for tests to copy."""
     with as_postgres():
-        folder = Path(tempfile.mkdtemp(prefix="regnal-template-", dir="/tmp"))
+        folder = Path(tempfile.mkdtemp(prefix="regnal-template-", dir=SCRATCH))
         initdb(folder / "data")
         create_accounts(folder / "data")
         drop_template0(folder / "data")
@@ -51,7 +52,7 @@ def template() -> Iterator[Path]:
 def sandbox() -> Iterator[Path]:
     """An empty directory. The test runs as its owner, a user that can run PostgreSQL."""
     with as_postgres():
-        folder = Path(tempfile.mkdtemp(prefix="regnal-", dir="/tmp"))
+        folder = Path(tempfile.mkdtemp(prefix="regnal-", dir=SCRATCH))
         yield folder
         shutil.rmtree(folder, ignore_errors=True)
 

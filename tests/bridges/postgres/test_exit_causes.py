@@ -28,6 +28,7 @@ from regnal.messages.postgres import (
 )
 from tests.bridges.postgres.recorder import START_PRIMARY, MemberFactory, MemberHarness
 from tests.bridges.postgres.servers import connect, sql
+from tests.servers.scratch import SCRATCH
 
 pytestmark = pytest.mark.server
 
@@ -103,7 +104,7 @@ def small_disk() -> Iterator[Path]:
     """A small file system. Request it before `sandbox`, because only root can mount."""
     if os.geteuid() != 0:
         pytest.skip("only root can mount a file system")
-    directory = Path(tempfile.mkdtemp(prefix="regnal-disk-", dir="/tmp"))
+    directory = Path(tempfile.mkdtemp(prefix="regnal-disk-", dir=SCRATCH))
     options = f"size={DISK_MIB}m,mode=0777"
     done = subprocess.run(
         ["mount", "-t", "tmpfs", "-o", options, "regnal-test", directory],

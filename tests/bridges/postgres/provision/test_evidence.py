@@ -77,6 +77,7 @@ from tests.bridges.postgres.servers import (
     sql,
 )
 from tests.servers.postgres import needs_every_program, postgres_major
+from tests.servers.scratch import OTHER_VOLUME
 
 
 def rejection_code(member: MemberHarness, command: Command, **changes: Any) -> str:
@@ -528,9 +529,9 @@ def test_failed_clone_keeps_a_volume_that_was_mounted_meanwhile(
 ) -> None:
     """The method stands in for the mount: it links the data directory to another device."""
     data_dir = sandbox / "pg1"
-    with tempfile.TemporaryDirectory(dir="/dev/shm") as volume:
+    with tempfile.TemporaryDirectory(dir=OTHER_VOLUME) as volume:
         if Path(volume).stat().st_dev == sandbox.stat().st_dev:
-            pytest.skip("/dev/shm is not a separate file system")
+            pytest.skip(f"{OTHER_VOLUME} is not a separate file system")
         (Path(volume) / "rows").touch()
         method = write_script(sandbox, "method", f"ln -s {volume} {data_dir}; exit 1")
         options = options_for(

@@ -23,6 +23,7 @@ from tests.bridges.postgres.provision.test_evidence import rejection_code
 from tests.bridges.postgres.recorder import MemberHarness, upstream_of
 from tests.bridges.postgres.servers import options_for, sql
 from tests.servers.postgres import needs_every_program
+from tests.servers.scratch import OTHER_VOLUME
 
 pytestmark = [pytest.mark.server, needs_every_program]
 
@@ -63,7 +64,7 @@ def test_reinit_waits_for_the_volume_of_a_tablespace(
         assert rejection_code(member, command, **custom) == "TABLESPACE_VANISHED"
     assert not any(mount_point.iterdir())
 
-    with tempfile.TemporaryDirectory(dir="/dev/shm") as replacement:
+    with tempfile.TemporaryDirectory(dir=OTHER_VOLUME) as replacement:
         if volumes.volume_of(Path(replacement)) != volumes.volume_of(mount_point):
             (mount_point / "s").symlink_to(replacement)
             member.do(check, CloneChecked)

@@ -47,6 +47,7 @@ from tests.bridges.postgres.recorder import (
 )
 from tests.bridges.postgres.servers import BIN_DIR, options_for, sql
 from tests.servers.postgres import needs_every_program
+from tests.servers.scratch import OTHER_VOLUME
 
 pytestmark = [pytest.mark.server, needs_every_program]
 
@@ -270,9 +271,9 @@ def test_links_survive_a_rebuild(
 @pytest.fixture
 def volume(sandbox: Path) -> Iterator[Path]:
     """A directory on another device. A link to it stands in for a mount."""
-    with tempfile.TemporaryDirectory(dir="/dev/shm") as directory:
+    with tempfile.TemporaryDirectory(dir=OTHER_VOLUME) as directory:
         if Path(directory).stat().st_dev == sandbox.stat().st_dev:
-            pytest.skip("/dev/shm is not a separate file system")
+            pytest.skip(f"{OTHER_VOLUME} is not a separate file system")
         yield Path(directory)
 
 

@@ -13,6 +13,7 @@ from tests.bridges.postgres.conftest import as_postgres
 from tests.bridges.postgres.servers import BIN_DIR, SUPERUSER, initdb
 from tests.regnal.cli.ctl.runs import Ctl, dcs_with
 from tests.servers.ports import free_port
+from tests.servers.scratch import SCRATCH
 
 pytestmark = pytest.mark.server
 
@@ -24,7 +25,7 @@ def address() -> Iterator[str]:
     """Return `127.0.0.1:port` of a server that trusts all local connections."""
     port = str(free_port())
     with as_postgres():
-        folder = Path(tempfile.mkdtemp(prefix="regnal-query-", dir="/tmp"))
+        folder = Path(tempfile.mkdtemp(prefix="regnal-query-", dir=SCRATCH))
         initdb(folder / "data")
         hba = folder / "data" / "pg_hba.conf"
         hba.write_text("host all all 127.0.0.1/32 trust\n")

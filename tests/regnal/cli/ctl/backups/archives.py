@@ -17,6 +17,7 @@ from tests.bridges.postgres.servers import BIN_DIR, initdb
 from tests.regnal.cli.ctl.runs import dcs_with
 from tests.servers.memory_dcs import MemoryDCS
 from tests.servers.ports import free_port
+from tests.servers.scratch import SCRATCH
 from tests.waiting import wait_for
 
 PGBACKREST = """[global]
@@ -178,7 +179,7 @@ def archived_by(tool: str) -> Iterator[ArchivedServer]:
     if tool != "commands" and not shutil.which(tool):
         pytest.skip(f"{tool} is not installed")
     with as_postgres():
-        folder = Path(tempfile.mkdtemp(prefix="regnal-backup-", dir="/tmp"))
+        folder = Path(tempfile.mkdtemp(prefix="regnal-backup-", dir=SCRATCH))
     server = ArchivedServer(folder, tool)
     try:
         back_up(server, tool)

@@ -15,6 +15,7 @@ from regnal.cli.ctl.backups.side_instance import SideInstance
 from regnal.cli.ctl.restore.server import RestoredServer
 from tests.bridges.postgres.conftest import as_postgres
 from tests.bridges.postgres.servers import BIN_DIR, initdb
+from tests.servers.scratch import SCRATCH
 
 pytestmark = pytest.mark.server
 
@@ -22,7 +23,7 @@ pytestmark = pytest.mark.server
 @pytest.fixture
 def kept() -> Iterator[Path]:
     with as_postgres():
-        root = Path(tempfile.mkdtemp(prefix="regnal-kept-", dir="/tmp"))
+        root = Path(tempfile.mkdtemp(prefix="regnal-kept-", dir=SCRATCH))
         initdb(root / "kept")
         (root / "data" / "pg_wal").mkdir(parents=True)
     yield root / "kept"
