@@ -1,8 +1,5 @@
 """Run the suites that `make test` leaves out.
 
-    python -m tests.suites features [-- PYTEST_ARGUMENT...]
-    python -m tests.suites release [--part NUMBER] [-- PYTEST_ARGUMENT...]
-
 The release suite has every `slow` test that is not in `tests/features.py`. A test belongs to the
 first part that names its path. No part needs anything from another.
 """
@@ -41,6 +38,8 @@ class Part(NamedTuple):
     versions: str = ""
     """The versions of PostgreSQL to use in turn, instead of the system's."""
 
+    allows_skips: bool = False
+
     def files(self) -> list[str]:
         """Return the paths, relative to the checkout."""
         found = (one for pattern in self.paths.split() for one in _expand(pattern))
@@ -62,6 +61,7 @@ PARTS = (
         f"{LOST_HOST_ON_ETCD} bridges/postgres",
         repeats="server and not slow",
         versions="13 14 16 17 19",
+        allows_skips=True,  # The build of version 19 has only some of the programs.
     ),
     Part(
         "durations, one test at a time",
@@ -101,7 +101,7 @@ PARTS = (
     Part("the model checker", "replay/model_checker"),
     Part(
         "packages, the manual and all other tests",
-        "manual test_debian_package.py test_packaging.py .",
+        ".",
     ),
     Part(
         "properties with more examples",
@@ -159,8 +159,10 @@ def run_on_version(version: str, arguments: Sequence[str]) -> int:
 
 def has_passed(part: Part, arguments: Sequence[str]) -> bool:
     words = [*selection(part), *arguments, *part.options]
+    if not part.allows_skips:
+        words.append("--no-unexpected-skips")
     if not part.versions:
-        return run_pytest([*words, "--no-unexpected-skips"]) == 0
+        return run_pytest(words) == 0
     versions = (os.environ.get("PG_VERSIONS") or part.versions).split()
     failed = [version for version in versions if run_on_version(version, words)]
     if failed:
@@ -176,13 +178,18 @@ def main() -> None:
 @main.command()
 @click.argument("arguments", nargs=-1)
 def features(arguments: tuple[str, ...]) -> None:
+    """Run a scenario for every feature. ARGUMENTS after -- go to pytest."""
     sys.exit(run_pytest([*SCENARIOS, *arguments]))
 
 
-@main.command()
+@main.command(
+    epilog="\b\n"
+    + "\n".join(f"{number:2}  {one.title}" for number, one in enumerate(PARTS, start=1))
+)
 @click.option("--part", "chosen", type=click.IntRange(1, len(PARTS)))
 @click.argument("arguments", nargs=-1)
 def release(chosen: int | None, arguments: tuple[str, ...]) -> None:
+    """Run the release suite, or one of its parts. ARGUMENTS after -- go to pytest."""
     if has_room_in_memory():
         # The other suites use the disk. Flushing the files of a new server takes seconds there.
         os.environ.setdefault("TMPDIR", str(MEMORY))
@@ -195,8 +202,11 @@ def release(chosen: int | None, arguments: tuple[str, ...]) -> None:
             passed = has_passed(part, arguments)
             minutes = (time.monotonic() - started) / 60
             verdict = "passed" if passed else "FAILED"
-            results[f"{name}: {verdict} in {minutes:.1f} min"] = passed
-    click.echo("\n".join(["", *results]))
+            result = f"{name}: {verdict} in {minutes:.1f} min"
+            click.echo(result)
+            results[result] = passed
+    if len(results) > 1:
+        click.echo("\n".join(["", *results]))
     sys.exit(not all(results.values()))
 
 

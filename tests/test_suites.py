@@ -81,7 +81,9 @@ def test_every_other_test_file_is_in_exactly_one_part():
 @pytest.mark.parametrize("status", [0, 1])
 def test_release_reports_the_result_of_a_part(monkeypatch, status):
     monkeypatch.setattr(suites, "run_pytest", lambda *_: status)
-    result = CliRunner().invoke(suites.main, ["release", "--part", "3"])
+    result = CliRunner(env={"TMPDIR": None}).invoke(
+        suites.main, ["release", "--part", "3"]
+    )
     assert result.exit_code == status
     verdict = "FAILED" if status else "passed"
     assert f"Part 3 of {len(PARTS)}, {PARTS[2].title}: {verdict}" in result.output

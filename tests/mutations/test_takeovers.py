@@ -216,7 +216,7 @@ def test_unmodified_code_passes_first_takeover_run() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mode", MODES)
-@pytest.mark.parametrize("number", range(2, RUNS + 1))
+@pytest.mark.parametrize("number", range(2, RUNS + 2))
 def test_unmodified_code_passes_remaining_takeover_runs(
     number: int, mode: Mapping[str, object]
 ) -> None:

@@ -96,7 +96,6 @@ def test_a_killed_postmaster_is_started_again(cluster: ScenarioCluster) -> None:
     assert_explained(cluster.members, "postgres_killed", former=leader, leader=now)
 
 
-@on_etcd
 def test_a_daemon_killed_alone_leaves_postgresql_running(
     cluster: ScenarioCluster,
 ) -> None:

@@ -142,12 +142,25 @@ def test_accepted_restore_can_be_undone(
         run_restore(leader, "--remove", str(side_directory))
 
 
-@asynchronous_with_barman
-@pytest.mark.parametrize(
-    "step", ["Stopping PostgreSQL", "Restoring the backup", "Replaying WAL"]
-)
-def test_killed_restore_can_be_rerun(cluster: ScenarioCluster, step: str) -> None:
+@synchronous_with_pgbackrest
+@pytest.mark.parametrize("step", ["Restoring the backup", "Replaying WAL"])
+def test_killed_pgbackrest_restore_can_be_rerun(
+    cluster: ScenarioCluster, step: str
+) -> None:
     """Covers requirement BACK-12."""
+    kill_restore_and_rerun(cluster, step)
+
+
+@asynchronous_with_barman
+@pytest.mark.parametrize("step", ["Stopping PostgreSQL", "Restoring the backup"])
+def test_killed_barman_restore_can_be_rerun(
+    cluster: ScenarioCluster, step: str
+) -> None:
+    """Covers requirement BACK-12."""
+    kill_restore_and_rerun(cluster, step)
+
+
+def kill_restore_and_rerun(cluster: ScenarioCluster, step: str) -> None:
     dropped, leader = DroppedTable(cluster), cluster.leader()
     order = ("--stop-first",) if step == "Stopping PostgreSQL" else ()
     words = ("--to", dropped.target_time, "--force", *order)

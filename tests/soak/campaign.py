@@ -10,6 +10,7 @@ import itertools
 import os
 import random
 import shlex
+import sys
 import time
 from collections import Counter
 from collections.abc import Iterator
@@ -97,7 +98,8 @@ def soak(deadline: float, record: Path) -> Counter[bool]:
         if failure is not None:
             reason, command = failure
             click.echo(
-                f"Failed with the profile {trial.profile}, {reason}\n  {command}"
+                f"Failed with the profile {trial.profile}, {reason}\n"
+                f"  {Path(sys.executable).parent}/{command}"
             )
             with record.open("a") as file:
                 file.write(f"\n# {reason}\n{command}\n")

@@ -33,7 +33,7 @@ from tests.bridges.postgres.recorder import (
     start_standby,
 )
 from tests.bridges.postgres.servers import sql
-from tests.servers.postgres import postgres_major
+from tests.servers.postgres import needs_postgres
 from tests.waiting import wait_for
 
 pytestmark = pytest.mark.server
@@ -144,9 +144,7 @@ def test_wal_ends_at_the_last_record_after_a_crash(
     assert found.lsn - end < 1 << 16, "a checkpoint may have followed"
 
 
-@pytest.mark.skipif(
-    postgres_major() < 14, reason="aborted records are marked only from version 14"
-)
+@needs_postgres(14, "aborted records are not marked before")
 def test_end_of_wal_is_found_after_an_aborted_record(primary: MemberHarness) -> None:
     """PostgreSQL continues on the page where the rest of the record would have started."""
     sql(

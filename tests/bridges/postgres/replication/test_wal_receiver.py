@@ -40,15 +40,12 @@ from tests.bridges.postgres.recorder import (
     now,
     upstream_of,
 )
-from tests.bridges.postgres.replication.test_slot_copies import major_version
 from tests.bridges.postgres.servers import sql
+from tests.servers.postgres import needs_postgres
 
 pytestmark = [
     pytest.mark.server,
-    pytest.mark.skipif(
-        major_version() < 14,
-        reason="the replay pause state is reported from version 14",
-    ),
+    needs_postgres(14, "the replay pause state is not reported before"),
 ]
 
 STOP = StopReceiving(leader="pg1", revision=7, timeout=30.0)
