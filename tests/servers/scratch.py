@@ -20,8 +20,6 @@ def _shared_temporary_directory() -> Path:
 
 
 SCRATCH = _shared_temporary_directory()
-OTHER_VOLUME = DISK if SCRATCH.is_relative_to(MEMORY) else MEMORY
-"""A directory on another file system than `SCRATCH`."""
 
 
 def has_room_in_memory() -> bool:

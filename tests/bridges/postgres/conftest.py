@@ -30,7 +30,7 @@ from tests.bridges.postgres.servers import (
     initdb,
     options_for,
 )
-from tests.servers.scratch import SCRATCH
+from tests.servers.scratch import DISK, MEMORY, SCRATCH
 
 
 @pytest.fixture(scope="session")
@@ -49,12 +49,22 @@ def template() -> Iterator[Path]:
 
 
 @pytest.fixture
-def sandbox() -> Iterator[Path]:
+def sandbox(request: pytest.FixtureRequest) -> Iterator[Path]:
     """An empty directory. The test runs as its owner, a user that can run PostgreSQL."""
+    parent = DISK if "volume" in request.fixturenames else SCRATCH
     with as_postgres():
-        folder = Path(tempfile.mkdtemp(prefix="regnal-", dir=SCRATCH))
+        folder = Path(tempfile.mkdtemp(prefix="regnal-", dir=parent))
         yield folder
         shutil.rmtree(folder, ignore_errors=True)
+
+
+@pytest.fixture
+def volume(sandbox: Path) -> Iterator[Path]:
+    """A directory on a separate file system. A link to it stands in for a mount."""
+    with tempfile.TemporaryDirectory(dir=MEMORY) as directory:
+        if Path(directory).stat().st_dev == sandbox.stat().st_dev:
+            pytest.skip(f"{MEMORY} is not a separate file system")
+        yield Path(directory)
 
 
 @pytest.fixture

@@ -835,7 +835,8 @@ def test_standby_with_an_incomplete_record_eventually_follows(
         sql(standby.options, BULK)
 
     def has_moved(status: PostgresStatus) -> bool:
-        return status.process == "absent" or status.timeline == 2
+        # The receiver shows the new timeline already while it waits for that segment.
+        return status.process == "absent" or (status.replayed_lsn or 0) > received
 
     if third.observe_until(has_moved, "followed or exited").process == "absent":
         assert (

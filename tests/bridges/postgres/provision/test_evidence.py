@@ -7,7 +7,6 @@ import pickle
 import socket
 import subprocess
 import sys
-import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -77,7 +76,6 @@ from tests.bridges.postgres.servers import (
     sql,
 )
 from tests.servers.postgres import needs_every_program, postgres_major
-from tests.servers.scratch import OTHER_VOLUME
 
 
 def rejection_code(member: MemberHarness, command: Command, **changes: Any) -> str:
@@ -525,25 +523,22 @@ def test_stale_clone_note_permits_no_deletion(
 
 @pytest.mark.server
 def test_failed_clone_keeps_a_volume_that_was_mounted_meanwhile(
-    sandbox: Path,
+    sandbox: Path, volume: Path
 ) -> None:
     """The method stands in for the mount: it links the data directory to another device."""
     data_dir = sandbox / "pg1"
-    with tempfile.TemporaryDirectory(dir=OTHER_VOLUME) as volume:
-        if Path(volume).stat().st_dev == sandbox.stat().st_dev:
-            pytest.skip(f"{OTHER_VOLUME} is not a separate file system")
-        (Path(volume) / "rows").touch()
-        method = write_script(sandbox, "method", f"ln -s {volume} {data_dir}; exit 1")
-        options = options_for(
-            sandbox,
-            create_replica_methods=("mine", "mine"),
-            replica_methods={"mine": {"command": method, "no_leader": True}},
-        )
-        with contextlib.closing(MemberHarness(options)) as member:
-            failed = member.do(ClonePostgres(source=None), OperationFailed)
+    (volume / "rows").touch()
+    method = write_script(sandbox, "method", f"ln -s {volume} {data_dir}; exit 1")
+    options = options_for(
+        sandbox,
+        create_replica_methods=("mine", "mine"),
+        replica_methods={"mine": {"command": method, "no_leader": True}},
+    )
+    with contextlib.closing(MemberHarness(options)) as member:
+        failed = member.do(ClonePostgres(source=None), OperationFailed)
 
-        assert (Path(volume) / "rows").exists()
-        assert failed.reason.code == "DATA_DIRECTORY_OCCUPIED"
+    assert (volume / "rows").exists()
+    assert failed.reason.code == "DATA_DIRECTORY_OCCUPIED"
 
 
 BOOTSTRAPPING_DAEMON = """

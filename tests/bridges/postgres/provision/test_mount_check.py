@@ -2,7 +2,6 @@
 
 import contextlib
 import shutil
-import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -23,7 +22,6 @@ from tests.bridges.postgres.provision.test_evidence import rejection_code
 from tests.bridges.postgres.recorder import MemberHarness, upstream_of
 from tests.bridges.postgres.servers import options_for, sql
 from tests.servers.postgres import needs_every_program
-from tests.servers.scratch import OTHER_VOLUME
 
 pytestmark = [pytest.mark.server, needs_every_program]
 
@@ -50,7 +48,7 @@ def member(
 
 @pytest.mark.slow
 def test_reinit_waits_for_the_volume_of_a_tablespace(
-    primary: MemberHarness, member: MemberHarness, mount_point: Path
+    primary: MemberHarness, member: MemberHarness, mount_point: Path, volume: Path
 ) -> None:
     clone = ClonePostgres(source=upstream_of(primary), replace_data=True)
     check = CheckClone(source=clone.source)
@@ -64,11 +62,9 @@ def test_reinit_waits_for_the_volume_of_a_tablespace(
         assert rejection_code(member, command, **custom) == "TABLESPACE_VANISHED"
     assert not any(mount_point.iterdir())
 
-    with tempfile.TemporaryDirectory(dir=OTHER_VOLUME) as replacement:
-        if volumes.volume_of(Path(replacement)) != volumes.volume_of(mount_point):
-            (mount_point / "s").symlink_to(replacement)
-            member.do(check, CloneChecked)
-            (mount_point / "s").unlink()
+    (mount_point / "s").symlink_to(volume)
+    member.do(check, CloneChecked)
+    (mount_point / "s").unlink()
 
     (member.options.data_dir / "global" / "pg_control").unlink()
     member.do(check, CloneChecked)

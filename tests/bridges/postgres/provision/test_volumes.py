@@ -4,7 +4,6 @@ import contextlib
 import dataclasses
 import shutil
 import subprocess
-import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -47,7 +46,6 @@ from tests.bridges.postgres.recorder import (
 )
 from tests.bridges.postgres.servers import BIN_DIR, options_for, sql
 from tests.servers.postgres import needs_every_program
-from tests.servers.scratch import OTHER_VOLUME
 
 pytestmark = [pytest.mark.server, needs_every_program]
 
@@ -266,15 +264,6 @@ def test_links_survive_a_rebuild(
     assert (data_dir / "log").readlink() == sandbox / "unmounted"
     member.do(start_standby(primary), PostgresStarted)
     member.observe_until(is_streaming, "streamed")
-
-
-@pytest.fixture
-def volume(sandbox: Path) -> Iterator[Path]:
-    """A directory on another device. A link to it stands in for a mount."""
-    with tempfile.TemporaryDirectory(dir=OTHER_VOLUME) as directory:
-        if Path(directory).stat().st_dev == sandbox.stat().st_dev:
-            pytest.skip(f"{OTHER_VOLUME} is not a separate file system")
-        yield Path(directory)
 
 
 @pytest.mark.parametrize("daemon_was_killed", [False, True])
