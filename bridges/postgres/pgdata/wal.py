@@ -210,6 +210,18 @@ class FirstPage:
     block_size: Bytes
 
 
+def is_start_of_unwritten_segment(wal: Path, timeline: Timeline, position: LSN) -> bool:
+    """Return True if a preallocated segment, whose header is still zero, begins at `position`."""
+    try:
+        size = segment_size(wal)
+        if size is None or position % size:
+            return False
+        with (wal / segment_name(timeline, position, size)).open("rb") as opened:
+            return opened.read(FIRST_PAGE.size) == bytes(FIRST_PAGE.size)
+    except OSError:
+        return False
+
+
 def read_first_page(file: Path) -> FirstPage | None:
     """Read a segment's first page header. Return None if the file is missing or has no
     valid header yet.

@@ -13,6 +13,7 @@ from pathlib import Path
 
 from regnal.bridges.postgres.errors import MissingBinary, OperationError
 from regnal.bridges.postgres.pgdata.wal import (
+    is_start_of_unwritten_segment,
     parse_lsn,
     segment_name,
     segments_by_timeline,
@@ -150,6 +151,8 @@ def find_record_end_after(
     wal = wal_directory(options.data_dir)
     files_end = end_of_segments(wal, timeline, position)
     if files_end is None and ends_before(wal, timeline, position):
+        return position
+    if is_start_of_unwritten_segment(wal, timeline, position):
         return position
     try:
         result = run_program(

@@ -6,10 +6,12 @@ import dataclasses
 import os
 import signal
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
 from regnal.bridges.postgres.pgdata.wal import parse_lsn
+from regnal.bridges.postgres.process.run import CancelToken
 from regnal.bridges.postgres.replication import lost_commits
 from regnal.bridges.postgres.replication.lost_commits import (
     end_of_segments,
@@ -41,7 +43,7 @@ from tests.bridges.postgres.recorder import (
     MemberHarness,
     upstream_of,
 )
-from tests.bridges.postgres.servers import sql
+from tests.bridges.postgres.servers import options_for, sql
 
 DATA = Path(__file__).parents[3] / "data" / "postgres"
 
@@ -368,3 +370,25 @@ def test_no_valid_record_error_means_the_end_of_wal(stderr: str) -> None:
 )
 def test_other_errors_do_not_mean_the_end_of_wal(stderr: str) -> None:
     assert not reports_no_valid_record(stderr)
+
+
+@pytest.mark.server
+@pytest.mark.parametrize(
+    ("first_bytes", "offset", "is_known"),
+    [(b"", 0, True), (b"", 0x2000, False), (b"damaged", 0, False)],
+    ids=["at its start", "within it", "damaged"],
+)
+def test_wal_ends_where_a_preallocated_segment_begins(
+    sandbox: Path, first_bytes: bytes, offset: int, is_known: bool
+) -> None:
+    """pg_waldump fails if the first file that it finds in the directory is such a segment."""
+    options = options_for(sandbox)
+    wal = options.data_dir / "pg_wal"
+    wal.mkdir(parents=True)
+    (wal / "000000010000000000000004").write_bytes(first_bytes.ljust(2**24, b"\0"))
+    operation = SimpleNamespace(options=options, cancel=CancelToken())
+    position = parse_lsn("0/4000000") + offset
+
+    end = lost_commits.find_record_end_after(operation, 1, position, timeout=30)
+
+    assert end == (position if is_known else None)
