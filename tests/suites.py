@@ -20,8 +20,10 @@ from tests.features import LOST_HOST, SCENARIOS
 from tests.servers.scratch import MEMORY, has_room_in_memory
 
 POSTGRES_ROOT = Path(f"{sys.prefix}-postgresql")
+CHECK_SKIPS = "--no-unexpected-skips"
 
 LOST_HOST_ON_ETCD = f"scenarios/test_failover.py::{LOST_HOST}[etcd3]"
+DAY = "contract/test_day.py::test_routine_operations_match_patroni"
 
 
 class Part(NamedTuple):
@@ -37,8 +39,6 @@ class Part(NamedTuple):
     options: tuple[str, ...] = ()
     versions: str = ""
     """The versions of PostgreSQL to use in turn, instead of the system's."""
-
-    allows_skips: bool = False
 
     def files(self) -> list[str]:
         """Return the paths, relative to the checkout."""
@@ -61,7 +61,6 @@ PARTS = (
         f"{LOST_HOST_ON_ETCD} bridges/postgres",
         repeats="server and not slow",
         versions="13 14 16 17 19",
-        allows_skips=True,  # The build of version 19 has only some of the programs.
     ),
     Part(
         "durations, one test at a time",
@@ -77,7 +76,7 @@ PARTS = (
     Part("checks and failures of upgrades", "scenarios/test_upgrade*.py"),
     Part(
         "backups and restores",
-        "scenarios/test_restores*.py scenarios/test_disaster_recovery.py "
+        "scenarios/test_restores.py scenarios/test_disaster_recovery.py "
         "regnal/cli/ctl/backups regnal/cli/ctl/restore",
     ),
     Part(
@@ -87,12 +86,15 @@ PARTS = (
         "scenarios/test_operation.py scenarios/test_citus.py replay/explain",
     ),
     Part(
-        "Patroni, and the DCS bridges", "contract scenarios/test_mixed.py bridges/dcs"
+        "Patroni, and the DCS bridges",
+        f"{DAY}[etcd3] {DAY}[etcd] {DAY}[zookeeper] contract/test_[!d]*.py "
+        "scenarios/test_mixed.py bridges/dcs",
     ),
-    Part("injected faults and mutants", "faults mutations"),
+    Part("injected faults", "faults"),
+    Part("mutants, and Patroni on the remaining DCS", "contract mutations"),
     Part(
-        "failovers and fencing, real and simulated",
-        "scenarios/test_failover.py scenarios/test_fencing.py "
+        "failovers and restores on each DCS, fencing, and simulated scenarios",
+        "scenarios/test_failover.py scenarios/test_restores_by_dcs.py scenarios/test_fencing.py "
         "scenarios/test_takeover*.py scenarios/simulated",
     ),
     Part(
@@ -150,19 +152,19 @@ def _clean_up_after(interrupted: subprocess.Popen[bytes]) -> None:
 
 
 def run_on_version(version: str, arguments: Sequence[str]) -> int:
-    """Install a version of PostgreSQL and run pytest on it. Many tests skip some versions."""
+    """Install a version of PostgreSQL and run pytest on it."""
     click.echo(f"\nOn PostgreSQL {version}:")
     status = subprocess.call(["tools/install-postgresql", POSTGRES_ROOT, version])
     programs = POSTGRES_ROOT / version / "bin"
-    return status or run_pytest(arguments, POSTGRES_BIN_DIR=str(programs))
+    # The build of a beta release has only some of the programs.
+    check = [CHECK_SKIPS] if (programs / "pg_rewind").exists() else []
+    return status or run_pytest([*arguments, *check], POSTGRES_BIN_DIR=str(programs))
 
 
 def has_passed(part: Part, arguments: Sequence[str]) -> bool:
     words = [*selection(part), *arguments, *part.options]
-    if not part.allows_skips:
-        words.append("--no-unexpected-skips")
     if not part.versions:
-        return run_pytest(words) == 0
+        return run_pytest([*words, CHECK_SKIPS]) == 0
     versions = (os.environ.get("PG_VERSIONS") or part.versions).split()
     failed = [version for version in versions if run_on_version(version, words)]
     if failed:
