@@ -100,14 +100,8 @@ def install_certificates(group: MachineGroup, make: str) -> None:
 
 def etcd_of(member: Machine, text: str) -> str:
     """Adapt the name and the four URL lines of the etcd configuration to this member."""
-    lines = text.splitlines(keepends=True)
-    example_address = re.search(r"https://([\d.]+):", lines[2])
-    assert example_address is not None
-    lines[0] = lines[0].replace("pg1", member.name)
-    lines[2:6] = [
-        line.replace(example_address[1], member.address) for line in lines[2:6]
-    ]
-    return "".join(lines)
+    text = re.sub(r"^ETCD_NAME=pg1", f"ETCD_NAME={member.name}", text, flags=re.M)
+    return re.sub(r"(_URLS=https://)[\d.]+", rf"\g<1>{member.address}", text)
 
 
 def configuration_of(member: Machine, text: str) -> str:
