@@ -238,10 +238,9 @@ def test_a_switchover_and_the_loss_of_a_host_are_survived_and_explained(
     inspect = blocks_under("start.md", "7. A failover")[1]
     lost.lose_power()
     client.is_writing()
-    assert f"The host of {lost.name} was" in any_member(group).run(
-        with_exports(inspect)
-    )
+    report = any_member(group).run(with_exports(inspect))
     lost.switch_on()
+    assert f"host of {lost.name} was lost" in report, report
     wait_until_complete(group)
 
 
