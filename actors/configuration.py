@@ -1,9 +1,11 @@
 """The configuration actor, which decides when a changed configuration takes effect.
 
 A bridge reads, merges and validates the configuration. If the `config` key disappears
-from the DCS, the last known dynamic configuration remains in effect (CFG-17, PAUSE-15).
+from the DCS or is restored from a backup, the last known dynamic configuration remains in
+effect (CFG-17, PAUSE-15, KNOW-06).
 """
 
+from regnal.actors.facts import Facts
 from regnal.actors.step import ActorDefinition, Step
 from regnal.messages.base import JsonText, MemberName, Message
 from regnal.messages.cluster import ClusterObserved
@@ -20,8 +22,7 @@ from regnal.messages.settings import (
 
 
 @frozen
-class ConfigurationState:
-    member: MemberName
+class ConfigurationState(Facts):
     dynamic: JsonText | None = None
     """The dynamic configuration that was last submitted for applying, or None if none
     was.
@@ -34,6 +35,8 @@ def handle(
     envelope: Envelope[Message],
 ) -> Step[ConfigurationState]:
     match envelope.message:
+        case ClusterObserved() if configuration.standing == "rolled_back":
+            return Step(configuration)
         case ClusterObserved(view=view):
             if view.config is None or view.config == configuration.dynamic:
                 return Step(configuration)

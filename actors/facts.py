@@ -15,30 +15,40 @@ from functools import cache
 from inspect import get_annotations
 from typing import Any, Literal, TypeVar
 
+from regnal.actors.foreign.provisional_lease import (
+    ProvisionalLease,
+    has_successor,
+    is_lease_trusted,
+    update_provisional,
+)
+from regnal.actors.foreign.replaced_primary import is_led_by_replaced_primary
+from regnal.actors.shared.authority import Authority, Standing, authority
+from regnal.actors.shared.claim import Claim, update_claim
+from regnal.actors.shared.dcs_memory import DCSMemory
+from regnal.actors.shared.last_dcs_state import remember
 from regnal.actors.shared.lease import LEASE_MESSAGES, OwnLease, update_lease
 from regnal.actors.shared.postmaster import PostmasterPids, update_postmaster
-from regnal.actors.shared.replaced_primary import (
-    history_shows_successor,
-    is_excluded_by_sync,
-    is_former_primary_replaced,
-    is_led_by_replaced_primary,
-    was_renamed,
-)
+from regnal.actors.shared.replay_progress import PendingReplay, update_replay
+from regnal.actors.shared.votes import is_excluded_by_sync
 from regnal.messages.application_name import PLACEHOLDER
-from regnal.messages.base import Instant, MemberName, Message, Seconds
+from regnal.messages.base import Instant, MemberName, Message, Seconds, Timeline
 from regnal.messages.cluster import (
     ClusterObserved,
     ClusterView,
+    KeyWritten,
     StoreAnswered,
     StorePosition,
     StoreUnreachable,
     StoreWentBack,
 )
+from regnal.messages.dcs_cache import ClusterRecalled
+from regnal.messages.dcs_commands import WriteSync
 from regnal.messages.fencing import DisableWatchdog, WatchdogActivated, WatchdogFailed
 from regnal.messages.frozen import frozen, generate_merge, replace
-from regnal.messages.lease import AcquireLeader, LeaderRenewed
+from regnal.messages.lease import AcquireLeader, LeaseLapsed, TakeOverLeader
 from regnal.messages.operations import Phase, PhaseChanged
 from regnal.messages.postgres import (
+    PostgresCloned,
     PostgresObserved,
     PostgresPromoted,
     PostgresStarted,
@@ -47,6 +57,7 @@ from regnal.messages.postgres import (
 )
 from regnal.messages.reasons import Reason, because
 from regnal.messages.settings import ConfigurationApplied, Settings
+from regnal.messages.term_record import TERM_PROTOCOL, Term
 from regnal.messages.upgrade import UpgradeInstalled
 
 S = TypeVar("S")
@@ -100,22 +111,10 @@ class Facts:
     """Timeout of the hardware watchdog, or None if no watchdog is active."""
 
     last_promotion_at: Instant | None = None
-    provisional_timeline: int = 0
-    """Timeline of the primary when it requested the lease of an initialized cluster.
-
-    Such a request can rest on a snapshot that a suspended daemon received long ago. The value
-    returns to 0 once a renewal finds no successor, or the server runs as a standby.
-    """
-
-    reuses_leader_key: bool = False
-    """True if this member requested a leader key that already named it while PostgreSQL was down.
-
-    The key may be from a provisional lease that was acquired before a reboot. The value returns
-    to False once the server runs as a standby, or as a primary whose renewal finds no successor.
-    """
-
-    claimed_timeline: int = 0
-    """Timeline of the primary when `sync` last named it as the leader, or 0 if it has not."""
+    replay: PendingReplay | None = None
+    dcs_memory: DCSMemory = field(default_factory=DCSMemory)
+    claim: Claim = field(default_factory=Claim)
+    provisional: ProvisionalLease = field(default_factory=ProvisionalLease)
 
     def is_releasing_commits(self, now: Instant) -> bool:
         """Return True while the first commits after a promotion wait for a standby.
@@ -174,70 +173,108 @@ class Facts:
         return is_excluded_by_sync(self.member, self.cluster, self.settings)
 
     @property
-    def is_replaced(self) -> bool:
-        """Return True if another member may have led since the running primary did."""
-        return self.postgres is not None and self._has_successor(self.postgres.timeline)
+    def is_replay_stalled(self) -> bool:
+        is_reported = (
+            self.settings is not None and self.settings.protocol >= TERM_PROTOCOL
+        )
+        return is_reported and self.replay is not None and self.replay.is_stalled
 
-    def _has_successor(self, timeline: int) -> bool:
-        """Return True if `sync` or `history` shows that another member may have led since this
-        one was the primary on `timeline`.
-
-        A successor claims `sync` before its promotion, and can acknowledge commits before it
-        writes `history`.
+    @property
+    def keeps_terms(self) -> bool:
+        """Return False in a standby cluster, where no member accepts writes, and in the journal
+        of an earlier release.
         """
-        cluster, is_excluded = self.cluster, self.is_excluded_by_sync
-        if cluster is None or not timeline:
+        settings = self.settings
+        if settings is None or settings.is_standby_cluster:
             return False
-        if timeline == self.claimed_timeline and is_excluded:
-            return True
-        if not cluster.history:
-            return (
-                timeline == 1
-                and is_excluded
-                and not was_renamed(self.postgres, cluster.sync)
-            )
-        return history_shows_successor(
-            self.member, timeline, cluster, is_excluded=is_excluded
+        return settings.protocol >= TERM_PROTOCOL
+
+    @property
+    def term(self) -> Term | None:
+        """Return the term record in the last snapshot, or None if it has none."""
+        return self.cluster.term if self.cluster else None
+
+    @property
+    def stored_term(self) -> Term | None:
+        """Return the last term record that this member accepted, or None if there is none."""
+        return self.dcs_memory.past.term if self.dcs_memory.past else None
+
+    @property
+    def standing(self) -> Standing:
+        return self.dcs_memory.standing if self.keeps_terms else "foreign"
+
+    def authority(self, now: Instant) -> Authority:
+        is_valid = self.lease.until is not None and now < self.lease.until
+        return authority(self.standing, self.term, self.claim, has_valid_lease=is_valid)
+
+    @property
+    def own_timeline(self) -> Timeline:
+        """Return the last timeline in the local WAL, or 0 if it is unknown."""
+        status = self.postgres
+        if status is None:
+            return 0
+        return max(
+            status.end_timeline, status.control.timeline if status.control else 0
         )
 
     @property
-    def has_leased_as_replaced_primary(self) -> bool:
-        """Return True if this primary requested the lease before it learned of its successor.
-
-        It must release the lease and leave `sync` and `history` unchanged. Otherwise, the
-        other members would be rewound to it (PAUSE-03).
-        """
-        if self.reuses_leader_key and self.cluster and self.settings and self.postgres:
-            return is_former_primary_replaced(
-                self.member, self.postgres, self.cluster, self.settings
-            )
-        return self._has_successor(self.provisional_timeline)
+    def is_replaced(self) -> bool:
+        """Return True if another member may have led since the local primary did."""
+        if self.standing == "foreign":
+            return has_successor(self, self.postgres.timeline if self.postgres else 0)
+        if self.standing == "forked":
+            return True
+        record = self.stored_term or self.term
+        return record is not None and record.has_replaced(
+            self.member, self.own_timeline
+        )
 
     @property
     def replaced_leader(self) -> Reason | None:
-        """Return why another member that the leader key names must not be followed, or None."""
-        cluster, settings = self.cluster, self.settings
-        if cluster is None or settings is None or self.leader == self.member:
+        """Return why this member must not follow, copy or be rewound to the leader, or None.
+
+        A standby with the lease may be followed, because it claims before its promotion.
+        """
+        cluster, settings, stored = self.cluster, self.settings, self.stored_term
+        if cluster is None or settings is None:
             return None
-        if not is_led_by_replaced_primary(cluster, settings):
+        if (
+            self.standing == "forked"
+            and stored is not None
+            and cluster.term is not None
+        ):
+            return because(
+                "TERM_FORKED",
+                scope=settings.scope,
+                member=self.member,
+                own=stored.holder,
+                own_timeline=stored.timeline,
+                holder=cluster.term.holder,
+                timeline=cluster.term.timeline,
+            )
+        leader, record = cluster.leader_member, stored or cluster.term
+        if leader is None or leader.name == self.member:
             return None
-        return because("LEADER_KEY_OUTDATED", leader=self.leader)
+        if self.standing == "foreign" or record is None:
+            is_outdated = is_led_by_replaced_primary(cluster, settings)
+        else:
+            is_outdated = leader.role == "primary" and leader.name != record.holder
+        return (
+            because("LEADER_KEY_OUTDATED", leader=leader.name) if is_outdated else None
+        )
 
     def may_publish_as_leader(self, now: Instant) -> bool:
         """Return True if this member may overwrite `status` and `failsafe`, and shorten `history`.
 
-        These keys restrict the next election. A daemon that was suspended must therefore not write
-        them under an expired lease, or under a new one before it has seen the current keys. A
-        standby may yet find that it must release its lease.
+        These keys restrict the next election. A standby may yet find that it must release its lease.
         """
         is_standby_cluster = self.settings and self.settings.is_standby_cluster
         if self.runs != "primary" and not is_standby_cluster:
             return False
         if not self.has_lease or self.lease.until is None or now >= self.lease.until:
             return False
-        if self.has_leased_as_replaced_primary:
-            return False
-        return not self.provisional_timeline or _is_lease_confirmed(self)
+        granted = self.authority(now)
+        return is_lease_trusted(self) if granted == "foreign" else granted == "holder"
 
 
 FACT_MESSAGES: tuple[type[Message], ...] = (
@@ -246,6 +283,12 @@ FACT_MESSAGES: tuple[type[Message], ...] = (
     StoreAnswered,
     StoreUnreachable,
     StoreWentBack,
+    ClusterRecalled,
+    KeyWritten,
+    WriteSync,
+    TakeOverLeader,
+    LeaseLapsed,
+    PostgresCloned,
     AcquireLeader,
     *LEASE_MESSAGES,
     PostgresObserved,
@@ -268,9 +311,31 @@ def update_facts(facts: Facts, message: Message, now: Instant) -> Facts:
     No fact may be derived from a field that an actor maintains itself, because replay
     passes an actor's state in place of the facts.
     """
+    if type(message) not in FACT_MESSAGES:
+        return facts
+    if isinstance(message, ClusterObserved) and _is_stale(
+        message.view.position, facts.store_position
+    ):
+        return facts
+    return _update_observed(_update_leadership(facts, message, now), message, now)
+
+
+def _update_leadership(facts: Facts, message: Message, now: Instant) -> Facts:
+    is_synchronous = facts.may_be_synchronous
+    memory = remember(facts.dcs_memory, message, now, is_synchronous=is_synchronous)
+    claim = update_claim(facts.claim, message)
+    provisional = update_provisional(facts, message)
+    if (
+        memory is facts.dcs_memory
+        and claim is facts.claim
+        and provisional is facts.provisional
+    ):
+        return facts
+    return replace(facts, dcs_memory=memory, claim=claim, provisional=provisional)
+
+
+def _update_observed(facts: Facts, message: Message, now: Instant) -> Facts:
     match message:
-        case _ if type(message) not in FACT_MESSAGES:
-            return facts
         case ClusterObserved(view=view):
             return _update_cluster(facts, view)
         case StoreAnswered():
@@ -283,24 +348,23 @@ def update_facts(facts: Facts, message: Message, now: Instant) -> Facts:
             return replace(facts, settings=settings, are_settings_confirmed=confirmed)
         case PhaseChanged(phase=phase, intent=intent):
             runs = _ROLE_BY_PHASE.get(phase, facts.runs)
-            if phase in ("standby", "absent"):
-                facts = _end_provisional_lease(facts)
             return replace(facts, phase=phase, intent_kind=intent, runs=runs)
         case WatchdogActivated(timeout=timeout):
             return replace(facts, watchdog_timeout=timeout)
         case WatchdogFailed() | DisableWatchdog():
             return replace(facts, watchdog_timeout=None)
-        case AcquireLeader():
-            return _mark_as_provisional(facts, message)
         case _ if isinstance(message, LEASE_MESSAGES):
-            if isinstance(message, LeaderRenewed) and _is_lease_confirmed(facts):
-                facts = _end_provisional_lease(facts)
             lease = update_lease(facts.lease, message, facts.settings)
             return replace(facts, lease=lease)
         case PostgresPromoted():
             return _update_postgres(replace(facts, last_promotion_at=now), message)
-        case _:
+        case PostgresObserved(status=status):
+            replay = update_replay(facts.replay, status, now)
+            return _update_postgres(replace(facts, replay=replay), message)
+        case PostgresStarted() | PostmasterExited() | UpgradeInstalled():
             return _update_postgres(facts, message)
+        case _:
+            return facts
 
 
 def update_facts_from_journal(facts: Facts, message: Message, now: Instant) -> Facts:
@@ -377,40 +441,7 @@ def _generate_fact_merge(state_class: type) -> Callable[[Any, Facts], Any]:
     return generate_merge(state_class, names) if names else lambda state, _: state
 
 
-def _mark_as_provisional(facts: Facts, request: AcquireLeader) -> Facts:
-    cluster, postgres = facts.cluster, facts.postgres
-    if cluster is None or not cluster.is_initialized or postgres is None:
-        return facts
-    if facts.phase == "primary":
-        timeline = postgres.timeline or facts.provisional_timeline
-        return replace(facts, provisional_timeline=timeline)
-    is_reused = request.only_if_ours and facts.phase != "standby"
-    return replace(facts, reuses_leader_key=is_reused)
-
-
-def _end_provisional_lease(facts: Facts) -> Facts:
-    if not facts.provisional_timeline and not facts.reuses_leader_key:
-        return facts
-    return replace(facts, provisional_timeline=0, reuses_leader_key=False)
-
-
-def _is_lease_confirmed(facts: Facts) -> bool:
-    """Return True if a snapshot shows the provisional lease, and no successor."""
-    is_checked = facts.provisional_timeline > 0 or (
-        facts.reuses_leader_key and facts.phase == "primary"
-    )
-    is_observed = is_checked and facts.leader == facts.member
-    return is_observed and not facts.has_leased_as_replaced_primary
-
-
 def _update_cluster(facts: Facts, view: ClusterView) -> Facts:
-    if _is_stale(view.position, facts.store_position):
-        return facts
-    postgres, sync = facts.postgres, view.sync
-    if facts.phase == "primary" and postgres and sync and sync.leader == facts.member:
-        timeline = postgres.timeline or facts.claimed_timeline
-        if timeline != facts.claimed_timeline:
-            facts = replace(facts, claimed_timeline=timeline)
     return replace(
         facts,
         cluster=view,

@@ -6,7 +6,7 @@ can miss the first revision, so the event waits for the second one, which also
 identifies the term in later events.
 """
 
-from regnal.actors.shared.last_dcs_state import ACTIVE_LEADER_ROLES
+from regnal.actors.shared.stale_status import ACTIVE_LEADER_ROLES
 from regnal.events.cloudevents import EventDraft
 from regnal.events.leadership import LeaderElected, LeaderLost
 from regnal.events.tracing import TraceName, term_trace

@@ -12,7 +12,7 @@ A stream also ends when the standby itself is stopped, and a new clone may need 
 attempts to connect. Neither is a symptom of the leader, and nor is its stop for an upgrade.
 """
 
-from regnal.actors.shared.last_dcs_state import ACTIVE_LEADER_ROLES
+from regnal.actors.shared.stale_status import ACTIVE_LEADER_ROLES
 from regnal.actors.shared.upgrade import parse_upgrade, stops_the_leader
 from regnal.events.cloudevents import EventDraft, Reporter
 from regnal.events.leadership import LeaderRecovered, LeaderSuspected

@@ -89,6 +89,16 @@ _ELECTION_SUBSTATES: Mapping[str, Mapping[str, str]] = {
 }
 """Maps the flat election fields of 0.1.0 to their current substate and field name."""
 
+_PROVISIONAL = ("provisional_timeline", "reuses_leader_key", "claimed_timeline")
+"""Shared facts of 0ef1748 that are now in `provisional`."""
+
+_FOREIGN: Mapping[str, tuple[str, ...]] = {
+    "lease": ("due_until", "is_found", "is_vain", "is_for_primary"),
+    "race": ("patroni_led_under", "left_unfenced"),
+    "following": ("streamed_under",),
+}
+"""Election fields of 0ef1748 that are now in `foreign`, by their former substate."""
+
 _REMOVED_FIELDS = frozenset({"watchdog_failed"})
 """Election fields of 0.1.0 that the watchdog actor now owns."""
 
@@ -103,9 +113,24 @@ mode was on. That actor reads no other setting.
 
 def migrate_state(actor: PartName, state: Mapping[str, Any]) -> Mapping[str, Any]:
     """Return the state as the current release would have written it."""
-    if has_shared_facts(state):
-        return state
-    return _migrate_to_shared_facts(actor, _migrate_actor_fields(actor, state))
+    if not has_shared_facts(state):
+        state = _migrate_to_shared_facts(actor, _migrate_actor_fields(actor, state))
+    return _group_inferences(actor, state)
+
+
+def _group_inferences(actor: PartName, state: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Move the fields that the term record has replaced to their own substates."""
+    found = dict(state)
+    if "memory" in found and actor in ("election", "rest", "cluster_keeper"):
+        found["dcs_memory"] = found.pop("memory")
+    if moved := {name: found.pop(name) for name in _PROVISIONAL if name in found}:
+        found["provisional"] = moved
+    for part, names in _FOREIGN.items() if actor == "election" else ():
+        values = found.get(part, {})
+        if moved := {name: values[name] for name in names if name in values}:
+            found[part] = {k: v for k, v in values.items() if k not in moved}
+            found["foreign"] = {**found.get("foreign", {}), **moved}
+    return found
 
 
 def has_shared_facts(state: Mapping[str, Any]) -> bool:

@@ -21,6 +21,7 @@ from regnal.messages.base import (
     Value,
     WallTime,
 )
+from regnal.messages.term_record import Term
 
 Revision = int | str
 """A version of a DCS key. The value is opaque and is compared for equality."""
@@ -111,6 +112,9 @@ class MemberView(Value):
     disk_full: bool = False
     """True if a volume of the member's PostgreSQL is full (Regnal extension)."""
 
+    replay_stalled: bool = False
+    """True if the member's standby has received WAL that it does not replay (Regnal extension)."""
+
     trouble: str | None = None
     """A problem that needs the administrator's attention, or None (Regnal extension)."""
 
@@ -170,7 +174,7 @@ class MemberView(Value):
     @property
     def is_impaired(self) -> bool:
         """Return True if the member should lead only if no equal member can."""
-        return self.refuses_clients or self.disk_full
+        return self.refuses_clients or self.disk_full or self.replay_stalled
 
     @property
     def is_running(self) -> bool:
@@ -278,6 +282,9 @@ class SyncState(Value):
     """The initial synchronous standbys. Set from before a promotion until `standbys` is
     no longer empty (Regnal extension).
     """
+
+    term: Term | None = None
+    """The term record, or None if the key's last writer keeps none (Regnal extension)."""
 
     @property
     def takeover_state(self) -> "SyncState | None":
@@ -457,6 +464,10 @@ class ClusterView(Value):
         member key.
         """
         return self.member(self.leader.name) if self.leader else None
+
+    @property
+    def term(self) -> Term | None:
+        return self.sync.term if self.sync else None
 
     @property
     def is_initialized(self) -> bool:

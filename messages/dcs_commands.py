@@ -14,7 +14,9 @@ from regnal.messages.cluster import (
     HistoryLine,
     LeaderStatus,
     Revision,
+    SyncState,
 )
+from regnal.messages.term_record import Term
 
 
 class ReadCluster(Command):
@@ -112,6 +114,30 @@ class WriteSync(Command):
     takeover_after: Seconds | None = None
     first_standbys: FirstStandbys | None = None
     """The initial synchronous standbys of a new leader. See `SyncState`."""
+
+    term: Term | None = None
+    purpose: Literal["claim", "give_back", "write_back"] | None = None
+    """What the write does to the term, or None if it only changes the standbys."""
+
+    @property
+    def request(self) -> str:
+        """Return the `request` in the outcome. Writers that expect the same revision differ in
+        their purpose.
+        """
+        request = sync_request_id(self.if_revision)
+        return request if self.purpose is None else f"{self.purpose}:{request}"
+
+    def as_written(self, revision: Revision) -> SyncState:
+        """Return the key as readers see it after this write."""
+        return SyncState(
+            leader=self.leader,
+            standbys=self.standbys,
+            quorum=self.quorum,
+            revision=revision,
+            takeover_after=self.takeover_after,
+            first_standbys=self.first_standbys,
+            term=self.term,
+        )
 
 
 class DeleteSync(Command):

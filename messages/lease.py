@@ -5,8 +5,17 @@ Only the member whose name is in the key may run PostgreSQL as primary.
 
 from typing import ClassVar, Literal
 
-from regnal.messages.base import LSN, Command, Instant, MemberName, Outcome, Seconds
+from regnal.messages.base import (
+    LSN,
+    Command,
+    Decision,
+    Instant,
+    MemberName,
+    Outcome,
+    Seconds,
+)
 from regnal.messages.cluster import Revision
+from regnal.messages.term_record import Term
 
 LeaseAction = Literal[
     "acquire", "renew", "release", "hand_over", "withdraw", "take_over"
@@ -121,6 +130,8 @@ class TakeOverLeader(Command):
     sync_revision: Revision
     ttl: Seconds
     deadline: Instant
+    term: Term | None = None
+    """The record that the transaction writes to `sync`."""
 
 
 class LeaderAcquired(Outcome):
@@ -187,6 +198,15 @@ class LeaseUnconfirmed(Outcome):
     )
     action: LeaseAction
     error: str
+
+
+class LeaseLapsed(Decision):
+    """The lease has expired before its renewal was sent, as it can during a pause.
+
+    The renewal may succeed although another member has led meanwhile, if the DCS was restored.
+    """
+
+    kind: Literal["lease_lapsed"] = "lease_lapsed"
 
 
 LeaseCommand = (

@@ -13,6 +13,7 @@ from regnal.messages.base import (
     Timeline,
     Value,
 )
+from regnal.messages.term_record import Term
 
 
 class ProbeTarget(Value):
@@ -100,6 +101,9 @@ class PeerStatus(Value):
     disk_full: bool = False
     """True if a volume of the member's PostgreSQL is full (Regnal extension)."""
 
+    replay_stalled: bool = False
+    """True if the member's standby has received WAL that it does not replay (Regnal extension)."""
+
     diverged: bool = False
     """True if the member's data directory has diverged from the cluster's history
     (Regnal extension).
@@ -115,6 +119,11 @@ class PeerStatus(Value):
     none (Regnal extension).
     """
 
+    term: Term | None = None
+    """The last term record that the member accepted, or None if it reports none (Regnal
+    extension).
+    """
+
     takes_writes: bool | None = None
     """True if the member's PostgreSQL reported that it accepts writes. None if it was
     not queried or did not respond.
@@ -128,7 +137,7 @@ class PeerStatus(Value):
     @property
     def is_impaired(self) -> bool:
         """Return True if the member should lead only if no equal member can."""
-        return self.refuses_clients or self.disk_full
+        return self.refuses_clients or self.disk_full or self.replay_stalled
 
 
 class PeersProbed(Outcome):

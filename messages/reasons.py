@@ -68,6 +68,7 @@ SENTENCES = {
     "CANDIDATE_LOWER_PRIORITY": "{member} has a lower failover_priority than {best}",
     "CANDIDATE_AT_ANOTHER_SITE": "{member} has as much WAL as {best}, but is not at the last leader's site",
     "CANDIDATE_REFUSES_CLIENTS": "{member} has as much WAL as {best}, but refuses every new session",
+    "CANDIDATE_REPLAY_STALLED": "{member} has as much WAL as {best}, but does not replay it",
     "CANDIDATE_NOFAILOVER": "{member} is tagged nofailover",
     "CANDIDATE_NOT_SYNCHRONOUS": "{member} is not a synchronous standby",
     "CANDIDATE_NOT_STREAMING": "{member} is not streaming and would miss the last WAL records",
@@ -112,6 +113,13 @@ SENTENCES = {
     "LEADER_KEY_OUTDATED": (
         "the leader key names {leader}, but the sync or history key shows that another member "
         "has led since; check that its daemon is running, which then releases the leader key"
+    ),
+    "TERM_FORKED": (
+        "the DCS lost writes, and the cluster has continued on another branch: this member's data "
+        "are from the term of {own} on timeline {own_timeline}, but {holder} leads on timeline "
+        "{timeline} without that term's last commits; to discard these data, run "
+        "`regnalctl reinit {scope} {member}`; to keep them and discard the other branch, run "
+        "`regnalctl failover {scope} --candidate {member}`"
     ),
     "FAILSAFE_GRANT": (
         "{member} may have allowed a primary to continue in failsafe mode, and waits up "

@@ -104,11 +104,11 @@ class Callbacks(Value):
     pre_promote: bool = False
 
 
-PROTOCOL = 4
+PROTOCOL = 5
 """Version of the protocol between Regnal members.  From 2 on, a standby reports when it has left
 a deposed leader, and heartbeats are signed with the cluster key.  From 3 on, standbys check that
 their takeover votes can reach each other.  From 4 on, a primary publishes the LSN at which its
-timeline began."""
+timeline began.  From 5 on, members keep the term record."""
 
 
 class Settings(Value):

@@ -164,9 +164,15 @@ def _apply_snapshot(
     has_other_leader = view.leader_name not in (None, watcher.member)
     history_due = watcher.history_due and (watcher.has_lease or not has_other_leader)
     keep_history = history_due or view.history is None or watcher.lacks_history
+    keep_config = view.config is None or watcher.standing == "rolled_back"
+    resting = watcher.resting
+    if watcher.standing == "rolled_back" and before and before.sync != view.sync:
+        # Another member has written back an older record than this one has.
+        resting = tuple(key for key in resting if key not in ("config", "sync"))
     return replace(
         watcher,
-        config=view.config if view.config is not None else watcher.config,
+        resting=resting,
+        config=watcher.config if keep_config else view.config,
         history=watcher.history if keep_history else view.history,
         history_due=history_due,
         failsafe=failsafe,

@@ -72,6 +72,8 @@ def build_member_content(own: MemberStatus) -> dict[str, Any]:
         content["refuses_clients"] = True
     if own.full_disk is not None:
         content["disk_full"] = True
+    if own.is_replay_stalled:
+        content["replay_stalled"] = True
     if own.trouble is not None:
         content["trouble"] = own.trouble
     if own.takeover_blocker is not None:

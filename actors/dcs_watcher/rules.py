@@ -9,6 +9,7 @@ from regnal.actors.dcs_watcher.member_document import (
     without_positions,
 )
 from regnal.actors.dcs_watcher.state import DcsWatcher, ReportedCluster
+from regnal.actors.foreign.provisional_lease import may_write_history
 from regnal.actors.rule_list import RuleResult
 from regnal.actors.shared.wall_time import format_hlc
 from regnal.messages.availability import HANG_TROUBLES
@@ -32,6 +33,7 @@ from regnal.messages.dcs_commands import (
     WriteConfig,
     WriteFailsafe,
     WriteHistory,
+    WriteSync,
 )
 from regnal.messages.frozen import replace
 from regnal.messages.settings import Settings
@@ -129,13 +131,13 @@ def write_the_history(watcher: DcsWatcher, now: Instant) -> OptionalResult:
     settings = watcher.settings
     if settings is None or not _is_leader(watcher) or not watcher.may_write("history"):
         return None
-    if watcher.is_releasing_commits(now) or watcher.has_leased_as_replaced_primary:
+    if watcher.is_releasing_commits(now):
         return None
-    if watcher.is_replaced and watcher.leader != watcher.member:
-        # A daemon that was suspended has yet to learn that its lease is gone.
+    granted = watcher.authority(now)
+    if granted != "holder" and not (
+        granted == "foreign" and may_write_history(watcher)
+    ):
         return None
-    if watcher.is_excluded_by_sync:
-        return None  # `is_replaced` relies on the claim of `sync` coming first
     lines = watcher.history
     if (corrected := _without_later_timelines(watcher, now)) is not None:
         lines = corrected
@@ -167,6 +169,46 @@ def _without_later_timelines(
     ):
         return None
     return tuple(one for one in view.history or () if one.timeline < status.timeline)
+
+
+def write_the_term_back(watcher: DcsWatcher, now: Instant) -> OptionalResult:
+    """Restore the `config` and `sync` keys after the DCS has lost writes (KNOW-06).
+
+    The configuration comes first, because a member applies it as soon as the record is current.
+    The record permits no early takeover, because nothing shows that its holder is still fenced.
+    """
+    settings, view, past = watcher.settings, watcher.cluster, watcher.dcs_memory.past
+    if watcher.standing != "rolled_back" or settings is None or view is None:
+        return None
+    assert past is not None
+    assert past.sync is not None
+    assert past.term is not None
+    deadline = now + settings.retry_timeout
+    command: WriteConfig | WriteSync
+    if watcher.config is not None and watcher.config != view.config:
+        revision = "absent" if view.config is None else view.config_revision
+        key = "config"
+        command = WriteConfig(
+            document=watcher.config, if_revision=revision, deadline=deadline
+        )
+    else:
+        key = "sync"
+        command = WriteSync(
+            leader=past.sync.leader,
+            standbys=past.sync.standbys,
+            quorum=past.sync.quorum,
+            if_revision=watcher.dcs_memory.sync_revision,
+            deadline=deadline,
+            term=past.term.model_copy(update={"recovered": True}),
+            purpose="write_back",
+        )
+    if not watcher.may_write(key):
+        return None
+    return RuleResult(
+        replace(watcher, asked=(*watcher.asked, key)),
+        emitted=(command,),
+        facts={"stored": past.term, "found": view.term},
+    )
 
 
 def write_the_configuration_again(watcher: DcsWatcher, now: Instant) -> OptionalResult:
@@ -325,6 +367,7 @@ REPORTING_RULES = (
     tell_what_changed,
 )
 KEY_MAINTENANCE_RULES = (
+    write_the_term_back,
     write_the_history,
     write_the_configuration_again,
     create_the_initialize_key_again,

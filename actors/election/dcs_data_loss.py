@@ -14,9 +14,10 @@ from regnal.actors.election.ranking import (
     ranked_candidates,
 )
 from regnal.actors.election.state import Election
+from regnal.actors.foreign.data_loss import rival_standbys
+from regnal.actors.foreign.rules import was_promoted_outside
 from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.actors.shared.candidates import EQUAL_WAL_VERDICTS, STARTING_STATES
-from regnal.actors.shared.last_dcs_state import rival_standbys
 from regnal.messages.base import Instant, MemberName, Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.messages.frozen import replace
@@ -44,14 +45,14 @@ def wait_for_members_that_are_not_back(
     the others may have continued on their own. A manual failover to this member
     overrides the wait (KNOW-04).
     """
-    lost_at, settings = state.memory.lost_at, state.settings
+    lost_at, settings = state.dcs_memory.lost_at, state.settings
     if lost_at is None or settings is None or not may_enter_election(state, now):
         return None
     if not state.peers_are_fresh(now) or state.is_requested_candidate:
         return None
     missing = _missing_members(state)
     if not missing or (
-        now >= lost_at + settings.ttl and _has_enough_members(state, missing)
+        now >= lost_at + state.leader_lease and _has_enough_members(state, missing)
     ):
         return None
     reason = because(
@@ -79,14 +80,15 @@ def _has_enough_members(state: Election, missing: tuple[MemberName, ...]) -> boo
     does one member that watched the DCS up to the loss. No majority replaces a standby
     that may have been synchronous last.
     """
-    if state.is_synchronous and set(missing) & set(
-        rival_standbys(state.memory, state.member)
+    is_inferred = state.is_synchronous and state.standing == "foreign"
+    if is_inferred and set(missing) & set(
+        rival_standbys(state.dcs_memory, state.member)
     ):
         return False
     if 2 * len(missing) < len(state.known_members):
         return True
     assert state.settings is not None
-    return state.memory.is_seen and not state.settings.is_synchronous
+    return state.dcs_memory.is_seen and not state.settings.is_synchronous
 
 
 @logged_as("not trying to take the leader lock yet because {reason}")
@@ -127,9 +129,11 @@ def _may_be_ahead(state: Election, peer: PeerStatus) -> bool:
     own = local_peer_status(state)
     own_timeline = own.timeline or 0
     timeline = peer.timeline or own_timeline
-    if state.memory.lost_at is None and state.rollback_witness is None:
+    if state.dcs_memory.lost_at is None and state.rollback_witness is None:
+        if state.standing != "foreign" and peer.term is not None:
+            return False  # a later timeline was started outside the cluster
         is_later = timeline > max(own_timeline, state.cluster.timeline)
-        return own_timeline > 0 and is_later and not _was_promoted_outside(state, peer)
+        return own_timeline > 0 and is_later and not was_promoted_outside(state, peer)
     if peer.position is None:
         # A daemon also reports no data until it has examined its data directory.
         is_starting = peer.state in STARTING_STATES or not state.cluster.member(
@@ -138,23 +142,6 @@ def _may_be_ahead(state: Election, peer: PeerStatus) -> bool:
         return is_starting or peer.role != "uninitialized"
     is_ahead = (timeline, peer.position) > (own_timeline, own.position or 0)
     return is_ahead or peer.end == "unknown"
-
-
-def _was_promoted_outside(state: Election, peer: PeerStatus) -> bool:
-    """Return True if no leader of the cluster can have started the timeline of `peer`.
-
-    This applies if no member reports data loss in the DCS. That alone proves nothing,
-    because `peer` may have lost its saved snapshot, or may not have read the DCS yet. It
-    must therefore have published its timeline there, and this daemon must have seen the
-    leader in `sync` at work, which a daemon that was down since a backup has not.
-    """
-    assert state.cluster is not None
-    sync, member = state.cluster.sync, state.cluster.member(peer.name)
-    if sync is None or sync.leader is None or sync.allows(peer.name):
-        return False
-    if peer.sync_revision is None or member is None or member.timeline != peer.timeline:
-        return False
-    return state.following.streamed_under == sync.leader
 
 
 @logged_as("not bootstrapping a new cluster because {reason}")

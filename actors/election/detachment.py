@@ -103,7 +103,7 @@ def _is_overdue(state: Election, now: Instant) -> bool:
 
 def _former_leader_is_demoted(state: Election) -> bool:
     sync = state.cluster.sync if state.cluster else None
-    if sync is None or state.race.patroni_led_under == sync.revision:
+    if sync is None or state.foreign.patroni_led_under == sync.revision:
         return False  # the last primary is not the member that the key names
     return any(
         peer.name == sync.leader and _reports_no_primary(peer)

@@ -243,7 +243,7 @@ def _may_lead_without_election(state: Election, now: Instant) -> bool:
     settings, cluster = state.settings, state.cluster
     if settings is None or cluster is None or not cluster.is_initialized:
         return False
-    if state.store_lost_at is not None or state.memory.lost_at is not None:
+    if state.store_lost_at is not None or state.dcs_memory.lost_at is not None:
         return False
     if state.leader is not None or state.lease.asking or cluster.failover is not None:
         return False
@@ -266,6 +266,9 @@ def _was_the_last_leader(state: Election) -> bool:
     status = cluster.status
     if status is None or status.left_by != state.member:
         return False
+    if status.optime != (control.checkpoint_end_lsn or control.checkpoint_lsn):
+        return False
+    if state.standing != "foreign":
+        return not state.is_replaced
     timelines = (cluster.timeline, *(one.timeline or 0 for one in state.known_members))
-    end = control.checkpoint_end_lsn or control.checkpoint_lsn
-    return status.optime == end and control.timeline >= max(timelines)
+    return control.timeline >= max(timelines)

@@ -25,7 +25,7 @@ from regnal.actors.shared.lease_margins import renewal_limit
 from regnal.messages.base import Instant, Message
 from regnal.messages.candidacy import CandidacyJudged
 from regnal.messages.frozen import replace
-from regnal.messages.lease import ReleaseLeader, RenewLeader
+from regnal.messages.lease import LeaseLapsed, ReleaseLeader, RenewLeader
 from regnal.messages.postgres import ObservePostgres, ReconnectStandby
 from regnal.messages.timers import SetTimer
 
@@ -145,6 +145,8 @@ def _renew(state: Election, now: Instant, emitted: list[Message]) -> Election:
     deadline = min(now + min(state.settings.retry_timeout, limit), step_down_at)
     if state.paused or deadline <= now:
         deadline = now + state.settings.retry_timeout
+    if state.claim.is_confirmed and not state.lease_remaining(now):
+        emitted.append(LeaseLapsed())
     emitted.append(
         RenewLeader(member=state.member, ttl=state.settings.ttl, deadline=deadline)
     )
@@ -217,7 +219,7 @@ def next_wakeup_time(state: Election, now: Instant) -> Instant | None:
         state.race.detach_by,
         state.following.start_by,
         state.requests.schedule_at,
-        state.failsafe.promised_until,
+        state.failsafe_grant_ends_at,
         _early_renewal_at(state),
         state.lease.must_lead_by,
         state.lease.answer_by,

@@ -39,29 +39,6 @@ def wait_until_the_pause_is_applied(
     return RuleResult(state) if is_pause else None
 
 
-@logged_as("acquiring the free lease, because PostgreSQL runs as a primary")
-def take_the_free_lease_in_pause(
-    state: Election, now: Instant
-) -> RuleResult[Election] | None:
-    """During a pause, acquire a free lease if PostgreSQL runs as a primary.
-
-    A primary whose data belongs to another cluster does not acquire it (PAUSE-03,
-    PAUSE-06). Neither does a former primary that lacks acknowledged commits.
-    """
-    if not state.paused or state.leader is not None or state.lease.asking:
-        return None
-    if state.phase != "primary" or state.busy is not None or state.shutdown.asked:
-        return None
-    if state.has_unobserved_lease or now < state.race.stand_back_until:
-        return None
-    if has_foreign_data(state) or state.is_replaced:
-        return None
-    return RuleResult(
-        replace(state, lease=replace(state.lease, asking="acquire")),
-        emitted=(acquire_lease_command(state, now),),
-    )
-
-
 @logged_as("releasing the lease, because PostgreSQL is no longer a primary")
 def release_the_lease_in_pause(
     state: Election, now: Instant

@@ -23,14 +23,16 @@ def probe_all_command(state: Election) -> ProbePeers:
     """
     urls = {m.name: m.api_url for m in state.known_members if m.api_url}
     servers = {
-        m.name: m.conn_url for m in state.known_members if state.race.left_unfenced
+        m.name: m.conn_url
+        for m in state.known_members
+        if state.may_have_unfenced_primary
     }
     listed = state.cluster.failsafe if state.cluster else None
     if state.settings is not None and state.settings.failsafe_mode:
         # Include members that only the `failsafe` key still lists (P-FSAFE-03).
         urls = {member.name: member.api_url for member in listed or ()} | urls
     leader = state.last_leader
-    is_gone = not state.race.left_unfenced and (
+    is_gone = not state.may_have_unfenced_primary and (
         _has_vanished(state, leader) or _is_stopping_for_switchover(state, leader)
     )
     return ProbePeers(

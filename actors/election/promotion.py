@@ -10,11 +10,11 @@ from regnal.actors.election.ranking import has_acknowledged_commits, votes_neede
 from regnal.actors.election.state import POLL_INTERVAL, PROMOTION_RESERVE, Election
 from regnal.actors.election.substates import AwaitedRecord, RaceState
 from regnal.actors.election.switchover import clear_failover_command
+from regnal.actors.election.term_records import standby_claim
 from regnal.actors.rule_list import RuleResult, known_as, logged_as
 from regnal.actors.step import Fact
 from regnal.messages.base import Instant
 from regnal.messages.candidacy import CandidacyJudged
-from regnal.messages.dcs_commands import WriteSync
 from regnal.messages.frozen import replace
 from regnal.messages.lease import ReleaseLeader
 from regnal.messages.operations import BecomePrimary
@@ -117,36 +117,26 @@ def wait_for_postgres_before_the_claim(
 
 @logged_as("recording this member as the leader in the sync key before the promotion")
 def claim_the_sync_key(state: Election, now: Instant) -> RuleResult[Election] | None:
-    """Before a promotion in synchronous mode, write this member into `sync` as the
-    leader.
+    """Before a promotion, begin a term. In synchronous mode, write this member into `sync` as
+    the leader.
 
     The key must stop listing other members as eligible before this one accepts writes
     that they do not have (SYNC-02).
     """
-    cluster, settings = state.cluster, state.settings
-    if cluster is None or settings is None or not settings.is_synchronous:
+    if state.cluster is None or not _is_promotion_due(state, now):
         return None
-    if not _is_promotion_due(state, now) or _is_sync_claim_confirmed(state):
+    if _is_claim_confirmed(state, now):
         return None
-    if state.race.claiming_sync:
+    if state.race.claiming_sync or state.standing == "rolled_back":
         return RuleResult(state)
-    sync, first = cluster.sync, state.takeover.first_standbys
+    first = state.takeover.first_standbys
     if first is not None:
         # More of the former leader's WAL may have arrived since they were chosen.
         first = first.model_copy(update={"lsn": max(first.lsn, state.position)})
     return RuleResult(
         replace(state, race=replace(state.race, claiming_sync=True)),
-        emitted=(
-            WriteSync(
-                leader=state.member,
-                standbys=(),
-                quorum=0,
-                if_revision=state.sync_revision,
-                deadline=now + settings.retry_timeout,
-                first_standbys=first,
-            ),
-        ),
-        facts={"sync": sync},
+        emitted=(standby_claim(state, now, first),),
+        facts={"sync": state.cluster.sync},
     )
 
 
@@ -283,12 +273,11 @@ def promote_with_the_lease(
     """Promote the standby once it holds the lease with time to spare and fencing is
     armed.
 
-    In synchronous mode, its claim of `sync` must also be confirmed (invariants 2 and
-    3).
+    Its claim must also be confirmed (invariants 2 and 3).
     """
     if not is_about_to_promote(state, now) or state.fencing.answer != "stands":
         return None
-    if state.is_synchronous and not _is_sync_claim_confirmed(state):
+    if not _is_claim_confirmed(state, now):
         return None
     race = replace(
         state.race, sync_is_claimed=False, is_elected=False, awaits_since=None
@@ -425,6 +414,17 @@ def is_about_to_promote(state: Election, now: Instant) -> bool:
     ):
         return False
     return state.lease_remaining(now) >= state.margin + PROMOTION_RESERVE
+
+
+def _is_claim_confirmed(state: Election, now: Instant) -> bool:
+    """Return True if the DCS has accepted a claim for this promotion."""
+    term = state.claim.term
+    if state.keeps_terms:
+        if term is None or not state.has_claimed(now):
+            return False
+        if term.timeline <= state.own_timeline:
+            return False  # this member has been a primary in that term
+    return not state.is_synchronous or _is_sync_claim_confirmed(state)
 
 
 def _is_sync_claim_confirmed(state: Election) -> bool:

@@ -313,7 +313,7 @@ def leave_the_lease_to_a_primary_without_a_store(
     if not state.is_standby or state.paused or state.shutdown.asked:
         return None
     facts = {
-        "promised_until": state.failsafe.promised_until,
+        "promised_until": state.failsafe_grant_ends_at,
         "known": state.failsafe.promise_is_known,
     }
     if not state.has_lease:

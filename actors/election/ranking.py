@@ -103,6 +103,7 @@ def local_peer_status(state: Election) -> PeerStatus:
         diverged=postgres is not None and postgres.has_diverged,
         refuses_clients=state.refuses_every_client,
         disk_full=postgres is not None and postgres.full_disk is not None,
+        replay_stalled=state.is_replay_stalled,
     )
 
 
@@ -165,7 +166,7 @@ def _is_voter(state: Election, name: MemberName) -> bool:
     if sync is None:
         return False
     if name == sync.leader:
-        return state.race.patroni_led_under == sync.revision
+        return state.foreign.patroni_led_under == sync.revision
     return sync.lists(name)
 
 
@@ -240,6 +241,8 @@ def is_election_open(state: Election, now: Instant) -> bool:
     if state.is_barred or state.failover_is_held(now):
         return False
     if _may_be_synchronous_unnoticed(state):
+        return False
+    if state.standing == "forked" and not state.is_forced_candidate:
         return False
     if (
         not cluster.is_initialized

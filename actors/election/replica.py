@@ -155,11 +155,12 @@ def reinitialize_this_member(
     )
     if request is None or settings is None or cluster is None or state.has_lease:
         return None
-    if state.has_replaced_leader:
+    is_forked = state.standing == "forked"
+    if state.has_replaced_leader and not is_forked:
         return None
     leader = cluster.leader_member
     source = state.clone_source
-    if request.from_leader and leader is not None:
+    if (request.from_leader or is_forked) and leader is not None:
         source = upstream_from(leader, settings, is_leader=True)
     if source is None:
         # All members of a standby cluster may have diverged from the remote server.
@@ -449,15 +450,14 @@ def keep_leading(state: Election, now: Instant) -> RuleResult[Election] | None:
     return RuleResult(state) if state.has_lease else None
 
 
-@logged_as(
-    "no action. I am ({me}); the leader key names {leader}, but the sync or history key "
-    "shows that another member has led since"
-)
+@logged_as("no action. I am ({me}); {reason}")
 def ignore_a_replaced_leader(
     state: Election, now: Instant
 ) -> RuleResult[Election] | None:
     """Log why a standby does not follow the member that the leader key names (PAUSE-03)."""
-    return RuleResult(state) if state.has_replaced_leader else None
+    if not state.has_replaced_leader:
+        return None
+    return RuleResult(state, facts={"reason": state.replaced_leader})
 
 
 @known_as("keep_following")
@@ -525,7 +525,7 @@ def _allows_no_upstream(state: Election) -> bool:
     archive.
     """
     assert state.settings is not None
-    if state.settings.tags.nostream:
+    if state.settings.tags.nostream or state.standing == "forked":
         return True
     is_leader = state.leader == state.settings.name
     return is_leader and state.settings.is_standby_cluster

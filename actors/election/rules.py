@@ -3,7 +3,8 @@
 Theory of operation
 -------------------
 
-Only the member that holds the leader lease in the DCS may run a primary. This actor
+Only the member that holds the leader lease in the DCS, and has claimed a term under it
+(`term.py`), may run a primary. This actor
 acquires, renews and releases the lease, and tells the PostgreSQL supervisor which role
 the server should have. It performs no I/O. `handle` processes every message in three
 stages:
@@ -21,7 +22,7 @@ lets the next rule apply. A failover in synchronous mode, for example, fires:
     probe_the_members_on_suspicion      ask the other members for their LSNs
     acquire_as_the_best_candidate       the leader key is gone; request the lease
     want_fencing_before_the_promotion   arm the guard and the watchdog
-    claim_the_sync_key                  make the other standbys ineligible
+    claim_the_sync_key                  begin a term; make the other standbys ineligible
     promote_with_the_lease              promote PostgreSQL
     keep_leading                        nothing is left to do
 
@@ -70,6 +71,7 @@ from regnal.actors.election import (
     switchover,
     sync_standby_stop,
     takeover,
+    term,
     upgrade,
     upgrade_record,
     wait_for_candidates,
@@ -77,8 +79,9 @@ from regnal.actors.election import (
 from regnal.actors.election.lease_renewal import run_periodic_tasks
 from regnal.actors.election.state import Election
 from regnal.actors.election.update import update
-from regnal.actors.election.update_lease import due_after_unknown_result
 from regnal.actors.election.update_upgrade import update_upgrade
+from regnal.actors.foreign import rules as foreign
+from regnal.actors.foreign.update import after_unknown_result
 from regnal.actors.rule_list import (
     Rule,
     first_that_applies,
@@ -181,6 +184,7 @@ These rules prevent split-brain, so they take precedence over everything else.
 
 SHUTDOWN_AND_HANDOVER_RULES: tuple[Rule[Election], ...] = (
     switchover.leave_postgres_alone_when_paused,
+    term.give_an_unused_claim_back,
     switchover.hand_the_lease_over,
     switchover.give_the_switchover_up_after_a_crash,
     takeover.take_back_an_unclaimed_lease,
@@ -201,13 +205,17 @@ OWNERSHIP_RULES: tuple[Rule[Election], ...] = (
     data_directory.refuse_to_guess_whether_data_take_writes,
     policy.stop_the_start_after_too_many_crashes,
     policy.give_the_lease_up_after_too_many_crashes,
-    lease.release_what_was_taken_to_let_it_go,
-    lease.give_up_the_lease_of_a_replaced_primary,
+    foreign.release_what_was_taken_to_let_it_go,
+    foreign.give_up_the_lease_of_a_replaced_primary,
     lease.let_an_ended_lease_go,
-    lease.take_up_our_lease,
-    lease.ask_whether_another_has_led,
-    lease.let_go_of_a_key_that_is_no_right,
-    lease.retake_a_deleted_lease,
+    foreign.take_up_our_lease,
+    foreign.ask_whether_another_has_led,
+    foreign.let_go_of_a_key_that_is_no_right,
+    foreign.retake_a_deleted_lease,
+    term.acquire_the_lease_to_continue,
+    term.release_a_lease_without_a_claim,
+    term.check_for_a_later_term,
+    term.claim_the_term_of_the_primary,
     pitr.stop_for_a_restore,
     pitr.leave_the_data_to_a_restore,
     pitr.wait_after_a_restore_of_another_system,
@@ -246,7 +254,7 @@ These rules precede all that promote or start PostgreSQL, so only one version ca
 """
 
 PAUSE_RULES: tuple[Rule[Election], ...] = (
-    pause.take_the_free_lease_in_pause,
+    foreign.take_the_free_lease_in_pause,
     pause.race_for_the_candidate_in_pause,
     pause.release_the_lease_in_pause,
 )
@@ -470,8 +478,11 @@ def _set_response_deadline(state: Election, emitted: tuple[Message, ...]) -> Ele
     if deadline == state.lease.answer_by:
         return state
     is_for_primary = deadline is not None and state.phase == "primary"
-    lease = replace(state.lease, answer_by=deadline, is_for_primary=is_for_primary)
-    return replace(state, lease=lease)
+    return replace(
+        state,
+        lease=replace(state.lease, answer_by=deadline),
+        foreign=replace(state.foreign, is_for_primary=is_for_primary),
+    )
 
 
 def _response_deadline(state: Election, emitted: tuple[Message, ...]) -> Instant | None:
@@ -496,7 +507,6 @@ def _expire_lease_request(state: Election, now: Instant) -> Election:
     ):
         return state
     renewing = state.lease.renewal_due or state.lease.asking == "renew"
-    due_until = due_after_unknown_result(state, state.lease.asking, now)
     return replace(
         state,
         lease=replace(
@@ -504,8 +514,8 @@ def _expire_lease_request(state: Election, now: Instant) -> Election:
             asking=None,
             answer_by=None,
             renewal_due=renewing,
-            due_until=due_until,
         ),
+        foreign=after_unknown_result(state, state.lease.asking, now),
     )
 
 

@@ -41,8 +41,16 @@ def may_restart_primary(state: Election, now: Instant) -> bool:
         # primary without a promotion would create a second history on the same
         # timeline.
         return False
+    if state.standing != "foreign" and not _holds_term_as_primary(state, now):
+        return False
     has_to_fail_over = _has_start_timed_out(state, now) or state.request_is_due
     return not (state.has_candidates and has_to_fail_over)
+
+
+def _holds_term_as_primary(state: Election, now: Instant) -> bool:
+    """Return False for a standby's claim, which could be given back after this start."""
+    is_final = state.term is not None and state.term.before is None
+    return is_final and state.authority(now) == "holder"
 
 
 def _has_start_timed_out(state: Election, now: Instant) -> bool:
@@ -308,9 +316,9 @@ def _is_still_primary(state: Election) -> bool:
         return False
     if state.leader not in (None, state.member) or state.is_excluded_by_sync:
         return False
-    return not any(
-        (other.timeline or 0) > control.timeline
-        or other.role in ("primary", "promoted")
-        for other in cluster.members
-        if other.name != state.member
-    )
+    others = [one for one in cluster.members if one.name != state.member]
+    if any(one.role in ("primary", "promoted") for one in others):
+        return False
+    if state.standing == "foreign":
+        return all((one.timeline or 0) <= control.timeline for one in others)
+    return not state.is_replaced

@@ -20,8 +20,8 @@ from regnal.actors.election.substates import (
     UpgradeState,
 )
 from regnal.actors.facts import Facts
+from regnal.actors.foreign.state import ForeignState
 from regnal.actors.shared.candidates import running_primary
-from regnal.actors.shared.last_dcs_state import DCSMemory
 from regnal.actors.shared.lease_margins import step_down_margin
 from regnal.actors.shared.pitr import Restore, parse_restore
 from regnal.actors.shared.standby_clusters import defines_standby_cluster
@@ -33,6 +33,7 @@ from regnal.messages.frozen import frozen
 from regnal.messages.operations import Phase
 from regnal.messages.postgres import ControlData, Upstream
 from regnal.messages.reasons import Reason
+from regnal.messages.term_record import Term
 
 PROMOTION_RESERVE = 2.0
 """Seconds of lease, beyond the safety margin, that must remain for a promotion to
@@ -79,10 +80,9 @@ class Election(Facts):
 
     cluster: ClusterView | None = None
     """The newest DCS snapshot, with any keys that the DCS has lost filled in from
-    `memory`.
+    `dcs_memory`.
     """
 
-    memory: DCSMemory = field(default_factory=DCSMemory)
     refusing_postmaster: int | None = None
     """PID of the postmaster that was found to refuse every new session, or None."""
 
@@ -140,15 +140,73 @@ class Election(Facts):
     policy: PolicyRestrictions = field(default_factory=PolicyRestrictions)
     upgrade: UpgradeState = field(default_factory=UpgradeState)
     failed: LastFailure = field(default_factory=LastFailure)
+    foreign: ForeignState = field(default_factory=ForeignState)
 
     @property
     def has_replaced_leader(self) -> bool:
-        """Return True if the leader key names another member that must not be followed (PAUSE-03).
+        """Return True if the leader must not be followed (PAUSE-03, KNOW-06).
 
-        Keys that are only remembered after a loss of the DCS's data are no evidence, because
-        the leader does not know them.
+        Without a term record, keys that are only remembered are no evidence, because the leader
+        does not know them.
         """
-        return self.memory.lost_at is None and self.replaced_leader is not None
+        if self.standing == "foreign" and self.dcs_memory.lost_at is not None:
+            return False
+        return self.replaced_leader is not None
+
+    @property
+    def has_primary_data(self) -> bool:
+        """Return True if the server is a primary, or was one when it stopped."""
+        postgres = self.postgres
+        if postgres is None or self.phase in ("standby", "following", "promoting"):
+            return False
+        if self.phase == "primary" or postgres.is_primary:
+            return True
+        control = self.control if self.phase == "stopped" else postgres.control
+        return (
+            not postgres.is_standby and control is not None and not control.was_standby
+        )
+
+    def is_unused_claim(self, record: Term) -> bool:
+        """Return True if `record` is this member's claim, and the WAL shows no promotion since."""
+        before = record.before
+        is_own = record.holder == self.member
+        return is_own and before is not None and self.own_timeline <= before.timeline
+
+    def has_claimed(self, now: Instant) -> bool:
+        """Return True if this member has claimed under its lease, or keeps no terms."""
+        if not self.keeps_terms:
+            return True
+        if self.standing in ("current", "rolled_back"):
+            return self.authority(now) == "holder"
+        return self.claim.covers(self.term)
+
+    @property
+    def leader_lease(self) -> Seconds:
+        """Return for how long the last leader may accept writes after a renewal or a consent."""
+        assert self.settings is not None
+        return max(self.settings.ttl, self.term.lease if self.term else 0.0)
+
+    @property
+    def may_have_unfenced_primary(self) -> bool:
+        """Return True if a pause may have left a primary running that no guard will stop.
+
+        A holder that has not acknowledged the current configuration may have been paused by an
+        earlier one.
+        """
+        record = self.term
+        if self.standing == "foreign" or record is None or self.cluster is None:
+            return self.foreign.left_unfenced or (
+                record is not None and record.unfenced
+            )
+        is_known = record.config == self.cluster.config_revision
+        return self.paused or record.unfenced or not is_known
+
+    @property
+    def failsafe_grant_ends_at(self) -> Instant | None:
+        until, since = self.failsafe.promised_until, self.failsafe.promised_at
+        if until is None or since is None or self.term is None:
+            return until
+        return max(until, since + self.term.lease)
 
     @property
     def clone_source(self) -> Upstream | None:
@@ -284,7 +342,8 @@ class Election(Facts):
         After daemon startup, the answers of the previous run are unknown. True is then
         returned until every other known member has responded or `ttl` has passed.
         """
-        if self.failsafe.promised_until is None or now >= self.failsafe.promised_until:
+        ends_at = self.failsafe_grant_ends_at
+        if ends_at is None or now >= ends_at:
             return False
         if self.failsafe.promise_is_known or self.cluster is None:
             return True
@@ -451,7 +510,10 @@ class Election(Facts):
         None (KNOW-06).
         """
         for peer in self.race.peers:
-            if peer.dcs_lost_data or (
+            if self.standing != "foreign" and peer.term and self.term:
+                if peer.term.is_later_than(self.term):
+                    return peer.name
+            elif peer.dcs_lost_data or (
                 self.cluster and self.cluster.has_sync_before(peer.sync_revision)
             ):
                 return peer.name
@@ -463,8 +525,8 @@ class Election(Facts):
 
         Return None if the DCS has no such key, even if one is remembered.
         """
-        if self.memory.lost_at is not None:
-            return self.memory.sync_revision
+        if self.dcs_memory.lost_at is not None:
+            return self.dcs_memory.sync_revision
         sync = self.cluster.sync if self.cluster else None
         return sync.revision if sync else None
 

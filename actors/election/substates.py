@@ -121,8 +121,7 @@ class LeaseState(OwnLease):
     """True if the DCS reported that this member lost the key, and no snapshot shows
     that yet.
 
-    A snapshot that still names this member is then out of date, unless a later acquisition
-    had an unknown result (`due_until`).
+    A snapshot that still names this member is then out of date.
     """
 
     is_unseen: bool = False
@@ -131,26 +130,8 @@ class LeaseState(OwnLease):
     A snapshot that does not name this member is then out of date.
     """
 
-    due_until: Instant | None = None
-    """Time until which this member may acquire a leader key that already names it.
-
-    It is set after an acquisition with an unknown result or a handover to this member.
-    A running primary may use the key after that time too. None means that the name alone
-    gives no right to the lease.
-    """
-
-    is_found: bool = False
-    """True if the first snapshot after daemon startup named this member in the leader
-    key.
-
-    The key dates from before the restart, or from a backup of the DCS.
-    """
-
     is_over: bool = False
     """True if the lease has expired and its release has not been sent to the DCS yet."""
-
-    is_vain: bool = False
-    """True if the lease is being acquired only in order to release it."""
 
     must_lead_by: Instant | None = None
     """Deadline by which a writable PostgreSQL must have a lease or be demoted.
@@ -163,9 +144,6 @@ class LeaseState(OwnLease):
 
     answer_by: Instant | None = None
     """Time after which the response to `asking` is considered lost."""
-
-    is_for_primary: bool = False
-    """True if PostgreSQL was a primary when `asking` was sent."""
 
     renewal_failed: bool = False
     """True if the last renewal got no response."""
@@ -194,6 +172,9 @@ class FailsafeState:
     """Time until which this member must not request the lease, because it allowed a
     primary to continue in failsafe mode (P-FSAFE-06).
     """
+
+    promised_at: Instant | None = None
+    """The start of that promise, which also lasts for the lease that the primary has published."""
 
     promise_is_known: bool = True
     """False after daemon startup, when it is unknown whether the previous run allowed a
@@ -276,17 +257,6 @@ class RaceState:
 
     has_tried_to_resume: bool = False
     """True if this daemon has requested the lease to restart a cleanly stopped primary."""
-
-    patroni_led_under: Revision | None = None
-    """The last revision of `sync` under which a Patroni member held the leader key although
-    `sync` named another leader, or None if that was never seen.
-    """
-
-    left_unfenced: bool = False
-    """True if the leader key expired during a pause or before this daemon saw a leader.
-
-    The former primary may then be unfenced and accept writes without a daemon.
-    """
 
 
 @frozen
@@ -494,9 +464,6 @@ class ReplicationState:
 
     without_stream_since: Instant | None = None
     """Time since which the standby has been seen not to stream, or None if it streams."""
-
-    streamed_under: MemberName | None = None
-    """The leader at the time when this daemon last saw the standby stream, or None."""
 
     paused_since: Instant | None = None
     """Time since which WAL replay has been seen paused, or None if it is not paused."""

@@ -117,6 +117,7 @@ def _streaming_peers(state: Election) -> tuple[PeerStatus, ...]:
             barred=member.barred,
             refuses_clients=member.refuses_clients,
             disk_full=member.disk_full,
+            replay_stalled=member.replay_stalled,
         )
         for member in state.cluster.members
         if member.name != state.member

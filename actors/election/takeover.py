@@ -9,6 +9,7 @@ acknowledge its heartbeats.
 from regnal.actors.election.lease import demote
 from regnal.actors.election.state import Election
 from regnal.actors.election.switchover import clear_failover_command
+from regnal.actors.election.term_records import term_before_promotion
 from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.messages.base import Instant
 from regnal.messages.frozen import replace
@@ -73,7 +74,7 @@ def take_over_from_a_silent_leader(
         return None
     if cluster.sync.revision != due.revision or state.store_lost_at is not None:
         return None
-    if state.memory.lost_at is not None:
+    if state.dcs_memory.lost_at is not None or state.standing == "forked":
         return None  # keys from a backup give no right to the lease (KNOW-06)
     if state.has_lease or state.lease.asking or now < state.failed.retry_at:
         return None
@@ -98,6 +99,7 @@ def take_over_from_a_silent_leader(
                 sync_revision=due.revision,
                 ttl=settings.ttl,
                 deadline=now + settings.retry_timeout,
+                term=term_before_promotion(state, now),
             ),
         ),
         facts={"leader": due.leader, "sync": cluster.sync, "position": state.position},
@@ -143,6 +145,7 @@ def take_back_an_unclaimed_lease(
                 sync_revision=unclaimed.sync_revision,
                 ttl=settings.ttl,
                 deadline=now + settings.retry_timeout,
+                term=term_before_promotion(state, now),
             ),
             *((clear_failover_command(state, now),) if has_request else ()),
         ),

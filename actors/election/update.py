@@ -11,10 +11,9 @@ from regnal.actors.election.substates import (
     PendingReinitialize,
     PendingRestart,
 )
-from regnal.actors.election.update_cluster import update_from_snapshot
+from regnal.actors.election.update_cluster import shows_own_claim, update_from_snapshot
 from regnal.actors.election.update_lease import RETRY_DELAY, apply_lease_result
 from regnal.actors.election.update_postgres import update_from_postgres
-from regnal.actors.shared.last_dcs_state import adopt_saved_snapshot
 from regnal.actors.shared.lease import LEASE_MESSAGES
 from regnal.messages.availability import LoginChecked
 from regnal.messages.base import Instant, Message, Seconds
@@ -25,11 +24,10 @@ from regnal.messages.cluster import (
     KeyUnconfirmed,
     KeyWritten,
     StoreAnswered,
-    StoreWentBack,
 )
 from regnal.messages.daemon import ShutdownRequested
 from regnal.messages.dcs_cache import ClusterRecalled
-from regnal.messages.dcs_commands import WriteSync, sync_request_id
+from regnal.messages.dcs_commands import WriteSync
 from regnal.messages.envelope import Envelope
 from regnal.messages.fencing import (
     FencingJudged,
@@ -103,12 +101,9 @@ def _apply_message(
             reading = replace(state.reading, dynamic=dynamic or state.reading.dynamic)
             updated = replace(state, reading=reading)
             return _update_settings(updated, before.settings, settings, now)
-        case StoreWentBack():
-            return replace(state, memory=replace(state.memory, went_back=True))
         case ClusterRecalled(view=saved):
             return replace(
                 state,
-                memory=adopt_saved_snapshot(state.memory, saved),
                 known_members=state.known_members or saved.members,
             )
         case LoginChecked(postmaster_pid=pid, affects_every_client=is_refusing):
@@ -133,7 +128,7 @@ def _apply_message(
             )
             return replace(state, takeover=takeover)
         case WriteSync(takeover_after=None, first_standbys=None):
-            request = sync_request_id(message.if_revision)
+            request = message.request
             return replace(state, takeover=replace(state.takeover, revocation=request))
         case WriteSync():
             return replace(state, takeover=replace(state.takeover, revocation=None))
@@ -266,7 +261,10 @@ def _update_settings(
     return replace(
         updated,
         failsafe=replace(
-            updated.failsafe, promised_until=now + settings.ttl, promise_is_known=False
+            updated.failsafe,
+            promised_until=now + settings.ttl,
+            promised_at=now,
+            promise_is_known=False,
         ),
     )
 
@@ -285,6 +283,7 @@ def _update_failsafe(state: Election, message: Message, now: Instant) -> Electio
         failsafe=replace(
             state.failsafe,
             promised_until=now + settings.ttl,
+            promised_at=now,
             promise_is_known=True,
             is_handed_over=False,
             has_requested_takeover=False,
@@ -344,7 +343,8 @@ def _apply_key_result(state: Election, message: Message, now: Instant) -> Electi
             sync = state.cluster.sync if state.cluster else None
             if sync is None or sync.revision != revision:
                 return state
-            race = replace(state.race, claiming_sync=False, sync_is_claimed=True)
+            is_claimed = shows_own_claim(state, sync)
+            race = replace(state.race, claiming_sync=False, sync_is_claimed=is_claimed)
             return replace(state, race=race)
         # A rejected write is retried when the watch delivers the conflicting value.
         case KeyUnconfirmed(key="sync"):

@@ -9,15 +9,15 @@ from regnal.actors.election.substates import (
     TakeoverStatus,
 )
 from regnal.actors.election.update_lease import FIRST_STANDBYS_TIMEOUT
+from regnal.actors.foreign.update import is_still_disowned, update_foreign
+from regnal.actors.shared.dcs_memory import DCSMemory
 from regnal.actors.shared.last_dcs_state import (
-    DCSMemory,
     fill_lost_keys,
-    update_memory,
     with_vanished_members,
 )
 from regnal.messages.application_name import sender_key
 from regnal.messages.base import Instant, Message
-from regnal.messages.cluster import ClusterView
+from regnal.messages.cluster import ClusterView, SyncState
 from regnal.messages.envelope import Envelope
 from regnal.messages.frozen import replace
 
@@ -32,7 +32,7 @@ def update_from_snapshot(
 
     `state` is the state before the message; `updated` also has the updated shared facts.
     """
-    memory = update_dcs_memory(state, snapshot, envelope.at)
+    memory = updated.dcs_memory
     cluster = fill_lost_keys(memory, snapshot)
     look_due = (
         state.following.look_due
@@ -52,9 +52,9 @@ def update_from_snapshot(
         updated,
         failed=failed,
         cluster=cluster,
-        memory=memory,
+        foreign=update_foreign(state, cluster, memory, envelope.at),
         known_members=with_vanished_members(state.known_members, cluster),
-        lease=_update_lease(state, cluster, memory, envelope.at),
+        lease=_update_lease(state, cluster, memory),
         race=_update_race(state, cluster, envelope.at),
         failsafe=replace(
             state.failsafe, is_handed_over=_is_handed_over(state, cluster, memory)
@@ -67,28 +67,13 @@ def update_from_snapshot(
     )
 
 
-def update_dcs_memory(
-    state: Election, snapshot: ClusterView, now: Instant
-) -> DCSMemory:
-    """Update the remembered DCS keys. A member without data discards what it
-    remembered.
-    """
-    has_no_data = (
-        state.data_is_missing and state.phase == "absent" and state.busy is None
-    )
-    memory = DCSMemory() if has_no_data else state.memory
-    return update_memory(memory, snapshot, now, is_synchronous=state.may_be_synchronous)
-
-
 def _update_lease(
-    state: Election, cluster: ClusterView, memory: DCSMemory, now: Instant
+    state: Election, cluster: ClusterView, memory: DCSMemory
 ) -> LeaseState:
     # Either this snapshot predates the last renewal, or the key was lost (the etcd
     # leader can revoke a lease that another etcd node has renewed). Renew at once to
     # find out.
     is_lost = state.has_lease and cluster.leader_name not in (None, state.member)
-    # A key restored from a backup exists again, even if the DCS had reported it lost.
-    has_come_back = memory.lost_at is not None and state.memory.lost_at is None
     # A standby that lost the lease before its promotion has no writes to stop, and must
     # be able to accept the next handover.
     is_idle_standby = state.phase == "standby" and state.busy is None
@@ -96,37 +81,14 @@ def _update_lease(
         state.lease,
         refused=state.lease.refused and not is_idle_standby,
         renewal_due=state.lease.renewal_due or (is_lost and not state.lease.is_unseen),
-        disowned=state.lease.disowned
-        and cluster.leader_name == state.member
-        and not has_come_back
-        and state.lease.due_until is None,
+        disowned=memory.standing == "foreign"
+        and is_still_disowned(state, cluster, memory),
         is_unseen=False,
         is_over=state.lease.is_over and cluster.leader_name == state.member,
-        due_until=_due_until(state, cluster, memory, now),
-        is_found=cluster.leader_name == state.member
-        and (state.cluster is None or state.lease.is_found),
     )
     if lease.handed_to is not None and _was_handover_accepted(state, cluster):
         return replace(lease, handed_to=None, handed_at=None)
     return lease
-
-
-def _due_until(
-    state: Election, cluster: ClusterView, memory: DCSMemory, now: Instant
-) -> Instant | None:
-    """Return the time until which this member may acquire a leader key that already
-    names it, or None.
-
-    If the DCS has lost data, this member's name in the leader key is stale and gives no
-    right to the lease.
-    """
-    if state.settings is None or memory.lost_at is not None:
-        return None
-    if cluster.leader_name != state.member:
-        return None if cluster.leader is not None else state.lease.due_until
-    if state.cluster is not None and state.leader not in (None, state.member):
-        return now + state.settings.ttl  # handed over to this member
-    return state.lease.due_until
 
 
 def _is_handed_over(state: Election, cluster: ClusterView, memory: DCSMemory) -> bool:
@@ -148,11 +110,11 @@ def _is_handed_over(state: Election, cluster: ClusterView, memory: DCSMemory) ->
 
 def _update_race(state: Election, cluster: ClusterView, now: Instant) -> RaceState:
     race, before = state.race, state.cluster
-    if state.memory.went_back:
+    if state.dcs_memory.went_back:
         # The rollback discarded any write to `sync`, so no snapshot will confirm it.
         race = replace(race, claiming_sync=False, sync_is_claimed=False)
     elif race.claiming_sync and before is not None and before.sync != cluster.sync:
-        is_own = cluster.sync is not None and cluster.sync.leader == state.member
+        is_own = shows_own_claim(state, cluster.sync)
         race = replace(race, claiming_sync=False, sync_is_claimed=is_own)
     if state.has_lease and _has_new_failover_request(state, cluster):
         # Candidates must be probed after the request, so discard earlier responses.
@@ -162,12 +124,7 @@ def _update_race(state: Election, cluster: ClusterView, now: Instant) -> RaceSta
         return replace(
             race,
             leader_gone_at=now if race.leader_gone_at is None else race.leader_gone_at,
-            left_unfenced=race.left_unfenced
-            or state.paused
-            or state.last_leader is None,
         )
-    if cluster.sync is not None and _is_led_by_unclaimed_patroni(state, cluster):
-        race = replace(race, patroni_led_under=cluster.sync.revision)
     if leader != state.member and state.settings is not None:
         # This member backed off so that another would become the leader. Shorten the
         # backoff in case that leader fails.
@@ -180,20 +137,16 @@ def _update_race(state: Election, cluster: ClusterView, now: Instant) -> RaceSta
     return replace(
         race,
         leader_gone_at=None,
-        left_unfenced=False,
         suspicious_since=None if leader != state.last_leader else race.suspicious_since,
         may_try_at=None,
         awaits_since=race.awaits_since if leader == state.member else None,
     )
 
 
-def _is_led_by_unclaimed_patroni(state: Election, cluster: ClusterView) -> bool:
-    """Return True if the leader runs Patroni and has not written itself into `sync`."""
-    assert cluster.sync is not None
-    return cluster.leader_name not in (state.member, cluster.sync.leader) and any(
-        member.name == cluster.leader_name and not member.runs_regnal
-        for member in with_vanished_members(state.known_members, cluster)
-    )
+def shows_own_claim(state: Election, sync: SyncState | None) -> bool:
+    """Return True if `sync` names this member as the leader for a promotion."""
+    is_named = sync is not None and sync.leader == state.member
+    return is_named and not (state.keeps_terms and state.has_primary_data)
 
 
 def _update_unclaimed_lease(

@@ -2,6 +2,7 @@
 
 from regnal.actors.election.state import Election
 from regnal.actors.election.substates import FailsafeState, TakeoverStatus
+from regnal.actors.foreign.update import after_unknown_result
 from regnal.actors.shared.lease import (
     LEASE_CHANGE_MESSAGES,
     failsafe_expiry,
@@ -49,7 +50,6 @@ def apply_lease_result(state: Election, message: Message, now: Instant) -> Elect
                     lease,
                     disowned=False,
                     is_over=False,
-                    due_until=None,
                     is_unseen=True,
                     asking=None,
                     refused=False,
@@ -75,6 +75,7 @@ def apply_lease_result(state: Election, message: Message, now: Instant) -> Elect
                     sync_is_claimed=state.race.sync_is_claimed or is_takeover,
                 ),
                 takeover=replace(state.takeover, due=None),
+                foreign=replace(state.foreign, due_until=None),
             )
         case LeaderRenewed() if state.lease.is_over:
             # The renewal was sent before the demotion and succeeded too late.
@@ -118,12 +119,12 @@ def apply_lease_result(state: Election, message: Message, now: Instant) -> Elect
                     state.lease,
                     asking=None,
                     given_up=state.lease.given_up or given_up,
-                    due_until=due_after_unknown_result(state, action, now),
                     renewal_due=state.lease.renewal_due
                     or action == "renew"
                     or given_up,
                     renewal_failed=state.lease.renewal_failed or action == "renew",
                 ),
+                foreign=after_unknown_result(state, action, now),
                 failed=replace(
                     state.failed,
                     retry_at=now + 0.5 if action != "renew" else state.failed.retry_at,
@@ -138,21 +139,6 @@ def apply_lease_result(state: Election, message: Message, now: Instant) -> Elect
             return state
 
 
-def due_after_unknown_result(
-    state: Election, action: LeaseAction, now: Instant
-) -> Instant | None:
-    """Return `LeaseState.due_until` after a request whose result is unknown.
-
-    A primary asks without an election, and another member may have led meanwhile. It may
-    therefore use the key only until it is demoted.
-    """
-    if action not in ("acquire", "take_over") or state.lease.is_vain:
-        return state.lease.due_until
-    if state.settings is None:
-        return None
-    return now if state.lease.is_for_primary else now + state.settings.ttl
-
-
 def _was_key_transferred(state: Election) -> bool:
     """Return True if the leader key passed to this member after its last failsafe grant,
     by a handover or by a takeover whose response was lost.
@@ -161,7 +147,10 @@ def _was_key_transferred(state: Election) -> bool:
     """
     if state.failsafe.is_handed_over:
         return True
-    if not state.failsafe.has_requested_takeover or state.memory.lost_at is not None:
+    if (
+        not state.failsafe.has_requested_takeover
+        or state.dcs_memory.lost_at is not None
+    ):
         return False
     sync = state.cluster.sync if state.cluster else None
     return sync is not None and sync.leader == state.leader == state.member

@@ -75,8 +75,9 @@ def update_from_postgres(
             healthy = status.is_accepting and status.in_recovery is False
             streams = status.replication_state == "streaming"
             following = _update_standby_times(state.following, status, now)
-            if streams and state.leader is not None:
-                following = replace(following, streamed_under=state.leader)
+            if streams and state.leader not in (None, state.foreign.streamed_under):
+                foreign = replace(state.foreign, streamed_under=state.leader)
+                state = replace(state, foreign=foreign)
             return replace(
                 state,
                 observed_at=now,

@@ -69,7 +69,6 @@ from regnal.actors.rest.switchover import (
 from regnal.actors.rest.update import is_heartbeat, update
 from regnal.actors.rule_list import RuleResult
 from regnal.actors.shared.citus_notices import answer
-from regnal.actors.shared.last_dcs_state import MEMORY_MESSAGES
 from regnal.actors.shared.member_status import MEMBER_STATUS_MESSAGES
 from regnal.actors.step import ActorDefinition, Step
 from regnal.messages.base import MemberName, Message
@@ -82,7 +81,9 @@ from regnal.messages.cluster import (
     KeyWritten,
     StoreAnswered,
     StoreUnreachable,
+    StoreWentBack,
 )
+from regnal.messages.dcs_cache import ClusterRecalled
 from regnal.messages.envelope import Envelope
 from regnal.messages.fencing import (
     DisableWatchdog,
@@ -345,7 +346,9 @@ REST = ActorDefinition(
         dict.fromkeys(
             (
                 *MEMBER_STATUS_MESSAGES,
-                *MEMORY_MESSAGES,
+                ClusterRecalled,
+                StoreWentBack,
+                ClusterObserved,
                 SwitchoverRefused,
                 StoreUnreachable,
                 StoreAnswered,

@@ -57,7 +57,7 @@ def reinitialize_on_request(
         return respond(
             rest, request_message.request, 503, "I am the leader, can not reinitialize"
         )
-    if (replaced := rest.replaced_leader) is not None:
+    if (replaced := rest.replaced_leader) is not None and rest.standing != "forked":
         return respond(rest, request_message.request, 503, str(replaced))
     if is_switching(rest.cluster):
         return respond(rest, request_message.request, 503, UPGRADE_IN_PROGRESS)

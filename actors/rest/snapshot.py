@@ -145,6 +145,8 @@ def _serves_diverged_data(rest: RestState) -> bool:
     status = rest.postgres
     if status is None or not status.is_standby:
         return False
+    if rest.standing == "forked":
+        return True
     lineage = local_lineage(status, rest.cluster, is_view_current=rest.store_known)
     return lineage.verdict == "diverged"
 

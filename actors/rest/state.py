@@ -3,7 +3,6 @@
 from dataclasses import field
 from typing import Literal
 
-from regnal.actors.shared.last_dcs_state import DCSMemory
 from regnal.actors.shared.lease import OwnLease
 from regnal.actors.shared.lease_margins import step_down_margin
 from regnal.actors.shared.member_status import MemberStatus
@@ -179,9 +178,6 @@ class RestState(MemberStatus):
     store_known: bool = False
     """True if the DCS has responded and has not been unresponsive for too long since."""
 
-    memory: DCSMemory = field(default_factory=DCSMemory)
-    """The remembered DCS keys, by which other members recognize a restored DCS."""
-
     served_lease: OwnLease = field(default_factory=OwnLease)
     """The lease as the API treats it: valid until it expires, even if the key was
     deleted.
@@ -236,14 +232,14 @@ class RestState(MemberStatus):
 
     @property
     def has_dcs_lost_data(self) -> bool:
-        return self.memory.lost_at is not None
+        return self.dcs_memory.lost_at is not None
 
     @property
     def trusted_sync_revision(self) -> int | None:
         """Return the revision of the last trusted `sync` key, or None if it has no
         numeric one.
         """
-        sync = self.memory.past.sync if self.memory.past else None
+        sync = self.dcs_memory.past.sync if self.dcs_memory.past else None
         if sync is None or sync.leader is None or not isinstance(sync.revision, int):
             return None
         return sync.revision

@@ -34,8 +34,15 @@ STATE_METRIC_VALUES = {
 
 
 STATUS_INPUTS = attrgetter(
-    *(one.name for one in fields(MemberStatus) if one.name != "lease"),
+    *(
+        one.name
+        for one in fields(MemberStatus)
+        if one.name not in ("lease", "claim", "dcs_memory", "replay")
+    ),
     "has_lease",
+    "standing",
+    "stored_term",
+    "is_replay_stalled",
     "store_known",
     "has_dcs_lost_data",
     "trusted_sync_revision",
@@ -116,9 +123,11 @@ def status_document(rest: RestState) -> JsonText:
         content["refuses_clients"] = True
     if rest.full_disk is not None:
         content["disk_full"] = True
+    if rest.is_replay_stalled:
+        content["replay_stalled"] = True
     if rest.stands_aside:
         content["stands_aside"] = True
-    if rest.postgres is not None and rest.postgres.has_diverged:
+    if rest.standing == "forked" or (rest.postgres and rest.postgres.has_diverged):
         content["diverged"] = True
     content |= _dcs_memory_fields(rest)
     if rest.trouble is not None:
@@ -137,6 +146,8 @@ def _dcs_memory_fields(rest: RestState) -> dict[str, Any]:
         content["dcs_lost_data"] = True
     if rest.trusted_sync_revision is not None and not rest.has_lease:
         content["sync_revision"] = rest.trusted_sync_revision
+    if rest.stored_term is not None:
+        content["term"] = rest.stored_term.model_dump(exclude_defaults=True)
     return content
 
 

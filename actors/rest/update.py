@@ -4,7 +4,6 @@ decisions.
 
 from regnal.actors.rest.state import RestState
 from regnal.actors.shared import member_status
-from regnal.actors.shared.last_dcs_state import MEMORY_MESSAGES, remember
 from regnal.actors.shared.lease import (
     LEASE_OWNERSHIP_MESSAGES,
     failsafe_expiry,
@@ -63,11 +62,6 @@ def update(
         rest = replace(rest, stored_lsn=rest.optime)
     if isinstance(message, DCS_RESPONSES):
         rest = replace(rest, dcs_last_seen=envelope.wall_us // 1_000_000)
-    if isinstance(message, MEMORY_MESSAGES):
-        memory = remember(
-            rest.memory, message, envelope.at, is_synchronous=rest.may_be_synchronous
-        )
-        rest = replace(rest, memory=memory)
     rest = _update_served_lease(rest, message, envelope.at)
     match message:
         case ClusterObserved() | StoreAnswered():

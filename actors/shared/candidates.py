@@ -37,6 +37,7 @@ EQUAL_WAL_VERDICTS = (
     "CANDIDATE_LOWER_PRIORITY",
     "CANDIDATE_AT_ANOTHER_SITE",
     "CANDIDATE_REFUSES_CLIENTS",
+    "CANDIDATE_REPLAY_STALLED",
 )
 """Verdicts of candidates that have as much WAL as the best one but are not preferred."""
 
@@ -65,6 +66,7 @@ def own_peer_status(
     diverged: bool = False,
     refuses_clients: bool = False,
     disk_full: bool = False,
+    replay_stalled: bool = False,
 ) -> PeerStatus:
     """Return this member's status in the form in which the other members would receive
     it.
@@ -84,6 +86,7 @@ def own_peer_status(
         diverged=diverged,
         refuses_clients=refuses_clients,
         disk_full=disk_full,
+        replay_stalled=replay_stalled,
     )
 
 
@@ -131,12 +134,12 @@ def rank_candidates(
         for peer in peers
         if site is None or _site(peer, cluster, settings) == site
     }
-    serving = {peer.name for peer in peers if not peer.is_impaired}
+    impaired = {peer.name: _impairment(peer) for peer in peers if peer.is_impaired}
     eligible.sort(key=lambda c: c.member)
     eligible.sort(
         key=lambda c: (
             wal_ends[c.member],
-            c.member in serving,
+            c.member not in impaired,
             c.member in at_site,
             c.priority,
         ),
@@ -145,7 +148,16 @@ def rank_candidates(
     ineligible = sorted(
         (c for c in evaluated if not c.may_lead), key=lambda c: c.member
     )
-    return (*_explain_ranking(eligible, wal_ends, serving, at_site), *ineligible)
+    return (*_explain_ranking(eligible, wal_ends, impaired, at_site), *ineligible)
+
+
+def _impairment(peer: PeerStatus) -> str:
+    """Return the code of the verdict on an impaired member."""
+    return (
+        "CANDIDATE_REPLAY_STALLED"
+        if peer.replay_stalled
+        else "CANDIDATE_REFUSES_CLIENTS"
+    )
 
 
 def _checked_against_voters(
@@ -273,7 +285,7 @@ def _cap_former_leader_priority(
 def _explain_ranking(
     eligible: list[ElectionCandidate],
     wal_ends: dict[MemberName, WalEnd],
-    serving: set[MemberName],
+    impaired: dict[MemberName, str],
     at_site: set[MemberName],
 ) -> tuple[ElectionCandidate, ...]:
     """Give each eligible candidate after the first the reason why it is not the best."""
@@ -283,7 +295,7 @@ def _explain_ranking(
     return (
         best,
         *(
-            replace(c, verdict=_why_not_best(c, best, wal_ends, serving, at_site))
+            replace(c, verdict=_why_not_best(c, best, wal_ends, impaired, at_site))
             for c in eligible[1:]
         ),
     )
@@ -293,7 +305,7 @@ def _why_not_best(
     candidate: ElectionCandidate,
     best: ElectionCandidate,
     wal_ends: dict[MemberName, WalEnd],
-    serving: set[MemberName],
+    impaired: dict[MemberName, str],
     at_site: set[MemberName],
 ) -> Reason:
     (newest, end), (timeline, position) = (
@@ -315,10 +327,9 @@ def _why_not_best(
             lag=behind,
             best=best.member,
         )
-    if best.member in serving and candidate.member not in serving:
-        return because(
-            "CANDIDATE_REFUSES_CLIENTS", member=candidate.member, best=best.member
-        )
+    if best.member not in impaired and candidate.member in impaired:
+        code = impaired[candidate.member]
+        return because(code, member=candidate.member, best=best.member)
     if best.member in at_site and candidate.member not in at_site:
         return because(
             "CANDIDATE_AT_ANOTHER_SITE", member=candidate.member, best=best.member

@@ -273,6 +273,8 @@ class MemberStatus(Facts):
         if (obsolete := self.obsolete_data) is not None:
             # The replacement of the data may have failed.
             return str(self.failure or obsolete)
+        if self.standing == "forked" and self.phase in _STABLE:
+            return str(self.replaced_leader)
         # A command in a stable phase, such as a checkpoint, delays nothing.
         if self.slow_operation is not None and self.phase not in _STABLE:
             return str(self.delay or self.reload_problem or self.slow_operation)

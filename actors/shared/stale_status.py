@@ -4,8 +4,10 @@ The key of a failed leader remains for up to `ttl`. After an early takeover, it 
 describes a running primary, and would be displayed as a running replica without lag.
 """
 
-from regnal.actors.shared.last_dcs_state import ACTIVE_LEADER_ROLES
 from regnal.messages.cluster import ClusterView, MemberView
+
+ACTIVE_LEADER_ROLES = ("primary", "promoted", "standby_leader")
+"""Roles of a member that acts as the leader, rather than only being named in the leader key."""
 
 _UNKNOWN_STATUS = {
     "state": "unknown",

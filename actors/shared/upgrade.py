@@ -179,3 +179,11 @@ def describe_upgrade(cluster: ClusterView) -> str | None:
     if record.is_active:
         return f"{versions}, {state}; run `regnalctl upgrade --finish` to end it"
     return None
+
+
+def has_lost_upgrade(past: ClusterView, cluster: ClusterView) -> bool:
+    """Return True if the DCS predates a step of a committed upgrade (UPG-08)."""
+    record = parse_upgrade(past.config)
+    if record is None or not has_lost_record(record, cluster):
+        return False
+    return cluster.initialize in (record.old_system, record.new_system)

@@ -32,3 +32,11 @@ def is_not_ahead(
         and voter.position is not None
         and not has_more_wal(voter, candidate, cluster, settings)
     )
+
+
+def is_excluded_by_sync(
+    member: MemberName, cluster: ClusterView, settings: Settings
+) -> bool:
+    """Return True if the `sync` key forbids the member to be the leader (SYNC-01)."""
+    sync = cluster.sync if settings.is_synchronous else None
+    return sync is not None and sync.leader is not None and not sync.allows(member)

@@ -85,6 +85,8 @@ def forbid_the_takeover(manager: SyncManager, now: Instant) -> OptionalResult:
         return None
     if manager.key is None or manager.key.revision == UNKNOWN_REVISION:
         return None
+    if not manager.may_change_key(now):
+        return None
     if manager.key_is_stale:
         return None  # the DCS rejected the last write; the key is being reread
     desired = desired_heartbeats(manager)
@@ -282,7 +284,9 @@ def allow_the_takeover(manager: SyncManager, now: Instant) -> OptionalResult:
     voters = manager.voters
     if voters is None or not voters.names:
         return None
-    if command.unbound != desired_heartbeats(manager):
+    if command.unbound != desired_heartbeats(manager) or not manager.may_change_key(
+        now
+    ):
         return None
     allowed = replace(takeover, may_be_taken=True)
     return write_sync_key(

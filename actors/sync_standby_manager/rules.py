@@ -29,9 +29,6 @@ from regnal.actors.sync_standby_manager.state import (
 from regnal.actors.sync_standby_manager.update import FOLLOWER_TIMEOUT, POLL_TIMER
 from regnal.messages.application_name import PLACEHOLDER, sender_key
 from regnal.messages.base import Instant, Seconds
-from regnal.messages.cluster import (
-    SyncState,
-)
 from regnal.messages.dcs_commands import (
     DeleteSync,
     ReadCluster,
@@ -162,13 +159,27 @@ def _release_held_commits(
 def delete_the_key_when_the_mode_is_off(
     manager: SyncManager, now: Instant
 ) -> OptionalResult:
+    """Remove everything but the term record from `sync`. A standby cluster keeps no record."""
     settings = manager.settings
     if settings is None or settings.is_synchronous or manager.is_waiting:
         return None
     if not manager.are_settings_confirmed or not manager.may_change_key(now):
         return None
-    if not manager.has_lease or manager.key is None or not manager.key_exists:
+    if not manager.has_lease or manager.key is None:
         return None
+    has_unused_term = manager.key.term is not None and not manager.keeps_terms
+    if not manager.key_exists and not has_unused_term:
+        return None
+    if (term := manager.next_term) is not None:
+        empty = WriteSync(
+            leader=None,
+            standbys=(),
+            quorum=0,
+            if_revision=manager.key.revision,
+            deadline=now + settings.retry_timeout,
+            term=term,
+        )
+        return _write(manager, empty, {"key": manager.key})
     return RuleResult(
         replace(manager, deleting=True, request=sync_request_id(manager.key.revision)),
         emitted=(
@@ -386,27 +397,28 @@ def write_sync_key(
     """
     assert manager.settings is not None
     standbys = tuple(sorted(member_spelling(manager, name) for name in voters.names))
-    desired = SyncState(
+    command = WriteSync(
         leader=manager.member,
         standbys=standbys,
         quorum=voters.quorum,
-        revision=UNKNOWN_REVISION,
+        if_revision=manager.key.revision if manager.key else None,
+        deadline=now + manager.settings.retry_timeout,
         takeover_after=takeover_after,
+        term=manager.next_term,
     )
-    if_revision = manager.key.revision if manager.key else None
-    request = sync_request_id(if_revision)
+    return _write(replace(manager, is_catching_up=False), command, facts, rule_name)
+
+
+def _write(
+    manager: SyncManager,
+    command: WriteSync,
+    facts: Mapping[str, object],
+    rule_name: str | None = None,
+) -> RuleResult[SyncManager]:
+    writing = command.as_written(UNKNOWN_REVISION)
     return RuleResult(
-        replace(manager, writing=desired, request=request, is_catching_up=False),
-        emitted=(
-            WriteSync(
-                leader=manager.member,
-                standbys=standbys,
-                quorum=voters.quorum,
-                if_revision=if_revision,
-                deadline=now + manager.settings.retry_timeout,
-                takeover_after=takeover_after,
-            ),
-        ),
+        replace(manager, writing=writing, request=command.request),
+        emitted=(command,),
         name=rule_name,
         facts=facts,
     )

@@ -5,6 +5,7 @@ from math import inf
 from typing import Literal
 
 from regnal.actors.facts import Facts
+from regnal.actors.foreign.provisional_lease import has_leased_as_replaced_primary
 from regnal.actors.shared.synchronous_standby_names import (
     BLOCK_COMMITS,
     StandbyNames,
@@ -33,6 +34,7 @@ from regnal.messages.base import LSN, Instant, MemberName, Seconds
 from regnal.messages.cluster import SyncState
 from regnal.messages.frozen import frozen
 from regnal.messages.takeover import SendBeats, TakeoversJudged
+from regnal.messages.term_record import Term
 from regnal.messages.upgrade import UpgradeRecord
 
 UNKNOWN_REVISION = ""
@@ -295,6 +297,15 @@ class SyncManager(Facts):
         )
 
     def may_change_key(self, now: Instant) -> bool:
+        """Return True if this member holds the term, and `key` shows its claim."""
+        granted = self.authority(now)
+        if granted == "foreign":
+            return self._may_change_key_without_record(now)
+        term = self.key.term if self.key else None
+        is_own = term is not None and term.holder == self.member and not term.recovered
+        return granted == "holder" and is_own
+
+    def _may_change_key_without_record(self, now: Instant) -> bool:
         """Return True if `sync` names this member as the leader, or this member may claim it.
 
         A daemon that was suspended still believes that it has the lease, and can read the
@@ -304,7 +315,7 @@ class SyncManager(Facts):
         holder = self.key.leader if self.key else None
         if holder == self.member:
             return True
-        if self.has_leased_as_replaced_primary:
+        if has_leased_as_replaced_primary(self):
             return False
         is_valid = self.lease.until is not None and now < self.lease.until
         is_unclaimed = not holder and self.leader is None
@@ -473,9 +484,23 @@ class SyncManager(Facts):
         stale. The standbys in a stale key might be missing acknowledged commits
         (KNOW-06).
         """
-        if self.key == self.key_of_the_past:
+        if self.standing == "foreign":
+            is_stale = self.key == self.key_of_the_past
+        else:
+            term = self.key.term if self.key else None
+            is_stale = self.standing != "current" or term is None or term.recovered
+        return None if is_stale else voters_of(self.key, self.member)
+
+    @property
+    def next_term(self) -> Term | None:
+        """Return the record for the next write of the key, or None if this member has no term."""
+        term = self.key.term if self.key else None
+        if term is None or term.holder != self.member or not self.keeps_terms:
             return None
-        return voters_of(self.key, self.member)
+        update: dict[str, object] = {"sequence": term.sequence + 1}
+        if self.runs == "primary":
+            update |= {"timeline": self.own_timeline or term.timeline, "before": None}
+        return term.model_copy(update=update)
 
     @property
     def first_standbys(self) -> Voters | None:

@@ -254,7 +254,7 @@ def _is_same_key(own: SyncState | None, seen: SyncState | None) -> bool:
     if own is None or seen is None:
         other = own or seen
         # Some DCS types keep an empty value where others remove the key.
-        return other is None or not (other.leader or other.standbys)
+        return other is None or not (other.leader or other.standbys or other.term)
     if own.revision == UNKNOWN_REVISION:
         return own == seen.model_copy(update={"revision": UNKNOWN_REVISION})
     return own.revision == seen.revision
@@ -287,7 +287,7 @@ def _apply_write_result(
                 key_is_stale=False,
                 key_is_doubted=False,
                 unsettled=(),
-                restore_due=manager.restore_due or key is None,
+                restore_due=manager.restore_due or key is None or key.leader is None,
             )
         case KeyRefused(key="sync") if _has_newer_key(manager):
             return updated

@@ -21,6 +21,7 @@ from regnal.messages.cluster import (
     LeaderStatus,
     Revision,
 )
+from regnal.messages.term_record import Term
 
 
 class LeaseOperations(Protocol):
@@ -96,6 +97,7 @@ class TakeoverOperations(LeaseOperations, Protocol):
         sync_revision: Revision,
         ttl: Seconds,
         deadline: Instant,
+        term: Term | None = None,
     ) -> LeaseResult:
         """Replace the leader and the `sync` key in one transaction, as specified by
         `TakeoverDCS.take_over_leader`.
@@ -113,8 +115,9 @@ class DCSWithTakeover(DCSWithLock):
         sync_revision: Revision,
         ttl: Seconds,
         deadline: Instant,
+        term: Term | None = None,
     ) -> LeaseResult:
-        return self._lock.take_over(member, leader, sync_revision, ttl, deadline)
+        return self._lock.take_over(member, leader, sync_revision, ttl, deadline, term)
 
 
 class CreateResult(NamedTuple):

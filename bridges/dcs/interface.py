@@ -21,6 +21,7 @@ from regnal.messages.cluster import (
     LeaderStatus,
     Revision,
 )
+from regnal.messages.term_record import Term
 
 EXPIRED_IN_QUEUE = "the deadline passed in the queue"
 """The error of a command that was never sent. It is no evidence that the DCS has failed,
@@ -96,6 +97,7 @@ class SyncDraft(NamedTuple):
     """
 
     first_standbys: FirstStandbys | None = None
+    term: Term | None = None
 
 
 class DCSReader(Protocol):
@@ -292,9 +294,10 @@ class TakeoverDCS(Protocol):
         sync_revision: Revision,
         ttl: Seconds,
         deadline: Instant,
+        term: Term | None = None,
     ) -> LeaseResult:
         """Replace `leader` with `member` in the leader key, and make `member` the only
-        name in `sync`.
+        name in `sync`, with the record `term`.
 
         Succeed only if the leader key names `leader` and `sync` has `sync_revision`. As
         with `write_sync`, `sync` gets a new revision even if its value is unchanged.

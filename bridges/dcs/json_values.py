@@ -6,7 +6,10 @@ An unexpected value is treated as missing and never raises an exception.
 import json
 from typing import Any
 
+from pydantic import ValidationError
+
 from regnal.messages.base import JsonText
+from regnal.messages.term_record import Term
 
 MAXIMUM_DEPTH = 64
 """Maximum nesting depth of objects and arrays. Regnal's own values have a depth of six."""
@@ -78,3 +81,16 @@ def as_bool(value: Any) -> bool:
 def object_to_json(value: Any) -> JsonText | None:
     """Serialize a JSON object. Return None if `value` is empty or not an object."""
     return compact_json(value) if isinstance(value, dict) and value else None
+
+
+def parse_term(value: Any) -> Term | None:
+    """Return the term record in `value`, or None if it is not one. Fields that a later release has
+    added are ignored.
+    """
+    if not isinstance(value, dict):
+        return None
+    known = {name: value[name] for name in Term.model_fields if name in value}
+    try:
+        return Term.model_validate_json(json.dumps(known))
+    except ValidationError:
+        return None

@@ -95,9 +95,9 @@ def key_name_of(command: WriteCommand) -> KeyName:
 
 
 def request_id_of(command: WriteCommand) -> str | None:
-    if isinstance(command, WriteConfig | WriteFailover):
+    if isinstance(command, WriteConfig | WriteFailover | WriteSync):
         return command.request
-    if isinstance(command, WriteSync | DeleteSync):
+    if isinstance(command, DeleteSync):
         return sync_request_id(command.if_revision)
     return None
 
@@ -127,6 +127,7 @@ def _write(dcs: DCS, command: WriteCommand, view: ClusterView | None) -> KeyResu
                 command.quorum,
                 command.takeover_after,
                 command.first_standbys,
+                command.term,
             )
             return dcs.write_sync(sync, revision, deadline)
         case DeleteSync(if_revision=revision):

@@ -21,6 +21,7 @@ from regnal.bridges.dcs.json_values import (
     compact_json,
     parse,
     parse_object,
+    parse_term,
     replace_surrogates,
 )
 from regnal.bridges.dcs.member_values import parse_member
@@ -207,6 +208,8 @@ def sync_document(draft: SyncDraft) -> JsonText:
         fields["takeover_after"] = draft.takeover_after
     if draft.first_standbys is not None:
         fields["first_standbys"] = draft.first_standbys.model_dump()
+    if draft.term is not None:
+        fields["term"] = draft.term.model_dump(exclude_defaults=True)
     return compact_json(fields)
 
 
@@ -281,6 +284,7 @@ def _parse_sync(key: StoredKey | None) -> SyncState | None:
         revision=key.revision,
         takeover_after=_parse_takeover_after(data.get("takeover_after")),
         first_standbys=_parse_first_standbys(data.get("first_standbys")),
+        term=parse_term(data.get("term")),
     )
 
 

@@ -17,6 +17,7 @@ from regnal.bridges.dcs import keys
 from regnal.bridges.dcs.interface import DCSUnavailable, LeaseResult, SyncDraft
 from regnal.messages.base import Instant, JsonText, MemberName, Seconds
 from regnal.messages.cluster import LeaderStatus, Revision
+from regnal.messages.term_record import Term
 
 ATTEMPTS = 15
 """Maximum compare-and-swap attempts for one operation. The key can change between the
@@ -253,8 +254,9 @@ class LeaderLockWithTakeover(LeaderLock[S]):
         sync_revision: Revision,
         ttl: Seconds,
         deadline: Instant,
+        term: Term | None = None,
     ) -> LeaseResult:
-        sync_document = keys.sync_document(SyncDraft(member, (), 0))
+        sync_document = keys.sync_document(SyncDraft(member, (), 0, term=term))
         for attempt in range(ATTEMPTS):
             seen, sync = self._key_with_sync.read_with_sync(member, ttl, deadline)
             if seen.holder is None or sync is None:

@@ -59,7 +59,12 @@ def perform_lease_command(
                 if not isinstance(dcs, TakeoverDCS):
                     return LeaseRefused(action=action, holder=leader)
                 result = dcs.take_over_leader(
-                    member, leader, command.sync_revision, ttl, command.deadline
+                    member,
+                    leader,
+                    command.sync_revision,
+                    ttl,
+                    command.deadline,
+                    command.term,
                 )
                 return _lease_outcome(command, result, ttl, clock)
             case RenewLeader(member=member, ttl=ttl, deadline=deadline):

@@ -51,6 +51,7 @@ def parse_member(name: MemberName, text: str) -> MemberView:
         checkpoint_after_promote=_boolean(data.get("checkpoint_after_promote")),
         hlc=as_text(data.get("hlc")),
         barred=as_bool(data.get("barred")),
+        replay_stalled=as_bool(data.get("replay_stalled")),
         refuses_clients=as_bool(data.get("refuses_clients")),
         disk_full=as_bool(data.get("disk_full")),
         trouble=as_text(data.get("trouble")),

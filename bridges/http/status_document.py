@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any, Literal
 
-from regnal.bridges.dcs.json_values import as_text
+from regnal.bridges.dcs.json_values import as_text, parse_term
 from regnal.messages.base import MemberName
 from regnal.messages.probes import PeerStatus
 
@@ -44,10 +44,12 @@ def parse_status(name: MemberName, body: bytes) -> PeerStatus:
         barred=_as_bool(document.get("barred")),
         refuses_clients=_as_bool(document.get("refuses_clients")),
         disk_full=_as_bool(document.get("disk_full")),
+        replay_stalled=_as_bool(document.get("replay_stalled")),
         stands_aside=_as_bool(document.get("stands_aside")),
         diverged=_as_bool(document.get("diverged")),
         dcs_lost_data=_as_bool(document.get("dcs_lost_data")),
         sync_revision=_number(document.get("sync_revision")),
+        term=parse_term(document.get("term")),
     )
 
 

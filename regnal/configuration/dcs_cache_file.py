@@ -42,7 +42,10 @@ class ClusterCacheFile:
             found = json.loads(text)
             if found["of"] != self._identity():
                 return None
-            return ClusterView.model_validate(found["cluster"])
+            cluster = found["cluster"]
+            if "term" in found:
+                cluster["sync"]["term"] = found["term"]
+            return ClusterView.model_validate(cluster)
         except (OSError, ValueError, KeyError, TypeError, ValidationError) as error:
             path = self._data_dir / FILE_NAME
             logger.warning("Ignoring %s: %s", path, error)
@@ -59,7 +62,7 @@ class ClusterCacheFile:
         if self._view is None:
             return
         try:
-            content = {"of": self._identity(), "cluster": self._view.model_dump()}
+            content = {"of": self._identity(), **_content(self._view)}
             document = json.dumps(content, separators=(",", ":"))
             if read_cache_file(self._data_dir, FILE_NAME) != document:
                 write_cache_file(self._data_dir, document, FILE_NAME)
@@ -75,3 +78,11 @@ class ClusterCacheFile:
         """
         control = self._data_dir / "global" / "pg_control"
         return [*self._location, control.stat().st_ino]
+
+
+def _content(view: ClusterView) -> dict[str, object]:
+    """Keep the term record outside `cluster`, where earlier releases reject unknown fields."""
+    cluster = view.model_dump(exclude={"sync": {"term"}}, exclude_defaults=True)
+    if view.term is None:
+        return {"cluster": cluster}
+    return {"cluster": cluster, "term": view.term.model_dump()}

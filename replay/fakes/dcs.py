@@ -10,7 +10,7 @@ from regnal.bridges.dcs.key_commands import WriteCommand, key_name_of, request_i
 from regnal.bridges.dcs.lease_commands import action_of
 from regnal.bridges.dcs.member_values import parse_member
 from regnal.messages.base import Instant, MemberName
-from regnal.messages.cluster import FailoverRequest, KeyUnconfirmed, SyncState
+from regnal.messages.cluster import FailoverRequest, KeyUnconfirmed
 from regnal.messages.dcs_commands import (
     CancelInitialize,
     ConfirmInitialize,
@@ -138,15 +138,8 @@ def compute_written_value(command: WriteCommand, revision: int) -> Any:
             return FailoverRequest(
                 leader=leader, candidate=candidate, scheduled_at=at, revision=revision
             )
-        case WriteSync(leader=leader, standbys=standbys, quorum=quorum):
-            return SyncState(
-                leader=leader,
-                standbys=standbys,
-                quorum=quorum,
-                revision=revision,
-                takeover_after=command.takeover_after,
-                first_standbys=command.first_standbys,
-            )
+        case WriteSync():
+            return command.as_written(revision)
         case WriteHistory(lines=lines):
             return lines
         case WriteStatus(status=status):

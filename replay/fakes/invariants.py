@@ -6,6 +6,7 @@ Each check returns a description of the violation, or None if the invariant hold
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 
+from regnal.actors.shared.authority import Authority
 from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.base import LSN, Bytes, MemberName, Timeline
 from regnal.messages.cluster import SyncState
@@ -213,7 +214,40 @@ def find_sync_key_violation(
     return None
 
 
-def is_fenced_again(name: MemberName, keys: ClusterKeys, *, is_guarded: bool) -> bool:
+def find_resume_violation(
+    name: MemberName, running: Sequence[MemberName]
+) -> str | None:
+    """Check that no member is promoted beside a primary that it can reach, and whose guard a
+    pause has disarmed (invariant 1).
+    """
+    if running:
+        return f"invariant 1: {name} is promoted beside {running[0]}, which a pause left running"
+    return None
+
+
+def find_configuration_violation(
+    name: MemberName, authority: Authority | None
+) -> str | None:
+    """Check that a member which goes back to an earlier configuration has left its branch of the
+    term record (invariant 7).
+    """
+    if authority != "forked":
+        return f"invariant 7: a restore of the DCS has undone a change of settings on {name}"
+    return None
+
+
+def is_recovered(key: SyncState | None) -> bool:
+    """Return True if a member has written the key back, so that no member relies on it alone."""
+    return key is not None and key.term is not None and key.term.recovered
+
+
+def is_fenced_again(
+    name: MemberName,
+    keys: ClusterKeys,
+    authority: Authority | None,
+    *,
+    is_guarded: bool,
+) -> bool:
     """Return True if the single-writer and fencing invariants apply to a formerly
     unfenced primary again.
 
@@ -223,7 +257,10 @@ def is_fenced_again(name: MemberName, keys: ClusterKeys, *, is_guarded: bool) ->
 
     `is_guarded` means that a new daemon has renewed the lease and armed a new guard.
     That guard does not yet send heartbeats, so `sync` must also have stopped allowing
-    takeovers.
+    takeovers. A restored DCS can grant the lease to a replaced primary, so the daemon must also
+    have the `authority` to lead.
     """
+    if authority not in ("holder", "foreign"):
+        return False
     allows_takeover = keys.sync is not None and keys.sync.takeover_state is not None
     return is_guarded and keys.holder == name and not allows_takeover

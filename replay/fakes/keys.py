@@ -168,9 +168,11 @@ def change_leader(
             return keys._replace(
                 lock=FakeLeaderKey(me, me, session, now + ttl, ttl, revision)
             )
-        case TakeOverLeader(ttl=ttl):
+        case TakeOverLeader(ttl=ttl, term=term):
             # Rewrite the `sync` key so that only the new leader may be promoted.
-            alone = SyncState(leader=me, standbys=(), quorum=0, revision=revision)
+            alone = SyncState(
+                leader=me, standbys=(), quorum=0, revision=revision, term=term
+            )
             lock = FakeLeaderKey(me, me, session, now + ttl, ttl, revision)
             return keys._replace(lock=lock, sync=alone)
         case RenewLeader():

@@ -3,8 +3,9 @@
 from dataclasses import dataclass, field
 from typing import Literal, get_args
 
-from regnal.messages.base import MemberName, Seconds
+from regnal.messages.base import JsonText, MemberName, Seconds
 from regnal.messages.settings import PROTOCOL, Settings
+from regnal.replay.fakes.configuration import changed_settings, with_lease
 
 UsualFault = Literal[
     "kill_daemon",
@@ -23,7 +24,14 @@ UsualFault = Literal[
     "end_session",
     "delete_leader_key",
 ]
-Fault = Literal[UsualFault, "cut_off", "lose_beats", "kill_daemon_and_guard"]
+Fault = Literal[
+    UsualFault,
+    "cut_off",
+    "lose_beats",
+    "kill_daemon_and_guard",
+    "wipe_store",
+    "restore_store",
+]
 """A fault kind. Kinds that the simulator also supports have the same names as in
 `regnal simulate --fault`.
 """
@@ -31,7 +39,8 @@ Fault = Literal[UsualFault, "cut_off", "lose_beats", "kill_daemon_and_guard"]
 FAULTS: tuple[Fault, ...] = get_args(UsualFault)
 RepairKind = Literal["start daemon", "thaw daemon", "reach store", "reach peer"]
 REPAIRS: tuple[RepairKind, ...] = get_args(RepairKind)
-AdminRequest = Literal["switchover", "shutdown"]
+AdminRequest = Literal["switchover", "shutdown", "pause", "set_ttl"]
+"""`pause` pauses a cluster, or resumes one that is paused."""
 
 NAMES: tuple[MemberName, ...] = ("alpha", "beta", "gamma")
 TTL: Seconds = 20
@@ -97,13 +106,22 @@ class ModelBounds:
     one state.
     """
 
+    standby_lease: Seconds | None = None
+    """The `fencing.lease` of all members but the first leader, or None if they have none."""
+
+    failing_hooks: tuple[MemberName, ...] = ()
+    """The members whose `pre_promote` command always fails."""
+
     settings: dict[str, object] = field(default_factory=dict)
 
     @property
     def names(self) -> tuple[MemberName, ...]:
         return NAMES[: self.members]
 
-    def settings_of(self, name: MemberName) -> Settings:
+    def settings_of(
+        self, name: MemberName, dynamic: JsonText | None = None
+    ) -> Settings:
+        """Return a member's settings under a dynamic configuration."""
         values: dict[str, object] = {
             "name": name,
             "scope": "model",
@@ -119,6 +137,9 @@ class ModelBounds:
             "use_slots": False,
             "watchdog_mode": "off",
             "synchronous_mode": self.synchronous_mode,
+            "callbacks": {"pre_promote": name in self.failing_hooks},
             **self.settings,
+            **changed_settings(dynamic),
         }
-        return Settings.model_validate(values)
+        lease = None if name == NAMES[0] else self.standby_lease
+        return with_lease(Settings.model_validate(values), lease)

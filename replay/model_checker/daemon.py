@@ -9,6 +9,8 @@ from collections.abc import Sequence
 from math import ceil, inf
 from typing import Any, NamedTuple, TypeVar
 
+from regnal.actors.configuration import CONFIGURATION
+from regnal.actors.dcs_cache import DCS_CACHE
 from regnal.actors.dcs_watcher.actor import DCS_WATCHER
 from regnal.actors.election.rules import ELECTION
 from regnal.actors.facts import Facts
@@ -29,6 +31,7 @@ from regnal.replay.model_checker.canonical import NOW, Token, TokenTable, shift_
 T = TypeVar("T")
 
 MODELED_ACTORS: tuple[ActorDefinition[Any], ...] = (
+    CONFIGURATION,
     ELECTION,
     POSTGRES_SUPERVISOR,
     DCS_WATCHER,
@@ -36,10 +39,11 @@ MODELED_ACTORS: tuple[ActorDefinition[Any], ...] = (
     SLOT_MANAGER,
     WATCHDOG,
     TAKEOVER,
+    DCS_CACHE,
 )
 """The actors that determine which member accepts writes.
 
-The others (configuration, REST, callbacks, incidents) are omitted. With the model's
+The others (REST, callbacks, incidents) are omitted. With the model's
 settings, they do not affect the input of these actors.
 """
 

@@ -6,7 +6,7 @@ and WAL positions that are never compared, which reduces the number of distinct 
 
 from typing import Any
 
-from regnal.bridges.dcs.key_commands import WriteCommand, key_name_of
+from regnal.bridges.dcs.key_commands import WriteCommand, key_name_of, request_id_of
 from regnal.messages.base import Message, Seconds
 from regnal.messages.cluster import ClusterView, KeyRefused, KeyWritten
 from regnal.messages.dcs_commands import (
@@ -149,10 +149,10 @@ def _change_leader(
 
 
 def _write(keys: ClusterKeys, command: WriteCommand) -> tuple[ClusterKeys, Message]:
-    key = key_name_of(command)
+    key, request = key_name_of(command), request_id_of(command)
     if not may_write(keys, command):
-        return keys, KeyRefused(key=key)
-    is_compared = key in ("sync", "failover")
+        return keys, KeyRefused(key=key, request=request)
+    is_compared = key in ("sync", "failover", "config")
     revision = keys.revision + 1 if is_compared else 0
     value = compute_written_value(command, revision)
     if isinstance(command, TouchMember):
@@ -161,15 +161,18 @@ def _write(keys: ClusterKeys, command: WriteCommand) -> tuple[ClusterKeys, Messa
         after = touch(keys, shown, NOW + command.ttl, command.ttl)
     else:
         after = put(keys, command, value, revision)
-    outcome = KeyWritten(key=key, revision=revision if is_compared else None)
+    outcome = KeyWritten(
+        key=key, revision=revision if is_compared else None, request=request
+    )
     return _advance_revision(keys, after), outcome
 
 
 def _advance_revision(before: ClusterKeys, after: ClusterKeys) -> ClusterKeys:
-    """Return `after` with a revision counter that advances only if the `sync` or
-    `failover` key changed.
+    """Return `after` with a revision counter that advances only if the `sync`,
+    `failover` or `config` key changed.
     """
     is_same = after.sync is before.sync and after.failover is before.failover
+    is_same = is_same and after.config is before.config
     return after._replace(revision=before.revision + (not is_same))
 
 

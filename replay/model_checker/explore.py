@@ -14,6 +14,7 @@ from regnal.messages.base import Seconds
 from regnal.messages.dcs_commands import WriteSync
 from regnal.replay.fakes.postgres import get_standby_names, is_acknowledged
 from regnal.replay.model_checker.faults import (
+    change_settings,
     cut_off,
     generate_admin_requests,
     kill_backend,
@@ -87,6 +88,9 @@ InitialState = Literal[
     "unfenced",
     "overtaken",
     "joining",
+    "replaced",
+    "reconfigured",
+    "paused",
 ]
 """The initial state of an exploration.
 
@@ -113,6 +117,10 @@ InitialState = Literal[
 - overtaken: the leader's host has died, and the synchronous standby has just acquired
   the lease; the asynchronous standby has more WAL.
 - joining: the standbys have returned, and the leader is about to add one to `sync`.
+- replaced: the DCS was backed up. The leader then outlived its daemon and guard, and its successor
+  has acknowledged a row.
+- reconfigured: the DCS was backed up, and strict mode was then enabled.
+- paused: the cluster is paused, and the leader has disarmed its guard.
 """
 
 
@@ -155,6 +163,16 @@ def build_initial_state(model: Model, start: InitialState) -> ModelState:
         state = _run_to_lagging_successor(model, state)
     elif start == "joining":
         state = _run_to_sync_write(model, state)
+    elif start == "replaced":
+        state = _run_to_successors_commit(model, state._replace(backup=state.dcs))
+    elif start == "reconfigured":
+        transition = PendingTransition(model.context, state._replace(backup=state.dcs))
+        change_settings(transition, synchronous_mode_strict=True)
+        state = _run_to_steady_state(model, transition.finish())
+    elif start == "paused":
+        transition = PendingTransition(model.context, state)
+        change_settings(transition, paused=True)
+        state = _run_until(model, transition.finish(), lambda s: s.hosts[0].guard is None)
     return _apply_budgets(model, state)
 
 
@@ -229,6 +247,15 @@ def _run_unfenced(model: Model, state: ModelState) -> ModelState:
             or take_default_transition(model, s)[0].keys.lock is None
         ),
     )
+
+
+def _run_to_successors_commit(model: Model, state: ModelState) -> ModelState:
+    transition = PendingTransition(model.context, state)
+    kill_daemon_and_guard(transition, 0)
+    state = _run_to_steady_state(model, transition.finish())
+    row = state.next_row
+    state = _append_row(model, state, range(1, model.bounds.members))
+    return state._replace(acknowledged=(row,))
 
 
 def _run_to_lagging_successor(model: Model, state: ModelState) -> ModelState:

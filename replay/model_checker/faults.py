@@ -2,10 +2,18 @@
 
 from collections.abc import Callable, Iterator
 
-from regnal.messages.cluster import FailoverRequest
+from regnal.messages.cluster import FailoverRequest, StorePosition, StoreWentBack
 from regnal.messages.daemon import ShutdownRequested
 from regnal.messages.postgres import PostmasterExited
-from regnal.replay.model_checker.bounds import REPAIRS, Fault, ModelBounds, RepairKind
+from regnal.replay.fakes.configuration import changed_settings, edit_configuration
+from regnal.replay.fakes.keys import ClusterKeys
+from regnal.replay.model_checker.bounds import (
+    REPAIRS,
+    TTL,
+    Fault,
+    ModelBounds,
+    RepairKind,
+)
 from regnal.replay.model_checker.postgres import crash_backend
 from regnal.replay.model_checker.state import ModelState, Move
 from regnal.replay.model_checker.transition import ModelContext, PendingTransition
@@ -32,6 +40,35 @@ def generate_faults(
         transition = PendingTransition(context, remaining)
         transition.change_keys(lock=None)
         yield Move("delete_leader_key"), transition
+    if "wipe_store" in bounds.kinds and not state.has_lost_keys:
+        yield Move("wipe_store"), _replace_keys(context, remaining, ClusterKeys())
+    if "restore_store" in bounds.kinds and state.backup and not state.has_lost_keys:
+        restored = _replace_keys(context, remaining, state.backup.value)
+        yield Move("restore_store"), restored
+
+
+def _replace_keys(
+    context: ModelContext, state: ModelState, keys: ClusterKeys
+) -> PendingTransition:
+    """Restart the DCS with other keys. Its revisions are used again."""
+    transition = PendingTransition(context, state._replace(has_lost_keys=True))
+    position = StorePosition(revision=0)
+    for index in range(len(state.hosts)):
+        transition.change(index, views=(), view=None)
+        transition.deliver(index, StoreWentBack(before=position, now=position))
+    transition.install_keys(context.tokens.intern(keys))
+    return transition
+
+
+def change_settings(transition: PendingTransition, **settings: object) -> None:
+    keys = edit_configuration(transition.keys, settings)
+    transition.change_keys(config=keys.config, revision=keys.revision + 1)
+
+
+def is_paused(keys: ClusterKeys) -> bool:
+    return keys.config is not None and bool(
+        changed_settings(keys.config[0]).get("paused")
+    )
 
 
 def _kill_daemon(transition: PendingTransition, index: int) -> bool:
@@ -286,3 +323,12 @@ def generate_admin_requests(
                 transition = PendingTransition(context, remaining)
                 transition.deliver(index, ShutdownRequested(signal=15))
                 yield Move("the daemon receives a shutdown request", index), transition
+    if "pause" in bounds.request_kinds:
+        transition = PendingTransition(context, remaining)
+        change_settings(transition, paused=not is_paused(keys))
+        verb = "resumes" if is_paused(keys) else "pauses"
+        yield Move(f"the administrator {verb} the cluster"), transition
+    if "set_ttl" in bounds.request_kinds:
+        transition = PendingTransition(context, remaining)
+        change_settings(transition, ttl=TTL)
+        yield Move("the administrator lowers ttl"), transition

@@ -2,6 +2,7 @@
 
 from regnal.actors.election.state import Election
 from regnal.messages.base import Command, Message
+from regnal.messages.cluster import SyncState
 from regnal.messages.lease import (
     HandOverLeader,
     LeaderAcquired,
@@ -26,10 +27,12 @@ from regnal.replay.fakes.invariants import (
     find_lease_violation,
     find_promotion_violation,
     find_removal_violation,
+    find_resume_violation,
     find_single_writer_violation,
     find_start_violation,
     find_sync_key_violation,
     find_takeover_violation,
+    is_recovered,
 )
 from regnal.replay.fakes.postgres import get_awaited_standbys, is_acknowledged
 from regnal.replay.model_checker.postgres import has_diverged
@@ -78,7 +81,7 @@ def _check_sync_state(
     state: ModelState, names: tuple[str, ...], leader: int
 ) -> str | None:
     key = state.keys.sync
-    if key is None or key.leader != names[leader]:
+    if key is None or key.leader != names[leader] or _is_restored(state, key):
         return None
     server = state.hosts[leader].server
     value, awaited = server.synchronous_standby_names, get_awaited_standbys(server)
@@ -97,17 +100,26 @@ def verify_promotion(transition: PendingTransition, index: int) -> None:
     (invariant 3).
     """
     name, keys = transition.context.names[index], transition.keys
-    violation = find_promotion_violation(
+    running = [
+        transition.context.names[other]
+        for other, host in enumerate(transition.hosts)
+        if host.was_paused and host.server.accepts_writes and other != index
+        if transition.can_reach(index, other)
+    ]
+    is_restricted = transition.context.is_synchronous and not _is_restored(
+        transition.state, keys.sync
+    )
+    violation = find_resume_violation(name, running) or find_promotion_violation(
         name,
-        is_leader=keys.holder == name,
-        sync=keys.sync if transition.context.is_synchronous else None,
+        is_leader=_holds_lease(transition, index),
+        sync=keys.sync if is_restricted else None,
     )
     if violation is None and keys.failover is None:
         violation = find_lag_violation(
             name,
             published=keys.status.optime if keys.status else 0,
             position=transition.hosts[index].server.lsn,
-            limit=transition.context.settings[index].maximum_lag_on_failover,
+            limit=transition.settings_of(index).maximum_lag_on_failover,
         )
     _record_violation(transition, violation)
 
@@ -198,6 +210,8 @@ def verify_release(transition: PendingTransition, index: int, command: Command) 
     """
     if not isinstance(command, ReleaseLeader | HandOverLeader):
         return
+    if transition.settings_of(index).paused:
+        return
     accepts_writes = transition.hosts[index].server.accepts_writes
     name = transition.context.names[index]
     _record_violation(
@@ -217,7 +231,7 @@ def verify_start(
     if command.role == "primary":
         _record_violation(
             transition,
-            find_start_violation(name, is_leader=transition.keys.holder == name),
+            find_start_violation(name, is_leader=_holds_lease(transition, index)),
         )
         return
     upstream = transition.index_of(command.upstream.host if command.upstream else None)
@@ -247,6 +261,21 @@ def verify_data(transition: PendingTransition, index: int, command: Command) -> 
         _record_violation(
             transition, find_removal_violation(name, own.timeline, timelines)
         )
+
+
+def _is_restored(state: ModelState, key: SyncState | None) -> bool:
+    """Return True if `key` comes from a backup or a member's memory, and not from a leader."""
+    if key is not None and is_recovered(key):
+        return True
+    backup = state.backup.value.sync if state.backup else None
+    return state.has_lost_keys and key == backup
+
+
+def _holds_lease(transition: PendingTransition, index: int) -> bool:
+    """Return True if the leader key names the member, or would if the DCS had not lost it."""
+    if transition.state.has_lost_keys:
+        return transition.hosts[index].lease_left > 0
+    return transition.keys.holder == transition.context.names[index]
 
 
 def _record_violation(transition: PendingTransition, violation: str | None) -> None:

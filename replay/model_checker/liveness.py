@@ -6,7 +6,11 @@ writes, and all others must stream from it.
 """
 
 from regnal.messages.base import Seconds
-from regnal.replay.model_checker.faults import generate_repairs
+from regnal.replay.model_checker.faults import (
+    change_settings,
+    generate_repairs,
+    is_paused,
+)
 from regnal.replay.model_checker.heartbeats import apply_late_acks
 from regnal.replay.model_checker.postgres import ModelServer, has_diverged
 from regnal.replay.model_checker.state import ModelState
@@ -60,6 +64,8 @@ class LivenessCheck:
         transition = PendingTransition(
             context, state._replace(faults=0, admin_requests=0, writes=0)
         )
+        if is_paused(transition.keys):
+            change_settings(transition, paused=False)
         for index, host in enumerate(transition.hosts):
             transition.change(
                 index,

@@ -227,4 +227,84 @@ SCENARIOS: tuple[ModelScenario, ...] = (
         ),
         "joining",
     ),
+    ModelScenario(
+        "pause",
+        "the administrator pauses and resumes, each at any time; a daemon or a server fails",
+        _build_bounds(
+            admin_requests=2,
+            request_kinds=("pause",),
+            kinds=("kill_daemon", "cut_from_store", "kill_postgres"),
+        ),
+    ),
+    ModelScenario(
+        "resume",
+        "the cluster is paused; a daemon stops or is cut off, and the administrator resumes",
+        _build_bounds(
+            admin_requests=1,
+            request_kinds=("pause",),
+            kinds=("kill_daemon", "cut_from_store"),
+            repairs=(),
+        ),
+        "paused",
+    ),
+    ModelScenario(
+        "failsafe",
+        "failsafe mode, and the standby has a shorter lease; the leader may be cut off twice",
+        _build_bounds(
+            faults=2,
+            kinds=("cut_from_store", "cut_pair"),
+            repairs=(),
+            standby_lease=8,
+            settings={"failsafe_mode": True},
+        ),
+    ),
+    ModelScenario(
+        "failsafe-ttl",
+        "failsafe mode; ttl is lowered at any time, and the leader may be cut off twice",
+        _build_bounds(
+            faults=2,
+            kinds=("cut_from_store", "cut_pair"),
+            repairs=(),
+            admin_requests=1,
+            request_kinds=("set_ttl",),
+            settings={"failsafe_mode": True, "ttl": 40},
+        ),
+    ),
+    ModelScenario(
+        "failed-promotion",
+        "two members, synchronous: the standby's pre_promote always fails; a switchover, one fault",
+        _build_bounds(
+            synchronous_mode="on",
+            failing_hooks=("beta",),
+            kinds=("kill_daemon", "kill_postgres", "late_request"),
+            admin_requests=1,
+            request_kinds=("switchover",),
+        ),
+    ),
+    ModelScenario(
+        "wiped",
+        "the standby has a shorter lease; the DCS may lose all keys, and a member may be cut off",
+        _build_bounds(
+            faults=2, kinds=("wipe_store", "cut_off"), repairs=(), standby_lease=8
+        ),
+    ),
+    ModelScenario(
+        "restored",
+        "the DCS may be restored to a backup that names a replaced primary, which still runs",
+        _build_bounds(
+            members=3,
+            synchronous_mode="quorum",
+            kinds=("restore_store",),
+            reorderings=1,
+        ),
+        "replaced",
+    ),
+    ModelScenario(
+        "restored-settings",
+        "the DCS may be restored to a backup that predates strict mode; a daemon may be killed",
+        _build_bounds(
+            faults=2, synchronous_mode="on", kinds=("restore_store", "kill_daemon")
+        ),
+        "reconfigured",
+    ),
 )

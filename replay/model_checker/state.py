@@ -5,9 +5,9 @@ All times are whole seconds relative to the present.
 
 from typing import NamedTuple
 
-from regnal.messages.base import Command, MemberName, Message
+from regnal.messages.base import Command, JsonText, MemberName, Message
 from regnal.messages.cluster import ClusterView, Revision
-from regnal.messages.probes import ProbePeers
+from regnal.messages.probes import AskFailsafe, ProbePeers
 from regnal.messages.takeover import TakeoverVote
 from regnal.replay.fakes.dcs import DCSCommand
 from regnal.replay.fakes.keys import ClusterKeys, FakeSession
@@ -44,9 +44,9 @@ class PendingOperation(NamedTuple):
 
 
 class PendingProbe(NamedTuple):
-    """A pending status request to the other members."""
+    """A pending status or failsafe request to the other members."""
 
-    command: Token[ProbePeers]
+    command: Token[ProbePeers | AskFailsafe]
     age: int
     due_in: int
 
@@ -73,6 +73,15 @@ class ModelHost(NamedTuple):
 
     is_unfenced: bool = False
     """True if the member's PostgreSQL has survived its guard (see `fakes.invariants`)."""
+
+    was_paused: bool = False
+    """True if it is a pause that has left the server unfenced."""
+
+    saved_config: JsonText | None = None
+    """The dynamic configuration in effect, or None until an administrator has changed it."""
+
+    saved_view: Token[ClusterView] | None = None
+    """The content of `regnal.cluster.json`."""
 
     lease: tuple[PendingRequest, ...] = ()
     keys: tuple[PendingRequest, ...] = ()
@@ -138,6 +147,12 @@ class ModelState(NamedTuple):
     dcs: Token[ClusterKeys]
     founded: bool = False
     """True once a lease has been granted. The first primary runs briefly before that."""
+
+    backup: Token[ClusterKeys] | None = None
+    """The keys that a restore of the DCS would bring back, or None if there is no backup."""
+
+    has_lost_keys: bool = False
+    """True once the DCS has been wiped or restored."""
 
     strays: tuple[StrayRequest, ...] = ()
     cut: tuple[tuple[int, int], ...] = ()

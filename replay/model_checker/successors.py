@@ -6,6 +6,7 @@ event that a fault has delayed can occur at any later time, or never.
 """
 
 from collections.abc import Iterator, Sequence
+from functools import cache
 from math import ceil
 from typing import Any
 
@@ -18,8 +19,13 @@ from regnal.messages.lease import (
     LeaderRenewed,
     ReleaseLeader,
 )
-from regnal.messages.postgres import PromotePostgres, StartPostgres, StopPostgres
-from regnal.messages.probes import PeersProbed, PeerStatus, ProbeTarget
+from regnal.messages.postgres import (
+    PrePromoteEnded,
+    PromotePostgres,
+    RunPrePromote,
+    StartPostgres,
+    StopPostgres,
+)
 from regnal.messages.reasons import because
 from regnal.messages.timers import TimerFired
 from regnal.replay.fakes.command_results import (
@@ -55,12 +61,12 @@ from regnal.replay.model_checker.invariants import (
     verify_start,
     verify_takeover,
 )
+from regnal.replay.model_checker.peers import answer_probe
 from regnal.replay.model_checker.postgres import (
     ModelServer,
     connected_to,
     finish_startup,
     has_diverged,
-    observe_status,
     promote,
     reload_standby_names,
     shutdown_record,
@@ -94,9 +100,6 @@ from regnal.replay.model_checker.transition import (
 
 Successor = tuple[Move, PendingTransition]
 
-STATES = {"down": "stopped", "starting": "starting", "up": "running"}
-"""The state name that the REST API reports for each server phase."""
-
 
 class Model:
     """The transition relation of the model. It holds no cluster state itself."""
@@ -110,7 +113,7 @@ class Model:
         self.bounds = bounds
         self.context = ModelContext(
             names=bounds.names,
-            settings=tuple(bounds.settings_of(name) for name in bounds.names),
+            settings_of=cache(bounds.settings_of),
             tokens=tokens,
             fences_in_time=bounds.fences_in_time,
             dcs_transitions=DCSTransitions(tokens),
@@ -427,6 +430,9 @@ class Model:
             transition.set_server(index, server._replace(**after_follow(None)))
             self._complete(transition, index, build_failure(command, NOT_VERIFIED))
             return
+        if isinstance(command, RunPrePromote):
+            self._complete(transition, index, PrePromoteEnded(exit_status=1))
+            return
         other = _source_of_command(transition, index, command)
         is_readable = self.bounds.is_wal_end_readable
         verify_data(transition, index, command)
@@ -577,33 +583,8 @@ class Model:
         assert probe is not None
         transition = PendingTransition(self.context, state)
         transition.change(index, probe=None)
-        peers = tuple(
-            self._build_peer_status(transition, index, target)
-            for target in probe.command.value.targets
-        )
-        transition.deliver(index, PeersProbed(peers=peers, asked_at=NOW - probe.age))
+        answer_probe(transition, index, probe)
         return Move("the other members respond", index), transition
-
-    def _build_peer_status(
-        self, transition: PendingTransition, index: int, target: ProbeTarget
-    ) -> PeerStatus:
-        other = transition.index_of(target.name)
-        host = transition.hosts[other] if other is not None else None
-        silent = host is None or host.daemon is None or host.frozen
-        if silent or host is None or not transition.can_reach(index, other or 0):
-            return PeerStatus(name=target.name, answered=False, error="refused")
-        server = host.server
-        seen = observe_status(server, target.name, {})
-        return PeerStatus(
-            name=target.name,
-            answered=True,
-            role="primary" if server.accepts_writes else "replica",
-            state=STATES[server.phase],
-            timeline=server.timeline if server.exists else None,
-            position=seen.position if server.exists else None,
-            end="unknown" if seen.end_is_unknown else "known",
-            streams=server.streaming,
-        )
 
     def _write_moves(self, state: ModelState) -> Iterator[Successor]:
         if state.writes == 0:

@@ -52,6 +52,7 @@ class Symmetry:
         return state._replace(
             hosts=tuple(hosts),
             dcs=self._rename_cached(state.dcs, permutation),
+            backup=state.backup and self._rename_cached(state.backup, permutation),
             strays=tuple(
                 sorted(
                     (

@@ -12,10 +12,12 @@ from dataclasses import dataclass
 from math import ceil
 from typing import Any, NamedTuple
 
+from regnal.actors.shared.authority import Authority
 from regnal.bridges.dcs.key_commands import WriteCommand
-from regnal.messages.base import MemberName, Message, kind_of
+from regnal.messages.base import JsonText, MemberName, Message, kind_of
 from regnal.messages.cluster import StoreAnswered, StoreUnreachable
 from regnal.messages.daemon import ExitDaemon, ShutdownCompleted
+from regnal.messages.dcs_cache import ClusterRecalled, KeepClusterMemory
 from regnal.messages.dcs_commands import ReadCluster
 from regnal.messages.fencing import ArmGuard, DisarmGuard, GuardArmed
 from regnal.messages.lease import LeaseCommand
@@ -28,8 +30,12 @@ from regnal.messages.postgres import (
     ReplicationEnded,
     SetSynchronousStandbys,
 )
-from regnal.messages.probes import ProbePeers
-from regnal.messages.settings import ConfigurationApplied, Settings
+from regnal.messages.probes import AskFailsafe, ProbePeers
+from regnal.messages.settings import (
+    ApplyDynamicConfiguration,
+    ConfigurationApplied,
+    Settings,
+)
 from regnal.messages.takeover import (
     BeatsBegun,
     IgnoreBeats,
@@ -44,8 +50,13 @@ from regnal.messages.takeover import (
     TellStance,
 )
 from regnal.replay.fakes.command_results import build_standbys_outcome
+from regnal.replay.fakes.configuration import count_edits
 from regnal.replay.fakes.dcs import DCSCommand
-from regnal.replay.fakes.invariants import find_confirmation_violation, is_fenced_again
+from regnal.replay.fakes.invariants import (
+    find_configuration_violation,
+    find_confirmation_violation,
+    is_fenced_again,
+)
 from regnal.replay.fakes.keys import ClusterKeys
 from regnal.replay.fakes.postgres import build_control_data, is_acknowledged
 from regnal.replay.model_checker.canonical import NOW, Token, TokenTable
@@ -115,7 +126,7 @@ class ModelContext:
     """The configuration and caches that all states of an exploration share."""
 
     names: tuple[str, ...]
-    settings: tuple[Settings, ...]
+    settings_of: Callable[[MemberName, JsonText | None], Settings]
     tokens: TokenTable
     daemons: DaemonTransitions
     dcs_transitions: DCSTransitions
@@ -129,7 +140,7 @@ class ModelContext:
 
     @property
     def is_synchronous(self) -> bool:
-        return self.settings[0].is_synchronous
+        return self.settings_of(self.names[0], None).is_synchronous
 
 
 class PendingTransition:
@@ -180,6 +191,14 @@ class PendingTransition:
     def set_server(self, index: int, server: ModelServer) -> None:
         self.change(index, server=server)
 
+    def settings_of(self, index: int) -> Settings:
+        name, host = self.context.names[index], self.hosts[index]
+        return self.context.settings_of(name, host.saved_config)
+
+    def authority_of(self, index: int) -> Authority | None:
+        daemon = self.hosts[index].daemon
+        return daemon.value.facts.authority(NOW) if daemon else None
+
     def index_of(self, name: str | None) -> int | None:
         names = self.context.names
         return names.index(name) if name in names else None
@@ -222,27 +241,49 @@ class PendingTransition:
         self.deliver(index, PostgresObserved(status=seen))
 
     def start_daemon(self, index: int) -> None:
-        settings = self.context.settings[index]
         self.daemon_events.append(DaemonStarts(index))
         view = self.context.dcs_transitions.view(self.dcs)
         linked = self.hosts[index].linked
         self.change(
             index,
-            daemon=self.context.daemons.new(settings.name),
+            daemon=self.context.daemons.new(self.context.names[index]),
             views=(view,) if linked else (),
             view=view if linked else None,
             is_dcs_reported_down=not linked,
         )
-        applied = ConfigurationApplied(
-            settings=settings, document="{}", postgres_changed=False, dynamic=None
-        )
-        self.deliver(index, applied)
+        self._report_settings(index)
+        if (saved := self.hosts[index].saved_view) is not None:
+            self.deliver(index, ClusterRecalled(view=saved.value))
         promise = self.hosts[index].server.promise
         if promise is not None:
             self.deliver(index, PromiseFound(**promise._asdict()))
         self.observe(index)
         if not linked:
             self.deliver(index, _build_unreachable())
+
+    def _report_settings(self, index: int) -> None:
+        applied = ConfigurationApplied(
+            settings=self.settings_of(index),
+            document="{}",
+            postgres_changed=False,
+            dynamic=self.hosts[index].saved_config,
+        )
+        self.deliver(index, applied)
+
+    def _apply_configuration(self, index: int, document: JsonText) -> None:
+        edits, known = (
+            count_edits(document),
+            count_edits(self.hosts[index].saved_config),
+        )
+        if edits < known:
+            name, granted = self.context.names[index], self.authority_of(index)
+            if violation := find_configuration_violation(name, granted):
+                self.record_violation(violation)
+        if edits or known:
+            self.change(index, saved_config=document)
+            if self.settings_of(index).paused:
+                self.change(index, is_unfenced=True, was_paused=True)
+            self._report_settings(index)
 
     def stop_daemon(self, index: int) -> None:
         """Terminate the member's daemon, and discard its queues and all messages in
@@ -408,7 +449,11 @@ class PendingTransition:
                 self.observe(index)
             case ReadCluster():
                 self._read(index)
-            case ProbePeers():
+            case ApplyDynamicConfiguration(document=document):
+                self._apply_configuration(index, document)
+            case KeepClusterMemory(view=view):
+                self.change(index, saved_view=self.context.tokens.intern(view))
+            case ProbePeers() | AskFailsafe():
                 self._probe(index, token, command)
             case SetSynchronousStandbys():
                 self._set_standbys(index, command)
@@ -463,7 +508,9 @@ class PendingTransition:
             view = self.context.dcs_transitions.view(self.dcs)
             self.change(index, views=(*self.hosts[index].views[:1], view), view=view)
 
-    def _probe(self, index: int, token: Token[Message], command: ProbePeers) -> None:
+    def _probe(
+        self, index: int, token: Token[Message], command: ProbePeers | AskFailsafe
+    ) -> None:
         targets = [self.index_of(target.name) for target in command.targets]
         all_reachable = all(
             target is not None
@@ -593,15 +640,18 @@ class PendingTransition:
 
     def _update_unfenced(self) -> None:
         for index, host in enumerate(self.hosts):
-            if not host.is_unfenced:
+            if not host.is_unfenced or self.settings_of(index).paused:
                 continue
             server, name = host.server, self.context.names[index]
             may_write = server.running and (
                 server.role == "primary" or server.promoting
             )
             is_guarded = host.guard is not None and host.lease_left > 0
-            if not may_write or is_fenced_again(name, self.keys, is_guarded=is_guarded):
-                self.change(index, is_unfenced=False)
+            is_fenced = is_fenced_again(
+                name, self.keys, self.authority_of(index), is_guarded=is_guarded
+            )
+            if not may_write or is_fenced:
+                self.change(index, is_unfenced=False, was_paused=False)
 
     def _acknowledge(self) -> None:
         """Acknowledge each waiting row that the required standbys have confirmed."""

@@ -71,6 +71,12 @@ class FaultTarget(Protocol):
         self, leader: MemberName | None, candidate: MemberName | None
     ) -> None: ...
     def configure(self, **settings: Any) -> None: ...
+    def edit_configuration(self, **settings: Any) -> None: ...
+
+    def reload(self, name: MemberName) -> None: ...
+
+    def protect_configuration(self) -> None: ...
+
     def is_daemon_responsive(self, name: MemberName) -> bool: ...
     def can_reach(self, one: str, other: str) -> bool: ...
 
@@ -200,10 +206,44 @@ def _hold_replay(
     server.replay_blocked_at, server.backlog, pid = server.lsn, amount, server.pid
 
     def catch_up() -> None:
-        if server.pid == pid and not server.is_replaying_local_wal:
+        hangs = cluster.hosts[names[0]].replay_hangs
+        if server.pid == pid and not server.is_replaying_local_wal and not hangs:
             server.catch_up()
 
     return lambda: cluster.scheduler.after(amount, catch_up)
+
+
+def _hang_replay(
+    cluster: FaultTarget, names: tuple[str, ...], amount: float
+) -> UndoFault:
+    server, host = cluster.postgres[names[0]], cluster.hosts[names[0]]
+    host.replay_hangs = True
+
+    def hang() -> None:
+        if not host.replay_hangs:
+            server.catch_up()
+            return
+        if (
+            server.is_open
+            and server.role != "primary"
+            and server.replay_blocked_at is None
+        ):
+            server.replay_blocked_at, server.backlog = server.lsn, 0.0
+        cluster.scheduler.after(WRITE_INTERVAL, hang)
+
+    hang()
+    return lambda: setattr(host, "replay_hangs", False)
+
+
+def _failing_hook(
+    cluster: FaultTarget, names: tuple[str, ...], amount: float
+) -> UndoFault:
+    def set_hook(*, fails: bool) -> None:
+        cluster.hosts[names[0]].has_failing_hook = fails
+        cluster.reload(names[0])
+
+    set_hook(fails=True)
+    return lambda: set_hook(fails=False)
 
 
 def _stop_postgres(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
@@ -429,6 +469,7 @@ def _restore_dcs(
     backup = cluster.dcs.keys
 
     def end() -> None:
+        cluster.protect_configuration()
         cluster.dcs.go_down(backup)
         cluster.scheduler.after(amount, lambda: _bring_dcs_up(cluster))
 
@@ -512,6 +553,13 @@ def _pause(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> UndoF
     return lambda: _resume(cluster)
 
 
+def _careless_pause(
+    cluster: FaultTarget, names: tuple[str, ...], amount: float
+) -> UndoFault:
+    cluster.edit_configuration(paused=True)
+    return lambda: cluster.edit_configuration(paused=False)
+
+
 def _resume(cluster: FaultTarget, *, was_healthy: bool = False) -> None:
     """End the pause after two consecutive checks find that every primary's daemon runs
     and reaches the DCS.
@@ -564,7 +612,12 @@ def _reinitialize(cluster: FaultTarget, names: tuple[str, ...], amount: float) -
 
 
 def _set_ttl(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
-    cluster.configure(ttl=amount)
+    cluster.edit_configuration(ttl=amount)
+
+
+def _set_lease(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
+    cluster.hosts[names[0]].lease = amount
+    cluster.reload(names[0])
 
 
 def _upgrade(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
@@ -592,6 +645,8 @@ INJECTORS: Mapping[FaultKind, InjectFault] = {
     "kill_backend": _kill_backend,
     "freeze_postgres": _freeze_postgres,
     "hold_replay": _hold_replay,
+    "hang_replay": _hang_replay,
+    "failing_hook": _failing_hook,
     "slow_start": _delay_commands(StartPostgres, RestartPostgres),
     "slow_stop": _delay_commands(StopPostgres),
     "slow_checkpoint": _delay_commands(CheckpointPostgres),
@@ -629,6 +684,8 @@ INJECTORS: Mapping[FaultKind, InjectFault] = {
     "switchover": _switchover,
     "failover": _failover,
     "pause": _pause,
+    "careless_pause": _careless_pause,
+    "set_lease": _set_lease,
     "stop_daemon": _stop_daemon,
     "stop_postgres": _stop_postgres,
     "restart_postgres": _restart_postgres,

@@ -130,6 +130,10 @@ KINDS: dict[FaultKind, FaultSpec] = {
         "a query blocks replay on a standby; catching up takes this long",
         amount="seconds",
     ),
+    "hang_replay": FaultSpec(
+        "PostgreSQL", "replay hangs on a standby, also after a restart"
+    ),
+    "failing_hook": FaultSpec("PostgreSQL", "the member's pre_promote command fails"),
     "unreadable_end": FaultSpec(
         "PostgreSQL",
         "from now on only crash recovery finds the end of WAL after a crash",
@@ -212,6 +216,14 @@ KINDS: dict[FaultKind, FaultSpec] = {
     ),
     "failover": FaultSpec("operators", "manual failover to this member", lasts=False),
     "pause": FaultSpec("operators", "automatic failover is off", targets=0),
+    "careless_pause": FaultSpec(
+        "operators",
+        "a pause that ends without a check of the primary's daemon",
+        targets=0,
+    ),
+    "set_lease": FaultSpec(
+        "operators", "the member's fencing.lease is set", lasts=False, amount="seconds"
+    ),
     "stop_daemon": FaultSpec(
         "operators", "the daemon is shut down, and restarted at the end"
     ),

@@ -56,6 +56,15 @@ class SimulatedHost:
     verifies_history: bool = True
     """True if a standby checks an upstream's history before it connects. Patroni does not."""
 
+    lease: Seconds | None = None
+    """The member's `fencing.lease`, or None if it is not set."""
+
+    has_failing_hook: bool = False
+    """True if the member has a `pre_promote` command that fails."""
+
+    replay_hangs: bool = False
+    """True if the standby's replay hangs in a way that terminating a query does not end."""
+
     restarts_to_follow: bool = False
     """True if a standby must restart to change its upstream, as before PostgreSQL 13."""
 

@@ -6,12 +6,14 @@ Each check raises `InvariantViolation` with a message that starts with the simul
 from collections.abc import Mapping
 from typing import Protocol
 
+from regnal.actors.shared.authority import Authority
 from regnal.messages.base import Instant, MemberName, Seconds
 from regnal.messages.cluster import Revision, SyncState
 from regnal.messages.settings import Settings
 from regnal.messages.status import StatusSnapshot
 from regnal.replay.fakes.invariants import (
     find_acknowledged_rows_violation,
+    find_configuration_violation,
     find_confirmation_violation,
     find_creation_violation,
     find_fencing_violation,
@@ -22,6 +24,7 @@ from regnal.replay.fakes.invariants import (
     find_lease_violation,
     find_promotion_violation,
     find_removal_violation,
+    find_resume_violation,
     find_single_writer_violation,
     find_start_violation,
     find_sync_key_violation,
@@ -83,6 +86,7 @@ class SimulationState(Protocol):
     unfenced: set[MemberName]
     """Members whose PostgreSQL has survived its guard."""
 
+    left_by_pause: set[MemberName]
     first_lease_at: Instant
     """The time at which the first lease was granted, or infinity if none was. A new
     cluster's first primary runs before that.
@@ -105,6 +109,12 @@ class SimulationState(Protocol):
         """Return the time since which the member's daemon has been responsive to all
         others, or infinity if it is not.
         """
+        ...
+
+    def authority_of(self, name: MemberName) -> Authority | None: ...
+
+    def is_link_healthy(self, one: MemberName, other: MemberName) -> bool:
+        """Return True if no fault has affected the members' connection for `QUERIED_WITHIN`."""
         ...
 
     def reports_primary(self, name: MemberName) -> bool: ...
@@ -191,9 +201,15 @@ def verify_promotion(
     `is_manual` is True if the administrator named this member in a manual failover, which
     overrides the `sync` key.
     """
-    if state.is_paused or state.now < state.resumed_at + RESUME_WITHIN:
+    if _is_paused(state, name):
         return
     settings = state.settings_of(name)
+    running = [
+        other
+        for other in sorted(state.left_by_pause - {name})
+        if state.postgres[other].accepts_writes and state.is_link_healthy(name, other)
+    ]
+    _raise_if_violated(state, find_resume_violation(name, running))
     restricts = settings.is_synchronous and not is_manual
     violation = find_promotion_violation(
         name,
@@ -246,7 +262,7 @@ def verify_start(state: SimulationState, name: MemberName) -> None:
     """Check that a member has a valid lease when PostgreSQL is started as a primary
     (invariant 1).
     """
-    if state.is_paused or state.now < state.resumed_at + RESUME_WITHIN:
+    if _is_paused(state, name):
         return
     is_leader = state.now < state.lease_until.get(name, 0.0)
     _raise_if_violated(state, find_start_violation(name, is_leader=is_leader))
@@ -256,7 +272,7 @@ def verify_lease_release(state: SimulationState, name: MemberName) -> None:
     """Check that a leader no longer accepts writes when it releases or transfers the
     lease (invariant 1).
     """
-    if not state.is_paused:
+    if not state.is_paused and not state.settings_of(name).paused:
         accepts_writes = state.postgres[name].accepts_writes
         _raise_if_violated(
             state, find_lease_release_violation(name, accepts_writes=accepts_writes)
@@ -402,6 +418,18 @@ def verify_creation(state: SimulationState, name: MemberName) -> None:
     """Check that initdb runs only if no member has data (invariant 7)."""
     have_data = any(other.exists for other in state.postgres.values())
     _raise_if_violated(state, find_creation_violation(name, others_have_data=have_data))
+
+
+def verify_configuration(state: SimulationState, name: MemberName) -> None:
+    """Check a member that is about to apply an older configuration than it has (invariant 7)."""
+    _raise_if_violated(
+        state, find_configuration_violation(name, state.authority_of(name))
+    )
+
+
+def _is_paused(state: SimulationState, name: MemberName) -> bool:
+    is_paused = state.is_paused or state.settings_of(name).paused
+    return is_paused or state.now < state.resumed_at + RESUME_WITHIN
 
 
 def _raise_if_violated(state: SimulationState, violation: str | None) -> None:

@@ -12,6 +12,8 @@ other healthy members must allow it. There are some special cases:
 - In failsafe mode, a member that the `failsafe` key does not list is not able to lead.
   No member is while a restarted daemon may have allowed the leader to continue before
   its restart.
+- A member whose promotion is bound to fail is not able to lead, and its claim of `sync` does not
+  count against the others.
 - A member whose data are obsolete after a major version upgrade is not able to lead.
 
 Time is counted while no member accepts writes, some member is able to lead, and the
@@ -23,6 +25,7 @@ must expire first, so the count restarts.
 
 from typing import Protocol
 
+from regnal.actors.shared.authority import Authority
 from regnal.messages.base import Instant, MemberName, Seconds
 from regnal.messages.cluster import SyncState
 from regnal.messages.postgres import PromotePostgres
@@ -50,6 +53,7 @@ class LivenessState(Protocol):
     dcs: SimulatedDCS
     upgrades: UpgradeHistory
     lossy: float
+    sync_of_last_primary: SyncState | None
 
     @property
     def now(self) -> Instant: ...
@@ -71,6 +75,8 @@ class LivenessState(Protocol):
         messages.
         """
         ...
+
+    def authority_of(self, name: MemberName) -> Authority | None: ...
 
     def is_promoting(self, name: MemberName) -> bool:
         """Return True if a promotion is in progress on the member."""
@@ -106,7 +112,10 @@ class LeaderlessCheck:
             self._counted = self._promoting = 0.0
             return ""
         holder = cluster.dcs.keys.holder
-        if self._has_holder_failed():
+        hangs = holder is not None and cluster.hosts[holder].replay_hangs
+        if self._has_holder_failed() or (
+            hangs and holder and cluster.is_promoting(holder)
+        ):
             self._counted = self._promoting = 0.0
         if self._is_killed_in_its_promotion(since=cluster.now - elapsed):
             self._promoting = 0.0
@@ -116,7 +125,8 @@ class LeaderlessCheck:
         if holder is None or not _is_busy(cluster.postgres[holder]):
             self._counted += self._promoting + elapsed
             self._promoting = 0.0
-        ttl, upgrade = cluster.settings_of(able[0]).ttl, cluster.upgrades.record
+        ttl = max(cluster.settings_of(name).ttl for name in cluster.members)
+        upgrade = cluster.upgrades.record
         limit = ttl + ELECTION_ALLOWANCE
         if upgrade is not None and upgrade.step in ("switching", "failed"):
             limit += (
@@ -188,7 +198,9 @@ def _may_lead(
     cluster: LivenessState, name: MemberName, healthy: list[MemberName]
 ) -> bool:
     settings, server = cluster.settings_of(name), cluster.postgres[name]
-    if cluster.upgrades.is_obsolete(name):
+    if cluster.upgrades.is_obsolete(name) or cluster.hosts[name].has_failing_hook:
+        return False
+    if settings.paused or cluster.authority_of(name) == "forked":
         return False
     if not settings.tags.may_lead or settings.min_time_between_failovers:
         return False
@@ -207,6 +219,8 @@ def _may_lead(
     if not cluster.has_all_acknowledged(name):
         return False
     sync = cluster.dcs.keys.sync
+    if sync and sync.leader in healthy and cluster.hosts[sync.leader].has_failing_hook:
+        sync = cluster.sync_of_last_primary
     if sync is None or sync.leader is None:
         return len(others) == len(cluster.postgres) - 1
     if settings.synchronous_mode != "quorum" or sync.leader == name:

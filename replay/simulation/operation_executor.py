@@ -19,6 +19,7 @@ from regnal.messages.postgres import (
     FollowUpstream,
     InitialiseDatabase,
     OperationCancelled,
+    PrePromoteEnded,
     PromotePostgres,
     RecoverCrashed,
     ReloadPostgres,
@@ -201,7 +202,7 @@ class SimulatedOperationExecutor:
             return
 
         def catch_up() -> None:
-            if server.pid == pid:
+            if server.pid == pid and not self._host.replay_hangs:
                 server.catch_up()
 
         self._cluster.scheduler.after(QUERY_TERMINATION_TIME + server.backlog, catch_up)
@@ -217,10 +218,17 @@ class SimulatedOperationExecutor:
         if self._current is not envelope:
             return
         server = self._server
-        replays = server.replay_blocked_at is not None
+        assert isinstance(envelope.message, PromotePostgres)
+        replays, timeout = (
+            server.replay_blocked_at is not None,
+            envelope.message.timeout,
+        )
         is_due = not replays and self._cluster.scheduler.now >= until
         if is_due or not server.running or server.role == "primary":
             self._execute(envelope)
+        elif self._host.replay_hangs and self._cluster.scheduler.now >= until + timeout:
+            held_up = because("REPLAY_HELD_UP", seconds=timeout)
+            self._finish(envelope, build_failure(envelope.message, held_up))
         else:
             self._schedule(
                 POLL_INTERVAL, lambda: self._promote_after_replay(envelope, until)
@@ -511,6 +519,8 @@ class SimulatedOperationExecutor:
                 has_diverged=diverged,
                 is_wal_end_readable=self._host.is_wal_end_readable,
             )
+        if self._host.has_failing_hook and isinstance(command, RunPrePromote):
+            return PrePromoteEnded(exit_status=1)
         if self._host.disk_is_full and isinstance(command, NEED_DISK_SPACE):
             return build_failure(command)
         if not is_possible(command, self._server, source):

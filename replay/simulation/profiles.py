@@ -20,6 +20,7 @@ from regnal.replay.simulation.faults import (
     FaultGroup,
     FaultKind,
 )
+from regnal.replay.simulation.leadership_faults import draw_leadership_scenario
 from regnal.replay.simulation.stale_state_faults import draw_stale_state_scenario
 from regnal.replay.simulation.targeted_faults import (
     draw_scenario_with_slow_dcs,
@@ -285,6 +286,11 @@ PROFILES: Mapping[str, Profile] = {
         "missing or stale information and hangs, plus targeted scenarios",
         12.0,
         draw_stale_state_scenario,
+    ),
+    "mistakes": Profile(
+        "careless pauses, failing hooks, unequal leases, a DCS that is restored too far",
+        12.0,
+        draw_leadership_scenario,
     ),
     "durability": Profile(
         "a primary survives its guard, a standby is ahead, a write to `sync` is late",

@@ -160,6 +160,8 @@ def _acknowledge(cluster: SimulatedCluster) -> None:
     """Acknowledge the incidents as an administrator would, on members whose failover
     policy waits for that.
     """
+    if cluster.is_paused and not cluster.settings.get("paused"):
+        cluster.edit_configuration(paused=False)  # a restored DCS has revived a pause
     for name in cluster.members:
         settings = cluster.settings_of(name)
         if settings.crash_loop_limit or settings.min_time_between_failovers:
@@ -237,10 +239,13 @@ def is_stranded(cluster: SimulatedCluster, name: MemberName) -> bool:
     """Return True if the member has diverged and cannot be repaired automatically.
 
     That is the case if its data may not be removed, and pg_rewind is disabled or cannot
-    help because both servers started a timeline with the same number.
+    help because both servers started a timeline with the same number. A member on another branch of
+    the term record also waits for the administrator.
     """
     server, settings = cluster.postgres[name], cluster.settings_of(name)
     leaders = [cluster.postgres[leader] for leader in cluster.primaries]
+    if cluster.authority_of(name) == "forked":
+        return True
     if len(leaders) != 1 or not server.has_diverged_from(leaders[0]):
         return False
     if settings.remove_data_directory_on_diverged_timelines:

@@ -14,10 +14,12 @@ and a violation raises `invariants.InvariantViolation`.
 import math
 from collections import ChainMap
 from collections.abc import Callable, Mapping, Sequence
-from functools import partial
+from functools import lru_cache, partial
+from itertools import product
 from pathlib import Path
 from typing import Any
 
+from regnal.actors.shared.authority import Authority
 from regnal.actors.shared.synchronous_standby_names import StandbyNames
 from regnal.actors.shared.upgrade import parse_upgrade
 from regnal.actors.step import ActorDefinition
@@ -63,7 +65,13 @@ from regnal.messages.settings import (
 )
 from regnal.messages.status import PublishStatus, StatusSnapshot
 from regnal.messages.takeover import PromiseFound
-from regnal.replay.fakes.invariants import is_fenced_again
+from regnal.replay.fakes.configuration import (
+    changed_settings,
+    count_edits,
+    edit_configuration,
+    with_lease,
+)
+from regnal.replay.fakes.invariants import is_fenced_again, is_recovered
 from regnal.replay.fakes.postgres import build_control_data, get_awaited_standbys
 from regnal.replay.simulation import invariants
 from regnal.replay.simulation.clients import WRITE_INTERVAL, Clients
@@ -147,6 +155,17 @@ class SimulatedCluster:
         self.unfenced: set[MemberName] = set()
         """Members whose PostgreSQL has survived its guard (see `fakes.invariants`)."""
 
+        self.left_by_pause: set[MemberName] = set()
+        """Those of `unfenced` whose guard a pause has disarmed."""
+
+        self.sync_of_last_primary: SyncState | None = None
+        """The last `sync` key whose leader accepted writes."""
+
+        self._protected_edits = 0
+        """Number of configuration changes that no restore of the DCS may undo."""
+
+        self._edited_at: Instant = 0.0
+        self._disturbed_at: dict[frozenset[MemberName], Instant] = {}
         self._guarded: dict[MemberName, SimulatedDaemon] = {}
         """The daemons that have been notified that their guard is armed."""
 
@@ -409,6 +428,7 @@ class SimulatedCluster:
         for name, host in self.hosts.items():
             host.disk_is_full, host.disk_slowness = False, 1.0
             host.extra_delays.clear()
+            host.replay_hangs = False
             host.exit_report_delay = 0.0
             self.postgres[name].recovery_of_a_crash = 0.0
             self.postgres[name].frozen = False
@@ -467,9 +487,37 @@ class SimulatedCluster:
         self.settings.update(settings)
         self._settings_of.clear()
         for name in self.members:
-            self.deliver(
-                name, self._build_configuration(name), part="configuration_files"
-            )
+            self.reload(name)
+
+    def reload(self, name: MemberName) -> None:
+        """Apply a member's settings again."""
+        self._settings_of.pop(name, None)
+        self.deliver(name, self._build_configuration(name), part="configuration_files")
+
+    def edit_configuration(self, **settings: Any) -> None:
+        """Change settings in the DCS, so that only the members that reach it apply them.
+
+        The administrator waits while the DCS is down or has no configuration.
+        """
+        if self.dcs.is_down or self.dcs.keys.config is None:
+            self.scheduler.after(1.0, lambda: self.edit_configuration(**settings))
+            return
+        self._edited_at = self.now
+        self.dcs.change(edit_configuration(self.dcs.keys, settings))
+
+    def protect_configuration(self) -> None:
+        """Note that the leader has known the configuration for long enough to have recorded it."""
+        config, settled_at = self.dcs.keys.config, self.now - invariants.QUERIED_WITHIN
+        if config is None or self.dcs.is_degraded or self.lossy:
+            return
+        is_healthy = all(self.healthy_since(name) < settled_at for name in self.members)
+        if is_healthy and self.primaries and self._edited_at < settled_at:
+            self._protected_edits = count_edits(config[0])
+
+    def authority_of(self, name: MemberName) -> Authority | None:
+        """Return the rights that the member's daemon believes it has, or None if it is down."""
+        daemon = self.members[name].daemon
+        return daemon.member.facts.authority(self.now) if daemon else None
 
     @property
     def now(self) -> Instant:
@@ -493,7 +541,10 @@ class SimulatedCluster:
 
     @property
     def is_paused(self) -> bool:
-        return bool(self.settings.get("paused"))
+        config = self.dcs.keys.config
+        return bool(self.settings.get("paused")) or _is_pause(
+            config[0] if config else None
+        )
 
     @property
     def primaries(self) -> set[MemberName]:
@@ -569,9 +620,13 @@ class SimulatedCluster:
                 "protocol": PROTOCOL,
                 "use_pg_rewind": True,
                 **self.settings,
+                **changed_settings(self.postgres[name].saved_config),
                 **self._overrides.get(name, {}),
             }
-            known = self._settings_of[name] = Settings(**values)
+            host = self.hosts[name]
+            if host.has_failing_hook:
+                values["callbacks"] = {"pre_promote": True}
+            known = self._settings_of[name] = with_lease(Settings(**values), host.lease)
         return known
 
     def request(
@@ -635,7 +690,16 @@ class SimulatedCluster:
         """
         return self._healthy_since.get(name, math.inf)
 
+    def is_link_healthy(self, one: MemberName, other: MemberName) -> bool:
+        disturbed_at = self._disturbed_at.get(frozenset((one, other)), -math.inf)
+        return self.now > disturbed_at + invariants.QUERIED_WITHIN
+
     def _update_health(self) -> None:
+        for name, other in product(self.left_by_pause, self.members):
+            if self.postgres[name].is_hung or not self.network.is_healthy_between(
+                name, other
+            ):
+                self._disturbed_at[frozenset((name, other))] = self.now
         for name in self.members:
             others = (DCS_ENDPOINT, *(other for other in self.members if other != name))
             is_healthy = self.is_caught_up(name) and all(
@@ -656,11 +720,14 @@ class SimulatedCluster:
         """
         if self.unfenced:
             self.unfenced = set(filter(self._is_still_unfenced, self.unfenced))
+            self.left_by_pause &= self.unfenced
         invariants.verify_writers(self)
         invariants.verify_upgrade(self)
         key = self.dcs.keys.sync
-        is_present = key is not self.dcs.old_sync
+        is_present = key is not self.dcs.old_sync and not is_recovered(key)
         if key is not None and is_present and key.leader in self.postgres:
+            if self.postgres[key.leader].accepts_writes:
+                self.sync_of_last_primary = key
             awaited = get_awaited_standbys(self.postgres[key.leader])
             seen = key, awaited, len(self.clients.acknowledged)
             if seen != self._last_sync_check:
@@ -669,13 +736,16 @@ class SimulatedCluster:
 
     def _is_still_unfenced(self, name: MemberName) -> bool:
         server = self.postgres[name]
+        if name in self.left_by_pause and self.settings_of(name).paused:
+            return True
         if not server.running:
             return False
         if server.role == "standby":
             # A promotion that the killed daemon has requested can still complete.
             return name not in self.guards
         is_guarded = name in self.guards and invariants.has_time_left(self, name)
-        return not is_fenced_again(name, self.dcs.keys, is_guarded=is_guarded)
+        granted = self.authority_of(name)
+        return not is_fenced_again(name, self.dcs.keys, granted, is_guarded=is_guarded)
 
     def check_nothing_is_lost(self, leader: MemberName) -> None:
         """Check that the leader has every acknowledged row (invariant 4)."""
@@ -741,11 +811,24 @@ class SimulatedCluster:
         )
 
     def _save_configuration(self, name: MemberName, document: JsonText) -> None:
-        """Save and apply a dynamic configuration. Only its upgrade record is simulated."""
-        server = self.postgres[name]
-        if server.saved_config is not None or parse_upgrade(document) is not None:
-            server.saved_config = document
-            self.deliver(name, self._build_configuration(name), "configuration_files")
+        """Save and apply a dynamic configuration, unless it has no simulated content."""
+        server, edits = self.postgres[name], count_edits(document)
+        if edits < self._protected_edits <= count_edits(server.saved_config):
+            invariants.verify_configuration(self, name)
+        if (
+            server.saved_config is None
+            and not edits
+            and parse_upgrade(document) is None
+        ):
+            return
+        was_paused = self.settings_of(name).paused
+        server.saved_config = document
+        self.reload(name)
+        if _is_pause(document):
+            self.unfenced.add(name)
+            self.left_by_pause.add(name)
+        elif was_paused:
+            self.resumed_at = self.now
 
     def _perform(self, daemon: SimulatedDaemon, envelope: Envelope[Any]) -> None:
         name = daemon.name
@@ -878,6 +961,11 @@ class SimulatedCluster:
             self.scheduler.now,
             lambda name: self.network.is_connected(OUTSIDE, name),
         )
+
+
+@lru_cache(maxsize=8)
+def _is_pause(document: JsonText | None) -> bool:
+    return bool(changed_settings(document).get("paused"))
 
 
 ADMINISTRATOR = Caller(address="", username="ann", user_agent=None)

@@ -4,6 +4,7 @@ plausible result.
 
 from collections.abc import Callable
 
+from regnal.bridges.dcs.key_commands import request_id_of
 from regnal.messages.base import LSN, Instant, MemberName, Message
 from regnal.messages.cluster import ClusterObserved, KeyRefused, KeyWritten, SyncState
 from regnal.messages.dcs_commands import (
@@ -11,7 +12,6 @@ from regnal.messages.dcs_commands import (
     ReadCluster,
     WriteFailsafe,
     WriteSync,
-    sync_request_id,
 )
 from regnal.messages.envelope import Envelope, MessageId
 from regnal.messages.fencing import (
@@ -211,7 +211,7 @@ class AssumedResults:
     def _assume_sync_write(
         self, command: Envelope[Message], request: WriteSync | DeleteSync
     ) -> str:
-        key, request_id = self._sync_key, sync_request_id(request.if_revision)
+        key, request_id = self._sync_key, request_id_of(request)
         if request.if_revision != (key.revision if key is not None else None):
             refused = KeyRefused(key="sync", request=request_id)
             return self._schedule_response(
@@ -219,16 +219,7 @@ class AssumedResults:
             )
         revision = self._external.next_revision()
         self._external.sync = SimulatedSyncKey(
-            None
-            if isinstance(request, DeleteSync)
-            else SyncState(
-                leader=request.leader,
-                standbys=request.standbys,
-                quorum=request.quorum,
-                revision=revision,
-                takeover_after=request.takeover_after,
-                first_standbys=request.first_standbys,
-            )
+            None if isinstance(request, DeleteSync) else request.as_written(revision)
         )
         self._external.register_change()
         written = KeyWritten(key="sync", revision=revision, request=request_id)

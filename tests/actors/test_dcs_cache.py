@@ -9,11 +9,11 @@ from dataclasses import replace
 import pytest
 
 from regnal.actors.dcs_cache import DCS_CACHE
+from regnal.actors.foreign.data_loss import rival_standbys
+from regnal.actors.shared.dcs_memory import DCSMemory
 from regnal.actors.shared.last_dcs_state import (
-    DCSMemory,
     adopt_saved_snapshot,
     fill_lost_keys,
-    rival_standbys,
     update_memory,
 )
 from regnal.messages.cluster import (

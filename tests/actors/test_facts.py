@@ -3,6 +3,7 @@
 import pytest
 
 from regnal.actors.facts import Facts, update_facts, update_facts_from_journal
+from regnal.actors.foreign.provisional_lease import has_leased_as_replaced_primary
 from regnal.messages.base import Message
 from regnal.messages.cluster import (
     HistoryLine,
@@ -176,11 +177,11 @@ def test_lease_requested_in_a_pause_stays_provisional_until_it_is_checked() -> N
     history = (HistoryLine(timeline=1, lsn=100, reason="", leader="pg2"),)
     replaced = cluster_observed(leader="pg1", history=history)
 
-    assert facts_after(
-        *requested, renewed, replaced, renewed
-    ).has_leased_as_replaced_primary
+    assert has_leased_as_replaced_primary(
+        facts_after(*requested, renewed, replaced, renewed)
+    )
     checked = facts_after(*requested, cluster_observed(leader="pg1"), renewed)
-    assert checked.provisional_timeline == 0
+    assert checked.provisional.provisional_timeline == 0
 
 
 def sync_key(leader, *standbys):
@@ -236,4 +237,4 @@ def test_reused_key_is_judged_when_the_control_file_is_known(
 
     facts = facts_after(*requested, PostgresObserved(status=known))
 
-    assert facts.has_leased_as_replaced_primary == is_replaced
+    assert has_leased_as_replaced_primary(facts) == is_replaced

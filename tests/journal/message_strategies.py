@@ -53,6 +53,8 @@ def values(annotation: Any) -> st.SearchStrategy[Any]:
         return st.lists(values(arguments[0]), max_size=3).map(tuple)
     if origin is tuple:
         return st.tuples(*map(values, arguments))
+    if issubclass(annotation, tuple):
+        return st.builds(annotation, *map(values, annotation.__annotations__.values()))
     assert issubclass(annotation, BaseModel), annotation
     return models(annotation)
 

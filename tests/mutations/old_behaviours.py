@@ -16,6 +16,7 @@ from regnal.actors.election import (
     update_cluster,
     wait_for_candidates,
 )
+from regnal.actors.foreign import rules as foreign
 from regnal.messages.base import MemberName
 from regnal.replay.fakes.command_results import build_failure
 from regnal.replay.simulation import operation_executor, postgres
@@ -141,8 +142,8 @@ OLD_BEHAVIOURS: tuple[OldBehavior, ...] = (
         "trust a leader key restored from a backup",
         (
             _without(
-                lease.ask_whether_another_has_led,
-                lease.let_go_of_a_key_that_is_no_right,
+                foreign.ask_whether_another_has_led,
+                foreign.let_go_of_a_key_that_is_no_right,
             ),
         ),
         the_dcs_is_restored,
@@ -175,7 +176,7 @@ OLD_BEHAVIOURS: tuple[OldBehavior, ...] = (
         (
             Patch(lease_renewal, "_release_expired_lease", _keep_the_key),
             _without(
-                lease.let_an_ended_lease_go, lease.let_go_of_a_key_that_is_no_right
+                lease.let_an_ended_lease_go, foreign.let_go_of_a_key_that_is_no_right
             ),
         ),
         the_dcs_link_is_slow,

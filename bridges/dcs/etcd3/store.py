@@ -58,6 +58,7 @@ from regnal.messages.cluster import (
     LeaderStatus,
     Revision,
 )
+from regnal.messages.term_record import Term
 
 MAX_LEASE_ATTEMPTS = 3
 """Maximum attempts of an operation when leases expire as soon as they are granted or
@@ -164,9 +165,10 @@ class Etcd3DCS:
         sync_revision: Revision,
         ttl: Seconds,
         deadline: Instant,
+        term: Term | None = None,
     ) -> LeaseResult:
         path = self._key_space.path(keys.SYNC)
-        sync_document = keys.sync_document(SyncDraft(member, (), 0))
+        sync_document = keys.sync_document(SyncDraft(member, (), 0, term=term))
 
         def take(held: RenewedLease) -> LeaseResult:
             compare = [

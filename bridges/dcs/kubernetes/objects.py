@@ -28,7 +28,7 @@ GROUP_LABEL = "citus-group"
 
 STATUS_FIELDS = ("optime", "slots", "retain_slots")
 REQUEST_FIELDS = ("leader", "member", "scheduled_at")
-SYNC_FIELDS = ("leader", "sync_standby", "quorum")
+SYNC_FIELDS = ("leader", "sync_standby", "quorum", "term")
 REPLACED_REVISION = "replaces"
 """Annotation of the sync object: the revision that the last write replaced. It is part
 of the key's revision, which therefore changes even if a write keeps the value."""
@@ -129,7 +129,11 @@ def stored_keys(
                 found[keys.FAILSAFE] = annotations["failsafe"]
         case "failover" | "sync":
             names = REQUEST_FIELDS if part == "failover" else SYNC_FIELDS
-            fields = {name: annotations[name] for name in names if name in annotations}
+            fields: dict[str, object] = {
+                name: annotations[name] for name in names if name in annotations
+            }
+            if "term" in fields:
+                fields["term"] = parse_object(annotations["term"])
             if fields or (part == "sync" and "quorum" in annotations):
                 found[part] = compact_json(fields)
     replaced = annotations.get(REPLACED_REVISION, "") if part == "sync" else ""

@@ -35,6 +35,7 @@ from regnal.messages.cluster import (
     Revision,
     StorePosition,
 )
+from regnal.messages.term_record import Term
 
 CONTACT_GRACE: Seconds = 2.0
 """Time without a Raft leader that is treated as an election rather than an outage."""
@@ -114,9 +115,10 @@ class RaftDCS:
         sync_revision: Revision,
         ttl: Seconds,
         deadline: Instant,
+        term: Term | None = None,
     ) -> LeaseResult:
         key, sync = self._key_space.path(keys.LEADER), self._key_space.path(keys.SYNC)
-        sync_document = keys.sync_document(SyncDraft(member, (), 0))
+        sync_document = keys.sync_document(SyncDraft(member, (), 0, term=term))
         result = self._transact(
             [(key, "value", leader), (sync, "index", sync_revision)],
             [self._set_leader(member, ttl), self._replace(keys.SYNC, sync_document)],

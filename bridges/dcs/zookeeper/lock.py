@@ -36,6 +36,7 @@ from regnal.bridges.dcs.zookeeper.session import (
 from regnal.bridges.interface import Clock
 from regnal.messages.base import Instant, MemberName, Seconds
 from regnal.messages.cluster import LeaderStatus, Revision
+from regnal.messages.term_record import Term
 
 ATTEMPTS = 10
 """Maximum compare-and-swap attempts. The key is not expected to change between read and
@@ -104,12 +105,13 @@ class ZooKeeperLock:
         sync_revision: Revision,
         ttl: Seconds,
         deadline: Instant,
+        term: Term | None = None,
     ) -> LeaseResult:
         """Take the key from `leader` if `sync` has `sync_revision`, and make `member`
         the only name in `sync`.
         """
         connection = self._session_connection(ttl)
-        sync_document = keys.sync_document(SyncDraft(member, (), 0))
+        sync_document = keys.sync_document(SyncDraft(member, (), 0, term=term))
         for _ in range(ATTEMPTS):
             seen = connection.call(
                 lambda client, _: [

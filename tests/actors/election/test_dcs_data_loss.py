@@ -29,11 +29,12 @@ from tests.actors.election.views import (
 )
 
 LOST = replace(
-    RACER, memory=replace(RACER.memory, past=RACER.cluster, is_seen=True, lost_at=NOW)
+    RACER,
+    dcs_memory=replace(RACER.dcs_memory, past=RACER.cluster, is_seen=True, lost_at=NOW),
 )
 """The DCS has just come back empty; the former leader pg2 does not respond."""
 
-LATER = replace(LOST, memory=replace(LOST.memory, lost_at=NOW - 31))
+LATER = replace(LOST, dcs_memory=replace(LOST.dcs_memory, lost_at=NOW - 31))
 ALONE = replace(LATER, race=replace(LATER.race, peers=()))
 OTHER_MEMBER_HAS_DATA = with_cluster(FOUNDER, member("pg2", role="replica"))
 AT_FIRST = replace(
@@ -62,8 +63,8 @@ def beside_later_timeline(
         with_cluster(RACER, member("pg3", timeline=published)),
         peer("pg3", timeline=9, sync_revision=sync_revision),
     )
-    following = replace(state.following, streamed_under=streamed_under)
-    return replace(state, following=following)
+    foreign = replace(state.foreign, streamed_under=streamed_under)
+    return replace(state, foreign=foreign)
 
 
 POSSIBLY_AHEAD = {
@@ -128,7 +129,7 @@ FIRING_CASES = {
     ),
     "KNOW-04: neither does a member that was absent": RuleCase(
         rules.wait_for_members_that_are_not_back,
-        replace(ALONE, memory=replace(ALONE.memory, is_seen=False)),
+        replace(ALONE, dcs_memory=replace(ALONE.dcs_memory, is_seen=False)),
         (CandidacyJudged,),
     ),
     "KNOW-05: a member has data": RuleCase(
@@ -227,5 +228,7 @@ def test_saved_sync_key_needs_the_standbys_that_the_dcs_lists(
     state = listed_alone(LATER, peer("pg3"))
     sync = SyncState(leader="pg4", standbys=(listed,), quorum=0, revision=0)
     remnant = state.cluster.model_copy(update={"sync": sync})
-    state = replace(state, memory=replace(state.memory, is_seen=False, remnant=remnant))
+    state = replace(
+        state, dcs_memory=replace(state.dcs_memory, is_seen=False, remnant=remnant)
+    )
     assert (rules.wait_for_members_that_are_not_back(state, NOW) is not None) == waits

@@ -132,7 +132,9 @@ def test_demotion_of_the_leader_in_sync_says_nothing_about_a_patroni_successor()
     None
 ):
     given = elected(demoted=True)
-    given = replace(given, race=replace(given.race, patroni_led_under=SYNC.revision))
+    given = replace(
+        given, foreign=replace(given.foreign, patroni_led_under=SYNC.revision)
+    )
     assert_rule_fires(RuleCase(rules.wait_for_the_voters_to_detach, given))
 
 

@@ -138,7 +138,7 @@ NO_RESUME = {
     ),
     "the DCS is unreachable": replace(RETURNED, store_lost_at=NOW),
     "the DCS has lost data": replace(
-        RETURNED, memory=replace(RETURNED.memory, lost_at=NOW)
+        RETURNED, dcs_memory=replace(RETURNED.dcs_memory, lost_at=NOW)
     ),
     "it is tagged nofailover": with_settings(RETURNED, tags=tags(nofailover=True)),
     "another candidate is requested": with_request(RETURNED, candidate="pg2"),

@@ -12,7 +12,9 @@ import pytest
 from regnal.actors.election import lease as rules
 from regnal.actors.election.state import Election
 from regnal.actors.election.substates import LeaseState
-from regnal.actors.shared.last_dcs_state import DCSMemory
+from regnal.actors.foreign import rules as foreign
+from regnal.actors.foreign.state import ForeignState
+from regnal.actors.shared.dcs_memory import DCSMemory
 from regnal.actors.step import Step
 from regnal.messages.cluster import (
     ClusterObserved,
@@ -82,11 +84,11 @@ NAMED_IN_KEY = with_cluster(STANDBY, leader="pg1")
 """The leader key names this member, which did not request it."""
 
 HANDED_OVER = replace(
-    NAMED_IN_KEY, lease=replace(NAMED_IN_KEY.lease, due_until=NOW + 20)
+    NAMED_IN_KEY, foreign=replace(NAMED_IN_KEY.foreign, due_until=NOW + 20)
 )
 PEERS_PROBED = replace(
     NAMED_IN_KEY,
-    lease=replace(NAMED_IN_KEY.lease, is_found=True),
+    foreign=replace(NAMED_IN_KEY.foreign, is_found=True),
     race=replace(NAMED_IN_KEY.race, peers=(peer("pg2"), peer("pg3")), peers_at=NOW),
 )
 """A daemon that found its name in the key at startup and has probed the others."""
@@ -166,34 +168,38 @@ FIRING_CASES = {
         (AskFailsafe,),
     ),
     "OPS: the key names this member": RuleCase(
-        rules.take_up_our_lease, FOUND, (AcquireLeader,)
+        foreign.take_up_our_lease, FOUND, (AcquireLeader,)
     ),
     "flows 4: the key was transferred to this member": RuleCase(
-        rules.take_up_our_lease, HANDED_OVER, (AcquireLeader,)
+        foreign.take_up_our_lease, HANDED_OVER, (AcquireLeader,)
     ),
     "KNOW-06: the key named this member at startup, and PostgreSQL is a standby": RuleCase(
-        rules.ask_whether_another_has_led,
+        foreign.ask_whether_another_has_led,
         replace(
             NAMED_IN_KEY,
-            lease=replace(NAMED_IN_KEY.lease, is_found=True),
+            foreign=replace(NAMED_IN_KEY.foreign, is_found=True),
             race=replace(NAMED_IN_KEY.race, peers_at=NOW - 9),
         ),
         (ProbePeers,),
     ),
     "KNOW-06: the other members know of no later leader": RuleCase(
-        rules.ask_whether_another_has_led, PEERS_PROBED, (AcquireLeader,)
+        foreign.ask_whether_another_has_led, PEERS_PROBED, (AcquireLeader,)
     ),
     "KNOW-06: an old key in a restored DCS": RuleCase(
-        rules.let_go_of_a_key_that_is_no_right, NAMED_IN_KEY, (ReleaseLeader,)
+        foreign.let_go_of_a_key_that_is_no_right, NAMED_IN_KEY, (ReleaseLeader,)
     ),
     "KNOW-06: it may be bound to an earlier run": RuleCase(
-        rules.let_go_of_a_key_that_is_no_right,
-        replace(NAMED_IN_KEY, memory=replace(NAMED_IN_KEY.memory, lost_at=NOW)),
+        foreign.let_go_of_a_key_that_is_no_right,
+        replace(NAMED_IN_KEY, dcs_memory=replace(NAMED_IN_KEY.dcs_memory, lost_at=NOW)),
         (AcquireLeader,),
     ),
     "KNOW-06: a key that was only taken to remove it": RuleCase(
-        rules.release_what_was_taken_to_let_it_go,
-        replace(HANDED_OVER, lease=LeaseState(until=NOW + 25, is_vain=True)),
+        foreign.release_what_was_taken_to_let_it_go,
+        replace(
+            HANDED_OVER,
+            lease=LeaseState(until=NOW + 25),
+            foreign=ForeignState(is_vain=True),
+        ),
         (ReleaseLeader,),
     ),
     "WAIT-01: the leader of a standby cluster could not renew it": RuleCase(
@@ -206,20 +212,20 @@ FIRING_CASES = {
         (ReleaseLeader,),
     ),
     "ELEC-21: the key is gone": RuleCase(
-        rules.retake_a_deleted_lease, KEYLESS, (AcquireLeader,)
+        foreign.retake_a_deleted_lease, KEYLESS, (AcquireLeader,)
     ),
     "ELEC-21: the renewal reports the key missing before the view does": RuleCase(
-        rules.retake_a_deleted_lease,
+        foreign.retake_a_deleted_lease,
         replace(LEADER, lease=replace(LEADER.lease, until=None, disowned=True)),
         (AcquireLeader,),
     ),
     "P-ELEC-05: a stale primary does not retake it": RuleCase(
-        rules.retake_a_deleted_lease,
+        foreign.retake_a_deleted_lease,
         with_cluster(FOUND, leader=None, history=BEHIND),
         (DemotePostgres,),
     ),
     "SYNC-01: nor one outside the sync key": RuleCase(
-        rules.retake_a_deleted_lease,
+        foreign.retake_a_deleted_lease,
         with_cluster(
             with_settings(FOUND, synchronous_mode="on"),
             leader=None,
@@ -295,50 +301,50 @@ NON_FIRING_CASES = {
         rules.ask_the_members_before_stepping_down,
         replace(FAILSAFE, failsafe=replace(FAILSAFE.failsafe, asked=True)),
     ),
-    "the lease is already held": RuleCase(rules.take_up_our_lease, LEADER),
+    "the lease is already held": RuleCase(foreign.take_up_our_lease, LEADER),
     "KNOW-06: a name in the key does not confer leadership": RuleCase(
-        rules.take_up_our_lease, NAMED_IN_KEY
+        foreign.take_up_our_lease, NAMED_IN_KEY
     ),
     "KNOW-06: the key is known to belong to this member": RuleCase(
-        rules.let_go_of_a_key_that_is_no_right, HANDED_OVER
+        foreign.let_go_of_a_key_that_is_no_right, HANDED_OVER
     ),
     "KNOW-06: a primary that runs was not replaced": RuleCase(
-        rules.ask_whether_another_has_led,
-        replace(FOUND, lease=replace(FOUND.lease, is_found=True)),
+        foreign.ask_whether_another_has_led,
+        replace(FOUND, foreign=replace(FOUND.foreign, is_found=True)),
     ),
     "the lease is to be kept": RuleCase(
-        rules.release_what_was_taken_to_let_it_go, LEADER
+        foreign.release_what_was_taken_to_let_it_go, LEADER
     ),
     "WAIT-01: there is time left": RuleCase(rules.let_an_ended_lease_go, LEADER),
     "it was just released, the view is older": RuleCase(
-        rules.take_up_our_lease,
+        foreign.take_up_our_lease,
         replace(FOUND, lease=replace(FOUND.lease, disowned=True)),
     ),
     "the lease was transferred": RuleCase(
-        rules.take_up_our_lease,
+        foreign.take_up_our_lease,
         replace(FOUND, lease=replace(FOUND.lease, handed_to="pg2")),
     ),
     "CB-08: backing off after the lease could not be used": RuleCase(
-        rules.take_up_our_lease,
+        foreign.take_up_our_lease,
         replace(FOUND, race=replace(FOUND.race, stand_back_until=NOW + 1)),
     ),
     "the daemon is stopping": RuleCase(
-        rules.take_up_our_lease,
+        foreign.take_up_our_lease,
         replace(FOUND, shutdown=replace(FOUND.shutdown, asked=True)),
     ),
     "ELEC-02: refused": RuleCase(
-        rules.take_up_our_lease,
+        foreign.take_up_our_lease,
         replace(STANDBY, lease=replace(STANDBY.lease, refused=True)),
     ),
     "P-ELEC-13: a standby": RuleCase(
-        rules.retake_a_deleted_lease, with_cluster(STANDBY, leader=None)
+        foreign.retake_a_deleted_lease, with_cluster(STANDBY, leader=None)
     ),
-    "this member is the leader": RuleCase(rules.retake_a_deleted_lease, LEADER),
+    "this member is the leader": RuleCase(foreign.retake_a_deleted_lease, LEADER),
     "PAUSE-03 has a rule of its own": RuleCase(
-        rules.retake_a_deleted_lease, with_settings(KEYLESS, paused=True)
+        foreign.retake_a_deleted_lease, with_settings(KEYLESS, paused=True)
     ),
     "P-ELEC-13: a cluster that is not initialized is taken over otherwise": RuleCase(
-        rules.retake_a_deleted_lease, with_cluster(FOUND, leader=None, initialize=None)
+        foreign.retake_a_deleted_lease, with_cluster(FOUND, leader=None, initialize=None)
     ),
 }
 
@@ -653,8 +659,8 @@ def test_a_found_key_is_given_back_if_a_standby_has_replayed_more_wal(
         postgres=state.postgres.model_copy(update={"end_is_unknown": is_scanning}),
         race=replace(state.race, peers=(standby,)),
     )
-    result = rules.ask_whether_another_has_led(state, NOW)
-    assert (result.state.lease.is_vain if result.emitted else None) == is_given_back
+    result = foreign.ask_whether_another_has_led(state, NOW)
+    assert (result.state.foreign.is_vain if result.emitted else None) == is_given_back
 
 
 def test_released_key_restored_from_backup_is_released_again() -> None:
@@ -665,7 +671,7 @@ def test_released_key_restored_from_backup_is_released_again() -> None:
         NAMED_IN_KEY,
         cluster=past,
         lease=replace(NAMED_IN_KEY.lease, disowned=True),
-        memory=DCSMemory(past=past, is_seen=True, went_back=True),
+        dcs_memory=DCSMemory(past=past, is_seen=True, went_back=True),
     )
     assert decide(released, ClusterObserved(view=shown)).rule == (
         "let_go_of_a_key_that_is_no_right"

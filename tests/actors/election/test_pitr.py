@@ -8,11 +8,12 @@ from dataclasses import replace
 
 import pytest
 
-from regnal.actors.election import bootstrap, lease, race, replica, startup
+from regnal.actors.election import bootstrap, race, replica, startup
 from regnal.actors.election import pitr as rules
 from regnal.actors.election.pitr import reason_to_leave_the_data
 from regnal.actors.election.state import Election
 from regnal.actors.election.substates import DCSRead
+from regnal.actors.foreign import rules as foreign
 from regnal.messages.candidacy import CandidacyJudged
 from regnal.messages.lease import AcquireLeader, ReleaseLeader
 from regnal.messages.operations import (
@@ -207,7 +208,7 @@ def test_an_old_primary_does_not_retake_the_key() -> None:
     """BACK-13: it was suspended meanwhile, and the restored leader is gone."""
     given = with_cluster(LEADER, leader=None, config=json.dumps({"restore": ACCEPTED}))
     step = decide(replace(given, lease=replace(LEADER.lease, until=None)))
-    assert step.rule == lease.retake_a_deleted_lease.__name__
+    assert step.rule == foreign.retake_a_deleted_lease.__name__
     assert any(isinstance(one, DemotePostgres) for one in step.emitted)
 
 

@@ -336,8 +336,10 @@ def after_leaders(key: SyncState, *leaders: str) -> Election:
     for leader in leaders:
         led = with_cluster(given, "pg1", *members, leader=leader, sync=key).cluster
         assert led is not None
-        noted = decide(given, ClusterObserved(view=led)).state.race.patroni_led_under
-        given = replace(given, race=replace(race, patroni_led_under=noted))
+        noted = decide(given, ClusterObserved(view=led)).state.foreign.patroni_led_under
+        given = replace(
+            given, race=race, foreign=replace(given.foreign, patroni_led_under=noted)
+        )
     return given
 
 

@@ -6,10 +6,12 @@ from pathlib import Path
 
 import pytest
 
-from regnal.actors.election import lease, pause, replica
+from regnal.actors.election import pause, replica
 from regnal.actors.election.rules import RULES
 from regnal.actors.election.state import Election
 from regnal.actors.election.substates import PendingReinitialize, PendingRestart
+from regnal.actors.foreign import rules as foreign
+from regnal.actors.foreign.provisional_lease import ProvisionalLease
 from regnal.actors.rule_list import Rule, RuleResult
 from regnal.messages.base import Message
 from regnal.messages.cluster import FailoverRequest, HistoryLine
@@ -101,7 +103,7 @@ RESTART = replace(
     ("rule", "given", "message_type"),
     [
         pytest.param(
-            pause.take_the_free_lease_in_pause,
+            foreign.take_the_free_lease_in_pause,
             paused(without_leader(LEADER)),
             AcquireLeader,
             id="PAUSE-03: a running primary takes a free lease",
@@ -125,10 +127,14 @@ RESTART = replace(
             id="PAUSE-03: a holder that is no primary gives it up",
         ),
         pytest.param(
-            lease.give_up_the_lease_of_a_replaced_primary,
+            foreign.give_up_the_lease_of_a_replaced_primary,
             with_cluster(
                 with_postgres(
-                    replace(paused(LEADER), provisional_timeline=1), timeline=1
+                    replace(
+                        paused(LEADER),
+                        provisional=ProvisionalLease(provisional_timeline=1),
+                    ),
+                    timeline=1,
                 ),
                 history=(HistoryLine(timeline=1, lsn=100, reason="", leader="pg2"),),
             ),
@@ -194,12 +200,12 @@ def test_rule_fires(
     ("rule", "given"),
     [
         pytest.param(
-            pause.take_the_free_lease_in_pause,
+            foreign.take_the_free_lease_in_pause,
             without_leader(LEADER),
             id="not outside pause",
         ),
         pytest.param(
-            pause.take_the_free_lease_in_pause,
+            foreign.take_the_free_lease_in_pause,
             paused(RACER),
             id="PAUSE-03: no standby acquires the lease automatically",
         ),
@@ -215,8 +221,10 @@ def test_rule_fires(
             pause.release_the_lease_in_pause, paused(LEADER), id="a primary keeps it"
         ),
         pytest.param(
-            lease.give_up_the_lease_of_a_replaced_primary,
-            replace(paused(LEADER), provisional_timeline=1),
+            foreign.give_up_the_lease_of_a_replaced_primary,
+            replace(
+                paused(LEADER), provisional=ProvisionalLease(provisional_timeline=1)
+            ),
             id="a primary without a successor keeps it",
         ),
         pytest.param(pause.keep_hands_off_in_pause, LEADER, id="not paused"),

@@ -669,7 +669,7 @@ def test_unfenced_former_leader_is_probed_over_sql(
     with_leader = decide(
         resumed, cluster_observed(*STANDBY.known_members, leader="pg3")
     ).state
-    assert not with_leader.race.left_unfenced
+    assert not with_leader.foreign.left_unfenced
 
 
 def test_reason_names_writable_primary_without_daemon() -> None:
@@ -907,7 +907,7 @@ def test_a_leader_that_stops_for_a_switchover_is_not_waited_for() -> None:
         (scheduled, None),
         (due, 0.5),
         # It is not fenced, so only its response shows whether it is writable.
-        (replace(due, race=replace(due.race, left_unfenced=True)), None),
+        (replace(due, foreign=replace(due.foreign, left_unfenced=True)), None),
     ):
         (probe,) = [
             message

@@ -339,5 +339,5 @@ def test_primary_that_sync_excludes_is_followed_only_if_it_runs_patroni(
 def test_remembered_sync_key_does_not_keep_a_standby_from_following():
     """KNOW-06: the leader of a cluster that was bootstrapped again never rewrites that key."""
     state = led_by_excluded_primary(hlc="1")
-    state = replace(state, memory=replace(state.memory, lost_at=NOW))
+    state = replace(state, dcs_memory=replace(state.dcs_memory, lost_at=NOW))
     assert rules.desired_upstream(state) is not None

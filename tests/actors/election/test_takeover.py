@@ -176,7 +176,7 @@ NON_FIRING_CASES = {
     ),
     "KNOW-06: the keys are from a backup": RuleCase(
         rules.take_over_from_a_silent_leader,
-        replace(SUCCESSOR, memory=replace(SUCCESSOR.memory, lost_at=NOW)),
+        replace(SUCCESSOR, dcs_memory=replace(SUCCESSOR.dcs_memory, lost_at=NOW)),
     ),
     "WDOG-04: the promoted server could not be fenced": RuleCase(
         rules.take_over_from_a_silent_leader,

@@ -70,7 +70,7 @@ def test_restarted_daemon_adopts_its_running_primary() -> None:
     assert world.write_outages == []
     assert world.fenced == []
     assert phases_of(world, leader) == ["primary"]
-    assert "take_up_our_lease" in rules_of(world, leader)
+    assert "acquire_the_lease_to_continue" in rules_of(world, leader)
 
 
 def test_all_daemons_restart_in_pause_and_nothing_happens() -> None:

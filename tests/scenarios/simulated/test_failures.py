@@ -282,7 +282,7 @@ def test_primary_keeps_a_key_whose_reacquisition_after_a_wipe_was_unconfirmed(mo
     world.dcs.wipe()
     world.run(15)
 
-    assert "take_up_our_lease" in rules_of(world, leader)
+    assert "acquire_the_lease_to_continue" in rules_of(world, leader)
     assert phases_of(world, leader) == []
     assert world.dcs.keys.holder == leader
 

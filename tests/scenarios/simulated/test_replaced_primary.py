@@ -7,6 +7,8 @@ import pytest
 
 from regnal.messages.reasons import because
 from regnal.messages.requests import ReinitializeRequested
+from regnal.messages.settings import PROTOCOL
+from regnal.messages.term_record import TERM_PROTOCOL
 from regnal.replay.simulation.world import ADMINISTRATOR, SimulatedCluster
 from tests.examples import slow_after
 from tests.scenarios.simulated.builders import (
@@ -22,6 +24,19 @@ from tests.scenarios.simulated.builders import (
 )
 
 pytestmark = pytest.mark.heavy
+
+
+@pytest.fixture(
+    autouse=True, params=[PROTOCOL, TERM_PROTOCOL - 1], ids=["term", "foreign"]
+)
+def _protocol(request, monkeypatch):
+    """Run each test with the term record, and with the rules that replace it in a mixed cluster."""
+    monkeypatch.setattr("regnal.replay.simulation.world.PROTOCOL", request.param)
+
+
+def has_requested_its_key(world, name):
+    rules = {"take_up_our_lease", "acquire_the_lease_to_continue"}
+    return not rules.isdisjoint(rules_of(world, name))
 
 
 def start_cluster(mode, **settings):
@@ -47,7 +62,7 @@ def replace_the_leader(mode, *, has_seen_expiry=True, has_history=True, **settin
 def fail_over_during_a_pause(world, has_seen_expiry, has_history):
     """Return the cluster, its suspended former leader, and the successor's rows."""
     former, sync = primary_of(world), world.dcs.keys.sync
-    successor = sync.standbys[0] if sync else others(world, former)[0]
+    successor = sync.standbys[0] if sync and sync.standbys else others(world, former)[0]
     world.configure(paused=True)
     world.run(1)
     # The socket of a frozen daemon still receives the changes of the DCS.
@@ -116,7 +131,11 @@ def test_it_releases_the_lease_that_it_acquired(mode, has_history):
     world.resume_host(former)
 
     assert_successor_prevails(world, former, rows, before)
-    assert "give_up_the_lease_of_a_replaced_primary" in rules_of(world, former)
+    rules = {
+        "give_up_the_lease_of_a_replaced_primary",
+        "release_a_lease_without_a_claim",
+    }
+    assert rules & set(rules_of(world, former))
 
 
 def test_it_keeps_the_history_while_it_believes_that_it_holds_the_lease():
@@ -140,7 +159,7 @@ def test_its_next_daemon_does_not_keep_that_lease_after_the_pause():
     world.start(former)
 
     assert_successor_prevails(world, former, rows, before)
-    assert "take_up_our_lease" in rules_of(world, former)
+    assert has_requested_its_key(world, former)
 
 
 @pytest.mark.slow_cases
@@ -245,7 +264,7 @@ def test_it_does_not_keep_the_key_if_postgres_is_started_during_the_request():
     world.run(2)
     clear_recorded_steps(world)
     world.start(former)
-    step_until(world, lambda: "take_up_our_lease" in rules_of(world, former))
+    step_until(world, lambda: has_requested_its_key(world, former))
     world.partition(former, "store")
 
     server = world.postgres[former]
@@ -295,7 +314,7 @@ def test_a_confirmed_leader_removes_later_timelines_from_the_history(mode):
     world = running(synchronous_mode=mode)
     former = primary_of(world)
     sync = world.dcs.keys.sync
-    leader = sync.standbys[0] if sync else others(world, former)[0]
+    leader = sync.standbys[0] if sync and sync.standbys else others(world, former)[0]
     world.request_switchover(former, leader)
     world.run(20)
     (line,) = world.dcs.keys.history
@@ -314,6 +333,6 @@ def test_a_confirmed_leader_removes_later_timelines_from_the_history(mode):
     world.kill_daemon(leader)
     world.start(leader)
     world.run(10)
-    assert "take_up_our_lease" in rules_of(world, leader)
+    assert has_requested_its_key(world, leader)
     assert primary_of(world) == leader
     assert_stable(world)

@@ -4,18 +4,11 @@ Its daemon may have been suspended during a manual failover, and can then acquir
 on a stale snapshot. Following that primary would discard the commits of its successor.
 """
 
+from regnal.actors.shared.votes import is_excluded_by_sync
 from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView, SyncState
 from regnal.messages.postgres import PostgresStatus
 from regnal.messages.settings import Settings
-
-
-def is_excluded_by_sync(
-    member: MemberName, cluster: ClusterView, settings: Settings
-) -> bool:
-    """Return True if the `sync` key forbids the member to be the leader (SYNC-01)."""
-    sync = cluster.sync if settings.is_synchronous else None
-    return sync is not None and sync.leader is not None and not sync.allows(member)
 
 
 def history_shows_successor(

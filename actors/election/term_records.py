@@ -1,0 +1,158 @@
+"""Build the values that the election writes to the `sync` key to claim or give back a term."""
+
+from regnal.actors.election.state import Election
+from regnal.messages.base import Instant, MemberName, Timeline
+from regnal.messages.cluster import FirstStandbys
+from regnal.messages.dcs_commands import WriteSync
+from regnal.messages.term_record import PastTerm, ReplacedKey, Term
+
+MAX_ANCESTORS = 32
+"""Number of earlier terms in a record. A member that has missed more accepts any record."""
+
+
+def standby_claim(
+    state: Election, now: Instant, first: FirstStandbys | None
+) -> WriteSync:
+    """Return the claim that precedes a promotion. It leaves no other member eligible."""
+    assert state.settings is not None
+    return WriteSync(
+        leader=_leader_to_name(state),
+        standbys=(),
+        quorum=0,
+        if_revision=state.sync_revision,
+        deadline=now + state.settings.retry_timeout,
+        first_standbys=first,
+        term=term_before_promotion(state, now),
+        purpose="claim" if state.keeps_terms else None,
+    )
+
+
+def term_before_promotion(state: Election, now: Instant) -> Term | None:
+    """Return the record for a standby's claim, or None if this member keeps no terms."""
+    if not state.keeps_terms:
+        return None
+    assert state.cluster is not None
+    sync, record, timeline = state.cluster.sync, state.term, state.own_timeline
+    if record is not None and state.is_unused_claim(record):
+        return _next_write(state, record)
+    before = ReplacedKey(
+        leader=sync.leader if sync else None,
+        standbys=sync.standbys if sync else (),
+        quorum=sync.quorum if sync else 0,
+        recovered=state.dcs_memory.lost_at is not None,
+        timeline=timeline,
+    )
+    term = _new_term(state, now, max(timeline, state.cluster.timeline) + 1)
+    # A claim that joins two branches is final, or this member would be rewound to the other one.
+    is_final = state.standing == "forked"
+    return term if is_final else term.model_copy(update={"before": before})
+
+
+def primary_claim(state: Election, now: Instant) -> WriteSync:
+    """Return the claim of a server that is already a primary.
+
+    Its standbys stay in the key only if the DCS has kept every write of its term.
+    """
+    assert state.cluster is not None
+    assert state.settings is not None
+    sync, record = state.cluster.sync, state.term
+    is_own = record is not None and record.holder == state.member
+    if record is not None and is_own and state.standing != "forked":
+        term = _next_write(state, record).model_copy(
+            update={"timeline": state.own_timeline, "before": None}
+        )
+    else:
+        term = _new_term(state, now, state.own_timeline)
+    is_trusted = state.dcs_memory.lost_at is None and state.standing != "forked"
+    kept = sync if sync and is_trusted and sync.leader == state.member else None
+    return WriteSync(
+        leader=_leader_to_name(state),
+        standbys=kept.standbys if kept else (),
+        quorum=kept.quorum if kept else 0,
+        takeover_after=kept.takeover_after if kept else None,
+        first_standbys=kept.first_standbys if kept else None,
+        if_revision=state.sync_revision,
+        deadline=now + state.settings.retry_timeout,
+        term=term,
+        purpose="claim",
+    )
+
+
+def return_of_claim(state: Election, record: Term, now: Instant) -> WriteSync:
+    """Return the write that restores what the unused claim `record` has replaced.
+
+    The previous holder gets a new term, because the other members have already stored this one.
+    """
+    assert state.settings is not None
+    before, term = record.before, None
+    assert before is not None
+    if record.ancestors:
+        previous = record.ancestors[-1]
+        unused = record.lineage[-1]._replace(timeline=before.timeline)
+        term = _begin(
+            previous.holder, previous.timeline, (*record.ancestors, unused), now
+        )
+        term = term.model_copy(
+            update={"lease": record.lease, "recovered": before.recovered}
+        )
+    return WriteSync(
+        leader=before.leader,
+        standbys=before.standbys,
+        quorum=before.quorum,
+        if_revision=state.sync_revision,
+        deadline=now + state.settings.retry_timeout,
+        term=term,
+        purpose="give_back",
+    )
+
+
+def with_published_values(state: Election, record: Term) -> Term:
+    """Return `record` with the values on which the other members base their waits."""
+    assert state.cluster is not None
+    assert state.settings is not None
+    is_applied = state.reading.dynamic in (None, state.cluster.config)
+    return record.model_copy(
+        update={
+            # A changed `ttl` applies from the next renewal.
+            "lease": float(max(state.settings.ttl, state.lease.ttl or 0)),
+            "unfenced": state.paused,
+            "config": state.cluster.config_revision if is_applied else record.config,
+        }
+    )
+
+
+def _leader_to_name(state: Election) -> MemberName | None:
+    """Return None in asynchronous mode. Patroni then treats the key as empty, and leaves it alone."""
+    sync = state.cluster.sync if state.cluster else None
+    is_named = state.is_synchronous or (sync is not None and sync.leader is not None)
+    return state.member if is_named else None
+
+
+def _next_write(state: Election, record: Term) -> Term:
+    update = {"sequence": record.sequence + 1, "recovered": False}
+    return with_published_values(state, record.model_copy(update=update))
+
+
+def _new_term(state: Election, now: Instant, timeline: Timeline) -> Term:
+    """Return a term that descends from both the stored record and the one in the DCS."""
+    stored = state.dcs_memory.past.term if state.dcs_memory.past else None
+    ended: dict[str, PastTerm] = {}
+    for record in filter(None, (stored, state.term)):
+        for one in record.lineage:
+            known = ended.pop(one.id, one)
+            ended[one.id] = max(known, one, key=lambda term: term.sequence)
+    term = _begin(state.member, timeline, tuple(ended.values()), now)
+    return with_published_values(state, term)
+
+
+def _begin(
+    holder: MemberName, timeline: Timeline, ended: tuple[PastTerm, ...], now: Instant
+) -> Term:
+    """Return a new term. The clock tells it from a claim that a restore of the DCS has erased."""
+    return Term(
+        id=f"{holder}.{len(ended)}.{round(now * 1000):x}",
+        holder=holder,
+        sequence=1,
+        timeline=timeline,
+        ancestors=ended[-MAX_ANCESTORS:],
+    )

@@ -1,0 +1,44 @@
+"""What a member remembers of the DCS. `last_dcs_state.py` updates it."""
+
+from regnal.actors.shared.authority import Standing
+from regnal.messages.base import Instant
+from regnal.messages.cluster import ClusterView, Revision
+from regnal.messages.frozen import frozen
+
+
+@frozen
+class DCSMemory:
+    """The cluster's DCS keys as they were before any data loss in the DCS."""
+
+    past: ClusterView | None = None
+    """The last complete snapshot, with the last known leader; None if none was ever
+    seen.
+    """
+
+    is_seen: bool = False
+    """True if this daemon process watched the DCS up to the loss.
+
+    A snapshot loaded from disk after a restart can be much older.
+    """
+
+    lost_at: Instant | None = None
+    """Time at which the DCS was first seen to have lost data, or None if it is current."""
+
+    remnant: ClusterView | None = None
+    """The snapshot at `lost_at`. A key is trusted again once it has been rewritten
+    since.
+    """
+
+    went_back: bool = False
+    """True if a DCS rollback was detected and no snapshot has arrived since."""
+
+    sync_revision: Revision | None = None
+    """Revision for a compare-and-swap on the `sync` key, or None if the key does not
+    exist.
+    """
+
+    standing: Standing = "foreign"
+    """How the term record in the last snapshot relates to the one in `past`."""
+
+    has_no_data: bool = False
+    """True if the data directory is empty, so that there is nothing to remember."""

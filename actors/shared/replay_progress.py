@@ -1,0 +1,31 @@
+"""Recognize a standby that receives WAL but does not replay it.
+
+Its promotion would hang, so it does not outrank an equal standby that replays.
+"""
+
+from regnal.messages.base import LSN, Instant, Seconds
+from regnal.messages.frozen import frozen, replace
+from regnal.messages.postgres import PostgresStatus
+
+STALLED_AFTER: Seconds = 2.0
+
+
+@frozen
+class PendingReplay:
+    """Received WAL that follows the LSN `replayed`."""
+
+    replayed: LSN
+    since: Instant
+    is_stalled: bool = False
+
+
+def update_replay(
+    pending: PendingReplay | None, status: PostgresStatus, now: Instant
+) -> PendingReplay | None:
+    """Return the WAL that awaits replay according to `status`, or None if there is none."""
+    replayed = status.replayed_lsn
+    if not status.is_standby or not replayed or (status.received_lsn or 0) <= replayed:
+        return None
+    if pending is None or pending.replayed != replayed:
+        return PendingReplay(replayed, now)
+    return replace(pending, is_stalled=now >= pending.since + STALLED_AFTER)
