@@ -616,6 +616,9 @@ class KeyWritten(Outcome):
     request: str | None = None
     """The command's `request`, by which its sender recognizes the outcome."""
 
+    is_cached: bool = False
+    """True if no request was necessary. The outcome then says nothing about the DCS."""
+
 
 class KeyRefused(Outcome):
     """A compare-and-swap failed because another client had changed the key."""

@@ -72,6 +72,9 @@ PAGES_BY_TEST = {
     "scenarios/test_restored_dcs.py": {
         "test_standby_that_only_the_backup_lists_is_not_promoted": "stores safety",
     },
+    "scenarios/test_leadership.py": {
+        "test_restored_key_does_not_make_a_replaced_primary_the_leader": "safety",
+    },
     "scenarios/test_operation.py": {
         "test_no_promotion_after_pause_while_an_unmanaged_primary_runs": "operate",
     },

@@ -183,6 +183,11 @@ class RestState(MemberStatus):
     deleted.
     """
 
+    awaits_claim: bool = False
+    """True from the start of `served_lease` until the term is claimed. A restored DCS can grant
+    the lease to a replaced primary.
+    """
+
     stored_lsn: LSN | None = None
     """The leader's LSN in the DCS at the time of the last local observation.
 
@@ -266,7 +271,7 @@ class RestState(MemberStatus):
         checks must fail even if the actors are stuck (invariant 6).
         """
         settings = self.settings
-        if self.demoting or self.lease_until == 0:
+        if self.demoting or self.awaits_claim or self.lease_until == 0:
             return 0.0
         if settings is None or settings.paused or settings.is_standby_cluster:
             return self.lease_until

@@ -60,9 +60,12 @@ def update(
     rest = member_status.update(before, rest, message)
     if isinstance(message, PostgresObserved) and rest.optime:
         rest = replace(rest, stored_lsn=rest.optime)
-    if isinstance(message, DCS_RESPONSES):
+    is_cached = isinstance(message, KeyWritten) and message.is_cached
+    if isinstance(message, DCS_RESPONSES) and not is_cached:
         rest = replace(rest, dcs_last_seen=envelope.wall_us // 1_000_000)
     rest = _update_served_lease(rest, message, envelope.at)
+    if rest.awaits_claim and rest.authority(envelope.at) in ("holder", "foreign"):
+        rest = replace(rest, awaits_claim=False)
     match message:
         case ClusterObserved() | StoreAnswered():
             return _mark_dcs_reachable(rest, envelope.at)
@@ -115,6 +118,8 @@ def _update_served_lease(rest: RestState, message: Message, now: Instant) -> Res
     return replace(
         rest,
         served_lease=update_lease(rest.served_lease, message, rest.settings),
+        awaits_claim=rest.awaits_claim
+        or (is_granted and rest.lease_until <= now and not rest.paused),
         failsafe_active=rest.failsafe_active and not is_granted,
         store_known=rest.store_known or (is_granted and rest.cluster is not None),
     )

@@ -39,7 +39,9 @@ def authority(
 def compare_records(stored: ClusterView | None, cluster: ClusterView) -> Standing:
     """Return the standing of a member that has last accepted the snapshot `stored`, if any."""
     record, own = _valid_record(cluster), _valid_record(stored) if stored else None
-    if record is not None and own is not None and _have_forked(record, own):
+    # A fork or a rollback counts even if the record is not valid: a write of `history` can outlast a
+    # restore of the DCS, and no other software writes records.
+    if own is not None and cluster.term is not None and _have_forked(cluster.term, own):
         return "forked"
     if _is_mixed(cluster):
         return "foreign"
@@ -47,13 +49,13 @@ def compare_records(stored: ClusterView | None, cluster: ClusterView) -> Standin
         return "foreign" if record is None else "current"
     if own is None or _is_mixed(stored):
         return "foreign"
+    if cluster.term is not None and own.is_later_than(cluster.term):
+        return "rolled_back"
     if record is None:
         # If only `sync` is missing, an administrator or an earlier release has deleted it.
         is_wiped = cluster.sync is None and not cluster.is_initialized
         return "rolled_back" if is_wiped else "foreign"
-    if not record.is_related_to(own):
-        return "foreign"
-    return "current" if record.descends_from(own) else "rolled_back"
+    return "current" if record.descends_from(own) else "foreign"
 
 
 def _have_forked(one: Term, other: Term) -> bool:

@@ -158,8 +158,8 @@ def stop_the_beats(manager: SyncManager, now: Instant) -> OptionalResult:
 
     A standby needs none: it accepts no writes, and claims the key before it does. The
     guard may still be bound by an earlier daemon run. It would then kill PostgreSQL
-    after a promotion, or after each restart of a primary, although the key permits no
-    takeover.
+    after a promotion, after each restart of a primary, or while the primary runs, although the
+    key permits no takeover. After a claim, no write of the earlier daemon can still permit one.
     """
     takeover, settings = manager.takeover, manager.settings
     is_standby = manager.phase == "standby" or _has_stepped_down(manager, now)
@@ -170,7 +170,8 @@ def stop_the_beats(manager: SyncManager, now: Instant) -> OptionalResult:
     may_be_sending = takeover.may_beat
     if may_be_sending is None:
         is_used = settings is not None and settings.takeover_after is not None
-        is_idle = is_standby or _is_resuming_as_leader(manager)
+        has_claimed = manager.authority(now) == "holder" and manager.may_change_key(now)
+        is_idle = is_standby or has_claimed or _is_resuming_as_leader(manager)
         may_be_sending = is_idle and (is_used or takeover.is_guard_reused)
     if not may_be_sending:
         return None

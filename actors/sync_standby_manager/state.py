@@ -313,10 +313,11 @@ class SyncManager(Facts):
         this member eligible again, although it lacks the commits of that leader.
         """
         holder = self.key.leader if self.key else None
+        if has_leased_as_replaced_primary(self):
+            # A write would start a second branch of the record.
+            return holder == self.member and self.next_term is None
         if holder == self.member:
             return True
-        if has_leased_as_replaced_primary(self):
-            return False
         is_valid = self.lease.until is not None and now < self.lease.until
         is_unclaimed = not holder and self.leader is None
         return is_valid and (is_unclaimed or self.leader == self.member)

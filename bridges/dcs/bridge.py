@@ -36,6 +36,7 @@ from regnal.messages.base import Command, Instant, Message, Seconds
 from regnal.messages.cluster import (
     ClusterView,
     KeyUnconfirmed,
+    KeyWritten,
     StoreUnreachable,
 )
 from regnal.messages.dcs_commands import KeyCommand, ReadCluster
@@ -282,6 +283,8 @@ class DcsBridge:
 
     def _record_outcome(self, outcome: Message, deadline: Instant) -> None:
         """Record what a command's outcome shows about the availability of the DCS."""
+        if isinstance(outcome, KeyWritten) and outcome.is_cached:
+            return
         if not isinstance(outcome, LeaseUnconfirmed | KeyUnconfirmed):
             self._views.record_response()
         elif outcome.error != EXPIRED_IN_QUEUE and not self._has_stalled(deadline):

@@ -74,6 +74,9 @@ class KeyResult(NamedTuple):
     revision: Revision | None = None
     """The key's revision, or None if it is unknown or the key no longer exists."""
 
+    is_cached: bool = False
+    """True if no request was sent, because the key was last seen in the desired state."""
+
 
 class FailoverDraft(NamedTuple):
     """A value to write to the `failover` key. If all fields are None, the request is

@@ -69,7 +69,9 @@ def perform_write(
         return KeyUnconfirmed(key=key, error=str(error), request=request)
     if not result.written:
         return KeyRefused(key=key, request=request)
-    return KeyWritten(key=key, revision=result.revision, request=request)
+    return KeyWritten(
+        key=key, revision=result.revision, request=request, is_cached=result.is_cached
+    )
 
 
 def key_name_of(command: WriteCommand) -> KeyName:
@@ -146,7 +148,7 @@ def _write_status(
     dcs: DCS, command: WriteStatus, view: ClusterView | None
 ) -> KeyResult:
     if view is not None and view.status == command.status:
-        return KeyResult(True)
+        return KeyResult(True, is_cached=True)
     return dcs.write_status(command.status, _has_old_member(view), command.deadline)
 
 

@@ -172,7 +172,9 @@ def build_initial_state(model: Model, start: InitialState) -> ModelState:
     elif start == "paused":
         transition = PendingTransition(model.context, state)
         change_settings(transition, paused=True)
-        state = _run_until(model, transition.finish(), lambda s: s.hosts[0].guard is None)
+        state = _run_until(
+            model, transition.finish(), lambda s: s.hosts[0].guard is None
+        )
     return _apply_budgets(model, state)
 
 

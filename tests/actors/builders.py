@@ -25,6 +25,7 @@ from regnal.messages.postgres import (
     WalSender,
 )
 from regnal.messages.settings import ConfigurationApplied, Settings
+from regnal.messages.term_record import Term
 from regnal.messages.timers import TimerFired
 
 S = TypeVar("S")
@@ -71,6 +72,27 @@ def member(name: str, **fields: Any) -> MemberView:
             "version": "4.1.5",
             **fields,
         }
+    )
+
+
+def term(holder: str, **fields: Any) -> Term:
+    return Term(
+        **{
+            "id": f"{holder}.0",
+            "holder": holder,
+            "sequence": 1,
+            "timeline": 1,
+            **fields,
+        }
+    )
+
+
+def successor_of(record: Term, holder: str) -> Term:
+    return term(
+        holder,
+        id=f"{holder}.{len(record.lineage)}",
+        timeline=record.timeline + 1,
+        ancestors=record.lineage,
     )
 
 

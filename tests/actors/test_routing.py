@@ -19,4 +19,4 @@ def test_message_is_routed_to_subscribers_in_order() -> None:
 
 def test_fact_message_is_routed_to_all_actors_that_use_facts() -> None:
     found = RoutingTable(ACTORS)[PostmasterExited]
-    assert found == tuple(d.name for d in ACTORS if d.name != "configuration")
+    assert found == tuple(d.name for d in ACTORS)

@@ -10,6 +10,7 @@ import yaml
 
 from regnal.demo.binaries import DemoFailed, postgres_directory
 from regnal.demo.cluster import DemoMember, Document
+from regnal.messages.application_name import PLACEHOLDER
 from tests.faults.network import needs_namespaces
 from tests.faults.two_sites import PASSWORD, Site, SiteFactory, site_factory
 from tests.servers.etcd import needs_etcd
@@ -136,6 +137,34 @@ def test_archive_only_standby_cluster_can_be_promoted(
     west.query(second, "CREATE TABLE back ()")
     west.query(second, "SELECT pg_switch_wal()")
     east.wait("the new timeline", lambda: has_table(east, first, "back"))
+
+
+def test_standby_cluster_keeps_no_synchronous_standby_names(
+    factory: SiteFactory,
+) -> None:
+    """A later promotion would wait for standbys that no longer exist."""
+    east = factory.site("east")
+    east.start()
+    source = east.wait_for("primary")
+
+    def names(site: Site, one: DemoMember) -> object:
+        return site.query(one, "SHOW synchronous_standby_names")
+
+    strict = ("-s", "synchronous_mode=on", "-s", "synchronous_mode_strict=true")
+    east.ctl("edit-config", "--force", *strict)
+    east.wait("strict mode", lambda: names(east, source) == [(PLACEHOLDER,)])
+    west = factory.site("west", east.remote)
+    west.start()
+    member = west.wait_for("standby-leader")
+    west.ctl("edit-config", "--force", *strict)
+    west.wait("the stream", lambda: west.streams(member))
+    assert names(west, member) == [("",)]
+
+    east.ctl(*demote_arguments(east, west))
+    east.wait("the reset", lambda: names(east, source) == [("",)])
+    west.ctl("promote-cluster", "west", "--force")
+    west.wait_for("primary")
+    assert names(west, member) == [(PLACEHOLDER,)]
 
 
 def start_replicating_sites(factory: SiteFactory, **west: object) -> tuple[Site, Site]:

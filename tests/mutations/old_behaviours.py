@@ -19,7 +19,7 @@ from regnal.actors.election import (
 from regnal.actors.foreign import rules as foreign
 from regnal.messages.base import MemberName
 from regnal.replay.fakes.command_results import build_failure
-from regnal.replay.simulation import operation_executor, postgres
+from regnal.replay.simulation import leadership_faults, operation_executor, postgres
 from regnal.replay.simulation.dcs import SimulatedDCS
 from regnal.replay.simulation.faults import sort_faults
 from regnal.replay.simulation.run import SETUP_TIME, RunSpec
@@ -35,6 +35,7 @@ from regnal.replay.simulation.stale_state_faults import (
     two_start_the_same_timeline,
 )
 from regnal.replay.simulation.targeted_faults import FaultScenario, shift_faults
+from tests.mutations import term_mutants
 from tests.mutations.mutant import Patch
 from tests.mutations.mutants import report_replayed_lsn_only
 from tests.mutations.runs import NAMES
@@ -202,6 +203,37 @@ OLD_BEHAVIOURS: tuple[OldBehavior, ...] = (
         (_without(hung_postgres.replace_a_server_that_nobody_can_use),),
         the_leader_hangs,
         ("off",),
+        "liveness",
+    ),
+    OldBehavior(
+        "forget that a pause has disarmed the guard",
+        term_mutants.IGNORE_PAUSE,
+        leadership_faults.a_pause_ends_without_the_leaders_daemon,
+        ("off",),
+    ),
+    OldBehavior(
+        "assume that the leader has this member's lease",
+        term_mutants.ASSUME_OWN_LEASE,
+        leadership_faults.the_leases_differ,
+        ("off",),
+    ),
+    OldBehavior(
+        "apply the settings of a restored DCS",
+        term_mutants.TRUST_RESTORED_RECORD,
+        leadership_faults.a_restore_predates_a_setting,
+        ("quorum",),
+    ),
+    OldBehavior(
+        "let a replaced primary use a restored leader key",
+        term_mutants.TRUST_RESTORED_KEY,
+        leadership_faults.a_restored_key_names_a_running_primary,
+        ("quorum",),
+    ),
+    OldBehavior(
+        "keep a claim that led to no promotion",
+        term_mutants.KEEP_UNUSED_CLAIM,
+        leadership_faults.the_successors_hook_fails,
+        ("quorum",),
         "liveness",
     ),
 )

@@ -16,6 +16,7 @@ from regnal.replay.model_checker.successors import Model
 from tests.mutations.mutant import Mutant, mutated
 from tests.mutations.mutants import LIVENESS, MASKED, MUTANTS, RARE
 from tests.mutations.takeover_mutants import TAKEOVER_LIVENESS, TAKEOVERS
+from tests.mutations.term_mutants import TERM_MUTANTS
 
 pytestmark = pytest.mark.heavy
 
@@ -25,7 +26,7 @@ STATES = 12_000
 WHOLE_SPACE = 60_000
 """Exceeds the size of the state space of every masked mutant."""
 
-CAUGHT = (*MUTANTS, *RARE, *LIVENESS, *TAKEOVERS, *TAKEOVER_LIVENESS)
+CAUGHT = (*MUTANTS, *TERM_MUTANTS, *RARE, *LIVENESS, *TAKEOVERS, *TAKEOVER_LIVENESS)
 
 
 ONE_PER_MODEL = list(

@@ -104,9 +104,11 @@ class ConsulDCS(SingleKeyDCS, DCSWithTakeover):
         max_age = renewal_skip_time(ttl, self._client.failover, is_watched=is_watched)
         for attempt in range(ATTEMPTS):
             held = self._session.renew(ttl, deadline, max_age)
+            is_cached = held.asked_at < started_at
             found = self._reader.watched_keys.get(path) if attempt == 0 else None
             if found is None or found.session != held.session:
                 found = self._client.read(path, deadline).value
+                is_cached = False
             if found is not None and found.session == held.session:
                 if found.value == document:
                     break
@@ -114,6 +116,7 @@ class ConsulDCS(SingleKeyDCS, DCSWithTakeover):
                 # The key belongs to an earlier session of this member and would expire
                 # with it.
                 self._client.delete(path, found.modified, deadline)
+            is_cached = False
             try:
                 if self._client.put(
                     path, document, deadline, session=held.session
@@ -128,7 +131,7 @@ class ConsulDCS(SingleKeyDCS, DCSWithTakeover):
         now = self._clock()
         timeout = max(SERVICE_TIMEOUT, SERVICE_TIMEOUT_FACTOR * (now - started_at))
         self._update_service(member, document, ttl, min(deadline, now + timeout))
-        return KeyResult(True)
+        return KeyResult(True, is_cached=is_cached)
 
     def acquire_leader(
         self, member: MemberName, ttl: Seconds, deadline: Instant

@@ -118,6 +118,7 @@ class Etcd3DCS:
     ) -> KeyResult:
         path = self._key_space.path(keys.member_path(member))
         self._client.servers.identity.lease = ttl
+        started_at = self._clock()
 
         def write(held: RenewedLease) -> KeyResult:
             is_due = self._clock() > self._compared_at + ttl
@@ -130,7 +131,9 @@ class Etcd3DCS:
                 document,
                 f"{held.lease:x}",
             ):
-                return KeyResult(True, cached.revision)
+                return KeyResult(
+                    True, cached.revision, is_cached=held.asked_at < started_at
+                )
             return self._keys.put_all([op_put(path, document, held.lease)], deadline)
 
         failover, is_watched = self._client.failover, self._cache.is_alive

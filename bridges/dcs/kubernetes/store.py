@@ -98,6 +98,7 @@ class KubernetesDCS(DCSWithLock):
         self, member: MemberName, document: JsonText, ttl: Seconds, deadline: Instant
     ) -> KeyResult:
         pod = self._reader.pods.get(member) if self._is_api_reachable() else None
+        is_cached = pod is not None
         if pod is None:
             pod = self._read_pod(member, deadline)
         labels = role_labels(self._settings, document)
@@ -108,8 +109,9 @@ class KubernetesDCS(DCSWithLock):
                 "metadata": {"labels": labels, "annotations": {"status": document}}
             }
             self._client.patch("pods", member, change, deadline)
+            is_cached = False
         self._client.discover_servers(deadline)
-        return KeyResult(True)
+        return KeyResult(True, is_cached=is_cached)
 
     def renew_leader(
         self, member: MemberName, ttl: Seconds, deadline: Instant

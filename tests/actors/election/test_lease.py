@@ -344,7 +344,8 @@ NON_FIRING_CASES = {
         foreign.retake_a_deleted_lease, with_settings(KEYLESS, paused=True)
     ),
     "P-ELEC-13: a cluster that is not initialized is taken over otherwise": RuleCase(
-        foreign.retake_a_deleted_lease, with_cluster(FOUND, leader=None, initialize=None)
+        foreign.retake_a_deleted_lease,
+        with_cluster(FOUND, leader=None, initialize=None),
     ),
 }
 

@@ -30,6 +30,20 @@ def before(later: tuple[str, ...], **reasons: str) -> list[Precedence]:
 
 PRECEDENCES = (
     *before(
+        (
+            "claim_the_term_of_the_primary",
+            "claim_the_sync_key",
+            "promote_with_the_lease",
+            "start_the_primary_again",
+        ),
+        release_a_lease_without_a_claim=(
+            "A restored leader key would make a replaced member the holder."
+        ),
+        check_for_a_later_term=(
+            "A member would claim before it has heard of a term that the DCS has lost."
+        ),
+    ),
+    *before(
         ("promote_the_candidate_in_pause",),
         claim_the_sync_key="Members without the new commits would remain eligible.",
     ),

@@ -24,6 +24,7 @@ from tests.actors.election import (
     test_switchover,
     test_sync_standby_stop,
     test_takeover,
+    test_term,
     test_upgrade,
     test_wait_for_candidates,
 )
@@ -48,6 +49,7 @@ TABLES = (
     test_standby_cluster,
     test_startup,
     test_takeover,
+    test_term,
     test_upgrade,
 )
 """The test modules that list rule cases in `FIRING_CASES` and `NON_FIRING_CASES`."""

@@ -575,6 +575,11 @@ def test_any_dcs_response_updates_dcs_last_seen(response: Message) -> None:
     assert harness.state.dcs_last_seen == 1_900_000_500
 
 
+def test_write_that_needed_no_request_does_not_update_dcs_last_seen() -> None:
+    cached = KeyWritten(key="member", revision=None, is_cached=True)
+    assert leader().receive(cached, at=500.0).state.dcs_last_seen < 1_900_000_500
+
+
 # An unreachable DCS.
 
 

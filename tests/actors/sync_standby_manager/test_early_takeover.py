@@ -27,6 +27,7 @@ from regnal.messages.takeover import (
     StopBeats,
     TakeoversJudged,
 )
+from regnal.messages.term_record import TERM_PROTOCOL
 from tests.actors.builders import (
     ActorHarness,
     acquired,
@@ -37,6 +38,7 @@ from tests.actors.builders import (
     standby,
     start_actor,
     tags,
+    term,
 )
 from tests.actors.sync_standby_manager.scenarios import (
     in_force,
@@ -326,6 +328,39 @@ def test_only_a_reused_guard_has_heartbeats_to_stop_when_takeover_is_off(is_reus
     view = cluster_observed(*members())
     harness = start_actor(SYNC_STANDBY_MANAGER, guard, settings, view, phase("standby"))
     assert bool(harness.of(StopBeats)) == is_reused
+
+
+@pytest.mark.parametrize("after", [None, 2.0])
+def test_claim_of_a_running_primary_releases_a_guard_that_was_left_bound(after):
+    """TAKE-07: the earlier daemon may have died directly after withdrawing the permission."""
+    guard = GuardStarted(pid=7, taken_over=True, memory_locked=None, schedule=None)
+    settings = configured(synchronous_mode="quorum", protocol=TERM_PROTOCOL)
+    claim = WriteSync(
+        leader="pg1",
+        standbys=("pg2",),
+        quorum=0,
+        if_revision=1,
+        deadline=110.0,
+        takeover_after=after,
+        term=term("pg1", sequence=2),
+        purpose="claim",
+    )
+    found = claim.model_copy(update={"term": term("pg1")}).as_written(1)
+    known = members(protocol=TERM_PROTOCOL)
+    harness = start_actor(
+        SYNC_STANDBY_MANAGER,
+        guard,
+        settings,
+        cluster_observed(*known, sync=found),
+        phase("primary"),
+        acquired(),
+        claim,
+    )
+    assert not [one for one in harness.all_emitted if isinstance(one, StopBeats)]
+
+    harness = harness.receive(cluster_observed(*known, sync=claim.as_written(2)))
+
+    assert bool(harness.of(StopBeats)) == (after is None)
 
 
 @pytest.mark.parametrize("last", ["stopping", "stopped"])

@@ -432,6 +432,19 @@ def test_unreachable_dcs_is_retried_after_a_delay() -> None:
     assert member.emitter.count(StoreUnreachable) == 1
 
 
+def test_write_that_needed_no_request_does_not_end_an_outage() -> None:
+    class CachingDCS(UnreachableDCS):
+        def touch_member(self, *_: object) -> KeyResult:
+            return KeyResult(True, is_cached=True)
+
+    member = BridgeMember("ours", cast(DCS, CachingDCS()))
+    wait_for("the outage", lambda: member.emitter.count(StoreUnreachable) == 1)
+    touch = TouchMember(member="ours", ttl=TTL, document="{}", deadline=deadline_in())
+    assert member.request(KeyWritten, touch).is_cached
+    member.bridge.stop()
+    assert member.emitter.count(StoreAnswered) == 0
+
+
 def test_slow_dcs_receives_only_the_newest_of_the_waiting_member_documents() -> None:
     """A backlog of periodic writes would make every write miss its deadline."""
     is_blocked, gate = threading.Event(), threading.Event()

@@ -1,0 +1,165 @@
+"""The term record in simulated clusters: stalled replay, a restored DCS, and two branches."""
+
+import pytest
+
+from regnal.actors.election.rules import RULES
+from regnal.actors.foreign import rules as foreign
+from regnal.messages.requests import ReinitializeRequested
+from regnal.replay.simulation.fault_effects import _bring_dcs_up
+from regnal.replay.simulation.faults import parse_fault, sort_faults
+from regnal.replay.simulation.leadership_faults import (
+    a_restored_key_names_a_running_primary,
+)
+from regnal.replay.simulation.run import RunSpec, simulate
+from regnal.replay.simulation.world import ADMINISTRATOR
+from tests.examples import slow_after
+from tests.mutations.mutant import patched
+from tests.mutations.old_behaviours import scenario_run
+from tests.mutations.term_mutants import IGNORE_STALLED_REPLAY
+from tests.scenarios.simulated.builders import (
+    assert_stable,
+    clear_recorded_steps,
+    others,
+    primary_of,
+    rules_of,
+    running,
+    wait_for_another_primary,
+)
+
+pytestmark = pytest.mark.heavy
+
+SETTINGS = {"ttl": 20, "loop_wait": 5, "retry_timeout": 5}
+
+
+def outage_with_a_hung_standby(standby):
+    faults = (f"31 hang_replay {standby} 200", "40 kill_host @primary 170")
+    schedule = sort_faults(map(parse_fault, faults))
+    settings = {**SETTINGS, "synchronous_mode": "quorum"}
+    result = simulate(RunSpec(("a", "b", "c"), 1, schedule, settings))
+    return max(outage.duration for outage in result.outages)
+
+
+@pytest.mark.slow
+def test_standby_whose_replay_hangs_does_not_win_a_tie():
+    standbys = ("@standby", "@last")
+    assert max(map(outage_with_a_hung_standby, standbys)) < SETTINGS["ttl"] + 5
+    with patched(*IGNORE_STALLED_REPLAY):
+        assert max(map(outage_with_a_hung_standby, standbys)) > SETTINGS["ttl"] + 20
+
+
+def test_replaced_primary_does_not_pass_the_health_check_with_a_restored_key():
+    result = simulate(scenario_run(a_restored_key_names_a_running_primary, "off", 2))
+    assert not result.has_failed, result.reason
+
+
+def restore(world, backup):
+    world.dcs.go_down(backup)
+    world.run(1)
+    _bring_dcs_up(world)
+
+
+def fork(mode):
+    """Return a cluster whose first leader has resumed from a restored DCS while the others were
+    down, that leader, its successor, and the rows that only the successor's branch has.
+    """
+    world = running(synchronous_mode=mode, use_pg_rewind=True, **SETTINGS)
+    first, backup = primary_of(world), world.dcs.keys
+    world.kill_host(first)
+    wait_for_another_primary(world, first, 30)
+    world.run(10)
+    second = primary_of(world)
+    rows = set(world.acknowledged) & world.rows(second) - world.rows(first)
+    for name in others(world, first):
+        world.kill_host(name)
+    # No running member knows of these rows, so the invariants must not require them.
+    world.clients.is_writing = False
+    world.acknowledged.clear()
+    world._complete.clear()
+    restore(world, backup)
+    world.start(first)
+    world.run(30)
+    assert world.primaries == {first}
+    world.start(*others(world, first))
+    world.run(40)
+    return world, first, second, rows
+
+
+@pytest.mark.parametrize("mode", slow_after(["quorum", "off"], 1))
+def test_members_of_another_branch_keep_their_data_until_reinitialized(mode):
+    world, first, _, rows = fork(mode)
+    assert rows
+    for name in others(world, first):
+        assert rows <= world.rows(name)
+        assert not world.postgres[name].streaming
+        assert not world.snapshots[name].is_replica
+        assert f"--candidate {name}" in world.get_status_document(name)
+
+    for name in others(world, first):
+        world.request(
+            name,
+            ReinitializeRequested(
+                request="r", caller=ADMINISTRATOR, force=True, from_leader=True
+            ),
+            lambda _: None,
+        )
+    world.run(60)
+    assert_stable(world)
+    assert world.primaries == {first}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("mode", ["quorum", "off"])
+def test_failover_to_the_other_branch_makes_it_the_clusters(mode):
+    world, _, second, rows = fork(mode)
+    world.request_switchover(None, second)
+    world.run(90)
+    assert_stable(world)
+    assert world.primaries == {second}
+    assert all(rows <= world.rows(name) for name in world.members)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("mode", ["quorum", "off"])
+def test_rules_for_mixed_clusters_do_not_fire_in_a_cluster_of_this_release(mode):
+    world = running(synchronous_mode=mode, use_pg_rewind=True, **SETTINGS)
+    clear_recorded_steps(world)
+    backup, fired = world.dcs.keys, set()
+    for fault in (
+        lambda: world.kill_daemon(primary_of(world)),
+        lambda: world.request_switchover(primary_of(world), None),
+        lambda: restore(world, backup),
+        lambda: world.dcs.delete_leader_key(),
+    ):
+        fault()
+        world.run(2)
+        world.repair_all()
+        world.run(40)
+        assert_stable(world)
+        fired.update(*(rules_of(world, name) for name in world.members))
+    assert "claim_the_term_of_the_primary" in fired
+    assert fired.isdisjoint(
+        rule.__name__ for rule in RULES if rule.__module__ == foreign.__name__
+    )
+
+
+@pytest.mark.parametrize(
+    ("fault", "delay"), [("kill_daemon_and_guard", 3.0), ("kill_host", 0.0)]
+)
+def test_history_written_across_a_restore_does_not_hide_the_rollback(fault, delay):
+    """The successor repeats a write of `history` that the outage of the DCS has interrupted."""
+    world = running(synchronous_mode="quorum", use_pg_rewind=True, **SETTINGS)
+    first, backup = primary_of(world), world.dcs.keys
+    getattr(world, fault)(first)
+    wait_for_another_primary(world, first, 30)
+    world.run(10)
+    (second,) = world.primaries - {first}
+    rows = set(world.acknowledged) & world.rows(second) - world.rows(first)
+
+    restore(world, backup._replace(history=world.dcs.keys.history))
+    world.run(delay)
+    world.start(first)
+    world.run(90)
+
+    assert_stable(world)
+    assert rows
+    assert rows <= world.rows(primary_of(world))
