@@ -53,11 +53,13 @@ order them.
 SENDER_BY_MODULE: dict[str, PartName] = {
     "cluster": "dcs",
     "daemon": "process",
+    "dcs_cache": "configuration_files",
     "fencing": "guard",
     "lease": "dcs",
     "operations": "operator",
     "postgres": "operator",
     "probes": "prober",
+    "requests": "http",
     "settings": "configuration_files",
     "takeover": "beats",
     "timers": "timers",
