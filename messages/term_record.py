@@ -6,10 +6,15 @@ why the record keeps the cluster safe, and docs/contracts.md specifies its forma
 
 from typing import NamedTuple
 
-from regnal.messages.base import MemberName, Seconds, Timeline, Value
+from regnal.messages.base import Instant, MemberName, Seconds, Timeline, Value
 
 TERM_PROTOCOL = 5
 """First protocol version whose members keep the term record."""
+
+
+def term_id(holder: MemberName, ancestors: int, now: Instant) -> str:
+    """Return an ID for a new term. The clock tells it from a claim that a restore has erased."""
+    return f"{holder}.{ancestors}.{round(now * 1000):x}"
 
 
 class PastTerm(NamedTuple):

@@ -186,7 +186,7 @@ def _is_still_the_best(state: Election, now: Instant) -> bool:
 
 
 def _why_not_standby(state: Election, record: Term) -> Reason | None:
-    """Return why a standby that nobody chose may not lead, or None if the term is its own."""
+    """Return why a standby that was not chosen may not lead, or None if the term is its own."""
     is_intact = state.standing == "current" and not record.recovered
     is_own = record.holder == state.member and is_intact
     return None if is_own else because("LEADER_REPLACED")

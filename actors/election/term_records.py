@@ -4,7 +4,7 @@ from regnal.actors.election.state import Election
 from regnal.messages.base import Instant, MemberName, Timeline
 from regnal.messages.cluster import FirstStandbys
 from regnal.messages.dcs_commands import WriteSync
-from regnal.messages.term_record import PastTerm, ReplacedKey, Term
+from regnal.messages.term_record import PastTerm, ReplacedKey, Term, term_id
 
 MAX_ANCESTORS = 32
 """Number of earlier terms in a record. A member that has missed more accepts any record."""
@@ -148,9 +148,8 @@ def _new_term(state: Election, now: Instant, timeline: Timeline) -> Term:
 def _begin(
     holder: MemberName, timeline: Timeline, ended: tuple[PastTerm, ...], now: Instant
 ) -> Term:
-    """Return a new term. The clock tells it from a claim that a restore of the DCS has erased."""
     return Term(
-        id=f"{holder}.{len(ended)}.{round(now * 1000):x}",
+        id=term_id(holder, len(ended), now),
         holder=holder,
         sequence=1,
         timeline=timeline,

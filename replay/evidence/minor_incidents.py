@@ -279,7 +279,9 @@ def find_synchronous_changes(
         gone = [name for name in former if name not in names]
         instead = f" instead of {format_names(gone)}" if gone else ""
         summary = f"{', '.join(names) or 'none'}{instead}"
-        text = f"synchronous standbys of {write.content.leader or write.member}: {summary}"
+        text = (
+            f"synchronous standbys of {write.content.leader or write.member}: {summary}"
+        )
         yield build_minor_incident(write, "synchronous_changed", "notice", text)
         former = names
 

@@ -19,7 +19,10 @@ from regnal.actors.step import ActorDefinition
 from regnal.journal.hlc import HostClocks, MessageStamper, Microseconds
 from regnal.messages.base import Instant, MemberName, Message, Seconds, kind_of
 from regnal.messages.daemon import DaemonStarted
+from regnal.messages.dcs_commands import WriteSync
 from regnal.messages.envelope import Envelope, PartName
+from regnal.messages.lease import TakeOverLeader
+from regnal.messages.term_record import Term, term_id
 from regnal.messages.timers import SetTimer, TimerFired
 from regnal.replay.model_checker.canonical import NOW, shift_time
 from regnal.replay.model_checker.counterexample import apply_move
@@ -140,13 +143,22 @@ class RecordedCluster:
                 case DaemonExits(member=index):
                     self._members[index].stop()
                 case DaemonReceives(member=index, message=message):
-                    self._members[index].receive(shift_time(message, -self._elapsed))
+                    shifted = shift_time(message, -self._elapsed)
+                    self._members[index].receive(self._with_recorded_terms(shifted))
                 case DaemonHandlesNext(member=index):
                     self._members[index].handle_next()
 
     def close(self) -> None:
         for member in self._members:
             member.stop()
+
+    def _with_recorded_terms(self, message: Message) -> Message:
+        """Replace the IDs of terms. They contain the time, which is constant in the model."""
+        text = original = message.model_dump_json()
+        for claimed in (one for member in self._members for one in member.claimed):
+            in_model = term_id(claimed.holder, len(claimed.ancestors), NOW)
+            text = text.replace(in_model, claimed.id)
+        return message if text == original else message.model_validate_json(text)
 
     def _wall(self) -> Microseconds:
         return START_US + int(self._elapsed) * 1_000_000 + self._moves * TRANSITION_US
@@ -180,6 +192,8 @@ class RecordedDaemon:
         self._member = initial_member(self._routes, name)
         self._mailbox: deque[Envelope[Message]] = deque()
         self._timers: dict[str, Envelope[Message]] = {}
+        self.claimed: deque[Term] = deque()
+        """The terms that this member has asked the DCS to write, newest first."""
 
     def start(self) -> None:
         self._incarnation += 1
@@ -230,6 +244,11 @@ class RecordedDaemon:
                 self._deliver(one)
                 if isinstance(one.message, SetTimer):
                     self._timers[one.message.name] = one
+                elif (
+                    isinstance(one.message, WriteSync | TakeOverLeader)
+                    and one.message.term
+                ):
+                    self.claimed.appendleft(one.message.term)
 
     def _deliver(self, envelope: Envelope[Message]) -> None:
         if self._routes[type(envelope.message)]:

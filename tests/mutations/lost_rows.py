@@ -24,7 +24,7 @@ from regnal.replay.model_checker.scenarios import TAKEOVER
 from regnal.replay.simulation.dcs import SimulatedDCS
 from regnal.replay.simulation.faults import parse_fault, sort_faults
 from regnal.replay.simulation.run import RunSpec
-from tests.mutations.mutant import Mutant, Patch, always
+from tests.mutations.mutant import WITHOUT_RECORD, Mutant, Patch, always
 from tests.mutations.takeover_runs import NAMES, SETTINGS, TAKEOVER_AFTER
 
 
@@ -145,6 +145,7 @@ REGRESSIONS = (
             (
                 Patch(model_dcs, "_write", _keep_the_revision_in_the_model),
                 Patch(SimulatedDCS, "write", _keep_the_revision_in_the_simulator),
+                WITHOUT_RECORD,
             ),
             _world(
                 members=2,

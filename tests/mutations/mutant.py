@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Any
 from unittest.mock import patch
 
+from regnal.actors.facts import Facts
 from regnal.replay.model_checker.bounds import ModelBounds
 from regnal.replay.model_checker.explore import InitialState
 
@@ -26,6 +27,10 @@ class Patch:
 def always(where: Any, name: str, value: Any) -> Patch:
     """Return a patch that makes the function always return `value`."""
     return Patch(where, name, lambda _: lambda *_, **__: value)
+
+
+WITHOUT_RECORD = Patch(Facts, "keeps_terms", lambda _: property(lambda _: False))
+"""Disables the term record, as in a mixed cluster. It would mask some mutants."""
 
 
 @dataclass(frozen=True)

@@ -46,7 +46,7 @@ from regnal.messages.operations import BecomePrimary, FollowLeader
 from regnal.messages.reasons import because
 from regnal.replay.model_checker import postgres as model_postgres
 from regnal.replay.model_checker.bounds import ModelBounds
-from tests.mutations.mutant import Mutant, Patch, always
+from tests.mutations.mutant import WITHOUT_RECORD, Mutant, Patch, always
 
 Rule = Callable[[Election, Instant], RuleResult[Election] | None]
 ASYNCHRONOUS = ModelBounds(reorderings=0, writes=0, repairs=())
@@ -405,6 +405,7 @@ MUTANTS: tuple[Mutant, ...] = (
                 election_startup.start_the_primary_again,
                 _start_again_without_the_lease,
             ),
+            WITHOUT_RECORD,
         ),
         _only(ASYNCHRONOUS, "kill_host", repairs=START),
     ),
@@ -489,7 +490,8 @@ MUTANTS: tuple[Mutant, ...] = (
         (
             always(candidates, "_sync_allows", True),
             _without(promotion.claim_the_sync_key),
-            always(promotion, "_is_sync_claim_confirmed", True),
+            always(promotion, "_is_claim_confirmed", True),
+            WITHOUT_RECORD,
         ),
         _only(SYNCHRONOUS, "kill_host", members=3, writes=0, symmetric=False),
         initial_state="leaderless",
@@ -508,7 +510,8 @@ MUTANTS: tuple[Mutant, ...] = (
         "promote without claiming the sync key",
         (
             _without(promotion.claim_the_sync_key),
-            always(promotion, "_is_sync_claim_confirmed", True),
+            always(promotion, "_is_claim_confirmed", True),
+            WITHOUT_RECORD,
         ),
         _only(SYNCHRONOUS, faults=0),
         initial_state="leaderless",

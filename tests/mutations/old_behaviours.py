@@ -36,7 +36,7 @@ from regnal.replay.simulation.stale_state_faults import (
 )
 from regnal.replay.simulation.targeted_faults import FaultScenario, shift_faults
 from tests.mutations import term_mutants
-from tests.mutations.mutant import Patch
+from tests.mutations.mutant import WITHOUT_RECORD, Patch
 from tests.mutations.mutants import report_replayed_lsn_only
 from tests.mutations.runs import NAMES
 
@@ -146,6 +146,7 @@ OLD_BEHAVIOURS: tuple[OldBehavior, ...] = (
                 foreign.ask_whether_another_has_led,
                 foreign.let_go_of_a_key_that_is_no_right,
             ),
+            WITHOUT_RECORD,
         ),
         the_dcs_is_restored,
         ("off",),
@@ -225,7 +226,7 @@ OLD_BEHAVIOURS: tuple[OldBehavior, ...] = (
     ),
     OldBehavior(
         "let a replaced primary use a restored leader key",
-        term_mutants.TRUST_RESTORED_KEY,
+        (WITHOUT_RECORD,),
         leadership_faults.a_restored_key_names_a_running_primary,
         ("quorum",),
     ),

@@ -31,7 +31,7 @@ from regnal.replay.model_checker.bounds import ModelBounds
 from regnal.replay.model_checker.postgres import ModelServer
 from regnal.replay.model_checker.scenarios import TAKEOVER, TAKEOVER_FROM_ALL
 from regnal.replay.model_checker.transition import PendingTransition
-from tests.mutations.mutant import Mutant, Patch, always
+from tests.mutations.mutant import WITHOUT_RECORD, Mutant, Patch, always
 
 REACHED: Any = ("reach store", "reach peer")
 
@@ -332,6 +332,7 @@ SIMULATOR_ONLY: dict[str, tuple[Patch, ...]] = {
     ),
     "start a primary while an earlier takeover permission is valid": (
         _without(election, election_startup.wait_until_nobody_may_take_over),
+        WITHOUT_RECORD,
     ),
 }
 """Tested only in the simulator: the model checker does not reach them in 8,000 states.

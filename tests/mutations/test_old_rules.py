@@ -11,7 +11,6 @@ import pytest
 
 from regnal.actors.election import (
     detachment,
-    lease,
     promotion,
     rules,
     successors,
@@ -19,12 +18,13 @@ from regnal.actors.election import (
     wait_for_candidates,
 )
 from regnal.actors.election.state import Election
+from regnal.actors.foreign import rules as foreign
 from regnal.actors.registry import ACTORS
 from regnal.replay.simulation import dcs_bridge
 from regnal.replay.simulation.faults import parse_fault, sort_faults
 from regnal.replay.simulation.run import RunResult, RunSpec, simulate
 from regnal.replay.simulation.world import SimulatedCluster
-from tests.mutations.mutant import Patch, always, patched
+from tests.mutations.mutant import WITHOUT_RECORD, Patch, always, patched
 from tests.scenarios.simulated import test_synchronous
 
 pytestmark = pytest.mark.heavy
@@ -110,19 +110,21 @@ def test_stale_published_positions_do_not_block_switchover() -> None:
 
 
 ACQUIRE_ON_STALE_VIEW = (
+    WITHOUT_RECORD,
     Patch(
-        lease,
+        foreign,
         "acquire_lease_command",
         lambda send_request: (
             lambda view, now, only_if_ours=False: send_request(view, now)
         ),
     ),
-    always(lease, "_may_use_key", True),
+    always(foreign, "_may_use_key", True),
     always(promotion, "_sync_allows_promotion", True),
 )
 """Each safeguard alone prevents the violation, so all are disabled."""
 
 KEEP_LEASE_DESPITE_SYNC = (
+    WITHOUT_RECORD,
     Patch(
         rules,
         "RULES",

@@ -58,7 +58,7 @@ SCHEDULE_BY_MUTANT = {
         )
     ),
     "let an initial standby take over without the start of the term": FaultSchedule(
-        (*ONE_IS_BEHIND, "44:promote_postgres kill_host @sender 40"), seed=2
+        (*ONE_IS_BEHIND, "44:promote_postgres kill_host @sender 40"), seed=1
     ),
     "stay primary while only one required standby responds": FaultSchedule(
         ("44 cut_from_store @primary 30", "44.2 cut_pair @primary,@standby 30"),

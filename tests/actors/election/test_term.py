@@ -88,7 +88,7 @@ FIRING_CASES = {
         probed(UNCLAIMED, peer("pg2", term=LATER), peer("pg3")),
         (DemotePostgres,),
     ),
-    "nobody has chosen the standby that has the lease": RuleCase(
+    "the standby with the lease was not chosen": RuleCase(
         rules.release_a_lease_without_a_claim,
         with_term(
             replace(with_cluster(STANDBY, leader="pg1"), lease=LEADER.lease), LATER
