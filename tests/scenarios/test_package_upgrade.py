@@ -32,6 +32,7 @@ from tests.servers.members import (
     last_record,
     postmaster_pid,
     running_cluster,
+    synchronous_standbys,
 )
 
 pytestmark = [pytest.mark.server, pytest.mark.slow, needs_etcd]
@@ -69,6 +70,50 @@ def test_a_cluster_stays_available_during_an_upgrade_in_place(
         for member in cluster.members:
             assert "Traceback" not in member.log.read_text()
         cluster.keep_files = False
+
+
+@pytest.mark.parametrize("synchronous", [False, True])
+def test_members_are_upgraded_and_downgraded_one_at_a_time(tmp_path, synchronous):
+    """A switchover under the release leaves the term record out of date."""
+    upgraded = set()
+    with (
+        DCS_BACKENDS["etcd3"](tmp_path) as dcs,
+        installed_release(RELEASE) as site_packages,
+    ):
+
+        class RollingPair(pair_from(site_packages)):
+            def daemon_command(self, member):
+                if member.name in upgraded:
+                    return DemoCluster.daemon_command(self, member)
+                return super().daemon_command(member)
+
+        with running_cluster(dcs, synchronous=synchronous, kind=RollingPair) as cluster:
+            for _ in ("upgrade", "downgrade", "upgrade"):
+                for member in (*cluster.replicas(), cluster.leader()):
+                    cluster.cluster.stop_daemon(member)
+                    upgraded ^= {member.name}
+                    cluster.cluster.start(member)
+                    cluster.wait_until_healthy()
+                    wait_for_the_voter(cluster, synchronous)
+                check_switchover(cluster)
+                wait_for_the_voter(cluster, synchronous)
+
+            leader = cluster.leader()
+            assert (
+                cluster.cluster.get(leader, "patroni")["term"]["holder"] == leader.name
+            )
+            assert cluster.writer.missing_rows() == []
+            for member in cluster.members:
+                log = member.log.read_text()
+                assert "Traceback" not in log
+                assert "Ignoring" not in log
+
+
+def wait_for_the_voter(cluster: ScenarioCluster, is_synchronous: bool) -> None:
+    cluster.wait(
+        "the synchronous standby",
+        lambda: bool(synchronous_standbys(cluster)) == is_synchronous,
+    )
 
 
 def send_heartbeats(_: DemoMember, document: Document) -> None:

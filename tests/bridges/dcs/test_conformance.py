@@ -37,6 +37,7 @@ from regnal.messages.cluster import (
     StoreWentBack,
 )
 from regnal.messages.dcs_commands import ReadCluster
+from tests.actors.builders import successor_of, term
 from tests.bridges.dcs.background_watch import BackgroundWatch
 from tests.bridges.dcs.conftest import OpenDCS, options_for
 from tests.bridges.dcs.delayed_dcs import DelayedDCS
@@ -778,6 +779,23 @@ def test_first_standbys_are_read_as_they_were_written(
     seen = dcs.read(deadline_in(), consistent=True).sync
     assert seen is not None
     assert (seen.standbys, seen.first_standbys) == ((), first)
+
+
+def test_term_record_is_read_as_it_was_written(
+    member_dcs: OpenDCS, dcs_name: str
+) -> None:
+    local, remote = member_dcs("ours"), member_dcs("theirs")
+    first = term("theirs", lease=30.0, unfenced=True, config="7")
+    assert remote.acquire_leader("theirs", TTL, deadline_in()).granted
+    written = remote.write_sync(SyncDraft(None, (), 0, term=first), None, deadline_in())
+    assert local.read(deadline_in(), consistent=True).term == first
+
+    if DCS_TYPES[dcs_name].supports_takeover:
+        second = successor_of(first, "ours")
+        draft = SyncDraft("theirs", ("ours",), 0, 2.0, term=first)
+        revision = remote.write_sync(draft, written.revision, deadline_in()).revision
+        local.take_over_leader("ours", "theirs", revision, TTL, deadline_in(), second)
+        assert remote.read(deadline_in(), consistent=True).term == second
 
 
 @pytest.mark.parametrize("is_resumed", [False, True])

@@ -2,13 +2,15 @@
 KNOW-06).
 """
 
+import json
 import shutil
 from pathlib import Path
 
 import pytest
 
 from regnal.configuration.dcs_cache_file import FILE_NAME, ClusterCacheFile
-from tests.actors.builders import view
+from regnal.messages.cluster import SyncState
+from tests.actors.builders import successor_of, term, view
 
 DCS_LOCATION = ("etcd3", "/service/", "demo")
 CLUSTER = view("pg1", "pg2")
@@ -26,6 +28,16 @@ def data_dir(tmp_path: Path) -> Path:
 
 def test_saved_state_is_read_after_a_restart(data_dir):
     assert ClusterCacheFile(data_dir, DCS_LOCATION).read() == CLUSTER
+
+
+def test_term_record_is_saved_where_earlier_releases_ignore_it(data_dir):
+    record = successor_of(term("pg1"), "pg2")
+    key = SyncState(leader=None, standbys=(), quorum=0, revision=3, term=record)
+    ClusterCacheFile(data_dir, DCS_LOCATION).save(view("pg1", sync=key))
+
+    assert ClusterCacheFile(data_dir, DCS_LOCATION).read().term == record
+    saved = json.loads((data_dir / FILE_NAME).read_text())
+    assert "term" not in saved["cluster"]["sync"]
 
 
 def test_saved_state_is_ignored_in_a_copied_data_directory(data_dir, tmp_path):
