@@ -116,10 +116,10 @@ SENTENCES = {
     ),
     "TERM_FORKED": (
         "the DCS lost writes, and the cluster has continued on another branch: this member's data "
-        "are from the term of {own} on timeline {own_timeline}, but {holder} leads on timeline "
-        "{timeline} without that term's last commits; to discard these data, run "
-        "`regnalctl reinit {scope} {member}`; to keep them and discard the other branch, run "
-        "`regnalctl failover {scope} --candidate {member}`"
+        "are from the term of {own} on timeline {own_timeline}, and the later term of {holder} on "
+        "timeline {timeline} may lack its last commits; to discard these data, run "
+        "`regnalctl reinit {scope} {member}`; to keep this branch and discard the other, run "
+        "`regnalctl failover {scope} --candidate MEMBER` with this branch's most advanced member"
     ),
     "FAILSAFE_GRANT": (
         "{member} may have allowed a primary to continue in failsafe mode, and waits up "

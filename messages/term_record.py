@@ -48,6 +48,9 @@ class Term(Value):
     timeline: Timeline
     """The timeline of the holder's primary, or the one that its promotion is expected to start."""
 
+    system: str | None = None
+    """The system identifier to which the timelines refer, or None if it is unknown."""
+
     ancestors: tuple[PastTerm, ...] = ()
     """The most recent earlier terms, oldest first."""
 
@@ -64,6 +67,9 @@ class Term(Value):
 
     recovered: bool = False
     """True if a member has written this record back after the DCS lost it."""
+
+    awaits_config: bool = False
+    """True if the `config` key that belongs to a recovered record has yet to be written back."""
 
     before: ReplacedKey | None = None
     """Set from a standby's claim until its first write as the primary."""
@@ -87,6 +93,10 @@ class Term(Value):
 
     def is_later_than(self, other: "Term") -> bool:
         return self.descends_from(other) and not other.descends_from(self)
+
+    def belongs_to(self, system: str | None) -> bool:
+        """Return False if the record is known to be that of another database system."""
+        return system is None or self.system in (None, system)
 
     def is_related_to(self, other: "Term") -> bool:
         """Return True if the two records have a term in common."""

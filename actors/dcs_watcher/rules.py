@@ -174,8 +174,8 @@ def _without_later_timelines(
 def write_the_term_back(watcher: DcsWatcher, now: Instant) -> OptionalResult:
     """Restore the `config` and `sync` keys after the DCS has lost writes (KNOW-06).
 
-    The configuration comes first, because a member applies it as soon as the record is current.
-    The record permits no early takeover, because nothing shows that its holder is still fenced.
+    The record comes first, so that only members with the latest one write their configuration.
+    They apply no other until a second write of the record has announced it. The record permits no early takeover, because nothing shows that its holder is still fenced.
     """
     settings, view, past = watcher.settings, watcher.cluster, watcher.dcs_memory.past
     if watcher.standing != "rolled_back" or settings is None or view is None:
@@ -185,7 +185,8 @@ def write_the_term_back(watcher: DcsWatcher, now: Instant) -> OptionalResult:
     assert past.term is not None
     deadline = now + settings.retry_timeout
     command: WriteConfig | WriteSync
-    if watcher.config is not None and watcher.config != view.config:
+    lacks_config = watcher.config is not None and watcher.config != view.config
+    if lacks_config and view.term is not None and view.term.descends_from(past.term):
         revision = "absent" if view.config is None else view.config_revision
         key = "config"
         command = WriteConfig(
@@ -199,7 +200,9 @@ def write_the_term_back(watcher: DcsWatcher, now: Instant) -> OptionalResult:
             quorum=past.sync.quorum,
             if_revision=watcher.dcs_memory.sync_revision,
             deadline=deadline,
-            term=past.term.model_copy(update={"recovered": True}),
+            term=past.term.model_copy(
+                update={"recovered": True, "awaits_config": lacks_config}
+            ),
             purpose="write_back",
         )
     if not watcher.may_write(key):

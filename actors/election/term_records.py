@@ -57,7 +57,12 @@ def primary_claim(state: Election, now: Instant) -> WriteSync:
     assert state.settings is not None
     sync, record = state.cluster.sync, state.term
     is_own = record is not None and record.holder == state.member
-    if record is not None and is_own and state.standing != "forked":
+    if (
+        record
+        and is_own
+        and record.belongs_to(_system(state))
+        and state.standing != "forked"
+    ):
         term = _next_write(state, record).model_copy(
             update={"timeline": state.own_timeline, "before": None}
         )
@@ -93,7 +98,11 @@ def return_of_claim(state: Election, record: Term, now: Instant) -> WriteSync:
             previous.holder, previous.timeline, (*record.ancestors, unused), now
         )
         term = term.model_copy(
-            update={"lease": record.lease, "recovered": before.recovered}
+            update={
+                "system": record.system,
+                "lease": record.lease,
+                "recovered": before.recovered,
+            }
         )
     return WriteSync(
         leader=before.leader,
@@ -113,12 +122,17 @@ def with_published_values(state: Election, record: Term) -> Term:
     is_applied = state.reading.dynamic in (None, state.cluster.config)
     return record.model_copy(
         update={
+            "system": record.system or _system(state),
             # A changed `ttl` applies from the next renewal.
             "lease": float(max(state.settings.ttl, state.lease.ttl or 0)),
             "unfenced": state.paused,
             "config": state.cluster.config_revision if is_applied else record.config,
         }
     )
+
+
+def _system(state: Election) -> str | None:
+    return (state.cluster.initialize if state.cluster else None) or None
 
 
 def _leader_to_name(state: Election) -> MemberName | None:
@@ -129,7 +143,11 @@ def _leader_to_name(state: Election) -> MemberName | None:
 
 
 def _next_write(state: Election, record: Term) -> Term:
-    update = {"sequence": record.sequence + 1, "recovered": False}
+    update = {
+        "sequence": record.sequence + 1,
+        "recovered": False,
+        "awaits_config": False,
+    }
     return with_published_values(state, record.model_copy(update=update))
 
 
@@ -138,7 +156,10 @@ def _new_term(state: Election, now: Instant, timeline: Timeline) -> Term:
     stored = state.dcs_memory.past.term if state.dcs_memory.past else None
     ended: dict[str, PastTerm] = {}
     for record in filter(None, (stored, state.term)):
-        for one in record.lineage:
+        # The timelines of another system, as before an upgrade, are not comparable.
+        is_comparable = record.belongs_to(_system(state))
+        for past in record.lineage:
+            one = past if is_comparable else past._replace(timeline=0)
             known = ended.pop(one.id, one)
             ended[one.id] = max(known, one, key=lambda term: term.sequence)
     term = _begin(state.member, timeline, tuple(ended.values()), now)

@@ -38,24 +38,29 @@ def authority(
 
 def compare_records(stored: ClusterView | None, cluster: ClusterView) -> Standing:
     """Return the standing of a member that has last accepted the snapshot `stored`, if any."""
-    record, own = _valid_record(cluster), _valid_record(stored) if stored else None
-    # A fork or a rollback counts even if the record is not valid: a write of `history` can outlast a
-    # restore of the DCS, and no other software writes records.
-    if own is not None and cluster.term is not None and _have_forked(cluster.term, own):
+    if stored is None:
+        return "current" if _is_trusted(cluster) else "foreign"
+    own, found = stored.term, cluster.term
+    if own is None or not _is_trusted(stored):
+        return "foreign"
+    # A fork or a rollback counts even if the record is not valid: a write of `history` can outlast
+    # a restore of the DCS, and no other software writes records.
+    if found is not None and _have_forked(found, own):
         return "forked"
     if _is_mixed(cluster):
         return "foreign"
-    if stored is None:
-        return "foreign" if record is None else "current"
-    if own is None or _is_mixed(stored):
-        return "foreign"
-    if cluster.term is not None and own.is_later_than(cluster.term):
-        return "rolled_back"
-    if record is None:
+    if found is None:
         # If only `sync` is missing, an administrator or an earlier release has deleted it.
         is_wiped = cluster.sync is None and not cluster.is_initialized
         return "rolled_back" if is_wiped else "foreign"
-    return "current" if record.descends_from(own) else "foreign"
+    if own.is_later_than(found) or _lacks_own_config(found, own):
+        return "rolled_back"
+    return "current" if _is_trusted(cluster) and found.descends_from(own) else "foreign"
+
+
+def _lacks_own_config(found: Term, own: Term) -> bool:
+    """Return True if the stored record has been written back, but not yet its configuration."""
+    return found.awaits_config and not own.awaits_config and own.descends_from(found)
 
 
 def _have_forked(one: Term, other: Term) -> bool:
@@ -67,14 +72,19 @@ def _is_mixed(cluster: ClusterView) -> bool:
     return any(member.protocol < TERM_PROTOCOL for member in cluster.members)
 
 
-def _valid_record(cluster: ClusterView) -> Term | None:
-    """Return the record, or None if there is none or a member has led since without claiming.
+def _is_trusted(cluster: ClusterView) -> bool:
+    """Return False unless the snapshot has a record that names the last leader.
 
-    Such a member leaves the record in place in asynchronous mode, and always on Kubernetes.
+    A member that leads without claiming leaves the record in place in asynchronous mode, and always
+    on Kubernetes. So does a new cluster, if only some keys of the previous one were deleted.
     """
     sync, term = cluster.sync, cluster.term
-    if sync is None or term is None or sync.leader not in (None, term.holder):
-        return None
+    if sync is None or term is None or _is_mixed(cluster):
+        return False
+    if sync.leader not in (None, term.holder):
+        return False
+    if not term.belongs_to(cluster.initialize):
+        return False
     if cluster.history and cluster.timeline > term.timeline:
-        return term if cluster.history[-1].leader == term.holder else None
-    return term
+        return cluster.history[-1].leader == term.holder
+    return True

@@ -61,7 +61,14 @@ def update_memory(
         return _accept_snapshot(memory, cluster)
     if not memory.is_seen and _was_removed(past, cluster):
         return _accept_snapshot(memory, cluster)
-    memory = replace(memory, standing=compare_records(past, cluster))
+    # `initialize` is among the keys that the next leader repairs.
+    is_recovered = cluster.term is not None and cluster.term.recovered
+    compared = (
+        cluster.model_copy(update={"initialize": past.initialize})
+        if is_recovered
+        else cluster
+    )
+    memory = replace(memory, standing=compare_records(past, compared))
     match memory.standing:
         case "forked":
             return replace(memory, lost_at=None, remnant=None, went_back=False)
@@ -129,7 +136,12 @@ def _accept_snapshot(memory: DCSMemory, cluster: ClusterView) -> DCSMemory:
 def _has_other_data(past: ClusterView, cluster: ClusterView) -> bool:
     """Return True if the system identifier has changed, other than by a DCS rollback."""
     is_changed = bool(cluster.initialize) and cluster.initialize != past.initialize
-    return is_changed and not has_lost_upgrade(past, cluster)
+    if not is_changed or has_lost_upgrade(past, cluster):
+        return False
+    own, found = past.term, cluster.term
+    if own is None or found is None or not own.belongs_to(past.initialize):
+        return True
+    return not (own.is_later_than(found) or found.recovered)
 
 
 def _was_removed(past: ClusterView, cluster: ClusterView) -> bool:

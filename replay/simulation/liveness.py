@@ -14,6 +14,7 @@ other healthy members must allow it. There are some special cases:
   its restart.
 - A member whose promotion is bound to fail is not able to lead, and its claim of `sync` does not
   count against the others.
+- In synchronous mode, a majority must be healthy after the DCS has lost its data.
 - A member whose data are obsolete after a major version upgrade is not able to lead.
 
 Time is counted while no member accepts writes, some member is able to lead, and the
@@ -30,6 +31,7 @@ from regnal.messages.base import Instant, MemberName, Seconds
 from regnal.messages.cluster import SyncState
 from regnal.messages.postgres import PromotePostgres
 from regnal.messages.settings import Settings
+from regnal.replay.fakes.invariants import is_recovered
 from regnal.replay.simulation.dcs import SimulatedDCS
 from regnal.replay.simulation.host import SimulatedHost
 from regnal.replay.simulation.member import SimulatedMember
@@ -223,6 +225,8 @@ def _may_lead(
         sync = cluster.sync_of_last_primary
     if sync is None or sync.leader is None:
         return len(others) == len(cluster.postgres) - 1
+    if is_recovered(sync) and 2 * (len(others) + 1) <= len(cluster.postgres):
+        return False
     if settings.synchronous_mode != "quorum" or sync.leader == name:
         return sync.allows(name)
     voters = {voter.lower() for voter in sync.standbys}

@@ -15,7 +15,7 @@ from regnal.messages.lease import AcquireLeader, ReleaseLeader
 from regnal.messages.operations import DemotePostgres
 from regnal.messages.probes import ProbePeers
 from regnal.messages.term_record import TERM_PROTOCOL, ReplacedKey, Term
-from tests.actors.builders import member, successor_of, term
+from tests.actors.builders import SYSTEM, member, successor_of, term
 from tests.actors.election.views import (
     CHOSEN,
     LEADER,
@@ -30,7 +30,7 @@ from tests.actors.election.views import (
     with_settings,
 )
 
-OWN = term("pg1", lease=30.0, config=1)
+OWN = term("pg1", system=SYSTEM, lease=30.0, config=1)
 LATER = successor_of(OWN, "pg2")
 UNUSED = successor_of(term("pg2"), "pg1").model_copy(
     update={

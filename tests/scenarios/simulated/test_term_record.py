@@ -5,18 +5,21 @@ import pytest
 from regnal.actors.election.rules import RULES
 from regnal.actors.foreign import rules as foreign
 from regnal.messages.requests import ReinitializeRequested
+from regnal.messages.term_record import TERM_PROTOCOL
+from regnal.replay.fakes.keys import ClusterKeys
 from regnal.replay.simulation.fault_effects import _bring_dcs_up
 from regnal.replay.simulation.faults import parse_fault, sort_faults
 from regnal.replay.simulation.leadership_faults import (
     a_restored_key_names_a_running_primary,
 )
 from regnal.replay.simulation.run import RunSpec, simulate
-from regnal.replay.simulation.world import ADMINISTRATOR
+from regnal.replay.simulation.world import ADMINISTRATOR, SimulatedCluster
 from tests.examples import slow_after
 from tests.mutations.mutant import patched
 from tests.mutations.old_behaviours import scenario_run
 from tests.mutations.term_mutants import IGNORE_STALLED_REPLAY
 from tests.scenarios.simulated.builders import (
+    ACTORS,
     assert_stable,
     clear_recorded_steps,
     others,
@@ -92,7 +95,10 @@ def test_members_of_another_branch_keep_their_data_until_reinitialized(mode):
         assert rows <= world.rows(name)
         assert not world.postgres[name].streaming
         assert not world.snapshots[name].is_replica
-        assert f"--candidate {name}" in world.get_status_document(name)
+        assert (
+            f"reinit {world.settings_of(name).scope} {name}"
+            in world.get_status_document(name)
+        )
 
     for name in others(world, first):
         world.request(
@@ -163,3 +169,91 @@ def test_history_written_across_a_restore_does_not_hide_the_rollback(fault, dela
     assert_stable(world)
     assert rows
     assert rows <= world.rows(primary_of(world))
+
+
+def create_config_key(world):
+    keys = world.dcs.keys
+    world.dcs.change(keys._replace(config=keys.config or ("{}", keys.revision + 1)))
+    world.run(2)
+
+
+@pytest.mark.slow
+def test_restore_across_an_upgrade_does_not_revive_a_former_standby():
+    world = running(synchronous_mode="on", use_pg_rewind=True, **SETTINGS)
+    create_config_key(world)
+    backup, leader = world.dcs.keys, primary_of(world)
+    (former,) = backup.sync.standbys
+    world.upgrade_operator.upgrade(holds_back=False)
+    world.run(45)
+    world.partition(former, leader)
+    world.run(70)
+    world.kill_host(leader)
+    world.network.heal()
+
+    restore(world, backup)
+    world.run(60)
+
+    assert world.has_all_acknowledged(primary_of(world))
+
+
+@pytest.mark.parametrize("seed", slow_after([4, 0, 1, 2], 1))
+@pytest.mark.parametrize("is_wiped", [False, True])
+def test_member_that_missed_a_change_does_not_write_its_settings_back(seed, is_wiped):
+    world = running(seed=seed, **SETTINGS)
+    create_config_key(world)
+    backup = world.dcs.keys
+    world.edit_configuration(loop_wait=4)
+    world.run(2)
+    world.partition(others(world, primary_of(world))[1], "store")
+    world.edit_configuration(synchronous_mode="quorum", synchronous_mode_strict=True)
+    world.run(8)
+
+    world.dcs.go_down(ClusterKeys() if is_wiped else backup)
+    world.run(1)
+    world.network.heal()
+    _bring_dcs_up(world)
+    world.run(40)
+
+    assert_stable(world)
+    assert all(world.settings_of(name).is_synchronous for name in world.members)
+
+
+@pytest.mark.slow
+def test_restore_of_a_mixed_cluster_leaves_no_member_on_another_branch():
+    earlier = {"d": {"protocol": TERM_PROTOCOL - 1}}
+    world = running(*"abcd", seed=5, overrides=earlier, use_pg_rewind=True, **SETTINGS)
+    for name in "ab":
+        backup = world.dcs.keys
+        world.request_switchover(None, name)
+        world.run(12)
+    world.kill_host("c")
+    restore(world, backup)
+    world.run(40)
+    world.start("c")
+    world.run(40)
+    assert_stable(world)
+
+
+@pytest.mark.slow
+def test_record_of_a_previous_cluster_does_not_demote_a_new_one():
+    previous = running(synchronous_mode="quorum", **SETTINGS)
+    previous.request_switchover(primary_of(previous), None)
+    previous.run(10)
+    left = previous.dcs.keys.sync
+    term = left.term.model_copy(update={"system": "1"})
+    world = SimulatedCluster(
+        ("a", "b", "c"), ACTORS, synchronous_mode="quorum", **SETTINGS
+    )
+    world.dcs.change(
+        world.dcs.keys._replace(sync=left.model_copy(update={"term": term}))
+    )
+    (founder, *rest) = (*others(world, term.holder), term.holder)
+
+    world.start(founder)
+    world.run(15)
+    world.start(*rest)
+    world.start_traffic()
+    world.run(30)
+
+    assert_stable(world)
+    assert (world.primaries, world.postgres[founder].timeline) == ({founder}, 1)
