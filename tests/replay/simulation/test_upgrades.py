@@ -121,7 +121,7 @@ def test_invariants_hold_with_random_faults_at_the_steps(mode: str, seed: int) -
 MUTANTS = {
     "wait_for_the_outcome_of_the_upgrade": (
         "31 upgrade 1; 31:write_config late_request @sender 0.5",
-        "a accepts writes with obsolete data",
+        "a started the old data of a committed upgrade",
     ),
     "stop_a_server_with_obsolete_data keep_obsolete_data_stopped": (
         "31 upgrade 1; 31:install_upgrade kill_host @sender 40",

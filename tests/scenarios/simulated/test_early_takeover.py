@@ -113,7 +113,7 @@ def test_takeover_without_a_response_ends_the_failsafe_grant() -> None:
     wait_for_another_primary(world, leader, within=25)
     assert primary_of(world) == successor
     rules = rules_of(world, successor)
-    assert "take_up_our_lease" in rules
+    assert "acquire_the_lease_to_continue" in rules
     assert "leave_the_lease_to_a_primary_without_a_store" not in rules
 
 
