@@ -51,6 +51,12 @@ class Term(Value):
     system: str | None = None
     """The system identifier to which the timelines refer, or None if it is unknown."""
 
+    origin: str | None = None
+    """The ID of the first term in the ancestry, or None if this is that term."""
+
+    number: int = 1
+    """The position of this term in the ancestry."""
+
     ancestors: tuple[PastTerm, ...] = ()
     """The most recent earlier terms, oldest first."""
 
@@ -85,7 +91,12 @@ class Term(Value):
 
         The order of two terms would not be enough. After a restore of the DCS, two members can
         continue from the same term, and a primary can begin to acknowledge commits alone within one.
+        A term that is too old to be among the ancestors is compared by its number.
         """
+        if self.origin == (
+            other.origin or other.id
+        ) and self.number - other.number > len(self.ancestors):
+            return True
         return any(
             one.id == other.id and one.sequence >= other.sequence
             for one in self.lineage

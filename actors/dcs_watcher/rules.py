@@ -175,7 +175,8 @@ def write_the_term_back(watcher: DcsWatcher, now: Instant) -> OptionalResult:
     """Restore the `config` and `sync` keys after the DCS has lost writes (KNOW-06).
 
     The record comes first, so that only members with the latest one write their configuration.
-    They apply no other until a second write of the record has announced it. The record permits no early takeover, because nothing shows that its holder is still fenced.
+    They apply no other until a second write of the record has announced it.
+    The record permits no early takeover, because nothing shows that its holder is still fenced.
     """
     settings, view, past = watcher.settings, watcher.cluster, watcher.dcs_memory.past
     if watcher.standing != "rolled_back" or settings is None or view is None:

@@ -263,11 +263,21 @@ def complete_the_shutdown(state: Election, now: Instant) -> RuleResult[Election]
         return RuleResult(state)  # no later rule may fire after the shutdown
     if state.phase not in ("stopped", "absent"):
         return None
-    if state.lease.asking is not None or state.lease.handed_to is not None:
+    is_lease_pending = (
+        state.lease.asking is not None or state.lease.handed_to is not None
+    )
+    if is_lease_pending or _may_give_claim_back(state):
         started = state.shutdown.waits_since
         if started is not None and now - started < SHUTDOWN_TIMEOUT:
             return None
     return _complete_shutdown(state, {"lease_kept": state.has_lease})
+
+
+def _may_give_claim_back(state: Election) -> bool:
+    """Return True while the WAL is read to show that no promotion happened, or `sync` is written."""
+    is_scanning = state.postgres is not None and state.postgres.end_is_unknown
+    is_unused = state.term is not None and state.is_unused_claim(state.term)
+    return is_unused and (is_scanning or state.race.claiming_sync)
 
 
 def _complete_shutdown(

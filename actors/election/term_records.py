@@ -7,7 +7,7 @@ from regnal.messages.dcs_commands import WriteSync
 from regnal.messages.term_record import PastTerm, ReplacedKey, Term, term_id
 
 MAX_ANCESTORS = 32
-"""Number of earlier terms in a record. A member that has missed more accepts any record."""
+"""Number of earlier terms in a record. A fork that is older is not recognized."""
 
 
 def standby_claim(
@@ -95,7 +95,7 @@ def return_of_claim(state: Election, record: Term, now: Instant) -> WriteSync:
         previous = record.ancestors[-1]
         unused = record.lineage[-1]._replace(timeline=before.timeline)
         term = _begin(
-            previous.holder, previous.timeline, (*record.ancestors, unused), now
+            previous.holder, previous.timeline, (*record.ancestors, unused), record, now
         )
         term = term.model_copy(
             update={
@@ -160,19 +160,30 @@ def _new_term(state: Election, now: Instant, timeline: Timeline) -> Term:
         is_comparable = record.belongs_to(_system(state))
         for past in record.lineage:
             one = past if is_comparable else past._replace(timeline=0)
-            known = ended.pop(one.id, one)
+            # After a fork, common terms keep their early places and are dropped first.
+            known = (ended.get if state.standing == "forked" else ended.pop)(
+                one.id, one
+            )
             ended[one.id] = max(known, one, key=lambda term: term.sequence)
-    term = _begin(state.member, timeline, tuple(ended.values()), now)
+    term = _begin(
+        state.member, timeline, tuple(ended.values()), state.term or stored, now
+    )
     return with_published_values(state, term)
 
 
 def _begin(
-    holder: MemberName, timeline: Timeline, ended: tuple[PastTerm, ...], now: Instant
+    holder: MemberName,
+    timeline: Timeline,
+    ended: tuple[PastTerm, ...],
+    parent: Term | None,
+    now: Instant,
 ) -> Term:
     return Term(
         id=term_id(holder, len(ended), now),
         holder=holder,
         sequence=1,
         timeline=timeline,
+        origin=(parent.origin or parent.id) if parent else None,
+        number=parent.number + 1 if parent else 1,
         ancestors=ended[-MAX_ANCESTORS:],
     )

@@ -15,7 +15,7 @@ Standing = Literal["current", "rolled_back", "forked", "foreign"]
 - `current`: It descends from the stored one. The member may follow, copy and be rewound to the
   holder, and may vote and claim.
 - `rolled_back`: The DCS has lost writes that the member has seen. The member writes its record and
-  its configuration back, and follows no leader meanwhile.
+  its configuration back, and follows no replaced primary meanwhile.
 - `forked`: Neither descends from the other. The member keeps its data and stays out.
 - `foreign`: No record can be trusted, because a member runs Patroni or an earlier release, or has
   led since. The rules in `actors/foreign/` apply instead.

@@ -2,8 +2,10 @@
 
 import pytest
 
+from regnal.actors.election import term_records
 from regnal.actors.election.rules import RULES
 from regnal.actors.foreign import rules as foreign
+from regnal.messages.postgres import PromotePostgres
 from regnal.messages.requests import ReinitializeRequested
 from regnal.messages.term_record import TERM_PROTOCOL
 from regnal.replay.fakes.keys import ClusterKeys
@@ -26,6 +28,7 @@ from tests.scenarios.simulated.builders import (
     primary_of,
     rules_of,
     running,
+    step_until,
     wait_for_another_primary,
 )
 
@@ -61,11 +64,13 @@ def restore(world, backup):
     _bring_dcs_up(world)
 
 
-def fork(mode):
+def fork(mode, *, is_old=False):
     """Return a cluster whose first leader has resumed from a restored DCS while the others were
     down, that leader, its successor, and the rows that only the successor's branch has.
     """
     world = running(synchronous_mode=mode, use_pg_rewind=True, **SETTINGS)
+    if is_old:
+        use_up_the_ancestors(world)
     first, backup = primary_of(world), world.dcs.keys
     world.kill_host(first)
     wait_for_another_primary(world, first, 30)
@@ -115,8 +120,9 @@ def test_members_of_another_branch_keep_their_data_until_reinitialized(mode):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("mode", ["quorum", "off"])
-def test_failover_to_the_other_branch_makes_it_the_clusters(mode):
-    world, _, second, rows = fork(mode)
+def test_failover_to_the_other_branch_makes_it_the_clusters(mode, monkeypatch):
+    monkeypatch.setattr(term_records, "MAX_ANCESTORS", 3)
+    world, _, second, rows = fork(mode, is_old=True)
     world.request_switchover(None, second)
     world.run(90)
     assert_stable(world)
@@ -257,3 +263,42 @@ def test_record_of_a_previous_cluster_does_not_demote_a_new_one():
 
     assert_stable(world)
     assert (world.primaries, world.postgres[founder].timeline) == ({founder}, 1)
+
+
+@pytest.mark.parametrize("mode", slow_after(["quorum", "on"], 1))
+def test_claim_is_given_back_if_the_daemon_is_stopped_before_the_promotion(mode):
+    world = running(synchronous_mode=mode, **SETTINGS)
+    leader, candidate = primary_of(world), world.dcs.keys.sync.standbys[0]
+    world.hosts[candidate].extra_delays[PromotePostgres] = 20
+    world.request_switchover(leader, candidate)
+    step_until(world, lambda: world.dcs.keys.sync.leader != leader)
+    world.run(2)
+
+    world.shut_down(candidate)
+
+    wait_for_another_primary(world, candidate, within=30)
+
+
+def use_up_the_ancestors(world):
+    for _ in range(term_records.MAX_ANCESTORS + 2):
+        leader = primary_of(world)
+        world.request_switchover(leader, None)
+        wait_for_another_primary(world, leader, 30)
+        world.run(4)
+
+
+@pytest.mark.slow
+def test_backup_that_precedes_all_ancestors_is_recognized(monkeypatch):
+    monkeypatch.setattr(term_records, "MAX_ANCESTORS", 3)
+    world = running(use_pg_rewind=True, **SETTINGS)
+    create_config_key(world)
+    backup = world.dcs.keys
+    use_up_the_ancestors(world)
+    world.edit_configuration(synchronous_mode="quorum")
+    world.run(10)
+
+    restore(world, backup)
+    world.run(40)
+
+    assert_stable(world)
+    assert all(world.settings_of(name).is_synchronous for name in world.members)
