@@ -20,6 +20,8 @@ def remember_upgrade(manager: SyncManager, view: ClusterView) -> SyncManager:
     if has_lost_record(manager.upgrade, view):
         return manager
     record = parse_upgrade(view.config)
+    if record is not None and record.step == "undoing":
+        return manager  # the undo can still be canceled
     if record is None or record.step != "upgraded":
         if manager.upgrade is None:
             return manager
