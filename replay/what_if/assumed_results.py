@@ -217,6 +217,12 @@ class AssumedResults:
             return self._schedule_response(
                 command, "dcs", refused, "the sync key has changed"
             )
+        if key is not None and _changes_only_the_term(request, key):
+            # The other members' recorded decisions remain valid.
+            written = KeyWritten(key="sync", revision=key.revision, request=request_id)
+            return self._schedule_response(
+                command, "dcs", written, "the DCS updates the term record"
+            )
         revision = self._external.next_revision()
         self._external.sync = SimulatedSyncKey(
             None if isinstance(request, DeleteSync) else request.as_written(revision)
@@ -226,7 +232,7 @@ class AssumedResults:
         text = "the sync key is removed"
         if isinstance(request, WriteSync):
             names = ", ".join(request.standbys) or "none"
-            text = f"the DCS writes the sync key: leader {request.leader}, standbys {names}"
+            text = f"the DCS writes the sync key: leader {request.leader or 'none'}, standbys {names}"
         return self._schedule_response(command, "dcs", written, text)
 
     @property
@@ -254,3 +260,13 @@ class AssumedResults:
             ScheduledInput(command.at + LATENCY, sender, response, command.id)
         )
         return text or "the command succeeds"
+
+
+def _changes_only_the_term(request: WriteSync | DeleteSync, key: SyncState) -> bool:
+    """Return True if the holder writes the key only to publish changed settings."""
+    if isinstance(request, DeleteSync) or request.term is None or key.term is None:
+        return False
+    unchanged = key.model_copy(update={"term": request.term})
+    return (
+        request.term.id == key.term.id and request.as_written(key.revision) == unchanged
+    )

@@ -43,8 +43,8 @@ from regnal.messages.synchronous import StandbyNamesFound
 from regnal.replay.playback.wording import without_wording
 from regnal.replay.what_if.command_effects import SIGNIFICANT_EFFECTS, classify_effect
 
-_DOCUMENTS = frozenset({"document", "body"})
-"""Message fields that contain text rendered from the other fields. They are ignored in
+_DERIVED = frozenset({"document", "body", "term"})
+"""Message fields that follow from other fields, the settings or the time. They are ignored in
 comparisons.
 """
 
@@ -189,7 +189,7 @@ def _strip_times(value: Any) -> Any:
         return {
             name: _strip_times(inner)
             for name, inner in value.items()
-            if not isinstance(inner, float) and name not in _DOCUMENTS
+            if not isinstance(inner, float) and name not in _DERIVED
         }
     if isinstance(value, list | tuple):
         return [_strip_times(inner) for inner in value]

@@ -6,6 +6,7 @@ from collections import Counter
 from dataclasses import dataclass
 from typing import Any
 
+from regnal.actors.election.term import claim_the_term_of_the_primary
 from regnal.actors.step import Step
 from regnal.journal.paths import RecordNumber
 from regnal.messages.base import Message, Seconds
@@ -69,6 +70,11 @@ class StepComparison:
         """
         if self.is_repeated:
             return True
+        is_republished = (
+            self.now and self.now.rule == claim_the_term_of_the_primary.__name__
+        )
+        if is_republished and not count_significant(self.then):
+            return True  # the term record repeats the changed settings
         if self.then is None and self.then_at is not None:
             return self.then_at - self.timestamp <= GRACE_PERIOD
         if self.now_at is not None and not count_significant(self.now):

@@ -20,7 +20,7 @@ from regnal.messages.base import (
     Outcome,
     kind_of,
 )
-from regnal.messages.cluster import ClusterObserved
+from regnal.messages.cluster import ClusterObserved, ClusterView
 from regnal.messages.envelope import Envelope, HybridTime, MessageId, PartName
 from regnal.messages.fencing import ArmGuard
 from regnal.messages.frozen import replace
@@ -196,6 +196,13 @@ class MessageRouter:
             case PostgresObserved(status=status) if status.process == "absent":
                 return self._attach_to_owed(StopPostgres, recorded)
         return False
+
+    def shows_omitted_lease(self, view: ClusterView) -> bool:
+        """Return True if `view` names this member, which has not requested the lease in this run."""
+        return view.leader_name == self._member and any(
+            isinstance(owed.command.message, AcquireLeader)
+            for owed in self._owed.values()
+        )
 
     def _attach_to_owed(
         self, command: type[Command], recorded: Envelope[Message]

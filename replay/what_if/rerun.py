@@ -469,6 +469,8 @@ class Rerun:
         view = self.inputs.view
         if self._revision == self._external.revision or view is None:
             return
+        if self.messages.shows_omitted_lease(view):
+            return
         self._revision = self._external.revision
         shown = self._external.rewrite_view(view, self.to_timestamp(self._now))
         self._deliver_simulated(

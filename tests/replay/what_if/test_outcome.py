@@ -10,8 +10,8 @@ import pytest
 from click.testing import CliRunner
 
 from regnal.cli.main import regnal
+from regnal.messages.dcs_commands import WriteSync
 from regnal.messages.settings import Tags
-from regnal.replay.what_if import assumed_results
 from regnal.replay.what_if.runner import WhatIfRunner
 from tests.replay.recorded_cluster import RecordedCluster
 
@@ -198,11 +198,11 @@ def test_assumed_sync_key_satisfies_a_new_leader():
 
 @pytest.mark.slow
 def test_replay_ends_if_an_assumed_result_never_satisfies_the_actors(monkeypatch):
-    build = assumed_results.SyncState
+    written = WriteSync.as_written
     monkeypatch.setattr(
-        assumed_results,
-        "SyncState",
-        lambda **key: build(**key | {"first_standbys": None}),
+        WriteSync,
+        "as_written",
+        lambda *given: written(*given).model_copy(update={"first_standbys": None}),
     )
     assert "stable state" in replay_demo()
 

@@ -87,9 +87,7 @@ def test_setting_that_differs_only_after_the_end_of_the_rerun_is_a_change(
 
 def test_a_shorter_ttl_brings_an_earlier_takeover(takeover: Path) -> None:
     result = run_what_if(takeover, "ttl=20", "loop_wait=2", since=20, incident="latest")
-    # The leader publishes its lease, and its successor continues from that record.
-    assert rules(result)[0] == ("pg1", None, "claim_the_term_of_the_primary")
-    assert {then for _, then, _ in rules(result)[1:]} <= {"claim_the_sync_key"}
+    assert not major_differences(result)
     (text,) = inferred_consequences(result)
     assert "the lease of pg1" in text
     assert "10.0 s earlier" in text

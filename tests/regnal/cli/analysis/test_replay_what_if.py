@@ -42,7 +42,7 @@ def test_changed_lease_expiry_is_reported_even_if_decisions_are_the_same() -> No
     assert "No decision would differ at first, but the lease of pg1" in result.stdout
     text = " ".join(result.stdout.split())
     assert "20.0 s later; the recorded decisions apply only until" in text
-    assert "otherwise 37.4 to 42.2 s (simulated); recorded: 16.9 s" in text
+    assert "otherwise 37.3 to 42.1 s (simulated); recorded: 16.9 s" in text
 
 
 @pytest.mark.slow
