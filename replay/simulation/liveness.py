@@ -108,7 +108,8 @@ class LeaderlessCheck:
         if there is none.
         """
         cluster = self._cluster
-        elapsed, self._checked_at = cluster.now - self._checked_at, cluster.now
+        elapsed = cluster.now - (self._checked_at or cluster.now)
+        self._checked_at = cluster.now
         able = find_able_to_lead(cluster)
         if cluster.primaries or not able:
             self._counted = self._promoting = 0.0

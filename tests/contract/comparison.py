@@ -22,7 +22,13 @@ VOLATILE = (
 )
 """Patterns for timestamps, addresses, LSNs, identifiers and Regnal's version suffix."""
 
-REGNAL_ONLY_FIELDS = ("wal_end", "reinitialize", "dcs_lost_data", "sync_revision")
+REGNAL_ONLY_FIELDS = (
+    "wal_end",
+    "reinitialize",
+    "dcs_lost_data",
+    "sync_revision",
+    "term",
+)
 """Fields that only Regnal members exchange (docs/contracts.md 4.3)."""
 
 VOLATILE_FIELDS = ("port", "lag", "receive_lag", "replay_lag")

@@ -27,8 +27,9 @@ REGNAL_ONLY_FIELDS = {
     "timeline_start",
     "journal_head",
     "synchronous_standby_names",
+    "term",
 }
-"""Additional fields that Regnal members publish (docs/contracts.md 2.1)."""
+"""Additional fields that Regnal members publish (docs/contracts.md 2.1 and 2.3)."""
 
 
 def etcd_v2(dcs: EtcdCluster) -> KeyReader:
@@ -101,11 +102,15 @@ def kubernetes(account: ServiceAccount) -> KeyReader:
 
 def documents(keys: Mapping[str, str]) -> dict[str, Any]:
     """Parse the values, without LSNs, identifiers and Regnal-only fields."""
-    return {
+    found = {
         key: _document(text)
         for key, text in keys.items()
         if not key.startswith("leader-")  # on ZooKeeper, docs/contracts.md 3.4
+        and not key.endswith("/annotations/term")
     }
+    if "sync" in found and not found["sync"].get("leader"):
+        del found["sync"]  # empty, except for the term record
+    return found
 
 
 def _document(text: str) -> Any:
