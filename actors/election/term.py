@@ -161,8 +161,9 @@ def _is_chosen(state: Election, record: Term, now: Instant) -> bool:
     if state.standing == "forked":
         return False
     own, status = state.claim.term, state.cluster.status
-    if own is not None and own.id == record.id and state.is_unused_claim(record):
-        return not record.recovered
+    is_own = own is not None and own.id == record.id and not record.recovered
+    if is_own and state.is_unused_claim(record):
+        return True
     if state.race.is_elected:
         return state.is_synchronous or _is_still_the_best(state, now)
     if state.paused and state.is_requested_candidate:

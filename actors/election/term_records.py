@@ -33,7 +33,7 @@ def term_before_promotion(state: Election, now: Instant) -> Term | None:
         return None
     assert state.cluster is not None
     sync, record, timeline = state.cluster.sync, state.term, state.own_timeline
-    if record is not None and state.is_unused_claim(record):
+    if record is not None and state.is_unused_claim(record) and not record.recovered:
         return _next_write(state, record)
     before = ReplacedKey(
         leader=sync.leader if sync else None,

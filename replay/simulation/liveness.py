@@ -92,7 +92,7 @@ class LeaderlessCheck:
 
     def __init__(self, cluster: LivenessState) -> None:
         self._cluster = cluster
-        self._checked_at = cluster.now
+        self._checked_at: Instant | None = None
         self._counted: Seconds = 0.0
         self._promoting: Seconds = 0.0
         self._promoted: MemberName | None = None
