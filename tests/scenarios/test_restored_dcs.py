@@ -28,7 +28,9 @@ def has_deferred(member: DemoMember, after: int) -> bool:
         message["data"].get("reason") or {}
         for message in journal_messages(member, "candidacy_judged", after)
     )
-    return any(reason.get("code") == "SYNC_MAY_BE_OUTDATED" for reason in reasons)
+    # The second applies if the other standby has already written its key back.
+    codes = ("SYNC_MAY_BE_OUTDATED", "CANDIDATE_NOT_SYNCHRONOUS")
+    return any(reason.get("code") in codes for reason in reasons)
 
 
 def test_standby_that_only_the_backup_lists_is_not_promoted(tmp_path: Path) -> None:
