@@ -188,6 +188,7 @@ def write_the_term_back(watcher: DcsWatcher, now: Instant) -> OptionalResult:
     command: WriteConfig | WriteSync
     lacks_config = watcher.config is not None and watcher.config != view.config
     if lacks_config and view.term is not None and view.term.descends_from(past.term):
+        assert watcher.config is not None
         revision = "absent" if view.config is None else view.config_revision
         key = "config"
         command = WriteConfig(
