@@ -68,10 +68,11 @@ def after_exit(server: ServerModel, *, cleanly: bool) -> ServerUpdate:
     }
 
 
-def after_promotion(server: ServerModel) -> ServerUpdate:
+def after_promotion(server: ServerModel, above: Timeline = 0) -> ServerUpdate:
+    """Return the effect of a promotion that skips the timelines up to `above`."""
     return {
         "role": "primary",
-        "timeline": server.timeline + 1,
+        "timeline": max(server.timeline, above) + 1,
         "was_standby": False,
         **after_follow(None),
     }

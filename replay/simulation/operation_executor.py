@@ -372,7 +372,7 @@ class SimulatedOperationExecutor:
                     lambda: self._stop(clean=mode != "immediate" and not killed),
                 )
             case PromotePostgres() if server.running and server.role == "standby":
-                self._schedule_in_postgres(delay, self._promote)
+                self._schedule_in_postgres(delay, lambda: self._promote(command))
 
     def _needs_restart(self, command: Command) -> bool:
         """Return True if the command changes the upstream and this server must restart
@@ -485,12 +485,12 @@ class SimulatedOperationExecutor:
         self._accept()
         self._cluster.observe(self._member.name)
 
-    def _promote(self) -> None:
+    def _promote(self, command: PromotePostgres) -> None:
         """Promote the server as soon as it has replayed all of its WAL."""
         if self._server.replay_blocked_at is not None:
-            self._schedule_in_postgres(POLL_INTERVAL, self._promote)
+            self._schedule_in_postgres(POLL_INTERVAL, lambda: self._promote(command))
             return
-        self._server.promote()
+        self._server.promote(command.above)
         self._checkpoint(self._duration(CheckpointPostgres(timeout=0.0)))
         self._cluster.on_promoted(self._member.name)
 

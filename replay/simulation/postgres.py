@@ -411,8 +411,8 @@ class SimulatedPostgres:
         self.has_received = self.is_replaying_local_wal = False
         self.checkpoints = 0
 
-    def promote(self) -> None:
+    def promote(self, above: Timeline = 0) -> None:
         self.promotions += 1
         self.promoted_at = self.lsn
-        self.apply(after_promotion(self))
+        self.apply(after_promotion(self, above))
         self.append(None)
