@@ -79,17 +79,11 @@ class ConfigurationBridge:
             target=self._run, name="configuration", daemon=True
         )
 
-    def recall_cluster(self) -> None:
-        """Emit the saved copy of the DCS keys, if there is one.
-
-        Call this before the DCS bridge starts. The actors ignore the copy once they have a
-        snapshot, and would then not notice that the DCS has lost data (KNOW-06).
-        """
+    def start(self) -> None:
+        """Emit the saved copy of the DCS keys, if there is one, and the configuration."""
         cached = self._cluster_cache.read()
         if cached is not None:
             self._emitter.emit(ClusterRecalled(view=cached))
-
-    def start(self) -> None:
         self._apply(self._effective, None, forced=False)
         self._thread.start()
 

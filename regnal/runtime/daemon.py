@@ -203,7 +203,6 @@ class Daemon:
             self._reconfigure,
             service_manager,
         )
-        self._recall_cluster = configuration.recall_cluster
         self._postgres.on_login_rejected(configuration.check_secret_files)
         self._dcs.on_request_failed(configuration.check_secret_files)
         for publisher in self._publishers:
@@ -261,8 +260,9 @@ class Daemon:
             self._bus.attach(bridge)
         self._bus.start()
         self._emit_daemon_started()
-        self._recall_cluster()
-        for bridge in self._bridges:
+        # The actors need the saved configuration and keys before their first snapshot, to notice
+        # that the DCS has lost data (KNOW-06).
+        for bridge in sorted(self._bridges, key=lambda one: one is self._dcs):
             bridge.start()
         self._service_manager.ready()
         release_startup_memory()
