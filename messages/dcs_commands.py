@@ -5,9 +5,17 @@ identifies the `key` and repeats the `request`. `deadline` is the time at which 
 bridge must stop trying.
 """
 
+from collections.abc import Iterable
 from typing import ClassVar, Literal
 
-from regnal.messages.base import Command, Instant, JsonText, MemberName, Seconds
+from regnal.messages.base import (
+    Command,
+    Instant,
+    JsonText,
+    LogLine,
+    MemberName,
+    Seconds,
+)
 from regnal.messages.cluster import (
     FailsafeMember,
     FirstStandbys,
@@ -126,6 +134,14 @@ class WriteSync(Command):
         """
         request = sync_request_id(self.if_revision)
         return request if self.purpose is None else f"{self.purpose}:{request}"
+
+    def log_lines(self) -> Iterable[LogLine]:
+        if self.purpose == "write_back":
+            yield LogLine(
+                "warning",
+                "DCS has lost data, as after a restore from a backup; writing the last known "
+                "sync key and configuration back",
+            )
 
     def as_written(self, revision: Revision) -> SyncState:
         """Return the key as readers see it after this write."""

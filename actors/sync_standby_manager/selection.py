@@ -45,6 +45,7 @@ class Standby:
     sync_priority: int
     failover_priority: int
     is_impaired: bool = False
+    is_replay_stalled: bool = False
 
     @property
     def key(self) -> str:
@@ -116,7 +117,8 @@ def streaming_standbys(
             may_lead=member.tags.may_lead,
             sync_priority=member.tags.sync_priority,
             failover_priority=member.tags.failover_priority,
-            is_impaired=member.is_impaired,
+            is_impaired=member.refuses_clients or member.disk_full,
+            is_replay_stalled=member.replay_stalled,
         )
         # Of two connections with the same name, only the lower LSN is certain.
         other = found.get(standby.key)
@@ -150,6 +152,7 @@ def choose_standbys(
             s.is_silent,
             s.is_impaired,
             -s.sync_priority,
+            s.is_replay_stalled,  # an ordinary query can cause that
             s.key not in current,
             -s.failover_priority,
             -s.flushed,

@@ -493,7 +493,9 @@ def _apply_status(manager: SyncManager, status: PostgresStatus) -> SyncManager:
     if not status.is_accepting or text is None or manager.setting is not None:
         return manager
     if text == manager.value_text:
-        return replace(manager, looking_twice=False)
+        # A standby has no such LSN, and another program may have promoted it since.
+        since = status.write_lsn if manager.since_lsn is None else manager.since_lsn
+        return replace(manager, looking_twice=False, since_lsn=since)
     value = parse_standby_names(text)
     if (
         manager.value_text is not None

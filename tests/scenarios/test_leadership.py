@@ -144,7 +144,8 @@ def test_failsafe_consent_lasts_for_the_lease_of_the_leader(etcd):
         cluster.cluster.kill(leader)
 
 
-def test_restored_configuration_does_not_end_strict_mode(dcs, etcd, tmp_path):
+@pytest.mark.parametrize("daemons", ["running", "stopped"])
+def test_restored_configuration_does_not_end_strict_mode(dcs, etcd, tmp_path, daemons):
     with running_cluster(dcs) as cluster:
         leader = cluster.leader()
         back_up(etcd, tmp_path / "backup")
@@ -152,16 +153,42 @@ def test_restored_configuration_does_not_end_strict_mode(dcs, etcd, tmp_path):
         cluster.ctl("edit-config", "--force", *strict)
         wait_for_both_voters(cluster)
         before = last_record(leader)
+        stopped = [*cluster.replicas(), leader] if daemons == "stopped" else []
+        for member in stopped:
+            cluster.cluster.stop_daemon(member)
 
         restore(etcd, tmp_path / "backup")
         etcd.wait_until_ready()
+        for member in stopped:
+            cluster.cluster.start(member)
         cluster.wait(
             "the repair", lambda: read_key(etcd, "sync").get("sync_standby") is not None
         )
 
+        assert any(
+            "DCS has lost data" in one.log.read_text() for one in cluster.members
+        )
         assert read_key(etcd, "config")["synchronous_mode_strict"] is True
         changes = journal_messages(leader, "set_synchronous_standbys", before)
         assert all(change["data"]["value"] for change in changes)
+
+
+def test_standby_promoted_during_a_pause_gets_synchronous_standbys(dcs):
+    with running_cluster(dcs, in_quorum_mode, synchronous=True) as cluster:
+        wait_for_both_voters(cluster)
+        cluster.writer.stop()
+        former, (promoted, other) = cluster.leader(), cluster.replicas()
+        cluster.ctl("pause", "--wait")
+        cluster.cluster.kill(former)
+
+        cluster.sql(promoted, "SELECT pg_promote()")
+        assert cluster.wait_for_another_leader(former) is promoted
+        cluster.ctl("resume")
+
+        names = "SHOW synchronous_standby_names"
+        cluster.wait(
+            "a voter", lambda: other.name in cluster.sql(promoted, names)[0][0]
+        )
 
 
 def test_claim_is_given_back_if_pre_promote_fails(dcs):
