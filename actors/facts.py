@@ -197,7 +197,7 @@ class Facts:
     @property
     def stored_term(self) -> Term | None:
         """Return the last term record that this member accepted, or None if there is none."""
-        return self.dcs_memory.past.term if self.dcs_memory.past else None
+        return self.dcs_memory.term
 
     @property
     def standing(self) -> Standing:
@@ -225,8 +225,9 @@ class Facts:
         if self.standing == "forked":
             return True
         record = self.stored_term or self.term
+        address = self.settings.conn_url if self.settings else ""
         return record is not None and record.has_replaced(
-            self.member, self.own_timeline
+            self.member, address, self.own_timeline
         )
 
     @property
@@ -255,7 +256,8 @@ class Facts:
         leader, record = cluster.leader_member, stored or cluster.term
         if leader is None or leader.name == self.member:
             return None
-        if self.standing == "foreign" or record is None:
+        is_inferred = self.standing == "foreign" and not self.dcs_memory.deleted_term
+        if is_inferred or record is None:
             is_outdated = is_led_by_replaced_primary(cluster, settings)
         else:
             is_outdated = leader.role == "primary" and leader.name != record.holder

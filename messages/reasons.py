@@ -115,11 +115,11 @@ SENTENCES = {
         "has led since; check that its daemon is running, which then releases the leader key"
     ),
     "TERM_FORKED": (
-        "the DCS lost writes, and the cluster has continued on another branch: this member's data "
-        "are from the term of {own} on timeline {own_timeline}, and the later term of {holder} on "
-        "timeline {timeline} may lack its last commits; to discard these data, run "
-        "`regnalctl reinit {scope} {member}`; to keep this branch and discard the other, run "
-        "`regnalctl failover {scope} --candidate MEMBER` with this branch's most advanced member"
+        "the DCS lost writes, and {holder} (timeline {timeline}) may lack commits that this "
+        "member has from {own} (timeline {own_timeline}); save what you need from both, check "
+        "`regnalctl show-config` for lost settings, and then either keep this branch with "
+        "`regnalctl failover {scope} --candidate MEMBER` (its most advanced member) or discard "
+        "it with `regnalctl reinit {scope} {member}`"
     ),
     "FAILSAFE_GRANT": (
         "{member} may have allowed a primary to continue in failsafe mode, and waits up "

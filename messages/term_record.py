@@ -48,6 +48,9 @@ class Term(Value):
     timeline: Timeline
     """The timeline of the holder's primary, or the one that its promotion is expected to start."""
 
+    address: str | None = None
+    """The holder's `conn_url`, which identifies it after a change of its name; None if unknown."""
+
     system: str | None = None
     """The system identifier to which the timelines refer, or None if it is unknown."""
 
@@ -97,6 +100,10 @@ class Term(Value):
             other.origin or other.id
         ) and self.number - other.number > len(self.ancestors):
             return True
+        return self.lists(other)
+
+    def lists(self, other: "Term") -> bool:
+        """Return True if the listed terms include every write of `other`."""
         return any(
             one.id == other.id and one.sequence >= other.sequence
             for one in self.lineage
@@ -109,18 +116,25 @@ class Term(Value):
         """Return False if the record is known to be that of another database system."""
         return system is None or self.system in (None, system)
 
-    def is_related_to(self, other: "Term") -> bool:
-        """Return True if the two records have a term in common."""
+    def has_forked_from(self, other: "Term") -> bool:
+        """Return True if the two records have a term in common, and neither includes the other."""
+        if self.descends_from(other) or other.descends_from(self):
+            return False
         known = {one.id for one in other.lineage}
         return any(one.id in known for one in self.lineage)
 
-    def has_replaced(self, member: MemberName, timeline: Timeline) -> bool:
+    def has_replaced(
+        self, member: MemberName, address: str, timeline: Timeline
+    ) -> bool:
         """Return True if another member has claimed since `member` became a primary on `timeline`.
 
         A server that an administrator has promoted is on a timeline that none of its member's
         terms reached, and that is not before the holder's.
         """
-        if member == self.holder:
+        if member == self.holder or (address, timeline) == (
+            self.address,
+            self.timeline,
+        ):
             return False
         return timeline < self.timeline or any(
             one.holder == member and one.timeline >= timeline for one in self.ancestors

@@ -122,6 +122,7 @@ def with_published_values(state: Election, record: Term) -> Term:
     is_applied = state.reading.dynamic in (None, state.cluster.config)
     return record.model_copy(
         update={
+            "address": state.settings.conn_url,
             "system": record.system or _system(state),
             # A changed `ttl` applies from the next renewal.
             "lease": float(max(state.settings.ttl, state.lease.ttl or 0)),
@@ -153,7 +154,7 @@ def _next_write(state: Election, record: Term) -> Term:
 
 def _new_term(state: Election, now: Instant, timeline: Timeline) -> Term:
     """Return a term that descends from both the stored record and the one in the DCS."""
-    stored = state.dcs_memory.past.term if state.dcs_memory.past else None
+    stored = state.stored_term
     ended: dict[str, PastTerm] = {}
     for record in filter(None, (stored, state.term)):
         # The timelines of another system, as before an upgrade, are not comparable.

@@ -45,7 +45,7 @@ def compare_records(stored: ClusterView | None, cluster: ClusterView) -> Standin
         return "foreign"
     # A fork or a rollback counts even if the record is not valid: a write of `history` can outlast
     # a restore of the DCS, and no other software writes records.
-    if found is not None and _have_forked(found, own):
+    if found is not None and found.has_forked_from(own):
         return "forked"
     if _is_mixed(cluster):
         return "foreign"
@@ -63,9 +63,12 @@ def _lacks_own_config(found: Term, own: Term) -> bool:
     return found.awaits_config and not own.awaits_config and own.descends_from(found)
 
 
-def _have_forked(one: Term, other: Term) -> bool:
-    is_ordered = one.descends_from(other) or other.descends_from(one)
-    return not is_ordered and one.is_related_to(other)
+def awaits_claim(record: Term, cluster: ClusterView) -> bool:
+    """Return True if the snapshot lacks `record`, and the next leader will continue from it."""
+    if cluster.term is not None or not record.belongs_to(cluster.initialize or None):
+        return False
+    is_standby_cluster = any(one.role == "standby_leader" for one in cluster.members)
+    return not is_standby_cluster and not _is_mixed(cluster)
 
 
 def _is_mixed(cluster: ClusterView) -> bool:

@@ -4,6 +4,7 @@ from regnal.actors.shared.authority import Standing
 from regnal.messages.base import Instant
 from regnal.messages.cluster import ClusterView, Revision
 from regnal.messages.frozen import frozen
+from regnal.messages.term_record import Term
 
 
 @frozen
@@ -42,3 +43,11 @@ class DCSMemory:
 
     has_no_data: bool = False
     """True if the data directory is empty, so that there is nothing to remember."""
+
+    deleted_term: Term | None = None
+    """The last term record, from the deletion of the `sync` key until the next claim."""
+
+    @property
+    def term(self) -> Term | None:
+        """Return the last term record that this member accepted, or None if there is none."""
+        return self.deleted_term or (self.past.term if self.past else None)

@@ -8,7 +8,7 @@ the gaps until a leader has claimed a term and rewritten them.
 """
 
 from regnal.actors.foreign.data_loss import is_outdated, newer_sync
-from regnal.actors.shared.authority import compare_records
+from regnal.actors.shared.authority import awaits_claim, compare_records
 from regnal.actors.shared.dcs_memory import DCSMemory
 from regnal.actors.shared.upgrade import (
     has_lost_upgrade,
@@ -45,7 +45,7 @@ def remember(
             if is_empty != memory.has_no_data:
                 return replace(memory, has_no_data=is_empty)
         case PostgresCloned() if memory.standing == "forked":
-            return replace(memory, past=None, standing="current")
+            return replace(memory, past=None, deleted_term=None, standing="current")
     return memory
 
 
@@ -53,10 +53,14 @@ def update_memory(
     memory: DCSMemory, cluster: ClusterView, now: Instant, *, is_synchronous: bool
 ) -> DCSMemory:
     """Return the memory updated with a new DCS snapshot."""
-    past = None if memory.has_no_data else memory.past
+    if memory.has_no_data:
+        memory = replace(memory, past=None, deleted_term=None)
+    past = memory.past
     memory = replace(
-        memory, past=past, sync_revision=cluster.sync.revision if cluster.sync else None
+        memory, sync_revision=cluster.sync.revision if cluster.sync else None
     )
+    if _is_on_another_branch(memory, cluster):
+        return _note_fork(memory)
     if past is None or _has_other_data(past, cluster):
         return _accept_snapshot(memory, cluster)
     if not memory.is_seen and _was_removed(past, cluster):
@@ -71,7 +75,7 @@ def update_memory(
     memory = replace(memory, standing=compare_records(past, compared))
     match memory.standing:
         case "forked":
-            return replace(memory, lost_at=None, remnant=None, went_back=False)
+            return _note_fork(memory)
         case "rolled_back":
             return _note_loss(memory, cluster, now)
         case "current" if _awaits_repair(past, cluster):
@@ -80,6 +84,25 @@ def update_memory(
         case "foreign" if is_outdated(memory, cluster, is_synchronous=is_synchronous):
             return _note_loss(memory, cluster, now)
     return _accept_snapshot(memory, cluster)
+
+
+def _is_on_another_branch(memory: DCSMemory, cluster: ClusterView) -> bool:
+    """Return True for a fork that a comparison with the last snapshot would not show.
+
+    A known fork lasts until a record joins the branches, however many terms follow it.
+    """
+    own, found = memory.term, cluster.term
+    if own is None or found is None or not own.belongs_to(cluster.initialize):
+        return False
+    if memory.standing == "forked":
+        return not found.lists(own) and not own.lists(found)
+    return memory.deleted_term is not None and found.has_forked_from(own)
+
+
+def _note_fork(memory: DCSMemory) -> DCSMemory:
+    return replace(
+        memory, standing="forked", lost_at=None, remnant=None, went_back=False
+    )
 
 
 def _awaits_repair(past: ClusterView, cluster: ClusterView) -> bool:
@@ -122,9 +145,11 @@ def _accept_snapshot(memory: DCSMemory, cluster: ClusterView) -> DCSMemory:
         known = memory.past.members if memory.past else ()
         members = with_vanished_members(known, cluster)
         past = cluster.model_copy(update={"leader": leader, "members": members})
+    own = memory.term
     return replace(
         memory,
         past=past,
+        deleted_term=own if own and awaits_claim(own, past or cluster) else None,
         standing=compare_records(None, past or cluster),
         is_seen=memory.is_seen or past is not None,
         lost_at=None,
@@ -184,10 +209,12 @@ def snapshot_to_save(memory: DCSMemory) -> ClusterView | None:
     """Return the snapshot to save for the next daemon start, in case the DCS loses its
     keys.
 
-    Return None if this process has seen no snapshot, or the DCS has already lost data.
+    Return None if this process has seen no snapshot, or the DCS has already lost data or the record.
     """
     past = memory.past
     if past is None or not memory.is_seen or memory.lost_at is not None:
+        return None
+    if memory.deleted_term is not None:
         return None
     leader = past.leader and LeaderView(name=past.leader.name, revision=0)
     return ClusterView(

@@ -30,7 +30,7 @@ from tests.actors.election.views import (
     with_settings,
 )
 
-OWN = term("pg1", system=SYSTEM, lease=30.0, config=1)
+OWN = term("pg1", system=SYSTEM, lease=30.0, config=1, address=LEADER.settings.conn_url)
 LATER = successor_of(OWN, "pg2")
 UNUSED = successor_of(term("pg2"), "pg1").model_copy(
     update={
@@ -72,6 +72,14 @@ REFUSED_PROMOTION = replace(
 FIRING_CASES = {
     "the key names a primary that has no lease": RuleCase(
         rules.acquire_the_lease_to_continue, without_lease(UNCLAIMED), (AcquireLeader,)
+    ),
+    "the holder has returned to an earlier name": RuleCase(
+        rules.acquire_the_lease_to_continue,
+        with_term(
+            with_cluster(without_lease(LEADER), leader=None),
+            LATER.model_copy(update={"address": OWN.address, "timeline": OWN.timeline}),
+        ),
+        (AcquireLeader,),
     ),
     "the key of a replaced primary is free": RuleCase(
         rules.acquire_the_lease_to_continue,

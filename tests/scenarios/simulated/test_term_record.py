@@ -64,7 +64,7 @@ def restore(world, backup):
     _bring_dcs_up(world)
 
 
-def fork(mode, *, is_old=False):
+def fork(mode, *, is_old=False, is_removed=False):
     """Return a cluster whose first leader has resumed from a restored DCS while the others were
     down, that leader, its successor, and the rows that only the successor's branch has.
     """
@@ -83,7 +83,10 @@ def fork(mode, *, is_old=False):
     world.clients.is_writing = False
     world.acknowledged.clear()
     world._complete.clear()
-    restore(world, backup)
+    if is_removed:
+        world.dcs.change(ClusterKeys(revision=world.dcs.keys.revision))
+    else:
+        restore(world, backup)
     world.start(first)
     world.run(30)
     assert world.primaries == {first}
@@ -116,6 +119,56 @@ def test_members_of_another_branch_keep_their_data_until_reinitialized(mode):
     world.run(60)
     assert_stable(world)
     assert world.primaries == {first}
+
+
+def assert_branch_is_kept(world, first, rows):
+    for name in others(world, first):
+        assert world.authority_of(name) == "forked"
+        assert rows <= world.rows(name)
+
+
+def delete_sync_key(world):
+    world.dcs.change(world.dcs.keys._replace(sync=None))
+
+
+def test_branches_are_recognized_after_a_wipe_that_looks_like_a_removal():
+    world, first, _, rows = fork("quorum", is_removed=True)
+    assert_branch_is_kept(world, first, rows)
+
+
+def test_deleting_the_sync_key_does_not_resolve_a_fork():
+    world, first, _, rows = fork("off")
+    delete_sync_key(world)
+    world.run(30)
+    assert_branch_is_kept(world, first, rows)
+
+
+@pytest.mark.slow
+def test_fork_outlasts_the_listed_ancestors(monkeypatch):
+    monkeypatch.setattr(term_records, "MAX_ANCESTORS", 2)
+    world, first, _, rows = fork("off")
+    for _ in range(5):
+        world.kill_host(first)
+        world.run(25)
+        world.start(first)
+        world.run(30)
+    assert world.dcs.keys.sync.term.number > 5
+    assert_branch_is_kept(world, first, rows)
+
+
+@pytest.mark.parametrize("mode", slow_after(["off", "quorum"], 1))
+@pytest.mark.parametrize("is_leader_lost", [False, True])
+def test_ancestry_outlasts_the_sync_key(mode, is_leader_lost):
+    world = running(synchronous_mode=mode, use_pg_rewind=True, **SETTINGS)
+    before = world.dcs.keys.sync.term
+    if is_leader_lost:
+        world.kill_host(before.holder)
+    delete_sync_key(world)
+    world.run(30)
+    world.repair_all()
+    world.run(30)
+    assert_stable(world)
+    assert world.dcs.keys.sync.term.descends_from(before)
 
 
 @pytest.mark.slow
