@@ -76,7 +76,10 @@ class RestoreBegun(RecordedFacts):
 
 
 class KeyRetakeBegun(RecordedFacts):
-    """The leader's decision to reacquire a key that was deleted prematurely."""
+    """The leader's decision to acquire its key again."""
+
+    leader: str | None = None
+    """The name in the key, or None if the key was gone."""
 
 
 class FailoverPostponed(RecordedFacts):
@@ -117,6 +120,7 @@ FACT_TYPES: Mapping[str, type[Value]] = {
     "election/restart_this_member": RestartBegun,
     "election/stop_for_a_restore": RestoreBegun,
     "election/retake_a_deleted_lease": KeyRetakeBegun,
+    "election/acquire_the_lease_to_continue": KeyRetakeBegun,
     "election/hold_the_failover_after_a_recent_one": FailoverPostponed,
     "election/give_the_lease_up_after_too_many_crashes": CrashLimitReached,
     "backend_crashed": BackendCrashed,

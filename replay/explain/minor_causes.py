@@ -3,6 +3,7 @@
 import re
 from typing import Literal
 
+from regnal.actors.incidents.state import DEFAULT_LOOP_WAIT
 from regnal.messages.availability import LoginChecked, UpstreamLoginChecked
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import StoreUnreachable
@@ -422,10 +423,14 @@ def _explain_lost_key(
     down or could not reach the DCS.
     """
     member, at = minor_incident.member, minor_incident.started
-    ttl = evidence.settings(member, at).get("ttl", DEFAULT_TTL)
+    settings = evidence.settings(member, at)
+    needed = settings.get("ttl", DEFAULT_TTL)
+    if evidence.state(member, "store", at) == "unreachable":
+        # The last renewal can precede the last response by one cycle.
+        needed -= settings.get("loop_wait", DEFAULT_LOOP_WAIT)
     since = at - RELATED_WINDOW
     for span in evidence.overlapping(member, "store", "unreachable", since, at):
-        if min(span.until or at, at) - find_onset(evidence, span) >= ttl:
+        if min(span.until or at, at) - find_onset(evidence, span) >= needed:
             return _explain_span_without_dcs(evidence, minor_incident, span)
     rejected = evidence.first(
         _find_start_of_key_loss(evidence, minor_incident),

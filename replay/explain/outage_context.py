@@ -170,7 +170,8 @@ class OutageContext:
         """The step in which the leader tried to reacquire a prematurely deleted key, or
         None.
         """
-        return self._find_last(KeyRetakeBegun, RELATED_WINDOW)
+        step = self._find_last(KeyRetakeBegun, RELATED_WINDOW)
+        return None if step is None or step.content.leader else step
 
     @cached_property
     def restore_step(self) -> MemberEvent[RestoreBegun] | None:

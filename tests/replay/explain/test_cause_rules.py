@@ -184,12 +184,16 @@ def key_deleted() -> Scenario:
     return scenario.leads("pg2", 51.0)
 
 
-def key_deleted_and_taken() -> Scenario:
+def key_deleted_and_taken(rule="retake_a_deleted_lease") -> Scenario:
     scenario = three_members().key(None, 50.0)
-    scenario.mark("pg1", 50.1, "election/retake_a_deleted_lease")
+    scenario.mark("pg1", 50.1, f"election/{rule}")
     scenario.mark("pg1", 50.2, "lease_refused", action="acquire", holder="pg2")
     scenario.steps_down("pg1", 50.3, "LEASE_GONE")
     return scenario.leads("pg2", 50.4)
+
+
+def key_deleted_and_taken_with_a_term_record() -> Scenario:
+    return key_deleted_and_taken("acquire_the_lease_to_continue")
 
 
 def dcs_unresponsive(
@@ -488,6 +492,11 @@ CASES = [
     Case("the_store_was_put_back", emptied_dcs, "dcs_emptied"),
     Case("the_key_was_deleted", key_deleted, "dcs_key_deleted"),
     Case("the_key_was_deleted", key_deleted_and_taken, "dcs_key_deleted"),
+    Case(
+        "the_key_was_deleted",
+        key_deleted_and_taken_with_a_term_record,
+        "dcs_key_deleted",
+    ),
     Case(
         "the_store_gave_the_lease_away",
         lambda: renewal_rejected("pg2").leads("pg2", 51.0),
