@@ -254,7 +254,7 @@ class _Extraction:
             raise BundleRejected(
                 f"{self._name} is not a bundle: it contains no journal{first_defect}; "
                 "unpack it with the tool that created it, and specify the journal "
-                "directories"
+                "directories or the logs"
             )
         elif not self._is_truncated:
             self._report_defect(

@@ -14,6 +14,7 @@ from regnal.replay.sources.discovery import (
 from regnal.replay.sources.files import find_in_directory, find_in_file
 from regnal.replay.sources.logs import (
     PIPE,
+    explain_unread_format,
     find_in_log,
     find_in_logs,
     find_in_pipe,
@@ -74,6 +75,8 @@ def _find_in_path(
             find_in_pipe(request, collected)
         elif is_directory(path):
             _find_in_directory(path, request, collected)
+        elif text := explain_unread_format(path):
+            collected.add_problem("bundle_refused", shown, text)
         elif path_exists(path) and parse_segment_path(path) is None and is_text(path):
             if not find_in_log(path, request, collected):
                 collected.add_problem("bundle_refused", shown, f"{shown} {NO_LOG}")

@@ -34,6 +34,14 @@ MAX_LINE_LENGTH = 1 << 16
 HEAD_SIZE: Bytes = 4096
 """Number of leading bytes by which a file is recognized."""
 
+DAMAGE = (EOFError, zlib.error, lzma.LZMAError, gzip.BadGzipFile)
+
+UNREAD_FORMATS = {
+    b"PK\x03\x04": "a ZIP archive; unpack it with `unzip`",
+    b"\x28\xb5\x2f\xfd": "compressed with Zstandard; decompress it with `unzstd`",
+}
+"""The description and the remedy of common formats that are not read, by their first bytes."""
+
 TAR_MAGIC_OFFSET = 257
 CONTROL_BYTE = re.compile(rb"[\x01-\x08\x0e-\x1a\x1c-\x1f]")
 
@@ -47,7 +55,7 @@ LOG_FILE_NAME = re.compile(r"(?i)(?:log|\.csv|\.json)(?:[-.\d]|$|\.(?:gz|bz2|xz)
 class Readable(Protocol):
     """A readable byte stream, which may decompress its input."""
 
-    def read(self, size: int = -1, /) -> bytes: ...
+    def read1(self, size: int = -1, /) -> bytes: ...
 
 
 def _decompress(raw: BinaryIO) -> Readable:
@@ -61,6 +69,30 @@ def _decompress(raw: BinaryIO) -> Readable:
             return lzma.LZMAFile(buffered)
         case _:
             return buffered
+
+
+def _read_chunks(stream: Readable, size: Bytes) -> Iterator[bytes]:
+    """Yield the content in chunks. Damage raises one of `DAMAGE`, after all that precedes it."""
+    chunk = bytearray()
+    try:
+        while part := stream.read1(size - len(chunk)):
+            chunk += part
+            if len(chunk) == size:
+                yield bytes(chunk)
+                chunk.clear()
+    except DAMAGE:
+        if chunk:
+            yield bytes(chunk)
+        raise
+    if chunk:
+        yield bytes(chunk)
+
+
+def explain_unread_format(path: Path) -> str | None:
+    """Return the remedy for a file in one of `UNREAD_FORMATS`, or None. May raise OSError."""
+    head = _read_head(path) if is_regular_file(path) else None
+    remedy = UNREAD_FORMATS.get((head or b"")[:4])
+    return remedy and f"{path} is {remedy}, and specify the result"
 
 
 def is_text(path: Path) -> bool:
@@ -87,8 +119,8 @@ def _read_head(path: Path) -> bytes | None:
     """Return the first bytes of the file's content, or None if it is damaged."""
     with path.open("rb") as raw:
         try:
-            return _decompress(raw).read(HEAD_SIZE)
-        except (OSError, EOFError, zlib.error, lzma.LZMAError):
+            return next(_read_chunks(_decompress(raw), HEAD_SIZE), b"")
+        except (OSError, *DAMAGE):
             return None
 
 
@@ -155,6 +187,9 @@ def list_log_files(directory: Path) -> Iterator[Path]:
 
 def _try_read(path: Path, request: SourceRequest, collected: CollectedSources) -> bool:
     try:
+        if text := explain_unread_format(path):
+            collected.add_problem("place_unusable", str(path), text)
+            return False
         return is_text(path) and find_in_log(path, request, collected)
     except OSError as error:
         text = f"{path} cannot be read: {error.strerror}"
@@ -170,12 +205,17 @@ def _read(
     request: SourceRequest,
     collected: CollectedSources,
 ) -> bool:
+    def read_intact_lines() -> Iterator[str]:
+        try:
+            yield from _read_lines(_decompress(raw), name, size, request.progress)
+        except DAMAGE as error:
+            text = (
+                f"{name} is damaged or truncated: {error}; the preceding lines are used"
+            )
+            collected.add_problem("log_damaged", name, text)
+
     reader = LogFileReader(name, year)
-    try:
-        reader.read(_read_lines(_decompress(raw), name, size, request.progress))
-    except (EOFError, zlib.error, lzma.LZMAError, gzip.BadGzipFile) as error:
-        text = f"{name} is damaged or truncated: {error}; the preceding lines are used"
-        collected.add_problem("log_damaged", name, text)
+    reader.read(read_intact_lines())
     logs = (*reader.logs.values(), *reader.supplements.values())
     collected.logs += logs
     if reader.parsed and all(log.is_irrelevant for log in logs):
@@ -192,7 +232,7 @@ def _read_lines(
     """
     decoder: codecs.IncrementalDecoder | None = None
     rest, done = "", 0
-    while chunk := raw.read(CHUNK):
+    for chunk in _read_chunks(raw, CHUNK):
         done += len(chunk)
         progress(f"reading {name}", done, size if size and done <= size else None)
         if decoder is None:

@@ -10,7 +10,9 @@ from datetime import datetime, timedelta
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
+from regnal.cli.main import regnal
 from regnal.replay.explain.report import Story
 from tests.replay.logs.real_logs import REAL, investigate
 
@@ -156,6 +158,26 @@ def test_compressed_logs_are_read(
         packed = pack(gzip.decompress(file.read_bytes()))
         (tmp_path / f"{file.stem}.1.packed").write_bytes(packed)
     assert matches_expected_report(latest_report(*tmp_path.iterdir()))
+
+
+def test_truncated_compressed_logs_are_read_up_to_the_damage(tmp_path):
+    for file in LOG_DIR.glob("pg*.gz"):
+        (tmp_path / file.name).write_bytes(file.read_bytes()[:-10])
+    assert matches_expected_report(latest_report(*tmp_path.iterdir()))
+
+
+@pytest.mark.parametrize("is_named", [True, False])
+@pytest.mark.parametrize(
+    ("magic", "remedy"), [(b"PK\x03\x04", "`unzip`"), (b"\x28\xb5\x2f\xfd", "`unzstd`")]
+)
+def test_unsupported_compression_is_named(magic, remedy, is_named, tmp_path):
+    file = tmp_path / "patroni.log.packed"
+    file.write_bytes(magic + bytes(range(256)))
+    result = CliRunner().invoke(
+        regnal, ["explain", str(file if is_named else tmp_path)]
+    )
+    assert result.exit_code != 0
+    assert remedy in result.output
 
 
 def test_lines_duplicated_by_rotation_are_counted_once(tmp_path: Path) -> None:
