@@ -289,6 +289,7 @@ class SimulatedListener:
         self._listeners = listeners
         self._listening: ListenForLeader | None = None
         self._received_at: Instant = 0.0
+        self._last_heartbeat_at: Instant | None = None
         self._has_timed_out = False
         self._has_resumed = False
         self._vote_command: TellStance | None = None
@@ -305,7 +306,7 @@ class SimulatedListener:
                     self._cluster.scheduler.now,
                 )
                 self._has_timed_out = self._has_resumed = False
-                self._vote_command = None
+                self._vote_command = self._last_heartbeat_at = None
                 if command.after is not None:
                     miss = partial(self._check_timeout, command)
                     self._cluster.scheduler.after(command.after, miss)
@@ -348,7 +349,7 @@ class SimulatedListener:
         if self._listening.leader != leader:
             return None
         if not self._has_timed_out:
-            self._received_at = self._cluster.scheduler.now
+            self._received_at = self._last_heartbeat_at = self._cluster.scheduler.now
         elif not self._has_resumed:
             self._has_resumed = True
             self._member.emit(self._daemon, "beats", LeaderHeardAgain(leader=leader))
@@ -384,7 +385,7 @@ class SimulatedListener:
         silent = LeaderFellSilent(
             leader=command.leader,
             revision=command.revision,
-            last_beat_at=self._received_at,
+            last_beat_at=self._last_heartbeat_at,
         )
         self._member.emit(self._daemon, "beats", silent)
 

@@ -100,7 +100,11 @@ def simulate(spec: RunSpec, journals: Path | None = None) -> RunResult:
     """Run a simulation and return its result, including any failure. Only an OSError
     from writing `journals` is raised.
     """
-    cluster = SimulatedCluster(
+    return run_schedule(build_cluster(spec, journals), spec.schedule)
+
+
+def build_cluster(spec: RunSpec, journals: Path | None) -> SimulatedCluster:
+    return SimulatedCluster(
         spec.names,
         ACTORS,
         seed=spec.seed,
@@ -110,15 +114,17 @@ def simulate(spec: RunSpec, journals: Path | None = None) -> RunResult:
         dcs=spec.dcs,
         **spec.settings,
     )
+
+
+def run_schedule(cluster: SimulatedCluster, schedule: Schedule) -> RunResult:
+    """Start a cluster that was built with `schedule`, and run it until it has recovered."""
     failure: Literal["", "safety", "liveness", "error"] = ""
     reason = ""
     try:
         cluster.start()
         cluster.start_traffic()
         leaderless = LeaderlessCheck(cluster)
-        reason = _run_faults(
-            cluster, max(SETUP_TIME, last_end(spec.schedule)), leaderless
-        )
+        reason = _run_faults(cluster, max(SETUP_TIME, last_end(schedule)), leaderless)
         if not reason:
             cluster.repair_all()
             _acknowledge(cluster)
