@@ -27,9 +27,11 @@ _HEADER = f"""\
 _DEFAULT_DCS = "etcd3"
 """The DCS section of the sample, unless an environment variable selects another DCS."""
 
+TAKEOVER_AFTER = 2
+
 RECOMMENDED_SETTINGS: Mapping[str, Any] = {
     "synchronous_mode": "quorum",
-    "takeover_after": 2,
+    "takeover_after": TAKEOVER_AFTER,
 }
 """Recommended settings for a new cluster: a failover loses no acknowledged commit, and
 standbys replace a failed leader without waiting for its lease to expire.

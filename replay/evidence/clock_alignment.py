@@ -21,6 +21,7 @@ from statistics import median
 
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.frozen import frozen
+from regnal.messages.host import StallNoticed
 from regnal.replay.evidence.member_history import BootId, BootTime, MemberHistory
 
 BUCKET_SECONDS: Seconds = 60.0
@@ -233,7 +234,7 @@ def _sample_leader_keys(histories: Sequence[MemberHistory], known: Samples) -> S
 
 def _build_catch_up_predicate(history: MemberHistory) -> Callable[[BootTime], bool]:
     """Return a predicate that is true just after the member's DCS connection was
-    established, or its records begin with a snapshot.
+    established, its daemon stalled, or its records begin with a snapshot.
 
     A value that the member saw at such a time may have been written much earlier.
     """
@@ -245,6 +246,12 @@ def _build_catch_up_predicate(history: MemberHistory) -> Callable[[BootTime], bo
                 if one.state == "reachable"
             ),
             *(one.when for one in history.resumptions),
+            *(
+                # A resumed daemon can record what it has missed before it records its stall.
+                one.when._replace(at=one.when.at - MAX_WATCH_DELAY)
+                for one in history.events
+                if isinstance(one.content, StallNoticed)
+            ),
         ]
     )
 

@@ -86,6 +86,10 @@ class FailoverPostponed(RecordedFacts):
     """A candidate's decision to wait, because the last failover was too recent."""
 
 
+class DataLossNoticed(RecordedFacts):
+    """A member's decision to stop or to release the lease, because its data are gone."""
+
+
 class CrashLimitReached(RecordedFacts):
     """The leader's decision to release the lease after too many crashes."""
 
@@ -123,6 +127,8 @@ FACT_TYPES: Mapping[str, type[Value]] = {
     "election/acquire_the_lease_to_continue": KeyRetakeBegun,
     "election/hold_the_failover_after_a_recent_one": FailoverPostponed,
     "election/give_the_lease_up_after_too_many_crashes": CrashLimitReached,
+    "election/end_a_server_that_lost_its_data": DataLossNoticed,
+    "election/release_the_lease_of_a_lost_data_directory": DataLossNoticed,
     "backend_crashed": BackendCrashed,
     "slow_renewal": SlowRenewal,
     "prompt_renewal": PromptRenewal,

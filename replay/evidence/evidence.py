@@ -234,6 +234,21 @@ class Evidence:
         run = self.run_at(member, timestamp)
         return run is not None and run.last >= timestamp
 
+    def recorded_until(self, span: StateSpan) -> Timestamp:
+        """Return the last time at which a running daemon showed the state of `span`."""
+        until = self.end if span.until is None else span.until
+        runs = self.runs.get(span.member, ())
+        last = max((run.last for run in runs if run.started < until), default=until)
+        return max(span.since, min(until, last))
+
+    def is_same_server(self, one: MemberName, other: MemberName) -> bool:
+        """Return True if the names are equal, or those of a primary that was renamed."""
+        return one == other or any(
+            {one, other} <= names
+            for history in self.histories.values()
+            for names in history.primaries.values()
+        )
+
     def members_at(self, timestamp: Timestamp) -> set[MemberName]:
         """Return the members as of the last change of the leader key before
         `timestamp`, those that have joined or were joining, and those with a journal.

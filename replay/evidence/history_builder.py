@@ -81,6 +81,7 @@ EVENT_TYPES = frozenset(
         "postmaster_exited",
         "replication_ended",
         "leader_fell_silent",
+        "leader_heard_again",
         "leader_ended",
         "receiving_stopped",
         "takeover_due",

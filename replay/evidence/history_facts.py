@@ -186,9 +186,9 @@ def _derive_states(
             return [("paused", "paused" if facts.paused else "automatic")]
         case PostmasterExited() if facts is not before:
             return [("postgres", "absent")]
-        case PhaseChanged(phase="primary" | "standby", state="starting"):
+        case PhaseChanged(phase="primary" | "standby", state="starting" | "stopped"):
             # A server that restarts itself after a backend crash keeps its phase
-            # meanwhile.
+            # meanwhile. A late poll can revive the phase of a stopped one.
             return [("phase", facts.phase)]
         case PhaseChanged(phase="primary" | "standby" | "stopped" | "absent"):
             return [("phase", facts.phase), ("postgres", str(facts.runs))]

@@ -19,7 +19,7 @@ dropped.
 
 
 class MemberTracker:
-    """Maintainer of a history's `published`, `observed_stamps` and `statuses` fields."""
+    """Maintainer of a history's `published`, `observed_stamps`, `statuses` and `primaries`."""
 
     def __init__(self, history: MemberHistory) -> None:
         self.history = history
@@ -47,6 +47,9 @@ class MemberTracker:
 
     def process_view(self, view: ClusterView, when: BootTime) -> None:
         for other in view.members:
+            if other.role == "primary" and other.conn_url and other.timeline:
+                server = other.conn_url, other.timeline
+                self.history.primaries.setdefault(server, set()).add(other.name)
             if other.name != self.history.member:
                 self._record_stamp(other, when)
             # An observer does not write its own member's key.

@@ -67,6 +67,9 @@ class ServerTracker:
 
     def process(self, entry: ScannedRecord, when: BootTime, facts: Facts) -> None:
         history, number = self.history, entry.number
+        if history.runs and (pid := facts.postmaster.pid) is not None:
+            run = history.runs[-1]
+            run.first_postmaster, run.last_postmaster = run.first_postmaster or pid, pid
         match entry.message:
             case PostgresStopped():
                 self._stopped_pid = facts.postmaster.pid

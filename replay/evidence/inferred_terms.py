@@ -15,8 +15,12 @@ from regnal.messages.frozen import replace
 from regnal.messages.observer import POLL_INTERVAL
 from regnal.messages.postgres import PostgresPromoted, ReplicationEnded
 from regnal.messages.probes import PeersProbed
-from regnal.messages.takeover import LeaderFellSilent, TakeoverDue
+from regnal.messages.takeover import LeaderFellSilent
 from regnal.replay.evidence.evidence import Evidence, Timestamp
+from regnal.replay.evidence.heartbeats import (
+    find_final_heartbeat,
+    was_taken_over_in_silence,
+)
 from regnal.replay.evidence.polled_roles import find_polled_interruptions
 from regnal.replay.evidence.published_hangs import exclude_published_hangs
 from regnal.replay.evidence.terms import LeadershipTerm
@@ -101,7 +105,9 @@ def is_continued(
     evidence: Evidence, before: WriteInterval, after: WriteInterval
 ) -> bool:
     """Return True if nothing shows that the member's PostgreSQL stopped in between."""
-    if before.member != after.member or before.end_evidence in ("standbys", "silent"):
+    if not evidence.is_same_server(before.member, after.member):
+        return False
+    if before.end_evidence in ("standbys", "silent"):
         return False
     since, until = before.until, after.since
     if evidence.first(since, until, PostgresPromoted) is not None:
@@ -135,8 +141,9 @@ def _infer_whole_interval(evidence: Evidence, term: LeadershipTerm) -> WriteInte
         find_stopping_time(evidence, term),
         _find_stream_loss(evidence, term, since),
     )
-    resumed_at = _find_resume_time(
-        evidence, WriteInterval(term.holder, since, term.ended, "key")
+    whole = WriteInterval(term.holder, since, term.ended, "key")
+    resumed_at = max(
+        (resumed for _, resumed in _find_interruptions(evidence, whole)), default=None
     )
     if resumed_at is not None and streams is not None and streams < resumed_at:
         streams = None  # from an earlier, resolved interruption
@@ -244,21 +251,6 @@ def _find_stream_loss_after(
         return None  # The promotion ended a later term.
     ended = evidence.first(key_lost, promoted, ReplicationEnded)
     return None if ended is None else ended.timestamp
-
-
-def _find_resume_time(evidence: Evidence, whole: WriteInterval) -> Timestamp | None:
-    """Return when the primary last resumed after an interruption.
-
-    Return None if there was no interruption, or if its last status is not a running
-    primary.
-    """
-    last = evidence.last_status(whole.member, whole.until)
-    if last is None or (last.role, last.state) != ("primary", "running"):
-        return None
-    return max(
-        (resumed_at for _, resumed_at in _find_interruptions(evidence, whole)),
-        default=None,
-    )
 
 
 def _estimate_uptime_end(
@@ -391,13 +383,13 @@ SHUTDOWN_STATES = ("stopping", "stopped")
 def estimate_last_alive(evidence: Evidence, term: LeadershipTerm) -> Timestamp | None:
     """Estimate when the leader was last alive, or return None if there is no evidence.
 
-    This is its last heartbeat before an early takeover, or else the last renewal of its
+    This is its final heartbeat, or else the last renewal of its
     keys. Its published statuses are not used as the time, because they may have been
     recorded late.
     """
     if term.ended is None:
         return None
-    last_heartbeat = _estimate_last_heartbeat(evidence, term)
+    last_heartbeat = _find_start_of_silence(evidence, term)
     if last_heartbeat is not None:
         return last_heartbeat
     lease = next(
@@ -464,46 +456,22 @@ def _find_end_of_previous_run(
     return None
 
 
-def _estimate_last_heartbeat(
+def _find_start_of_silence(
     evidence: Evidence, term: LeadershipTerm
 ) -> Timestamp | None:
-    """Estimate the leader's last heartbeat, or return None if no early takeover
-    followed it.
+    """Return the earliest time at which the leader's heartbeats can have ended for good, or None
+    if no standby missed them. One that began to listen later has recorded no heartbeat.
     """
     assert term.ended is not None
-    due = evidence.last(term.ended - KEY_EXPIRY_TOLERANCE, term.ended, TakeoverDue)
-    if due is None or due.content.leader != term.holder:
-        return None
-    silent = evidence.last(due.timestamp - DEFAULT_TTL, due.timestamp, LeaderFellSilent)
-    if silent is None or silent.content.revision != due.content.revision:
-        return None
-    since = silent.timestamp - DEFAULT_TTL
-    if received := find_last_heartbeat(evidence, term.holder, since, due.timestamp):
-        return received
-    allowed = evidence.settings(silent.member, silent.timestamp).get("takeover_after")
-    return silent.timestamp - float(allowed or TAKEOVER_AFTER)
+    beat = find_final_heartbeat(evidence, term)
+    if beat is not None or not was_taken_over_in_silence(
+        evidence, term.started, term.ended
+    ):
+        return beat
+    ttl = evidence.settings(evidence.members[0], term.ended).get("ttl", DEFAULT_TTL)
+    status = evidence.last_status(term.holder, term.ended)
+    return max(term.ended - ttl, status.timestamp if status else term.started)
 
-
-def find_last_heartbeat(
-    evidence: Evidence, member: MemberName, since: Timestamp, until: Timestamp
-) -> Timestamp | None:
-    """Return the last heartbeat that a standby received from the member's guard, or
-    None.
-
-    Only heartbeats after `since` are considered.
-    """
-    received = []
-    for silent in evidence.between(since, until, LeaderFellSilent):
-        run = evidence.run_at(silent.member, silent.timestamp)
-        at = silent.content.last_beat_at
-        if silent.content.leader == member and run is not None and at is not None:
-            when = run.run.started._replace(at=at)
-            received.append(evidence.clocks.to_timestamp(when))
-    return max((timestamp for timestamp in received if timestamp > since), default=None)
-
-
-TAKEOVER_AFTER: Seconds = 2.0
-"""The value of `takeover_after` in newly created clusters."""
 
 JOINT_EXIT_TOLERANCE: Seconds = 1.0
 """Time by which the last heartbeat can follow the end of a stream if the guard and
@@ -528,7 +496,7 @@ def _find_stream_loss(
     streaming.
     """
     assert term.ended is not None
-    if (heartbeat := _estimate_last_heartbeat(evidence, term)) is not None:
+    if (heartbeat := _find_start_of_silence(evidence, term)) is not None:
         # Once they have noticed the silence, the standbys disconnect on purpose.
         silent = evidence.first(heartbeat, term.ended, LeaderFellSilent)
         until = heartbeat if silent is None else silent.timestamp

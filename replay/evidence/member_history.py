@@ -124,6 +124,9 @@ class DaemonRun:
     last_reset: str | None = None
     first_record: int = 0
     last_record: int = 0
+    first_postmaster: int | None = None
+    last_postmaster: int | None = None
+    """The last PID that this run saw PostgreSQL have, or None if it saw none."""
 
 
 class UnconfirmedWal(NamedTuple):
@@ -244,6 +247,9 @@ class MemberHistory:
     The data comes from the cluster's history key. Times are Unix times by that member's
     clock.
     """
+
+    primaries: dict[tuple[str, Timeline], set[MemberName]] = field(default_factory=dict)
+    """The names under which the primary with each `conn_url` and timeline was published."""
 
     leader_keys: list["ObservedLeaderKey"] = field(default_factory=list)
     settings: list["ObservedSettings"] = field(default_factory=list)

@@ -94,16 +94,11 @@ def find_dcs_outages(
     ]
     for group in group_spans(evidence, spans):
         members = tuple(sorted({span.member for span in group}))
-        # A journal that ends during the outage shows nothing about the time after it.
-        ended = max(
-            span.until
-            or max((run.last for run in evidence.runs[span.member]), default=span.since)
-            for span in group
-        )
+        ended = max(map(evidence.recorded_until, group))
         started = group[0].since
         # The outage began at some time between the last response and the first report.
         at_most = ended - find_onset(evidence, group[0])
-        is_over = all(span.until is not None for span in group)
+        is_over = any(span.until == ended for span in group)
         length = (
             f"up to {at_most:.1f} s"
             if is_over

@@ -9,21 +9,29 @@ from regnal.replay.evidence.evidence import Evidence, StateSpan, Timestamp
 from regnal.replay.evidence.minor_incident import MinorIncident, find_last_record
 from regnal.replay.evidence.outages import RELATED_WINDOW
 from regnal.replay.evidence.terms import LeadershipTerm
+from regnal.replay.evidence.write_intervals import find_first_state, has_adopted_primary
 
 
 def find_second_primaries(
     evidence: Evidence, terms: Sequence[LeadershipTerm]
 ) -> Iterator[MinorIncident]:
-    """Yield the second primaries of a pause, and the standbys that another program promoted."""
-    promotions = list(_find_outside_promotions(evidence, terms))
-    for span in promotions:
-        how = "after a promotion outside the daemon's control"
+    """Yield the second primaries of a pause, and those that another program promoted or started."""
+    known = dict.fromkeys(
+        _find_outside_promotions(evidence, terms),
+        "after a promotion outside the daemon's control",
+    ) | dict.fromkeys(
+        _find_outside_starts(evidence, terms),
+        "after another program had started it while the daemon was down",
+    )
+    for span, how in known.items():
         yield _build(evidence, terms, span.member, span.since, span.record, how)
     for opened in evidence.between(evidence.start, evidence.end, IncidentOpened):
         member, at = opened.member, opened.timestamp
-        if opened.content.what == "second_primary" and not any(
+        if opened.content.what != "second_primary":
+            continue
+        if _has_other_leader(evidence, terms, member, at) and not any(
             one.member == member and abs(one.since - at) < RELATED_WINDOW
-            for one in promotions
+            for one in known
         ):
             how = "while the cluster was paused"
             yield _build(evidence, terms, member, at, opened.record, how)
@@ -42,11 +50,38 @@ def _find_outside_promotions(
                 (before.state, span.state) == ("standby", "primary")
                 and evidence.state(member, "paused", at) != "paused"
                 and evidence.state(member, "lease", at) != "held"
-                and any(
-                    t.holder != member and t.is_held_by(t.holder, at) for t in terms
-                )
+                and _has_other_leader(evidence, terms, member, at)
             ):
                 yield span
+
+
+def _find_outside_starts(
+    evidence: Evidence, terms: Sequence[LeadershipTerm]
+) -> Iterator[StateSpan]:
+    """Yield the states in which a restarted daemon found a primary that it had not left."""
+    for member, runs in evidence.runs.items():
+        for run in () if evidence.histories[member].is_observed else runs:
+            span = find_first_state(evidence, run)
+            if (
+                span is not None
+                and span.state == "primary"
+                and not has_adopted_primary(evidence, run)
+                and _has_other_leader(evidence, terms, member, span.since)
+            ):
+                yield span
+
+
+def _has_other_leader(
+    evidence: Evidence,
+    terms: Sequence[LeadershipTerm],
+    member: MemberName,
+    at: Timestamp,
+) -> bool:
+    return any(
+        term.is_held_by(term.holder, at)
+        and not evidence.is_same_server(term.holder, member)
+        for term in terms
+    )
 
 
 def _build(
@@ -64,7 +99,7 @@ def _build(
     ]
     ended = min((end for end in ends if end and end > at), default=evidence.end)
     seconds = min(ended, find_last_record(evidence, member, at)) - at
-    length = f"at least {seconds:.1f} s" if seconds >= 0.1 else "a moment"
+    length = f"at least {seconds:.1f} s" if seconds >= 0.1 else "an unknown time"
     return MinorIncident(
         kind="second_primary",
         severity="degraded",

@@ -6,7 +6,7 @@ the leader key shows when it was the leader and so may have accepted writes.
 """
 
 from collections.abc import Iterator, Sequence
-from itertools import pairwise
+from itertools import pairwise, zip_longest
 from math import inf
 
 from regnal.messages.base import MemberName, Seconds
@@ -24,9 +24,9 @@ from regnal.replay.evidence.evidence import (
     StateSpan,
     Timestamp,
 )
+from regnal.replay.evidence.heartbeats import find_last_heartbeat
 from regnal.replay.evidence.inferred_terms import (
     KEY_EXPIRY_TOLERANCE,
-    find_last_heartbeat,
     find_late_wal,
     find_unresolved_loss,
     infer_write_intervals,
@@ -34,7 +34,7 @@ from regnal.replay.evidence.inferred_terms import (
     join_uninterrupted,
 )
 from regnal.replay.evidence.terms import LeadershipTerm
-from regnal.replay.evidence.write_interval import WriteInterval
+from regnal.replay.evidence.write_interval import EndEvidence, WriteInterval
 
 MAX_FENCING_DELAY: Seconds = 1.0
 """Maximum fencing delay of a guard on a running host.
@@ -76,7 +76,22 @@ def find_write_intervals(
         found = [_extend_to_late_wal(evidence, term, one) for one in found]
         found = _add_later_restarts(evidence, term, found)
         found += _infer_end_of_term(evidence, term)
-    return tuple(sorted(found, key=lambda interval: interval.since))
+    ordered = sorted(found, key=lambda interval: interval.since)
+    return tuple(_join_renamed(evidence, ordered))
+
+
+def _join_renamed(
+    evidence: Evidence, intervals: Sequence[WriteInterval]
+) -> Iterator[WriteInterval]:
+    """Join the intervals of a primary that kept running while its member was renamed."""
+    since = None
+    for before, after in zip_longest(intervals, intervals[1:]):
+        since = before.since if since is None else since
+        is_renamed = after is not None and after.member != before.member
+        has_stopped = before.end_evidence in ("observed", "fenced")
+        if has_stopped or not is_renamed or not is_continued(evidence, before, after):
+            yield replace(before, since=since)
+            since = None
 
 
 def _add_after_journal(
@@ -298,13 +313,27 @@ def _find_primary_intervals(
 def _keep_responsive_parts(
     evidence: Evidence, whole: WriteInterval
 ) -> Iterator[WriteInterval]:
-    """Yield the parts of the interval in which PostgreSQL was responsive to clients."""
-    since = whole.since
-    for span in evidence.spans_of(whole.member, "service"):
-        if span.state != "silent" or not since < span.since < whole.until:
-            continue
-        yield WriteInterval(whole.member, since, span.since, "silent")
-        since = evidence.end if span.until is None else span.until
+    """Yield the parts of the interval in which neither PostgreSQL hung nor its host slept."""
+    member, since = whole.member, whole.since
+    pauses: list[tuple[Timestamp, Timestamp, EndEvidence]] = [
+        (span.since, evidence.end if span.until is None else span.until, "silent")
+        for span in evidence.spans_of(member, "service")
+        if span.state == "silent"
+    ]
+    pauses += [
+        (stall.timestamp - get_stall_duration(stall), stall.timestamp, "still")
+        for stall in evidence.between(since, evidence.end, StallNoticed, member=member)
+        if stall.content.suspended > MAX_FENCING_DELAY
+    ]
+    for began, ended, end_evidence in sorted(pauses):
+        if since < began < whole.until:
+            yield WriteInterval(member, since, began, end_evidence)
+        if whole.since < began < whole.until:
+            # A primary that is demoted as soon as its host resumes has served no client.
+            is_final = (
+                end_evidence == "still" and whole.until - ended < MAX_FENCING_DELAY
+            )
+            since = whole.until if is_final else max(since, ended)
     if since < whole.until:
         yield replace(whole, since=since)
 
@@ -333,7 +362,7 @@ def _build_interval(evidence: Evidence, span: StateSpan) -> WriteInterval:
     if run is None:  # the run's start record is damaged
         until = evidence.end if span.until is None else span.until
         return WriteInterval(span.member, span.since, until, "last_record")
-    if span.until is not None and (span.until <= run.last or run.run.end == "stopped"):
+    if span.until is not None and span.until <= run.last:
         return _build_observed_interval(evidence, span, span.until)
     following = evidence.run_after(run)
     if (
@@ -341,7 +370,9 @@ def _build_interval(evidence: Evidence, span: StateSpan) -> WriteInterval:
         and has_adopted_primary(evidence, following)
         and not _was_taken_over(evidence, run, following)
     ):
-        return WriteInterval(span.member, span.since, following.last, "observed")
+        adopted = find_first_state(evidence, following)
+        assert adopted is not None
+        return WriteInterval(span.member, span.since, adopted.since, "observed")
     until = evidence.end if following is None else following.started
     fenced = _build_fenced_interval(evidence, span, until)
     if fenced is not None:
@@ -399,14 +430,22 @@ def _is_still_leader(evidence: Evidence, run: RunSpan) -> bool:
 
 
 def has_adopted_primary(evidence: Evidence, run: RunSpan) -> bool:
-    """Return True if the first PostgreSQL state that this run recorded is a running
-    primary.
+    """Return True if this run found a running primary, and nothing shows that it is another
+    process than the one that the previous run left.
     """
-    first = _find_first_state(evidence, run)
-    return first is not None and first.state == "primary"
+    first = find_first_state(evidence, run)
+    if first is None or first.state != "primary":
+        return False
+    return not any(
+        earlier.run.boot != run.run.boot
+        or earlier.run.last_postmaster not in (None, run.run.first_postmaster)
+        for earlier, later in pairwise(evidence.runs[run.member])
+        if later == run
+    )
 
 
-def _find_first_state(evidence: Evidence, run: RunSpan) -> StateSpan | None:
+def find_first_state(evidence: Evidence, run: RunSpan) -> StateSpan | None:
+    """Return the first known state of PostgreSQL since the start of the run, or None."""
     spans = evidence.spans_of(run.member, "postgres")
     return next(
         (s for s in spans if s.since >= run.started and s.state != "unknown"), None
@@ -428,7 +467,7 @@ def _was_taken_over(evidence: Evidence, run: RunSpan, following: RunSpan) -> boo
 def _is_replaced_primary(evidence: Evidence, span: StateSpan) -> bool:
     """Return True if a daemon found this primary running after an early takeover."""
     return any(
-        _find_first_state(evidence, following) == span
+        find_first_state(evidence, following) == span
         and _was_taken_over(evidence, run, following)
         for run, following in pairwise(evidence.runs.get(span.member, ()))
     )
@@ -446,7 +485,7 @@ def _build_fenced_interval(
         span.since, evidence.end, GuardFenced, member=span.member
     ):
         timestamp = _convert_fencing_time(evidence, span.member, fencing.content)
-        if not span.since <= timestamp <= until:
+        if not span.since <= timestamp <= until + CLOCK_ERROR:
             continue
         late_by = fencing.content.late_by
         if late_by > MAX_FENCING_DELAY:

@@ -16,8 +16,10 @@ from regnal.actors.shared.synchronous_standby_names import (
 )
 from regnal.messages.application_name import PLACEHOLDER, sender_key
 from regnal.messages.base import LSN
+from regnal.messages.dcs_commands import WriteSync
 from regnal.messages.frozen import frozen, replace
 from regnal.messages.postgres import DivergenceChecked, PostgresCloned, PostgresRewound
+from regnal.messages.takeover import TakeoverDue
 from regnal.replay.evidence.coverage import MAX_QUIET_TIME
 from regnal.replay.evidence.decoding import is_synchronous
 from regnal.replay.evidence.evidence import Timestamp
@@ -60,6 +62,34 @@ def classify_lost_commits(
     """
     if not is_synchronous(context.settings):
         return ASYNCHRONOUS
+    found = _classify_from_own_journal(context, fork_lsn, end)
+    return NONE if found is UNKNOWN and _was_successor_entitled(context) else found
+
+
+def _was_successor_entitled(context: OutageContext) -> bool:
+    """Return True if the successor proved under the former leader's `sync` key that it had every
+    replicated commit: by the promises of a takeover, or in an election. A manual failover needs
+    no such proof, and a key that was written back may be outdated.
+    """
+    successor, request = context.outage.successor, context.request_in_key()
+    if request is not None and request.leader is None:
+        return False
+    evidence, since, until = context.evidence, context.outage.started, context.end
+    claim = evidence.first(since, until, WriteSync, member=successor)
+    if claim is None:
+        due = evidence.last(since, until, TakeoverDue, member=successor)
+        return due is not None and due.content.leader == context.member
+    record = claim.content.term
+    if record is None or record.before is None or not record.ancestors:
+        return False
+    before = record.before
+    is_last = record.ancestors[-1].holder == before.leader == context.member
+    return is_last and successor in before.standbys and not before.recovered
+
+
+def _classify_from_own_journal(
+    context: OutageContext, fork_lsn: LSN | None, end: LSN | None
+) -> AcknowledgedCommits:
     if fork_lsn is None or end is None or not _is_recorded_to_the_end(context):
         return UNKNOWN
     found = [

@@ -96,7 +96,7 @@ CAUSES: Mapping[str, CauseDescription] = {
     ),
     "data_directory_lost": CauseDescription(
         "the data directory of {member} was empty or inaccessible",
-        "Patroni's log states that it released the leader key for that reason",
+        "its daemon stopped PostgreSQL or released the leader key for that reason",
         "check the volume of {member} and its mount; if the data is lost, fail over "
         "to a replica or restore a backup, and do not initialize a new cluster",
     ),
@@ -494,7 +494,8 @@ CAUSES: Mapping[str, CauseDescription] = {
     ),
     "second_primary": CauseDescription(
         "PostgreSQL on {member} ran as a primary without the leader key",
-        "the cluster was paused or another program promoted it, and another member held the key",
+        "the cluster was paused or another program promoted or started it, and another member "
+        "held the key",
         "keep clients away from {member} and save what they wrote there, because its rewind "
         "discards it; only a pause delays the rewind; see docs/operate.md",
     ),

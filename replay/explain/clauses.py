@@ -57,6 +57,8 @@ def describe_successor(
 
 
 def describe_duration(outage: Outage, state: str = "writes were unavailable") -> str:
+    if outage.certainty == "at_least" and not outage.seconds:
+        return f"{state} for an unknown time"
     if not outage.is_approximate:
         return f"{state} for {QUALIFIERS[outage.certainty]}{outage.seconds:.2f} s"
     ending = APPROXIMATE_ENDINGS[outage.certainty]

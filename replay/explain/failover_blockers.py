@@ -114,10 +114,12 @@ def _find_manual_failover(context: OutageContext) -> CauseFinding | None:
 
 
 def _find_pause(context: OutageContext) -> Iterator[CauseFinding]:
-    for member in (*context.others, context.member):
-        if context.evidence.state(member, "paused", context.writes_ended) == "paused":
-            since = context.writes_ended
-            duration = _measure_state(context, member, "paused", "paused", since)
+    members, at = (*context.others, context.member), context.writes_ended
+    # A daemon that was down may have missed the end of the pause.
+    running = [member for member in members if context.evidence.covers(member, at)]
+    for member in running or members:
+        if context.evidence.state(member, "paused", at) == "paused":
+            duration = _measure_state(context, member, "paused", "paused", at)
             yield CauseFinding("paused", {"member": member}, duration=duration)
             return
 

@@ -15,7 +15,12 @@ from regnal.messages.lease import LeaseRefused, LeaseUnconfirmed
 from regnal.messages.operations import DemotePostgres, IntentFailed
 from regnal.messages.postgres import PostmasterExited
 from regnal.messages.takeover import TakeoverDue
-from regnal.replay.evidence.decoding import BackendCrashed, SlowRenewal, StepDownReason
+from regnal.replay.evidence.decoding import (
+    BackendCrashed,
+    DataLossNoticed,
+    SlowRenewal,
+    StepDownReason,
+)
 from regnal.replay.evidence.evidence import MemberEvent, RunSpan
 from regnal.replay.evidence.outages import RELATED_WINDOW
 from regnal.replay.evidence.standbys import PostgresFailure, was_shut_down
@@ -107,6 +112,12 @@ def _find_requests(context: OutageContext) -> Iterator[Symptom]:
 
 
 def _find_demotions(context: OutageContext) -> Iterator[Symptom]:
+    # Data that are found missing later did not cause the outage.
+    soon = context.writes_ended + RELATED_WINDOW
+    if step := context.evidence.first(
+        context.just_before, soon, DataLossNoticed, member=context.member
+    ):
+        yield symptoms.EmptyDataDirectory(shown_by=(step,))
     if command := context.unfenced_demotion:
         facts = {"reason": command.content.reason.model_dump(mode="json")}
         yield symptoms.FencingFailure(facts=facts, shown_by=(command,))

@@ -76,7 +76,8 @@ def observe_missing_leader(context: OutageContext) -> Symptom | None:
     # A DCS outage also ends the signs of life, so a PostgreSQL that outlived them is no
     # evidence of a frozen daemon, and one probe can time out on a busy host.
     is_gone = daemon == "refused" or (daemon == "silent" and postgres != "kept_running")
-    if not is_gone and (outage := detect_dcs_outage(context)):
+    is_silent = context.final_heartbeat is not None
+    if not is_gone and not is_silent and (outage := detect_dcs_outage(context)):
         return outage
     postgres_port = _most_informative(_find_postgres_probes(context, last_alive))
     # A DCS that returns from an outage can restart the TTL of every key.
@@ -93,6 +94,7 @@ def observe_missing_leader(context: OutageContext) -> Symptom | None:
         postgres=postgres,
         postgres_port=postgres_port,
         has_lease_expired=True,
+        is_silent=is_silent,
         shown_by=tuple(shown),
         facts={
             "last_sign_at": None if is_lease_extended else last_alive,

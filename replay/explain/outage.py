@@ -109,17 +109,21 @@ def measure_outage(context: OutageContext) -> Outage:
             certainty="at_least",
             how="the next primary accepted writes before the former one stopped",
         )
-    since, evidence = before.until, before.end_evidence
+    since, evidence = min(before.until, context.end), before.end_evidence
     certainty, is_announced = _CERTAINTY[evidence], _is_dated_by_announcement(context)
     # In a smart shutdown, logins are rejected while open sessions can still write.
     is_smart = context.is_smart_shutdown
     if is_announced:
         certainty = "measured"
+    elif until is None and since == context.final_heartbeat:
+        evidence = "last_beat"
     elif certainty == "at_most" and (until is None or _is_last_sign_unseen(context)):
         # A lower bound cannot start at a time after which writes may have continued.
         certainty, term = "at_least", context.outage.term
         if term is not None and term.ended is not None and term.ended > since:
             since, evidence = min(term.ended, context.end), "key"
+        elif evidence == "last_record" and context.next_run is not None:
+            since, evidence = context.next_run.started, "observed"
     stalled_since = (
         _find_possible_joint_stall(context) if evidence == "fenced" else None
     )
@@ -298,6 +302,7 @@ def _is_last_sign_unseen(context: OutageContext) -> bool:
     return (
         context.outage.before.end_evidence == "last_sign"
         and not _is_dated_by_announcement(context)
+        and context.final_heartbeat is None
         and bool(context.others)
         and all(context.evidence.is_blind(member, at, at) for member in context.others)
     )
@@ -338,7 +343,7 @@ def is_resumption_unrecorded(context: OutageContext) -> bool:
     and another source may have shown it late.
 
     That is the case if the journal had ended, if the member that saw the promotion had just
-    stalled, if only its member key shows a restart, if another program started or promoted
+    stalled or been cut off, if only its member key shows a restart, if another program started or promoted
     PostgreSQL, or if PostgreSQL was already a primary when its daemon first looked.
     """
     run = context.evidence.run_at(context.outage.successor or "", context.end)
@@ -346,7 +351,10 @@ def is_resumption_unrecorded(context: OutageContext) -> bool:
         return True
     if run is None:
         since, until = context.end - RELATED_WINDOW, context.end + RELATED_WINDOW
-        return context.evidence.first(since, until, StallNoticed) is not None
+        return context.evidence.first(since, until, StallNoticed) is not None or all(
+            context.evidence.is_blind(member, since, context.end)
+            for member in context.evidence.members
+        )
     if _find_stall_before_resumption(context) is not None:
         return True
     if run.last < context.end or _was_resumed_manually(context):

@@ -3,6 +3,8 @@
 import math
 from dataclasses import dataclass
 from functools import cached_property
+from itertools import pairwise
+from signal import SIGKILL
 
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import FailoverRequest
@@ -14,6 +16,7 @@ from regnal.messages.lease import LeaseUnconfirmed
 from regnal.messages.operations import DemotePostgres
 from regnal.messages.postgres import PostgresPromoted, PostmasterExited
 from regnal.messages.requests import RestartRequested, SwitchoverRequested
+from regnal.replay.evidence.coverage import MAX_QUIET_TIME
 from regnal.replay.evidence.dcs_contact import had_no_response_since
 from regnal.replay.evidence.decoding import (
     BackendCrashed,
@@ -33,6 +36,7 @@ from regnal.replay.evidence.evidence import (
     Timestamp,
     is_observed,
 )
+from regnal.replay.evidence.heartbeats import find_final_heartbeat
 from regnal.replay.evidence.minor_incident import has_found_shutdown
 from regnal.replay.evidence.outages import (
     CAUSE_WINDOW,
@@ -128,6 +132,12 @@ class OutageContext:
         """True if the daemon's records had already ended when writes stopped."""
         run = self.run
         return run is not None and run.last < self.writes_ended - RECORD_TOLERANCE
+
+    @cached_property
+    def final_heartbeat(self) -> Timestamp | None:
+        """The time from which the standbys no longer heard the former leader, or None."""
+        term = self.outage.term
+        return None if term is None else find_final_heartbeat(self.evidence, term)
 
     @cached_property
     def next_run(self) -> RunSpan | None:
@@ -234,10 +244,20 @@ class OutageContext:
             text = status.step_down_reason
             if text and self.just_before <= status.timestamp <= self.end:
                 reason = decode_step_down_reason(text)
+                if (
+                    reason
+                    and reason.signal == SIGKILL
+                    and self._is_after_term(status.timestamp)
+                ):
+                    return None  # Its guard has probably killed PostgreSQL.
                 # Only a shutdown of the daemon is announced while PostgreSQL runs.
                 if text != earlier or (reason and reason.code == "DAEMON_STOPS"):
                     return reason
         return None
+
+    def _is_after_term(self, at: Timestamp) -> bool:
+        ended = self.outage.term.ended if self.outage.term else None
+        return ended is not None and at > ended + RELATED_WINDOW
 
     @cached_property
     def crashed_backend(self) -> MemberEvent[BackendCrashed] | None:
@@ -355,6 +375,28 @@ class OutageContext:
         """The other members whose daemons started again during the outage."""
         restarted = self.evidence.restarted_between(self.writes_ended, self.end)
         return tuple(member for member in self.others if member in restarted)
+
+    @cached_property
+    def reboots(self) -> dict[MemberName, Timestamp]:
+        """The last record of each member whose host failed, and was down during the outage."""
+        return {
+            member: run.last
+            for member, runs in self.evidence.runs.items()
+            for run, following in pairwise(runs)
+            if run.run.end == "vanished"
+            and run.run.boot != following.run.boot
+            and run.last < self.end
+            and following.started > self.writes_ended
+        }
+
+    @property
+    def has_lost_all_hosts(self) -> bool:
+        """True if the cluster has several hosts, and all failed when writes stopped."""
+        cycle = self.settings.get("loop_wait", MAX_QUIET_TIME) + RELATED_WINDOW
+        return bool(self.others) and all(
+            abs(self.reboots.get(member, math.inf) - self.writes_ended) <= cycle
+            for member in self.evidence.members_at(self.writes_ended)
+        )
 
     @cached_property
     def promotion(self) -> MemberEvent[PostgresPromoted] | None:

@@ -110,6 +110,9 @@ def its_host_did_not_respond(seen: OutsideView) -> CauseFinding:
         detail = f"another member could not {verb}"
         causes = ("host_lost", CUT_OFF, "daemon_killed", "daemon_frozen")
         return suggests(seen, *causes, detail=detail)
+    if seen.is_silent:
+        detail = "its heartbeats stopped"
+        return suggests(seen, "host_lost", "daemon_frozen", CUT_OFF, detail=detail)
     if seen.has_lease_expired:
         detail = "no contact with it is recorded before its key expired"
         return suggests(

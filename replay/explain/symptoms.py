@@ -274,6 +274,9 @@ class OutsideView(Symptom):
     """What became of its PostgreSQL, or None if no member saw that."""
 
     postgres_port: PortState | None = None
+    is_silent: bool = False
+    """True if the heartbeats of its guard stopped."""
+
     has_lease_expired: bool = False
     """True if the leader is known not to have released its key."""
 

@@ -85,8 +85,12 @@ def explain_incident(
         remedy = "none if this was planned maintenance; the cluster was paused"
     if cause.code == "paused" and has_resumed:
         remedy = "none; the cluster is no longer paused"
-    if cause.code == "dcs_down" and cause is not analysis.root:
-        # Failsafe mode, which the second clause recommends, does not help a failed leader.
+    is_failsafe = any(
+        evidence.settings(member, incident.started).get("failsafe_mode")
+        for member in evidence.members
+    )
+    if cause.code == "dcs_down" and (is_failsafe or cause is not analysis.root):
+        # The second clause recommends failsafe mode, which does not help a failed leader.
         remedy = remedy.rpartition(";")[0]
     if is_observed(evidence):
         remedy = remedy.replace("regnalctl", "patronictl")
@@ -145,7 +149,10 @@ def summarize_incident(
             return f"{headline}; {text}"
         return join_clauses((text,), *incident.minor_incidents[0].members)
     context = OutageContext(evidence, outage)
-    parts = [headline]
+    is_total = analysis.root.code == "host_lost" and context.has_lost_all_hosts
+    parts = [
+        "All hosts went down within seconds, and rebooted" if is_total else headline
+    ]
     is_failure = not outage.is_planned and analysis.root.code not in REQUESTED_CAUSES
     if is_failure and not outage.is_overlap:
         parts += _describe_detection(context)
@@ -269,11 +276,16 @@ def _describe_restarted_standbys(context: OutageContext) -> list[str]:
     take over until then.
     """
     names = context.restarted_others
-    if not names or (
-        context.outage.is_planned and context.outage.successor != context.member
+    if (
+        not names
+        or context.has_lost_all_hosts
+        or (context.outage.is_planned and context.outage.successor != context.member)
     ):
         return []
-    subject = "the daemon of {} was" if len(names) == 1 else "the daemons of {} were"
+    what = "host" if context.reboots.keys() >= set(names) else "daemon"
+    subject = (
+        f"the {what} of {{}} was" if len(names) == 1 else f"the {what}s of {{}} were"
+    )
     period = "the outage"
     if context.outage.before.end_evidence in ("last_record", "last_sign", "still"):
         period = "the period in which writes may have stopped"

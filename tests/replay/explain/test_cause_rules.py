@@ -490,6 +490,16 @@ CASES = [
         "dcs_restored",
     ),
     Case("the_store_was_put_back", emptied_dcs, "dcs_emptied"),
+    Case(
+        "data_was_lost",
+        lambda: (
+            three_members()
+            .mark("pg1", 50.0, "election/end_a_server_that_lost_its_data")
+            .exit("pg1", 50.2, signal=6)
+            .leads("pg2", 51.0)
+        ),
+        "data_directory_lost",
+    ),
     Case("the_key_was_deleted", key_deleted, "dcs_key_deleted"),
     Case("the_key_was_deleted", key_deleted_and_taken, "dcs_key_deleted"),
     Case(

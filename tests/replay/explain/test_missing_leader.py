@@ -176,7 +176,8 @@ def test_leader_that_published_until_the_takeover_is_a_lost_host() -> None:
     analysis = OutageContext(scenario.evidence(), scenario.gap())
     _, finding = find_root_cause(extract_symptoms(analysis))
     assert (finding.code, finding.certainty) == ("host_lost", "probable")
-    assert measure_outage(analysis).since - WALL == pytest.approx(48.5)
+    # No heartbeat is recorded, so the last status is the last sign of life.
+    assert measure_outage(analysis).since - WALL == pytest.approx(48.0)
 
 
 def early_takeover(*, silent_at: float, streams_end: float) -> OutageContext:
