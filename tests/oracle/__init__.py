@@ -1,0 +1,1 @@
+"""Compare incident reports with what happened in the simulator."""

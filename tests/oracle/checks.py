@@ -1,0 +1,151 @@
+"""Find the statements of reports that the truth contradicts."""
+
+from math import inf
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import NamedTuple
+
+from regnal.journal.hlc import format_wall_time
+from regnal.replay.explain.investigation import Investigation
+from regnal.replay.simulation.host import EPOCH_US
+from tests.oracle.runs import TRUE_CAUSES, draw_views
+from tests.oracle.truth import Period, observe
+
+EPOCH = EPOCH_US / 1e6
+
+TOLERANCE = 1.0
+"""Seconds by which a duration may be wrong."""
+
+DETECTION_TIME = 12.0
+"""Seconds for which a daemon may record nothing: one cycle and one probe."""
+
+
+TTL = 30.0
+
+UNWATCHED = {"kill_daemon", "freeze_daemon"}
+"""The faults during which no daemon sees what else happens to its PostgreSQL."""
+
+
+class Finding(NamedTuple):
+    kind: str
+    text: str
+
+
+def check_run(spec):
+    """Simulate the run, and return a line for each finding in any of its views."""
+    with TemporaryDirectory() as directory:
+        result, truth = observe(spec, Path(directory))
+        assert not result.has_failed, result.reason
+        return [
+            f"{finding.kind} in {view}: {finding.text}"
+            for view in draw_views(spec.seed, truth)
+            for finding in check_view(Path(directory), view, truth)
+        ]
+
+
+def check_view(journals, view, truth):
+    found = Investigation(
+        {name: journals / name for name in view.members},
+        read_until=format_wall_time(EPOCH_US + round(view.until * 1e6) + 1000),
+    )
+    outages = [one for one in found.incidents if one.outage]
+    reports = [found.build_report(one, with_records=False) for one in outages]
+    for report in reports:
+        for check in (check_duration, check_cause, check_loss):
+            for kind, text in check(report, view, truth):
+                yield Finding(
+                    kind, f"{text}: {period_of(report)}: {report.verdict.sentence}"
+                )
+    yield from find_missed_outages(found, reports, view, truth)
+    is_warned = any(one.code == "TWO_PRIMARIES" for one in found.problems)
+    if is_warned and not truth.two_primaries:
+        yield Finding("invented primary", str(found.problems))
+    if not is_warned and truth.two_primaries and view.name == "all":
+        yield Finding("missed primary", str(truth.two_primaries[0]))
+
+
+def period_of(report):
+    since, until = report.outage.since, report.outage.until
+    return Period(since - EPOCH, (until or since + report.outage.seconds) - EPOCH)
+
+
+def during(period, candidates, view):
+    """Return the candidates that overlap the period, or else adjoin it, as far as the view extends."""
+    seen = [Period(one.since, min(one.until, view.until)) for one in candidates]
+    seen = [one for one in seen if one.seconds > 0]
+    nearest = max(seen, key=period.overlap, default=None)
+    return [
+        one
+        for one in seen
+        if one.overlap(period) > (-TOLERANCE if one is nearest else TOLERANCE)
+    ]
+
+
+def check_duration(report, view, truth):
+    """A duration may count the time without a primary, or the longer one without commits."""
+    outage, period = report.outage, period_of(report)
+    gaps = during(period, truth.without_primary, view)
+    shortest = sum(one.seconds for one in gaps)
+    longest = max(
+        shortest,
+        sum(one.seconds for one in during(period, truth.without_commits, view)),
+    )
+    actual = f"no primary from {', '.join(map(str, gaps))}"
+    tolerance = 2 * TOLERANCE if outage.is_approximate else TOLERANCE
+    if not longest:
+        yield "invented outage", "writes did not stop"
+    elif outage.certainty != "at_most" and outage.seconds > longest + tolerance:
+        yield "too long", actual
+    elif outage.certainty != "at_least" and outage.seconds < shortest - tolerance:
+        if not outage.excludes_shutdown:
+            yield "too short", actual
+    elif gaps and outage.until is not None:
+        everything = view._replace(name="all") if view.name == "down" else view
+        slack = max(DETECTION_TIME, time_to_notice(gaps[0], everything, truth))
+        if not shortest - slack < outage.seconds < longest + slack:
+            yield "weak bound", actual
+
+
+def check_cause(report, _view, truth):
+    started = [kind for at, kind, _ in truth.faults if at <= report.ended - EPOCH]
+    is_true = any(report.verdict.root in TRUE_CAUSES[kind] for kind in started)
+    # The manual defines a lost host as the end of both.
+    is_true |= report.verdict.root == "host_lost" and {
+        "kill_daemon",
+        "kill_postgres",
+    } <= {*started}
+    if report.verdict.certainty == "shown" and not is_true:
+        yield "false cause", report.verdict.root
+
+
+def check_loss(report, _view, truth):
+    if report.loss is None or report.loss.acknowledged is None:
+        return
+    until = period_of(report).until
+    own = [one for one in truth.failovers if one.successor == report.leader]
+    lost = min(own, key=lambda one: abs(one.at - until)).lost if own else 0
+    if bool(lost) != bool(report.loss.acknowledged):
+        yield "false loss", f"{lost} acknowledged rows were lost"
+
+
+def find_missed_outages(found, reports, view, truth):
+    """A gap needs a report or a warning, unless no journal of the view can show it."""
+    is_warned = any(one.code == "NEWER_OUTAGE" for one in found.problems)
+    for gap in during(Period(0, view.until), truth.without_primary, view):
+        is_reported = any(gap.overlap(period_of(one)) > -TOLERANCE for one in reports)
+        if is_reported or (is_warned and gap.until == view.until):
+            continue
+        if gap.seconds > time_to_notice(gap, view, truth):
+            yield Finding("missed outage", f"no primary from {gap}")
+
+
+def time_to_notice(gap, view, truth):
+    """Return for how long the journals of the view may show no trace of the gap."""
+    kinds = {kind for at, kind, _ in truth.faults if at < gap.until}
+    if view.name == "one":
+        return inf
+    if view.name == "down" or (kinds & UNWATCHED and len(kinds) > 1):
+        return TTL + DETECTION_TIME
+    if view.name == "cut":
+        return 2 * DETECTION_TIME
+    return DETECTION_TIME if "freeze_postgres" in kinds else TOLERANCE

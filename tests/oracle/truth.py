@@ -1,0 +1,83 @@
+"""Record what really happens in a simulated run. Times are seconds since its start."""
+
+from dataclasses import dataclass, field
+from itertools import groupby
+from typing import NamedTuple
+
+from regnal.replay.simulation.run import build_cluster, run_schedule
+
+SAMPLE_INTERVAL = 0.05
+
+
+class Period(NamedTuple):
+    since: float
+    until: float
+
+    @property
+    def seconds(self):
+        return self.until - self.since
+
+    def overlap(self, other):
+        """Return the common duration, which is negative if the periods are apart."""
+        return min(self.until, other.until) - max(self.since, other.since)
+
+    def __str__(self):
+        return f"{self.since:.1f} to {self.until:.1f}"
+
+
+class Failover(NamedTuple):
+    at: float
+    successor: str
+    lost: int
+    """Number of acknowledged rows that no earlier failover lost, and that the successor lacks."""
+
+
+@dataclass
+class Truth:
+    without_primary: list[Period] = field(default_factory=list)
+    """The periods in which no server accepted writes."""
+
+    without_commits: list[Period] = field(default_factory=list)
+    """The periods in which clients had no commit acknowledged, for whatever reason."""
+
+    two_primaries: list[Period] = field(default_factory=list)
+    failovers: list[Failover] = field(default_factory=list)
+    faults: list[tuple[float, str, tuple[str, ...]]] = field(default_factory=list)
+    """The start, the kind and the targets of each fault."""
+
+    down: dict[str, list[Period]] = field(default_factory=dict)
+    """The periods in which each host was down."""
+
+    end: float = 0.0
+
+
+def observe(spec, journals):
+    """Simulate the run, and return its result and the truth."""
+    cluster, truth = build_cluster(spec, journals), Truth()
+    samples, lost = [], set()
+
+    def sample():
+        for name in cluster.primaries - (samples[-1][1] if samples else set()):
+            missing = set(cluster.acknowledged) - cluster.rows(name) - lost
+            truth.failovers.append(Failover(cluster.now, name, len(missing)))
+            lost.update(missing)
+        down = {name for name, host in cluster.hosts.items() if not host.is_up}
+        samples.append((cluster.now, cluster.primaries, down))
+        cluster.scheduler.after(SAMPLE_INTERVAL, sample)
+
+    def periods(condition):
+        groups = groupby(samples, lambda one: condition(*one[1:]))
+        spans = [[at for at, *_ in group] for holds, group in groups if holds]
+        return [Period(span[0], span[-1] + SAMPLE_INTERVAL) for span in spans]
+
+    sample()
+    result = run_schedule(cluster, spec.schedule)
+    truth.without_primary = periods(lambda primaries, _: not primaries)[1:]
+    truth.two_primaries = periods(lambda primaries, _: len(primaries) > 1)
+    truth.without_commits = [
+        Period(one.started, one.started + one.duration) for one in result.outages
+    ]
+    for name in spec.names:
+        truth.down[name] = periods(lambda _, down, name=name: name in down)
+    truth.faults, truth.end = cluster.injector.started, cluster.now
+    return result, truth
