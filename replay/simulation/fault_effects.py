@@ -111,7 +111,26 @@ def _replace_host(
     others = (server for server in cluster.postgres.values() if server.member != name)
     if any(other.exists for other in others):
         cluster.postgres[name].lose_disk()
-    return lambda: _start(cluster, name)
+    return lambda: _start_after_members_with_data(cluster, name)
+
+
+def _start_after_members_with_data(cluster: FaultTarget, name: MemberName) -> None:
+    """Start the member in the order that the manual requires. With an empty disk and an empty
+    DCS, it can learn of the cluster only from a member that reaches the DCS.
+    """
+    has_keys = not cluster.dcs.is_down and cluster.dcs.view().is_initialized
+    is_known = has_keys or cluster.postgres[name].exists
+    if is_known or any(
+        server.exists
+        and cluster.is_daemon_responsive(other)
+        and cluster.can_reach(other, DCS_ENDPOINT)
+        for other, server in cluster.postgres.items()
+    ):
+        _start(cluster, name)
+    else:
+        cluster.scheduler.after(
+            1.0, lambda: _start_after_members_with_data(cluster, name)
+        )
 
 
 def _suspend_host(
