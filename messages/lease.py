@@ -209,6 +209,14 @@ class LeaseLapsed(Decision):
     kind: Literal["lease_lapsed"] = "lease_lapsed"
 
 
+class LeaseShortened(Decision):
+    """The next renewal has a lower TTL, and ends the lease sooner even if its response is lost."""
+
+    kind: Literal["lease_shortened"] = "lease_shortened"
+    valid_until: Instant
+    ttl: Seconds
+
+
 LeaseCommand = (
     AcquireLeader
     | RenewLeader

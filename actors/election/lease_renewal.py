@@ -21,11 +21,17 @@ from regnal.actors.election.sync_standby_stop import RELEASE_GRACE
 from regnal.actors.election.takeover import reason_for_awaiting_the_leader
 from regnal.actors.election.update import HEARTBEAT
 from regnal.actors.shared.candidates import running_primary
+from regnal.actors.shared.lease import update_lease
 from regnal.actors.shared.lease_margins import renewal_limit
 from regnal.messages.base import Instant, Message
 from regnal.messages.candidacy import CandidacyJudged
 from regnal.messages.frozen import replace
-from regnal.messages.lease import LeaseLapsed, ReleaseLeader, RenewLeader
+from regnal.messages.lease import (
+    LeaseLapsed,
+    LeaseShortened,
+    ReleaseLeader,
+    RenewLeader,
+)
 from regnal.messages.postgres import ObservePostgres, ReconnectStandby
 from regnal.messages.timers import SetTimer
 
@@ -138,6 +144,7 @@ def _renew(state: Election, now: Instant, emitted: list[Message]) -> Election:
     is_due = state.lease.renewal_due or (early_at is not None and now >= early_at)
     if not is_due or not intends_to_keep_lease(state):
         return state
+    state = _shorten_lease(state, now, emitted)
     assert state.settings is not None
     assert state.lease.until is not None
     step_down_at = state.lease.until - state.margin
@@ -151,6 +158,17 @@ def _renew(state: Election, now: Instant, emitted: list[Message]) -> Election:
         RenewLeader(member=state.member, ttl=state.settings.ttl, deadline=deadline)
     )
     return replace(state, lease=replace(state.lease, renewal_due=False, asking="renew"))
+
+
+def _shorten_lease(state: Election, now: Instant, emitted: list[Message]) -> Election:
+    """Advance the end of the lease, and so of the guard's wait, before a renewal that does."""
+    assert state.settings is not None
+    until, ttl = state.lease.until, state.settings.ttl
+    if until is None or until <= now + ttl or state.lease.ttl == ttl:
+        return state
+    shortened = LeaseShortened(valid_until=now + ttl, ttl=ttl)
+    emitted.append(shortened)
+    return replace(state, lease=update_lease(state.lease, shortened, state.settings))
 
 
 def _early_renewal_at(state: Election) -> Instant | None:

@@ -91,7 +91,7 @@ from regnal.messages.fencing import (
     WatchdogFailed,
 )
 from regnal.messages.frozen import replace
-from regnal.messages.lease import LeaderRenewed, LeaseUnconfirmed
+from regnal.messages.lease import LeaderRenewed, LeaseShortened, LeaseUnconfirmed
 from regnal.messages.operations import (
     IntentFailed,
     IntentFulfilled,
@@ -356,6 +356,7 @@ REST = ActorDefinition(
                 KeyRefused,
                 KeyUnconfirmed,
                 LeaseUnconfirmed,
+                LeaseShortened,
                 FailsafeAnswered,
                 PeersProbed,
                 WatchdogActivated,

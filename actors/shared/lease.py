@@ -14,6 +14,7 @@ from regnal.messages.lease import (
     LeaderReleased,
     LeaderRenewed,
     LeaseRefused,
+    LeaseShortened,
     LeaseUnconfirmed,
 )
 from regnal.messages.probes import FailsafeAnswered
@@ -32,6 +33,7 @@ LEASE_OWNERSHIP_MESSAGES: tuple[type[Message], ...] = (
 LEASE_MESSAGES: tuple[type[Message], ...] = (
     *LEASE_OWNERSHIP_MESSAGES,
     FailsafeAnswered,
+    LeaseShortened,
 )
 """Messages that determine when the lease expires, including extensions in failsafe
 mode.
@@ -77,6 +79,8 @@ def update_lease(lease: L, message: Message, settings: Settings | None) -> L:
             if ttl is None or lease.ttl is None or ttl >= lease.ttl:
                 until = max(until, lease.until or until)  # responses can arrive late
             return replace(lease, until=until, ttl=ttl, given_up=False)
+        case LeaseShortened(valid_until=until, ttl=ttl) if lease.until is not None:
+            return replace(lease, until=min(until, lease.until), ttl=ttl)
         case LeaderReleased() | LeaderHandedOver() | LeaseRefused():
             return replace(lease, until=None, given_up=False)
         case LeaseUnconfirmed(action="release" | "hand_over" | "withdraw"):

@@ -47,6 +47,7 @@ from regnal.messages.lease import (
     LeaderReleased,
     LeaderRenewed,
     LeaseRefused,
+    LeaseShortened,
 )
 from regnal.messages.operations import (
     BecomePrimary,
@@ -361,6 +362,7 @@ WATCHDOG = ActorDefinition(
         LeaderReleased,
         LeaderHandedOver,
         LeaseRefused,
+        LeaseShortened,
         FailsafeAnswered,
         BecomePrimary,
         StartAsPrimary,

@@ -23,6 +23,7 @@ from regnal.messages.lease import (
     LeaderReleased,
     LeaderRenewed,
     LeaseRefused,
+    LeaseShortened,
 )
 from regnal.messages.operations import (
     BecomePrimary,
@@ -83,7 +84,7 @@ def _apply_message(
                 device=_device_status_for_new_lease(watchdog),
                 leaving=False,
             )
-        case LeaderRenewed():
+        case LeaderRenewed() | LeaseShortened():
             return replace(watchdog, prolonged=True)
         case FailsafeAnswered() if before.lease.until is not None:
             until = failsafe_expiry(before.lease.until, message, watchdog.settings)

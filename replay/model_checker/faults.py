@@ -14,6 +14,7 @@ from regnal.replay.model_checker.bounds import (
     ModelBounds,
     RepairKind,
 )
+from regnal.replay.model_checker.canonical import NOW
 from regnal.replay.model_checker.postgres import crash_backend
 from regnal.replay.model_checker.state import ModelState, Move
 from regnal.replay.model_checker.transition import ModelContext, PendingTransition
@@ -50,7 +51,9 @@ def generate_faults(
 def _replace_keys(
     context: ModelContext, state: ModelState, keys: ClusterKeys
 ) -> PendingTransition:
-    """Restart the DCS with other keys. Its revisions are used again."""
+    """Restart the DCS with other keys. Its revisions are used again, and its lease timer restarts."""
+    if keys.lock is not None:
+        keys = keys._replace(lock=keys.lock._replace(ends_at=NOW + keys.lock.ttl))
     transition = PendingTransition(context, state._replace(has_lost_keys=True))
     position = StorePosition(revision=0)
     for index in range(len(state.hosts)):

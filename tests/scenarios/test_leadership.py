@@ -8,6 +8,7 @@ from base64 import b64encode
 import psutil
 import pytest
 
+from tests.replay.explain.excerpts import read_records
 from tests.scenarios.journals import assert_one_primary_at_a_time
 from tests.scenarios.test_fencing import guard_of
 from tests.servers.etcd import EtcdCluster, back_up, needs_etcd, restore
@@ -142,6 +143,24 @@ def test_failsafe_consent_lasts_for_the_lease_of_the_leader(etcd):
 
         assert not cluster.accepts_writes(leader)
         cluster.cluster.kill(leader)
+
+
+def test_guard_gets_a_lower_ttl_before_the_dcs_responds(dcs):
+    with running_cluster(dcs) as cluster:
+        leader = cluster.leader()
+
+        def values(kind, field):
+            found = read_records(leader.journal)
+            return [one["data"][field] for one in found if one.get("type") == kind]
+
+        cluster.ctl("edit-config", "--force", "-s", "ttl=90")
+        cluster.wait("a long lease", lambda: 90 in values("leader_renewed", "ttl"))
+        cluster.ctl("edit-config", "--force", "-s", f"ttl={TTL}")
+        cluster.wait("a short one", lambda: values("leader_renewed", "ttl")[-1] == TTL)
+
+        (until,) = values("lease_shortened", "valid_until")
+        cluster.wait("the guard", lambda: until in values("arm_guard", "lease_until"))
+        assert not journal_messages(leader, "demote_postgres")
 
 
 @pytest.mark.parametrize("daemons", ["running", "stopped"])

@@ -355,3 +355,11 @@ def test_backup_that_precedes_all_ancestors_is_recognized(monkeypatch):
 
     assert_stable(world)
     assert all(world.settings_of(name).is_synchronous for name in world.members)
+
+
+@pytest.mark.parametrize("fault", slow_after(["kill_daemon", "freeze_daemon"], 1))
+def test_renewal_with_a_lower_ttl_shortens_the_lease_even_without_a_response(fault):
+    faults = ("31 set_ttl 20", f"31.5:leader_renewed {fault} @sender 60")
+    schedule = sort_faults(map(parse_fault, faults))
+    result = simulate(RunSpec(("a", "b"), 1, schedule, {**SETTINGS, "ttl": 60}))
+    assert not result.has_failed, result.reason
