@@ -77,6 +77,7 @@ from regnal.messages.lease import (
     LeaderHandedOver,
     LeaderReleased,
     LeaseRefused,
+    LeaseShortened,
     LeaseUnconfirmed,
 )
 from regnal.messages.operations import (
@@ -222,6 +223,7 @@ ANYTHING: tuple[Message, ...] = (
     acquired(),
     acquired(name="pg9"),
     renewed(),
+    LeaseShortened(valid_until=20.0, ttl=20.0),
     LeaderReleased(member="pg1"),
     LeaderHandedOver(to="pg2"),
     LeaseRefused(action="acquire", holder=None),
