@@ -35,7 +35,7 @@ from regnal.messages.incidents import (
     IncidentSettled,
     SuccessorNoted,
 )
-from regnal.messages.lease import RenewLeader
+from regnal.messages.lease import LeaseShortened, RenewLeader
 from regnal.messages.postgres import AdvanceSlot
 from regnal.messages.probes import ProbePeers
 from regnal.messages.slots import LogicalSlotsInherited, LogicalSlotsJudged
@@ -74,6 +74,7 @@ _INSIGNIFICANT = (
     CheckWatchdog,
     ProbePeers,
     RenewLeader,
+    LeaseShortened,
 )
 """Message types that do not count as a decision when steps are compared."""
 
