@@ -111,26 +111,7 @@ def _replace_host(
     others = (server for server in cluster.postgres.values() if server.member != name)
     if any(other.exists for other in others):
         cluster.postgres[name].lose_disk()
-    return lambda: _start_after_members_with_data(cluster, name)
-
-
-def _start_after_members_with_data(cluster: FaultTarget, name: MemberName) -> None:
-    """Start the member in the order that the manual requires. With an empty disk and an empty
-    DCS, it can learn of the cluster only from a member that reaches the DCS.
-    """
-    has_keys = not cluster.dcs.is_down and cluster.dcs.view().is_initialized
-    is_known = has_keys or cluster.postgres[name].exists
-    if is_known or any(
-        server.exists
-        and cluster.is_daemon_responsive(other)
-        and cluster.can_reach(other, DCS_ENDPOINT)
-        for other, server in cluster.postgres.items()
-    ):
-        _start(cluster, name)
-    else:
-        cluster.scheduler.after(
-            1.0, lambda: _start_after_members_with_data(cluster, name)
-        )
+    return lambda: _start(cluster, name)
 
 
 def _suspend_host(
@@ -186,8 +167,21 @@ def _stop_daemon(
 
 
 def _start(cluster: FaultTarget, name: MemberName) -> None:
-    if cluster.members[name].daemon is None and not cluster.hosts[name].is_suspended:
+    """Start the member in the order that the manual requires. With an empty disk and an empty
+    DCS, it can learn of the cluster only from a member that reaches the DCS.
+    """
+    if cluster.members[name].daemon is not None or cluster.hosts[name].is_suspended:
+        return
+    with_data = [other for other, server in cluster.postgres.items() if server.exists]
+    has_keys = not cluster.dcs.is_down and cluster.dcs.view().is_initialized
+    is_announced = any(
+        cluster.is_daemon_responsive(other) and cluster.can_reach(other, DCS_ENDPOINT)
+        for other in with_data
+    )
+    if has_keys or is_announced or name in with_data or not with_data:
         cluster.start(name)
+    else:
+        cluster.scheduler.after(1.0, lambda: _start(cluster, name))
 
 
 def _kill_postgres(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
@@ -485,9 +479,15 @@ def _empty_dcs(
 def _restore_dcs(
     cluster: FaultTarget, names: tuple[str, ...], amount: float
 ) -> UndoFault:
-    backup = cluster.dcs.keys
+    """Back up the DCS, and restore it when the fault ends. As the manual requires, a backup
+    is discarded if it predates the data from which the latest upgrade began.
+    """
+    backup, system = cluster.dcs.keys, cluster.dcs.view().initialize
+    upgraded_system = cluster.upgrade_operator.old_system
 
     def end() -> None:
+        if cluster.upgrade_operator.old_system not in (upgraded_system, system):
+            return
         cluster.protect_configuration()
         cluster.dcs.go_down(backup)
         cluster.scheduler.after(amount, lambda: _bring_dcs_up(cluster))

@@ -24,6 +24,8 @@ STANDBY_WAIT: Seconds = 30.0
 class UpgradeOperator:
     def __init__(self, cluster: SimulatedEnvironment) -> None:
         self._cluster = cluster
+        self.old_system: str | None = None
+        """The system identifier before the latest upgrade, or None if none was requested."""
 
     def upgrade(self, *, holds_back: bool) -> None:
         """Request an upgrade. The last standby is held back if there is another one."""
@@ -54,6 +56,7 @@ class UpgradeOperator:
             standby_wait=STANDBY_WAIT if view.sync and view.sync.leader else 0.0,
             timeline=max(view.timeline, previous.timeline if previous else 0),
         )
+        self.old_system = record.old_system
         self._write(record)
         self._finish_when_standbys_follow(record)
 
