@@ -201,21 +201,20 @@ class Monitor:
             exits = []  # expected during a stop; the postmaster's exit is reported
             if not causes:
                 return before
+        changes = self._server.changes
         status = self.observe()
         for exited in exits:
             self._state.watched.discard(exited.pid)
             self._report_receiver_exit(exited, status)
+        cause = next(filter(None, reversed(causes)), None)
+        oom_killed = self._was_child_oom_killed(status)
         with self._server.report_lock:
-            if status.in_recovery and self._server.is_promoted(self._state.postmaster):
-                # The query ran before the promotion finished. Reported now, it would
-                # look as if a primary had become a standby.
-                status = self.observe()
+            if changes != self._server.changes:
+                self.request_observation(cause)
+                return before
             # Report the result of an unrequested poll only if the status has changed.
             if requests or has_status_changed(before, status):
-                cause = next(filter(None, reversed(causes)), None)
-                observed = PostgresObserved(
-                    status=status, oom_killed=self._was_child_oom_killed(status)
-                )
+                observed = PostgresObserved(status=status, oom_killed=oom_killed)
                 self._emitter.emit(observed, cause)
         if status.is_standby and status.receiver is None:
             self._server.on_login_rejected()  # a rejected replication login shows only in the server log

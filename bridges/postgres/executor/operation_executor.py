@@ -40,6 +40,8 @@ from regnal.messages.postgres import (
     OperationFailed,
     OperatorCommand,
     PostgresPromoted,
+    PostgresStarted,
+    PostgresStopped,
     RestartPostgres,
     StartPostgres,
 )
@@ -197,6 +199,8 @@ class OperationExecutor:
             self._outstanding.remove(queued)
         cancel.close()
         for outcome in outcomes:
+            if isinstance(outcome, PostgresStarted | PostgresStopped):
+                self._server.record_change()
             emit(outcome)
         self._on_outcome()
         if isinstance(outcomes[0], OperationFailed):

@@ -112,6 +112,7 @@ class ExitWatcher:
                 "that hang in the kernel (state D).",
                 extra={"pid": postmaster.pid},
             )
+        self._server.record_change()
         self._emitter.emit(
             PostmasterExited(
                 pid=postmaster.pid,

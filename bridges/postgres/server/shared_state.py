@@ -120,9 +120,10 @@ class LocalServer:
         """
 
         self.report_lock = threading.Lock()
-        """Lock held from checking that a standby status does not predate a completed
-        promotion until that status is emitted.
-        """
+        """Lock held from checking `changes` until a status is emitted."""
+
+        self.changes = 0
+        """Number of starts, stops, exits and promotions that have been or are being reported."""
 
         self.commits_wait = False
         """True if it has been verified for the current postmaster that commits wait for
@@ -179,7 +180,6 @@ class LocalServer:
         self.shared_session = SharedSession(self._connect_shared, self.postmaster)
         self._launch_arguments: tuple[str, ...] = ()
         self._hba_repair = HbaRepair()
-        self._promoted: PostmasterHandle | None = None
         self._receiver_exit_expected_until = 0.0
 
         self.on_postmaster: Callable[[PostmasterHandle], None] = lambda _: None
@@ -236,16 +236,15 @@ class LocalServer:
         """Record that the running postmaster has been promoted, before the promotion is
         reported.
         """
-        postmaster = self.postmaster()
         self.archive_hangs = self.archive_differs = self.is_just_restored = False
-        with self.report_lock:
-            self._promoted = postmaster
+        self.record_change()
 
-    def is_promoted(self, postmaster: PostmasterHandle | None) -> bool:
-        """Return True if this daemon has promoted `postmaster`, which is therefore no
-        longer a standby.
+    def record_change(self) -> None:
+        """Invalidate an observation in progress. Call this before reporting a change of the
+        server's state, so that no older status is reported after it.
         """
-        return postmaster is not None and postmaster == self._promoted
+        with self.report_lock:
+            self.changes += 1
 
     def postmaster(self) -> PostmasterHandle | None:
         """Return the running postmaster, even one started externally, or None if there

@@ -418,6 +418,27 @@ def test_status_from_before_a_promotion_is_not_reported_after_it(
     assert standby.observe().is_primary
 
 
+@pytest.mark.server
+def test_status_from_before_a_stop_or_a_start_is_not_reported_after_it(
+    primary: MemberHarness, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monitor = primary.bridge._monitor
+    observe = monitor.observe
+
+    def observe_across(command, outcome):
+        def observe_slowly():
+            monkeypatch.setattr(monitor, "observe", observe)
+            stale = observe()
+            primary.do(command, outcome)
+            return stale
+
+        monkeypatch.setattr(monitor, "observe", observe_slowly)
+        return primary.observe()
+
+    assert observe_across(STOP_FAST, PostgresStopped).process == "absent"
+    assert observe_across(START_PRIMARY, PostgresStarted).is_primary
+
+
 @pytest.mark.slow
 @pytest.mark.server
 def test_a_cascading_standby_shows_the_timeline_that_it_replays(
