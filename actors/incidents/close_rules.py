@@ -1,6 +1,7 @@
 """Rules that settle, acknowledge or expire incidents."""
 
 import json
+from collections import Counter
 
 from regnal.actors.incidents.explanations import queue_settled_incidents
 from regnal.actors.incidents.history import MAXIMUM_OPEN
@@ -126,11 +127,9 @@ def settle_blocked_commits(
 def settle_before_another_failure(
     state: Incidents, now: Instant
 ) -> RuleResult[Incidents] | None:
-    """Mark an outage as settled if the primary accepted writes again and now fails in a
-    different way.
+    """Mark an outage as settled if the primary accepted writes again and now fails.
 
-    The new failure then opens its own incident. Repetitions of the same failure remain
-    one incident, so that a crash loop does not displace the other open incidents.
+    The new failure then opens its own incident, as it gets its own report.
     """
     trigger, since = state.context.happening, state.context.resumed_at
     if trigger is None or trigger.what not in PRIMARY_EXIT_TYPES:
@@ -140,9 +139,7 @@ def settle_before_another_failure(
     over = tuple(
         incident
         for incident in state.memory.unsettled
-        if incident.weight == "outage"
-        and incident.what != trigger.what
-        and incident.began_at <= since
+        if incident.weight == "outage" and incident.began_at <= since
     )
     return _settle(state, over, since, now)
 
@@ -189,10 +186,15 @@ def _settle(
 def let_the_oldest_lapse(
     state: Incidents, now: Instant
 ) -> RuleResult[Incidents] | None:
-    """Close the oldest open incidents if there are more than `MAXIMUM_OPEN`."""
-    surplus = state.memory.open[: max(0, len(state.memory.open) - MAXIMUM_OPEN)]
-    if not surplus:
+    """Close the oldest open incidents if there are more than `MAXIMUM_OPEN`.
+
+    Those of the most frequent type go first, so that a crash loop displaces no other.
+    """
+    found = state.memory.open
+    if len(found) <= MAXIMUM_OPEN:
         return None
+    counts = Counter(incident.what for incident in found)
+    surplus = sorted(found, key=lambda one: -counts[one.what])[:-MAXIMUM_OPEN]
     lapsed = tuple(
         IncidentLapsed(incident=incident.name, at=state.context.wall_before(0))
         for incident in surplus

@@ -126,6 +126,11 @@ class Incidents(Facts):
     released_term: OwnTerm | None = None
     """The term that ended with the previous run's shutdown, until the DCS has been read."""
 
+    left_primary_at: Instant | None = None
+    """Time at which the previous run ended while it led with a running primary, until both
+    PostgreSQL and the DCS have been observed.
+    """
+
     handed_over: bool = False
     """True if this member handed the leader key over at the end of its last term."""
 

@@ -64,10 +64,28 @@ def update(
     resumed_at = _find_resume_time(state, message, now)
     state = replace(state, hearing=context, resumed_at=resumed_at)
     updated = _track_commits(_apply_message(before, state, message, now), now)
+    updated = _check_left_primary(updated, now)
     if not updated.is_healthy:
         return replace(updated, well_since=None)
     since = now if updated.well_since is None else updated.well_since
     return replace(updated, well_since=now if context.happening else since)
+
+
+def _check_left_primary(state: Incidents, now: Instant) -> Incidents:
+    """Report a primary that ended while its daemon was down, unless it has been replaced.
+
+    The leader key can survive that, so no term ends.
+    """
+    since = state.left_primary_at
+    if since is None or state.cluster is None or state.phase == "unknown":
+        return state
+    state = replace(state, left_primary_at=None)
+    is_open = any(one.weight == "outage" for one in state.memory.unsettled)
+    if is_open or state.runs != "absent" or state.leader not in (None, state.member):
+        return state
+    text = "the daemon ended unexpectedly, and found the primary down when it started again"
+    trigger = IncidentTrigger("primary_interrupted", text, lasted=now - since)
+    return replace(state, hearing=replace(state.context, happening=trigger))
 
 
 def _track_commits(state: Incidents, now: Instant) -> Incidents:
@@ -126,10 +144,13 @@ def _apply_other_message(state: Incidents, message: Message, now: Instant) -> In
             return replace(
                 state, released_term=term, memory=apply_event(state.memory, message)
             )
-        case IncidentsRecalled(reign=OwnTerm(revision=revision, until=until)):
+        case IncidentsRecalled(reign=OwnTerm(revision=revision, until=until) as term):
             own_key = LeaderView(name=state.member, revision=revision)
             updated = replace(
-                state, reigns=TermTracker(own_key, is_led=True), left_at=until
+                state,
+                reigns=TermTracker(own_key, is_led=True),
+                left_at=until,
+                left_primary_at=None if term.writable_at is None else until,
             )
             return replace(updated, memory=apply_event(state.memory, message))
         case IncidentsRecalled() | IncidentJudged():

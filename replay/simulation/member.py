@@ -15,7 +15,7 @@ from regnal.journal.hlc import HostClocks, MessageStamper, parse_hlc
 from regnal.messages.base import Command, Instant, MemberName, Message, Seconds
 from regnal.messages.daemon import ExitDaemon, ShutdownCompleted
 from regnal.messages.envelope import Envelope
-from regnal.messages.incidents import IncidentsRecalled
+from regnal.messages.incidents import IncidentsRecalled, OwnTerm
 from regnal.messages.timers import CancelTimer, SetTimer, TimerFired
 from regnal.replay.simulation.host import SimulatedHost
 from regnal.replay.simulation.recording import Recorder
@@ -61,6 +61,21 @@ class SimulatedDaemon:
     """True while commands that decide who may accept writes wait for the journal. No
     messages are handled meanwhile.
     """
+
+    def find_term(self, now: Instant, *, orderly: bool) -> OwnTerm | None:
+        """Return the term that the journal shows if the daemon ends now, or None."""
+        state = self.member.states.get(INCIDENTS.name)
+        if state is None or state.key is None or state.key.leader.name != self.name:
+            return None
+        is_released = orderly or state.handed_over
+        if not is_released and state.leader is None:
+            return None
+        return OwnTerm(
+            revision=state.key.leader.revision,
+            until=self.frozen_at if self.frozen else now,
+            writable_at=state.resumed_at,
+            is_released=is_released,
+        )
 
     def is_late(self, now: Instant) -> bool:
         """Return True if the daemon is frozen, is still catching up after a freeze, or
@@ -110,6 +125,7 @@ class SimulatedMember:
         self._perform = perform
         self._incarnation = 0
         self._last: SimulatedDaemon | None = None
+        self._last_term: OwnTerm | None = None
 
     def load_incidents(self) -> IncidentsRecalled:
         """Return the incidents that a new daemon would load from the previous
@@ -120,7 +136,7 @@ class SimulatedMember:
         return IncidentsRecalled(
             incidents=memory.incidents,
             crashes=memory.crashes,
-            reign=None,
+            reign=self._last_term,
             trouble=None,
         )
 
@@ -156,6 +172,9 @@ class SimulatedMember:
         """
         if self.daemon is not None:
             self.daemon.alive = False
+            self._last_term = self.daemon.find_term(
+                self._scheduler.now, orderly=orderly
+            )
             if self._recorder is not None:
                 self._recorder.end(orderly=orderly)
         self.daemon = None

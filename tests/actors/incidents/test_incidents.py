@@ -352,11 +352,13 @@ TOOK_OVER = (held_by("pg1", 33, gone=("pg2",)), phase("promoting"), phase("prima
     [
         (leader(BACKEND_CRASH), exited(), "primary_interrupted"),
         (leader(BACKEND_CRASH), FENCED, "fenced"),
+        (leader(BACKEND_CRASH), BACKEND_CRASH, "backend_crashed"),
+        (leader(*RESTARTED), exited(), "primary_interrupted"),
         (leader(*RESTARTED), BACKEND_CRASH, "backend_crashed"),
         (standby(*TOOK_OVER), exited(), "primary_interrupted"),
     ],
 )
-def test_different_failure_after_writes_resumed_is_another_incident(
+def test_failure_after_writes_resumed_is_another_incident(
     recovered: ActorHarness[Any], failure: Message, what: str
 ) -> None:
     (first,) = incidents(recovered)
@@ -375,13 +377,11 @@ def test_different_failure_after_writes_resumed_is_another_incident(
 @pytest.mark.parametrize(
     ("before", "failure"),
     [
-        pytest.param(leader(BACKEND_CRASH), BACKEND_CRASH, id="repeated backend crash"),
-        pytest.param(leader(*RESTARTED), exited(), id="crash loop"),
         pytest.param(leader(FENCED), exited(), id="exit of the fenced server"),
         pytest.param(standby(*TOOK_OVER[:2]), exited(), id="crash during promotion"),
     ],
 )
-def test_repeated_or_continuing_failure_remains_one_incident(
+def test_continuing_failure_remains_one_incident(
     before: ActorHarness[Any], failure: Message
 ) -> None:
     harness = before.receive(failure, at=104.0)
@@ -598,6 +598,34 @@ def test_oldest_open_incident_lapses_at_limit() -> None:
     assert only(harness.of(IncidentLapsed)).incident == "stall-0"
     assert incidents(harness)["stall-0"].acknowledged_by == CLOSED_AUTOMATICALLY
     assert len(harness.state.memory.open) == MAXIMUM_OPEN
+
+
+def test_crash_loop_displaces_no_other_incident():
+    harness = leader(*RESTARTED)
+    (first,) = incidents(harness)
+    for number in range(MAXIMUM_OPEN):
+        harness = harness.receive(BACKEND_CRASH, at=104.0 + number)
+    assert only(harness.of(IncidentLapsed)).incident != first
+
+
+@pytest.mark.parametrize(
+    ("holder", "found", "expected"),
+    [
+        ("pg1", "stopped", ["primary_interrupted"]),
+        ("pg1", "primary", []),
+        ("pg2", "stopped", ["reign_ended"]),
+    ],
+)
+def test_primary_that_ended_with_its_daemon_is_one_incident(holder, found, expected):
+    term = OwnTerm(revision=10, until=40.0, writable_at=20.0)
+    harness = start_actor(INCIDENTS).receive(
+        led_until(40.0).model_copy(update={"reign": term}),
+        configured(),
+        phase(found),
+        held_by(holder),
+    )
+    assert [one.what for one in incidents(harness).values()] == expected
+    assert all(one.began_at == 40.0 for one in incidents(harness).values())
 
 
 def test_only_newest_closed_incidents_are_kept() -> None:
