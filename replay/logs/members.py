@@ -245,7 +245,7 @@ PROGRAM_FILES = (
 
 
 ANONYMOUS = "the member"
-"""Stands for the member of a single log that does not name it."""
+"""Stands for a member that neither its logs nor their paths name."""
 
 
 PROGRAM_SUFFIX = re.compile(r"(?<=.)[-_](?:postgresql|postgres|patroni)$")
@@ -254,25 +254,20 @@ PROGRAM_SUFFIX = re.compile(r"(?<=.)[-_](?:postgresql|postgres|patroni)$")
 def _name_by_file(files: Iterable[str]) -> dict[str, MemberName]:
     """Return a member name for each file whose lines and path contain none.
 
-    Rotated files get the same name. Files of the same name in different directories are
-    from different members.
+    Rotated files get the same name, as do the `PROGRAM_FILES` of one directory. Files of the
+    same name in different directories are from different members.
     """
-    places = {
-        file: (
-            PurePath(file).parent.parts,
-            PROGRAM_SUFFIX.sub(
-                "", ROTATION_SUFFIX.sub("", PurePath(file).name.partition(".")[0])
-            )
-            or file,
-        )
-        for file in files
-    }
+    places = {}
+    for file in files:
+        path = PurePath(file)
+        stem = ROTATION_SUFFIX.sub("", path.name.partition(".")[0])
+        stem = PROGRAM_SUFFIX.sub("", stem) or file
+        places[file] = path.parent.parts, ANONYMOUS if stem in PROGRAM_FILES else stem
     distinct = set(places.values())
     names = {}
     for file, (directory, stem) in places.items():
         namesakes = [set(parts) for parts, other in distinct if other == stem]
         shared = set.intersection(*namesakes)
         name = "/".join(part for part in directory if part not in shared) or stem
-        is_alone = len(distinct) == 1 and (stem in PROGRAM_FILES or stem.isdecimal())
-        names[file] = ANONYMOUS if is_alone else name
+        names[file] = ANONYMOUS if len(distinct) == 1 and stem.isdecimal() else name
     return names
