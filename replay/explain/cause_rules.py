@@ -182,7 +182,7 @@ def it_said_why_to_the_others(published: symptoms.PublishedReason) -> CauseFindi
 
 def the_daemon_was_killed(kill: symptoms.DaemonKill) -> CauseFinding:
     code = "watchdog" if kill.by_watchdog else "daemon_killed"
-    return shows(kill, code, "daemon_stalled")
+    return shows(kill, "daemon_failed" if kill.has_crashed else code, "daemon_stalled")
 
 
 def the_daemon_vanished_and_the_guard_fenced(
@@ -321,6 +321,8 @@ def it_was_stopped(stop: symptoms.CleanShutdown) -> CauseFinding:
     causes: tuple[str, ...]
     if stop.is_immediate:
         causes = ("lease_not_renewed", "daemon_stalled", MANUAL_STOP)
+        if stop.came_back_as != "standby":  # Nothing shows a demotion.
+            return shows_partly(stop, "unknown", *causes)
     elif stop.was_dcs_slow:
         causes = ("dcs_slow", MANUAL_STOP)
     elif stop.daemon == "announced":

@@ -68,6 +68,8 @@ class DaemonKill(Symptom):
     """A report of the host that the daemon was terminated."""
 
     by_watchdog: bool = False
+    has_crashed: bool = False
+    """True if the daemon caused the signal itself, as with SIGSEGV."""
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -70,13 +70,16 @@ def find_shutdown(context: LogOutageContext) -> Symptom | None:
         and not context.first_after("starts", "starts_primary", "stopped_postgres")
     )
     is_alive = alive is not None and alive.timestamp < soon
+    cycle = context.log_timeline.last(
+        outage.before.since, stopped.timestamp, "leads", "turns", member=context.former
+    )
     return symptoms.CleanShutdown(
         daemon="unaware" if is_alive and not is_restart else None,
         is_immediate=stopped.facts.get("mode") == "immediate",
         came_back_as=role,
         was_key_released=outage.has_leader_changed
         and 0 < outage.seconds < SHORT_OUTAGE,
-        shown_by=(stopped,),
+        shown_by=distinct(stopped, None if context.was_leading else cycle),
         missing=(
             f"the commands that were run on {context.former} or through its REST API",
         )
