@@ -35,6 +35,8 @@ def find_log_gap(
     """
     found, last = None, None
     for event in log_timeline.events:
+        if event.member == member and event.kind == "service_killed":
+            last = last or event  # The daemon ran until then.
         if event.member != member or event.program != "daemon":
             continue
         if event.kind in ("reached", "unreached", "status_failed"):

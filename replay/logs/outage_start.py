@@ -224,7 +224,10 @@ def estimate_from_first_line(pair: IntervalPair) -> WritesEnd | None:
     """Handle an excerpt that begins when the former primary had already stopped."""
     if not pair.before.is_implied or pair.before.end in LOGGED_ENDS:
         return None
-    return WritesEnd(pair.before.until, UNKNOWN_TEXT, None)
+    after = pair.after
+    if after is None or after.member != pair.before.member or not after.has_own_log:
+        return WritesEnd(pair.before.until, UNKNOWN_TEXT, None)  # It may have resumed.
+    return WritesEnd(pair.before.until, "the first line after it stopped", "at_least")
 
 
 def estimate_for_stalled_daemon(pair: IntervalPair) -> WritesEnd | None:

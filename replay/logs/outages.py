@@ -15,7 +15,12 @@ from regnal.replay.evidence.evidence import Timestamp
 from regnal.replay.evidence.wall_clock import format_clock
 from regnal.replay.logs.coverage import Coverage
 from regnal.replay.logs.gaps import LONG_SILENCE, MAX_CYCLE_GAP
-from regnal.replay.logs.kinds import DEMOTION_KINDS, STANDBY_KINDS, Kinds
+from regnal.replay.logs.kinds import (
+    DCS_ERROR_KINDS,
+    DEMOTION_KINDS,
+    STANDBY_KINDS,
+    Kinds,
+)
 from regnal.replay.logs.outage_start import (
     LAST_COMMIT_TEXT,
     LOGGED_ENDS,
@@ -238,9 +243,9 @@ def _find_between(
     since = -inf if before is None else before.until
     until = inf if after is None else after.since
     runs = _split_at_holes(log_timeline, since, until)
-    if is_restart := before is not None and _is_restart(before, runs):
+    if is_bridged := before is not None and _outlasts_hole(before, runs):
         runs = [[*runs[0], *runs[1]]]
-    if after is not None and (is_restart or _has_gap(runs[-1])):
+    if after is not None and (is_bridged or _has_gap(runs[-1])):
         after = replace(after, is_start_exact=False)  # The gap may be missing lines.
     for number, events in enumerate(runs):
         first = before if number == 0 else None
@@ -249,10 +254,10 @@ def _find_between(
             # The lines before such an interval describe its end, or the term before it.
             if first is None or first.end == "open":
                 continue
-            last, events = (
-                None,
-                [e for e in events if e.until < until - LONGEST_PROMOTION],
-            )
+            events = [e for e in events if e.until < until - LONGEST_PROMOTION]
+            cycles = log_timeline.between(since - SAME_CYCLE, until, "turns", "follows")
+            named = [e for e in cycles if e.leader == last.member != first.member]
+            last = LogWriteInterval.named_by(named[0], last.member) if named else None
         signs = [event for event in events if _shows_no_primary(event, first)]
         if first is not None and first.end == "open":
             signs = [
@@ -291,25 +296,18 @@ def _is_refuted(
     )
 
 
-def _is_restart(
+def _outlasts_hole(
     before: LogWriteInterval, runs: Sequence[Sequence[TimedLogEvent]]
 ) -> bool:
-    """Return True if the only hole is the time for which the former leader was down."""
+    """Return True if the former leader or the DCS was down on both sides of the only hole."""
     if len(runs) != 2 or before.end == "open":
         return False
     first = runs[1][0]
-    is_start = first.kind in (
-        "starts",
-        "booted",
-        "starting",
-        "was_down",
-        "was_interrupted",
-    )
-    return (
-        is_start
-        and first.member == before.member
-        and first.timestamp - before.until < MAX_DOWNTIME
-    )
+    starts = ("starts", "booted", "starting", "was_down", "was_interrupted")
+    is_down = first.kind in starts and first.member == before.member
+    if first.kind in DCS_ERROR_KINDS:
+        is_down = any(e.kind in ("demotes_for_store", "store_away") for e in runs[0])
+    return is_down and first.timestamp - before.until < MAX_DOWNTIME
 
 
 def _split_at_holes(
@@ -655,7 +653,7 @@ def find_reason_to_be_primary(
         since, until, "service_killed", "starts", "booted", member=former
     )
     if last is not None and last.kind == "service_killed":
-        return f"the daemon of {former} was killed"
+        return f"the daemon of {former} ended abruptly"
     return None
 
 

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import islice
 from math import inf
-from typing import Literal
+from typing import Literal, Self
 
 from regnal.messages.base import MemberName, Seconds
 from regnal.replay.evidence.evidence import Timestamp
@@ -84,6 +84,18 @@ class LogWriteInterval:
 
     is_standby_cluster: bool = False
     """True if the member was the leader of a standby cluster at `until`."""
+
+    @classmethod
+    def named_by(cls, event: TimedLogEvent, leader: MemberName) -> Self:
+        """Return the term of a leader that only this line shows."""
+        return cls(
+            leader,
+            event.timestamp,
+            event.until,
+            is_start_logged=False,
+            has_own_log=False,
+            is_start_exact=False,
+        )
 
     def is_continued_by(self, event: TimedLogEvent) -> bool:
         """Return True if the event is normal for the leader of a standby cluster, which
@@ -189,14 +201,8 @@ def _with_unnamed_leaders(
                 )
             )
             if streams:
-                yield LogWriteInterval(
-                    ANOTHER_MEMBER,
-                    streams[0].timestamp,
-                    streams[-1].until,
-                    is_start_logged=False,
-                    has_own_log=False,
-                    is_start_exact=False,
-                )
+                term = LogWriteInterval.named_by(streams[0], ANOTHER_MEMBER)
+                yield replace(term, until=streams[-1].until)
         yield after
 
 
@@ -551,14 +557,7 @@ def _from_other_logs(log_timeline: LogTimeline) -> Iterator[LogWriteInterval]:
         if leader is None or leader == event.member:
             continue
         if current is None:
-            current = LogWriteInterval(
-                leader,
-                event.timestamp,
-                event.until,
-                is_start_logged=False,
-                has_own_log=False,
-                is_start_exact=False,
-            )
+            current = LogWriteInterval.named_by(event, leader)
         current.until = max(current.until, event.until)
     if current is not None:
         yield current
