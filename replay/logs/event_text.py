@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from regnal.replay.logs.kinds import LogKind
+from regnal.replay.logs.kinds import FAULT_SIGNALS, LogKind
 from regnal.replay.logs.timeline import TimedLogEvent
 
 DESCRIPTIONS: Mapping[LogKind, str] = {
@@ -145,6 +145,9 @@ VARIANTS: Mapping[LogKind, Mapping[str, str]] = {
         "failed to bootstrap from": "its daemon could not copy the data directory from another member",
         "failed to bootstrap": "its daemon could not create the data directory",
     },
+    "service_killed": dict.fromkeys(
+        FAULT_SIGNALS, "systemd reports that Patroni crashed ({how})"
+    ),
     "service_stopping": {
         "System is ": "systemd reboots or powers off its host",
         "timed out": "systemd kills Patroni, which did not stop in time",

@@ -197,6 +197,8 @@ def _describe_minor_outcome(incident: LogIncident) -> str:
     log_timeline, until = incident.log_timeline, incident.until + SEARCH_WINDOW
     if incident.analysis.root.code == "configuration":
         return "probably the standby cluster was promoted by removing standby_cluster"
+    if incident.member in log_timeline.with_merged_log:
+        return "these logs do not show whether writes were interrupted"
     if incident.kind == NO_INCIDENT:
         return "there is no failover in these logs, and no error or warning of Patroni or PostgreSQL"
     if incident.kind == "bootstrap_unfinished":
@@ -310,7 +312,7 @@ def _describe_outcome(incident: LogIncident, outage: LogOutage) -> Iterator[str]
     else:
         yield describe_successor(outage.former, after.member, incident.timeline)
     if outage.since < 0:
-        yield "the lines have no timestamps"
+        yield "the lines have no dates"
     elif outage.split_brain_seconds > 0:
         yield (
             f"{outage.former} kept running as a primary for "
@@ -327,7 +329,11 @@ def _describe_outcome(incident: LogIncident, outage: LogOutage) -> Iterator[str]
                 f", from {format_clock(duration.since)}, and still {still} at {until}"
             )
         yield text + describe_caveats(duration, outage.former)
-    elif outage.start.accuracy == "measured" and outage.start.at > outage.until:
+    elif (
+        outage.start.accuracy == "measured"
+        and after
+        and outage.start.at >= outage.until
+    ):
         yield f"writes on {outage.former} stopped only at {format_clock(outage.start.at)}"
     elif outage.start.accuracy in ("measured", "at_most"):
         verb, at = "may have stopped as early as", outage.since

@@ -327,7 +327,10 @@ def _classify_outage(
         return "leader_changed" if outage.has_leader_changed else "primary_interrupted"
     if not outage.before.is_role_known and outage.leaderless is None:
         return "server_interrupted"
-    if outage.before.is_end_early and outage.leaderless is None:
+    down = log_timeline.first(
+        outage.since, inf, "is_down", "was_down", *STANDBY_KINDS, member=outage.former
+    )
+    if outage.before.is_end_early and outage.leaderless is None and down is None:
         return "shutdown_unfinished"  # The primary may still accept writes.
     if outage.duration is not None or analysis.blockers:
         return "leaderless"
@@ -384,8 +387,11 @@ def _warn_about_split_brains(
                     if outage.is_stopped_after_promotion
                     else "had the leader key by"
                 )
+                role = "still a primary at"
+                if outage.before.was_promoted:
+                    role = f"a primary from {format_clock(outage.before.since)} to"
                 fact += (
-                    f", because {outage.former} was still a primary at "
+                    f", because {outage.former} was {role} "
                     f"{format_clock(outage.before.until)}, and {outage.successor} {change} "
                     f"{format_clock(outage.until)}"
                 )
@@ -433,6 +439,12 @@ def _warn_about_assumptions(log_timeline: LogTimeline) -> Iterator[Trouble]:
         if source.is_assumed:
             text = f"a log that names no member is assumed to be from {source.member}"
             yield Trouble(code="MEMBER_ASSUMED", text=text)
+    if merged := ", ".join(sorted(log_timeline.with_merged_log)):
+        text = (
+            f"the lines of {merged} are merged without host names, and those that name no "
+            "member cannot be told apart: supply one file for each member"
+        )
+        yield Trouble(code="MEMBER_ASSUMED", text=text)
     if regnal := {one.member for one in log_timeline.between(-inf, inf, "regnal_runs")}:
         text = (
             f"the log of {', '.join(sorted(regnal))} is Regnal's, whose decisions this report does not "

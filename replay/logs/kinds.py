@@ -54,6 +54,9 @@ CRASH_KINDS: Kinds = (
     *("postmaster_gone", "child_died", "panic", "starts_over", "crash_notice"),
 )
 
+FAULT_SIGNALS = ("/SEGV", "/BUS", "/ILL", "/FPE")
+"""The signals that a process causes itself, as systemd names them."""
+
 REFUSAL_KINDS: Kinds = ("lags", "ineligible", "awaits_leader", "unhealthy")
 """Reasons why a member does not compete for a free leader key, most specific first."""
 
@@ -65,5 +68,12 @@ STANDBY_KINDS: Kinds = (
 
 UNCLEAN_KINDS: Kinds = ("was_interrupted", "crash_recovery", "found_unclean")
 CLEAN_KINDS: Kinds = ("was_down", "found_clean")
+
+ROUTINE_KINDS: Kinds = (
+    *("leads", "follows", "turns", "bootstraps", "starts", "postmaster", "regnal_runs"),
+    *("cloned", "found_clean", "starting", "ready", "ready_to_read", "was_down"),
+    *("was_standby", "standby", "streams", "follows_from", "store_leader", "booted"),
+)
+"""The messages of a healthy cluster. Every other kind leads to a report."""
 
 UNMATCHED_KINDS: Kinds = ("error_logged", "in_transition", "line_logged")

@@ -162,8 +162,11 @@ class Log:
     is_supplementary: bool = False
     """True if this holds the lines that report trouble but match no pattern."""
 
-    _latest: dict[tuple[str, ...], Occurrence] = field(default_factory=dict)
-    _current_of: dict[str, tuple[str, ...]] = field(default_factory=dict)
+    is_merged: bool = False
+    """True if its file mixes several members, so that only some lines could be attributed."""
+
+    _latest: dict[tuple[str, ...], Occurrence] = field(default_factory=dict, init=False)
+    _current_of: dict[str, tuple[str, ...]] = field(default_factory=dict, init=False)
     """The key in `_latest` of the last line of each group in `EXCLUSIVE_KINDS`."""
 
     @property
@@ -180,7 +183,7 @@ class Log:
         is_same = last is not None and (last.kind, last.text) == (new.kind, new.text)
         if last is not None and is_same and abs(new.at - last.until) < 1:
             # The line was logged twice, perhaps once with whole seconds only.
-            last.until = max(last.until, new.at)
+            last.until = max(last.until, new.until)
             if last.at == int(new.at):
                 last.at = new.at
                 last.has_fraction |= new.has_fraction
@@ -198,7 +201,7 @@ class Log:
             )
             before = self._latest.get(key)
             if before is not None and 0 <= new.at - before.until < MAX_REPEAT_GAP:
-                before.until = new.at
+                before.until = new.until
                 return before
             if len(self._latest) > MAX_OCCURRENCES:
                 self._latest.clear()

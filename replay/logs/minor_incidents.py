@@ -13,7 +13,13 @@ from regnal.replay.explain.cause_rules import find_cause
 from regnal.replay.explain.findings import CauseFinding
 from regnal.replay.logs.dcs_errors import classify_dcs_errors
 from regnal.replay.logs.gaps import MAX_CYCLE_GAP
-from regnal.replay.logs.kinds import DCS_ERROR_KINDS, UNMATCHED_KINDS, Kinds
+from regnal.replay.logs.kinds import (
+    DCS_ERROR_KINDS,
+    FAULT_SIGNALS,
+    ROUTINE_KINDS,
+    UNMATCHED_KINDS,
+    Kinds,
+)
 from regnal.replay.logs.known_errors import (
     SPECIFIC_ERRORS,
     STARTING_UP,
@@ -86,6 +92,10 @@ MINOR_RULES = (
         "leader_key_lost",
         ("lease_not_renewed", "daemon_stalled", "dcs_key_deleted"),
         headline="probably the leader key of {member} had expired or was deleted",
+    ),
+    *(
+        MinorRule(("service_killed",), "daemon_interrupted", ("daemon_failed",), name)
+        for name in FAULT_SIGNALS
     ),
     MinorRule(
         ("service_killed", "service_failed"), "daemon_interrupted", ("daemon_killed",)
@@ -237,13 +247,6 @@ LAST_RESORT_RULES = (
     ),
 )
 """The rules for logs in which no line matches `MINOR_RULES` or names a specific error."""
-
-ROUTINE_KINDS: Kinds = (
-    *("leads", "follows", "turns", "bootstraps", "starts", "postmaster", "regnal_runs"),
-    *("cloned", "found_clean", "starting", "ready", "ready_to_read", "was_down"),
-    *("was_standby", "standby", "streams", "follows_from", "store_leader", "booted"),
-)
-"""The messages of a healthy cluster. Every other kind leads to a report."""
 
 TEMPORARY_KINDS: Kinds = (
     *("in_transition", "bootstrapping", "awaits_leader", "unhealthy", "raced_in_vain"),

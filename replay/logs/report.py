@@ -102,6 +102,7 @@ PATRONI_REMEDIES = {
     "unknown": "supply the logs of all members from the minutes before",
     "daemon_stalled": "check the CPU load, swapping and disk latency of {member} at that "
     "time, and whether its machine was paused; a larger ttl tolerates longer stalls",
+    "daemon_failed": "check the end of Patroni's output and the kernel log on {member}",
     "no_eligible_candidate": "if `patronictl list` still shows no leader, start the former "
     "leader if its data is intact, or in synchronous mode its synchronous standby. Otherwise "
     "make sure that its PostgreSQL is stopped, and promote a replica with `patronictl "
@@ -312,6 +313,13 @@ def _select_key_events(incident: LogIncident) -> Iterator[StepTold]:
         incident.since - 1, incident.until, *KEY_EVENT_KINDS
     ):
         add(event)
+    if incident.kind == "primary_became_standby":
+        for kind in ("is_down", "ready_to_read"):
+            add(
+                log_timeline.first(
+                    incident.since, incident.until, kind, member=incident.member
+                )
+            )
     for step, _ in sorted(steps.values(), key=lambda one: (one[0].moment, one[1])):
         yield step
 

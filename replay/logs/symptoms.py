@@ -33,6 +33,7 @@ from regnal.replay.logs.kinds import (
     CLEAN_KINDS,
     DCS_ERROR_KINDS,
     DEMOTION_KINDS,
+    FAULT_SIGNALS,
     UNCLEAN_KINDS,
 )
 from regnal.replay.logs.outage_start import (
@@ -57,6 +58,10 @@ def extract_log_symptoms(context: LogOutageContext) -> Iterator[Symptom | None]:
     yield find_restart_request(context)
     # What follows the death of a process, such as a stop of the service, is its effect.
     yield find_oom_kill(context) or find_crash(context) or find_service_end(context)
+    if context.former in context.log_timeline.with_merged_log:
+        separate = f"a separate log of {context.former}"
+        yield symptoms.MissingRecords(extent="complete", missing=(separate,))
+        return  # The other symptoms rely on the absence of lines.
     yield find_daemon_restart(context)
     yield find_silence(context)
     yield find_dcs_failure(context)
@@ -275,7 +280,10 @@ def find_service_end(context: LogOutageContext) -> Symptom | None:
         return None
     is_prompt = bool(cycles) and event.timestamp - since < LONG_SILENCE
     is_timely = is_prompt or context.outage.before.is_implied
-    end: Symptom = symptoms.DaemonKill(by_watchdog=event.kind == "watchdog_fired")
+    end: Symptom = symptoms.DaemonKill(
+        by_watchdog=event.kind == "watchdog_fired",
+        has_crashed=any(name in event.text for name in FAULT_SIGNALS),
+    )
     if event.kind == "service_stopping":
         what = "its host" if event.text.startswith("System is ") else "its service"
         end = symptoms.DaemonStop(detail=f"systemd stopped {what}")
@@ -362,14 +370,10 @@ def find_silence(context: LogOutageContext) -> Symptom | None:
     gap, demotion = context.log_gap, context.demotion
     hung = context.first_of_former("query_hung")
     stall = symptoms.DaemonStall(state="waiting_for_postgres", is_certain=False)
-    if gap is None and not hung:
-        return _find_late_demotion(context)
     if gap is None or gap.seconds < LONG_SILENCE or _shows_wait_for_dcs(gap):
-        if (
-            not hung
-            or not demotion
-            or context.of_former(*DCS_ERROR_KINDS, "stopped_postgres")
-        ):
+        if not hung:
+            return _find_late_demotion(context)
+        if not demotion or context.of_former(*DCS_ERROR_KINDS, "stopped_postgres"):
             return None
         return replace(
             stall, shown_by=(hung,), missing=context.missing_log("PostgreSQL's")
@@ -451,7 +455,7 @@ def find_dcs_failure(context: LogOutageContext) -> Symptom | None:
         if not errors or context.of_former("stopped_postgres", "postmaster_gone"):
             return None
         failure = classify_dcs_errors(context.log_timeline, errors, errors[-1].until)
-        missing = (*failure.missing, *context.missing_log("Patroni's complete"))
+        missing = failure.missing or context.missing_log("Patroni's complete")
         return replace(failure, is_certain=False, missing=missing)
     if not errors:
         if (
@@ -461,6 +465,10 @@ def find_dcs_failure(context: LogOutageContext) -> Symptom | None:
             return None
         errors = (context.first_after("demotes_for_store") or demoted,)
     failure = classify_dcs_errors(context.log_timeline, errors, demoted.timestamp)
+    if failure.scope is None and failure.error is None and context.outage.after:
+        # The other logs may cover only a later part of the outage.
+        later = classify_dcs_errors(context.log_timeline, errors, context.outage.until)
+        failure = failure if later.is_certain else later
     return replace(failure, shown_by=(*failure.shown_by, demoted))
 
 

@@ -133,6 +133,12 @@ class LogTimeline:
         """The members to which a log was attributed only by elimination."""
         return frozenset(source.member for source in self.sources if source.is_assumed)
 
+    @cached_property
+    def with_merged_log(self) -> frozenset[MemberName]:
+        """The members whose log lacks the lines that do not name them."""
+        merged = (s for s in self.sources if all(log.is_merged for log in s.logs))
+        return frozenset(source.member for source in merged)
+
     def between(
         self,
         since: Timestamp,

@@ -18,6 +18,7 @@ from regnal.bridges.host.files import is_regular_file
 from regnal.journal.progress import Progress
 from regnal.messages.base import Bytes
 from regnal.replay.logs.log_events import LogFileReader
+from regnal.replay.logs.merged_files import separate_members
 from regnal.replay.logs.timestamps import parse_timestamp
 from regnal.replay.sources.discovery import CollectedSources, SourceRequest
 
@@ -216,7 +217,7 @@ def _read(
 
     reader = LogFileReader(name, year)
     reader.read(read_intact_lines())
-    logs = (*reader.logs.values(), *reader.supplements.values())
+    logs = separate_members((*reader.logs.values(), *reader.supplements.values()))
     collected.logs += logs
     if reader.parsed and all(log.is_irrelevant for log in logs):
         text = f"{name} is a log, but contains nothing about a failover"
