@@ -66,19 +66,14 @@ def describe_record(
     """
     shown = {name: _format_instant(name, value, offset) for name, value in data.items()}
     if is_decision:
-        return _describe_decision(name_or_rule, shown)
+        return _describe_by_name(name_or_rule, shown)
     if name_or_rule in FORMATTERS:
         return FORMATTERS[name_or_rule](shown)
     kind = MESSAGE_TYPES.get(name_or_rule)
     if kind is not None and kind.report_template is not None:
         texts = {name: _format_value(name, value) for name, value in shown.items()}
         return kind.report_template.format_map(_TemplateValues(texts))
-    values = " ".join(
-        f"{name}={_abbreviate(value)}"
-        for name, value in shown.items()
-        if value is not None and not isinstance(value, dict | list)
-    )
-    return f"{name_or_rule.replace('_', ' ')} {values}".rstrip()
+    return _describe_by_name(name_or_rule, shown)
 
 
 def _format_instant(name: str, value: Any, offset: Seconds | None) -> Any:
@@ -88,20 +83,32 @@ def _format_instant(name: str, value: Any, offset: Seconds | None) -> Any:
     return None if offset is None else format_clock(value + offset)
 
 
-def _describe_decision(rule: str, facts: Data) -> str:
-    """Describe a decision by its rule name, followed by its reason and its scalar
-    facts.
-    """
-    parts = [rule.replace("_", " ")]
+FACT_TEXTS: Mapping[str, str] = {
+    "member": "member {}",
+    "leader": "leader {}",
+    "candidate": "candidate {}",
+    "upstream": "upstream {}",
+    "position": "WAL position {}",
+    "timeline": "timeline {}",
+    "lease_left": "{} s of the lease left",
+    "deadline": "deadline {}",
+    **dict.fromkeys(("error", "problem", "why", "text"), "{}"),
+}
+"""Templates for the facts that a reader understands without knowing the rule's code."""
+
+
+def _describe_by_name(name_or_rule: str, facts: Data) -> str:
+    """Describe a decision or a message by its name, its reason and the facts in `FACT_TEXTS`."""
+    parts = [name_or_rule.replace("_", " ").replace("+", "; ")]
     transitions = facts.get("transitions")
     if isinstance(transitions, list) and transitions:
         return "; ".join(map(str, transitions))
-    if "reason" in facts:
+    if facts.get("reason"):
         parts.append(f"because {describe_reason(facts['reason'])}")
     parts += [
-        f"{name.replace('_', ' ')} {_abbreviate(value)}"
-        for name, value in facts.items()
-        if isinstance(value, int | float | str)
+        template.format(_format_value(name, facts[name]))
+        for name, template in FACT_TEXTS.items()
+        if type(facts.get(name)) in (int, float, str)
     ]
     return parts[0] + (f" ({', '.join(parts[1:])})" if parts[1:] else "")
 
@@ -195,6 +202,7 @@ class _TemplateValues(dict[str, str]):
 
 NONE_TEXTS: Mapping[str, str] = {
     "lsn": "an unknown position",
+    "position": "an unknown position",
     "received_lsn": "an unknown position",
     "reason": "",
 }
@@ -206,7 +214,7 @@ def _format_value(name: str, value: Any) -> str:
         return NONE_TEXTS.get(name, "nobody")
     if name == "reason":
         return describe_reason(value)
-    return format_lsn(value) if name in NONE_TEXTS else _abbreviate(value)
+    return _describe_lsn(value) if name in NONE_TEXTS else _abbreviate(value)
 
 
 FENCING_TEXTS: Mapping[str, str] = {

@@ -7,7 +7,9 @@ from typing import Literal
 
 from regnal.messages.base import Seconds, format_lsn
 from regnal.messages.frozen import frozen
+from regnal.messages.incidents import format_outage_duration
 from regnal.replay.evidence.wall_clock import format_clock
+from regnal.replay.explain.clauses import describe_caveats
 from regnal.replay.explain.report import (
     SHOWN_AS_WRITTEN,
     Author,
@@ -156,7 +158,7 @@ def heading(report: Story) -> tuple[str, str]:
         )
         length = f"; writes stopped {when} {format_clock(report.outage.since)}{length}"
     return (
-        f"{report.name}: {_build_title(report)}",
+        f"{report.name}: {build_headline(report)}",
         f"{cluster} {started}{zone}{length}"
         if report.began >= 0
         else "At an unknown time",
@@ -168,6 +170,24 @@ def lacks_a_journal(report: Story) -> bool:
     return report.source == "journals" and not all(
         member.has_journal for member in report.members
     )
+
+
+def build_headline(report: Story) -> str:
+    """Return one short sentence, not capitalized, on what happened and for how long.
+
+    A duration that would mislead without its reservations is left to the summary.
+    """
+    title, outage = _build_title(report), report.outage
+    if (
+        outage is None
+        or outage.until is None
+        or not round(outage.seconds, 2)
+        or outage.commits_still_wait
+        or describe_caveats(outage, report.former)
+    ):
+        return f"{title}."
+    length = format_outage_duration(outage.seconds, outage.accuracy, outage.commit_wait)
+    return f"{title}, with no writes for {length}."
 
 
 def _build_title(report: Story) -> str:
@@ -250,7 +270,6 @@ def _verdict_section(report: Story) -> ReportSection:
         ]
         for p in verdict.proofs
     ]
-    rows.append(["judged by", f"{verdict.rule}{_format_facts(verdict.facts)}"])
     if report.author is not None:
         rows.append(["requested by", describe_author(report.author)])
     if report.outage is not None:
@@ -266,20 +285,6 @@ def _verdict_section(report: Story) -> ReportSection:
 
 def _format_reference(at: Reference) -> str:
     return f"line {at.record} of {at.log}" if at.log else f"record {at.record}"
-
-
-def _format_facts(facts: dict[str, object]) -> str:
-    plain = [
-        f"{name.replace('_', ' ')} "
-        + (_format_time(value) if name.endswith("_at") else _format_number(value))
-        for name, value in facts.items()
-        if isinstance(value, int | float | str)
-    ]
-    return f": {', '.join(plain)}" if plain else ""
-
-
-def _format_number(value: object) -> str:
-    return f"{value:.2f}" if isinstance(value, float) else str(value)
 
 
 def describe_author(author: Author) -> str:

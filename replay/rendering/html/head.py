@@ -3,21 +3,22 @@
 from collections.abc import Iterable
 
 from regnal.replay.explain.causes import CAUSES
-from regnal.replay.explain.clauses import QUALIFIERS, describe_caveats
+from regnal.replay.explain.clauses import QUALIFIERS, describe_caveats, join_clauses
 from regnal.replay.explain.data_loss import format_size
 from regnal.replay.explain.report import Author, Loss, Outage, Phase, Story
 from regnal.replay.rendering.html.markup import Content, Markup, join, tag
 from regnal.replay.rendering.html.values import format_duration, render_time
-from regnal.replay.rendering.outline import KINDS, describe_author
+from regnal.replay.rendering.outline import build_headline, describe_author
 
 
 def render_header(report: Story) -> Markup:
-    first, semicolon, rest = report.verdict.sentence.partition("; ")
+    headline = join_clauses([build_headline(report)], report.leader or "")
     return tag(
         "header",
+        tag("h1", headline),
         tag(
             "p",
-            tag("span", KINDS.get(report.kind, report.kind), class_="kind"),
+            report.name,
             (" in cluster ", tag("b", report.cluster)) if report.scope else "",
             ", ",
             render_time(report.began, with_date=True),
@@ -25,16 +26,7 @@ def render_header(report: Story) -> Markup:
             tag("span", "UTC", class_="zone"),
             class_="when",
         ),
-        tag(
-            "h1",
-            tag("strong", first),
-            (
-                tag("span", semicolon, class_="unseen"),
-                tag("span", f"{rest}.", class_="rest"),
-            )
-            if rest
-            else "",
-        ),
+        tag("p", f"{report.verdict.sentence}.", class_="lead"),
         tag("p", _render_cause(report), class_="cause"),
         tag("dl", _render_figures(report), class_="figures"),
         class_=f"head {report.weight}",
@@ -149,7 +141,8 @@ def _render_outage(report: Story, outage: Outage) -> Markup:
 
 def _render_loss(loss: Loss) -> Markup:
     if loss.wal_bytes is None:
-        return _render_figure("lost", "unknown", loss.sentence, is_text=True)
+        amount = "no acknowledged commit" if loss.acknowledged == 0 else "unknown"
+        return _render_figure("lost", amount, loss.sentence, is_text=True)
     name = f"WAL lost {QUALIFIERS[loss.certainty]}".rstrip()
     return _render_figure(
         name, _with_units(format_size(loss.wal_bytes)), _describe_transactions(loss)

@@ -71,7 +71,7 @@ def render_html(report: Story, *, is_full: bool = False) -> str:
             tag("meta", name="generator", content="Regnal"),
             tag(
                 "title",
-                f"{content.title}, cluster {report.cluster}".removesuffix(", cluster "),
+                f"{report.cluster}, {content.title}".removeprefix(", "),
             ),
             tag("style", style),
         ),

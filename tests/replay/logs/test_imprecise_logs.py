@@ -149,7 +149,10 @@ def test_whole_seconds_give_an_approximate_duration(
 )
 def test_title_has_only_known_names(script: str, title: str, tmp_path: Path) -> None:
     (report,) = reports(tmp_path, patroni=log(script))
-    assert heading(report)[0] == f"{report.name}: {title}"
+    assert (
+        heading(report)[0].removesuffix(".").partition(", with no")[0]
+        == f"{report.name}: {title}"
+    )
 
 
 def test_leader_that_kept_the_key_did_not_acquire_it(tmp_path: Path) -> None:

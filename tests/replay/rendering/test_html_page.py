@@ -51,9 +51,13 @@ def page(report: Story, *, is_full: bool = False) -> Document:
     return read(render_html(report, is_full=is_full))
 
 
-def test_verdict_is_the_heading() -> None:
+def test_short_heading_is_followed_by_the_summary() -> None:
     report = demo_report()
-    assert page(report).one("h1").text == f"{report.verdict.sentence}."
+    document = page(report)
+    assert document.one("h1").text.startswith(
+        "The leader changed (pg1, then pg2), with"
+    )
+    assert document.one("p", class_="lead").text == f"{report.verdict.sentence}."
 
 
 def test_key_figures_are_shown() -> None:
@@ -238,7 +242,7 @@ def test_no_text_of_a_journal_becomes_markup(text: str) -> None:
 @pytest.mark.parametrize("text", ATTACKS)
 def test_journal_text_is_displayed_literally(text: str) -> None:
     document = page(hostile_report(text))
-    assert reveal_invisible(text) in document.one("h1").text
+    assert reveal_invisible(text) in document.one("p", class_="lead").text
     data = document.one("script", id="report").text
     assert "<" not in data
     assert "\u2028" not in data
