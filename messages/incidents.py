@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from typing import Literal, TypeAlias
 
 from regnal.messages.base import (
+    Bytes,
     Command,
     Decision,
     Instant,
@@ -92,6 +93,20 @@ def format_outage_duration(
     return f"{bound}{seconds:.2f} s{wait}"
 
 
+class IncidentLoss(Value):
+    """What the new leader lacks of the former leader's WAL. An unknown amount is None."""
+
+    wal_bytes: Bytes | None
+    certainty: Literal["measured", "at_most", "at_least", "unknown"]
+    """How `wal_bytes` relates to the real amount."""
+
+    transactions: int | None
+    acknowledged: int | None
+    """Number of lost commits that had been acknowledged to clients. Sessions that override
+    `synchronous_commit` or cancel their wait are not counted.
+    """
+
+
 class IncidentVerdict(Value):
     """The conclusion of an incident's explanation. `regnal explain --causes` lists the
     codes.
@@ -123,6 +138,9 @@ class IncidentVerdict(Value):
     """Time after the outage for which commits waited for the first synchronous standby.
     None if that was under a second or is not known.
     """
+
+    loss: IncidentLoss | None = None
+    """None if no other member took over, or if an earlier release explained the incident."""
 
 
 class Incident(Value):
@@ -393,6 +411,7 @@ class IncidentJudged(Outcome):
     outage_began: WallTime | None = None
     outage_accuracy: OutageAccuracy | None = None
     commit_wait: Seconds | None = None
+    loss: IncidentLoss | None = None
 
     def log_lines(self) -> Iterable[LogLine]:
         yield LogLine(

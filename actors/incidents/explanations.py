@@ -132,14 +132,22 @@ def explain_again_who_is_back(
     names = tuple(
         incident.name
         for incident in state.memory.incidents
-        if incident.verdict is not None
-        and not incident.verdict.is_sure
+        if _is_uncertain(incident)
         and incident.member in rejoined
         and incident.name not in state.unexplained
     )
     if not names or not state.is_leader:
         return None
     return RuleResult(_queue(state, names), (), {"back": rejoined})
+
+
+def _is_uncertain(incident: Incident) -> bool:
+    """Return True if the cause is uncertain, or the loss of an open incident is unmeasured."""
+    verdict = incident.verdict
+    if verdict is None:
+        return False
+    is_unmeasured = verdict.loss is not None and verdict.loss.certainty != "measured"
+    return not verdict.is_sure or (is_unmeasured and incident.is_open)
 
 
 def leave_the_explaining_to_the_leader(
@@ -256,6 +264,8 @@ def _incident_entry(
         entry["outage_accuracy"] = verdict.outage_accuracy
     if verdict is not None and verdict.commit_wait is not None:
         entry["commit_wait"] = verdict.commit_wait
+    if verdict is not None and verdict.loss is not None:
+        entry["loss"] = verdict.loss.model_dump()
     if verdict is not None and not verdict.is_sure:
         entry["is_sure"] = False
     return entry

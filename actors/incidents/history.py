@@ -168,6 +168,7 @@ def _verdict(explained: IncidentJudged) -> IncidentVerdict:
         outage_began=explained.outage_began,
         outage_accuracy=explained.outage_accuracy,
         commit_wait=explained.commit_wait,
+        loss=explained.loss,
     )
 
 

@@ -21,6 +21,7 @@ from regnal.messages.incidents import (
     ExplainIncident,
     ExplanationFailed,
     IncidentJudged,
+    IncidentLoss,
     IncidentName,
     IncidentsRecalled,
     OutageAccuracy,
@@ -166,6 +167,7 @@ def parse_verdict(incident: IncidentName, report: bytes) -> Message:
             outage_began=None if outage is None else _start(outage),
             outage_accuracy=None if outage is None else _accuracy(outage),
             commit_wait=None if outage is None else outage.get("commit_wait"),
+            loss=_loss(document.get("loss")),
             author=_author(document.get("author")),
             is_sure=found.get("certainty", "shown") == "shown",
         )
@@ -193,6 +195,12 @@ def _accuracy(outage: Any) -> OutageAccuracy:
     certainty: OutageAccuracy = outage["certainty"]
     is_rounded = certainty == "measured" and outage.get("is_approximate")
     return "approximate" if is_rounded else certainty
+
+
+def _loss(loss: Any) -> IncidentLoss | None:
+    if loss is None:
+        return None
+    return IncidentLoss(**{name: loss[name] for name in IncidentLoss.model_fields})
 
 
 def _author(author: Any) -> str | None:

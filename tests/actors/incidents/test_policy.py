@@ -17,6 +17,7 @@ from regnal.messages.incidents import (
     FailoverHeld,
     FailoverReleased,
     IncidentJudged,
+    IncidentLoss,
     IncidentsRecalled,
     LeadershipAllowed,
     LeadershipBarred,
@@ -410,3 +411,16 @@ def test_why_a_member_must_not_lead_is_in_the_list() -> None:
 def _documents(published: PublishIncidents) -> list[dict[str, Any]]:
     found: list[dict[str, Any]] = json.loads(published.document)
     return found
+
+
+@pytest.mark.parametrize(("certainty", "count"), [("measured", 0), ("at_least", 1)])
+def test_loss_is_published_and_measured_when_member_returns(certainty, count):
+    loss = IncidentLoss(
+        wal_bytes=9, certainty=certainty, transactions=None, acknowledged=0
+    )
+    unreachable = held_by("pg1", 33, gone=("pg2",))
+    harness = standby().receive(unreachable, phase("primary")).receive(WAKE, at=110.0)
+    harness = harness.receive(judged().model_copy(update={"loss": loss}))
+    (published,) = harness.of(PublishIncidents)
+    assert _documents(published)[0]["loss"] == loss.model_dump()
+    assert len(explained(harness.receive(held_by("pg1", 33)))) == count

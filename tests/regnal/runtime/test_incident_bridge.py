@@ -215,3 +215,14 @@ def test_blocked_commits_are_an_outage_although_the_primary_ran(weight, outage):
         "x", json.dumps({**REPORT, **period, "outage": None}).encode()
     )
     assert judged.outage == outage
+
+
+def test_loss_is_taken_from_the_report():
+    loss = {
+        "wal_bytes": 9,
+        "certainty": "measured",
+        "transactions": 2,
+        "acknowledged": 0,
+    }
+    report = {**REPORT, "loss": {**loss, "sentence": "9 bytes of WAL lost"}}
+    assert parse_verdict("x", json.dumps(report).encode()).loss.model_dump() == loss
