@@ -1,11 +1,13 @@
 """`GET /forecast` and `GET /trends`, which provide the panels of the console."""
 
+import asyncio
 import json
 import logging
 from collections.abc import Mapping
 from typing import Any, Protocol
 
 from regnal.bridges.http.responses import JSON, Response, text
+from regnal.messages.base import JsonText
 
 logger = logging.getLogger(__name__)
 
@@ -24,8 +26,14 @@ class ConsoleSource(Protocol):
         """Add the cluster's current state to the trends. This is fast and thread-safe."""
         ...
 
-    def details(self) -> Mapping[str, Any]:
-        """Return the fields of `GET /overview` that are derived from the DCS keys."""
+    def details(self, own_incidents: JsonText | None = None) -> Mapping[str, Any]:
+        """Return the fields of `GET /overview` that concern the whole cluster. A member
+        passes the body of its `GET /incidents`.
+        """
+        ...
+
+    async def refresh_incidents(self) -> None:
+        """Query the other members for their incidents, unless that was done recently."""
         ...
 
     def trends(self, minutes: int) -> Mapping[str, Any]: ...
@@ -36,9 +44,12 @@ class ConsoleSource(Protocol):
 
 
 async def respond_to_console(
-    source: ConsoleSource | None, name: str, query: str
+    source: ConsoleSource | None, name: str, query: str, *, with_incidents: bool = False
 ) -> Response:
-    """Return the response of the endpoint `name`, one of `CONSOLE_ENDPOINTS`."""
+    """Return the response of the endpoint `name`, one of `CONSOLE_ENDPOINTS`.
+
+    If `with_incidents`, a forecast also refreshes the incidents of the other members.
+    """
     if source is None:
         return text(503, "The console is not available on this member")
     if name == "trends" and query not in TREND_MINUTES:
@@ -46,7 +57,12 @@ async def respond_to_console(
     try:
         if name == "trends":
             return json_document(source.trends(TREND_MINUTES[query]))
-        return json_document(await source.forecast())
+        if not with_incidents:
+            return json_document(await source.forecast())
+        forecast, _ = await asyncio.gather(
+            source.forecast(), source.refresh_incidents()
+        )
+        return json_document(forecast)
     except Exception:  # no request may crash the server
         logger.exception("Could not handle GET /%s.", name)
         return text(500, "Internal error")

@@ -5,12 +5,13 @@ behalf of the client, and cancels it if the client disconnects.
 """
 
 import asyncio
+import html
 import json
 import logging
 import queue
 import threading
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 from urllib.parse import parse_qs
 
@@ -170,6 +171,37 @@ async def explain(
     is_live = output_format == "html" and summary is not None and not summary["settled"]
     headers = (("Refresh", str(REFRESH_INTERVAL)),) if is_live else ()
     return Response(200, result.body, CONTENT_TYPES[output_format], headers)
+
+
+DENIAL_PAGE = """<!doctype html>
+<html lang="en">
+<meta name="viewport" content="width=device-width, initial-scale=1">
+<meta name="color-scheme" content="light dark">
+<title>This browser may not read the report</title>
+<body style="font: 1rem/1.5 system-ui; max-width: 46rem; margin: 3rem auto; padding: 0 1rem">
+<h1>This browser may not read the report</h1>
+<p>The member responded: <b>{reason}</b>.
+<p>To get the report now, run this command on a member's host, and open the file.
+NAME follows <code>incident=</code> in the address of this page.
+<p><code>regnalctl explain NAME -f html -o report.html</code>
+<p>A report quotes the journals, so a browser needs the same access as for a switchover:
+<ul>
+<li>With <code>restapi.verify_client</code>, as in the tutorial, it needs a client certificate.
+Create one on the host that has the certificate authority, import <code>ann.p12</code>, and
+restart the browser.
+<p><code>regnal certificates --directory /root/certificates ann<br>
+tar -xf /root/certificates/ann.tar<br>
+openssl pkcs12 -export -in tls/host.pem -out ann.p12</code>
+<li>With <code>restapi.allowlist</code>, its address must be listed.
+<li>With <code>restapi.authentication</code>, it needs that user name and password.
+</ul>
+"""
+
+
+def describe_denial(rejection: Response) -> Response:
+    """Return the rejection as a page that tells a browser's user how to get the report."""
+    page = DENIAL_PAGE.format(reason=html.escape(rejection.body.decode()))
+    return replace(rejection, body=page.encode(), content_type=CONTENT_TYPES["html"])
 
 
 def _find_incident(incidents: JsonText, name: str) -> dict[str, Any] | None:

@@ -141,7 +141,7 @@ def overview(
         "cluster": json.loads(snapshot.cluster),
         "cluster_is_known": snapshot.cluster_is_known,
         "incidents": json.loads(served.incidents.document)[:OVERVIEW_INCIDENTS],
-        **(console.details() if console is not None else {}),
+        **(console.details(served.incidents.document) if console is not None else {}),
     }
     return json_document(content)
 

@@ -25,7 +25,11 @@ from regnal.bridges.http.console_endpoint import (
 from regnal.bridges.http.copy_progress import CopyProgress
 from regnal.bridges.http.endpoints import CITUS_ENDPOINTS, ENDPOINTS
 from regnal.bridges.http.event_stream import EventEndpoint
-from regnal.bridges.http.explain_endpoint import ExplainEndpoint, explain
+from regnal.bridges.http.explain_endpoint import (
+    ExplainEndpoint,
+    describe_denial,
+    explain,
+)
 from regnal.bridges.http.get_handlers import (
     NO_INCIDENTS,
     check,
@@ -299,7 +303,9 @@ class RestRouter:
             if name == "overview" and request.method == "GET":
                 return overview(served, now, self._console)
             if name in CONSOLE_ENDPOINTS and request.method == "GET":
-                return respond_to_console(self._console, name, query)
+                return respond_to_console(
+                    self._console, name, query, with_incidents=True
+                )
             if name == "ui" and request.method == "GET":
                 return PAGE
             if name == "progress" and request.method == "GET":
@@ -392,6 +398,10 @@ class RestRouter:
             if rejection is None:
                 return await handler
             self._reject(request, rejection.status, rejection.body.decode())
+            if endpoint == "explain" and "text/html" in request.headers.get(
+                "accept", ""
+            ):
+                return describe_denial(rejection)
             return rejection
         except Exception:  # no request may crash the server
             logger.exception("Could not handle %s %s.", request.method, request.target)

@@ -185,6 +185,13 @@ _INCIDENT = _object(
     commit_wait=typed(
         "number", "Further seconds for which commits waited for a synchronous standby."
     ),
+    loss=_object(
+        "wal_bytes certainty transactions acknowledged",
+        wal_bytes=typed("integer|null", "WAL that the new leader lacks."),
+        certainty=typed("string", "`measured`, `at_most`, `at_least` or `unknown`."),
+        transactions=typed("integer|null", "Commits in that WAL."),
+        acknowledged=typed("integer|null", "Those that were acknowledged to clients."),
+    ),
     author=typed("string|null", "Who requested the change."),
     holds_failover_until=_OPTIONAL_STRING,
     bars_leadership=_OPTIONAL_STRING,
@@ -227,6 +234,19 @@ _RESPONSES: Mapping[str, Schema] = {
         cluster=reference("Cluster"),
         cluster_is_known=BOOLEAN,
         incidents=array(reference("Incident")),
+        cluster_incidents=array(
+            typed("object"), "The recent incidents of all members."
+        ),
+        incidents_unknown=typed("string|null", "Why that list may be incomplete."),
+        lost_members=array(
+            _object(
+                "name site since incident",
+                name=STRING,
+                site=_OPTIONAL_STRING,
+                since=_TIME,
+                incident=typed("string|null", "Its unacknowledged incident."),
+            )
+        ),
         lease_left=typed("number|null", "Seconds until the leader lease expires."),
         heartbeat_age=typed("number", "Seconds since the last `loop_wait` cycle."),
         ttl=typed("number"),

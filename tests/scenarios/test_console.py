@@ -33,3 +33,19 @@ def test_console_follows_a_switchover(cluster, tmp_path):
         cluster.wait("the new primary", lambda: shows(".node.leader b", successor))
         cluster.wait("the incident", lambda: shows("#incidents", successor))
         assert cluster.leader().name == successor
+
+
+def test_standby_shows_the_lost_leader_and_the_diagnosis(cluster, tmp_path):
+    former = cluster.leader()
+    cluster.cluster.kill(former)
+    successor = cluster.wait_for_another_leader(former)
+    (standby,) = (one for one in cluster.members if one not in (former, successor))
+    with chromium(tmp_path) as browser:
+        browser.open(cluster.cluster.url(standby, "ui"))
+        cluster.wait("the lost member", lambda: browser.count(".node.lost"))
+        assert browser.text(".node.lost b") == former.name
+        row = "#incidents tbody tr"
+        cluster.wait("the diagnosis", lambda: "cause: " in browser.text(row))
+        assert f"failover from {former.name} to {successor.name}" in browser.text(row)
+        browser.click(f"{row} button")
+        cluster.wait("the acknowledgment", lambda: not browser.count(".node.lost"))

@@ -17,6 +17,7 @@ SCRIPTS = (
     "headline.js",
     "topology.js",
     "forecast.js",
+    "incidents.js",
     "trends.js",
     "render.js",
     "actions.js",

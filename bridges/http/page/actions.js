@@ -138,10 +138,10 @@ async function changeLeader(overview, action, leader) {
   });
 }
 
-async function acknowledge(name) {
-  document.activeElement?.blur();
-  const response = await send(state.overview, "POST", "/incidents", { acknowledge: [name] });
-  if (response.status === 401) signIn(() => acknowledge(name));
+async function acknowledge(names) {
+  const response = await send(state.overview, "POST", "/incidents", { acknowledge: names });
+  if (response.status === 401) signIn(() => acknowledge(names));
+  setText($("acknowledge-result"), response.status === 403 ? `Not acknowledged: ${await response.text()}. Use regnalctl ack on a member's host.` : "");
   poll();
 }
 

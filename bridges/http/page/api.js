@@ -79,7 +79,7 @@ async function probe() {
   } catch (error) {
     // The last result expires after PROBE_LIFETIME.
   }
-  if (state.overview) show(state.overview);
+  await poll(); // the server now also has the incidents of the other members
   await loadTrends();
 }
 
@@ -88,7 +88,7 @@ async function loadTrends() {
   try {
     const trends = await fetchDocument(`/trends?minutes=${minutes}`);
     state.clockOffset = trends.until - Date.now() / 1000;
-    const oldest = state.overview?.incidents[OVERVIEW_INCIDENTS - 1];
+    const oldest = !hasMergedIncidents(state.overview) && state.overview?.incidents[OVERVIEW_INCIDENTS - 1];
     if (oldest && Date.parse(oldest.began) / 1000 > trends.since) trends.incidents = await fetchDocument("/incidents");
     if (minutes === state.minutes) state.trends = trends;
   } catch (error) {

@@ -16,6 +16,18 @@ const clusterTitle = (overview) =>
 const lagOf = (member) => [member.replay_lag, member.lag].find((one) => typeof one === "number");
 const isReplicating = (member) => member.state === "streaming" || member.state === "in archive recovery";
 
+/* The loss of a standby opens no incident, so the browser stores its acknowledgment. */
+const browserStorage = (() => {
+  try {
+    return localStorage ?? {};
+  } catch (error) {
+    return {}; // the browser's settings forbid storage
+  }
+})();
+const lossKey = (overview, member) => `lost ${clusterName(overview)} ${member.name}`;
+const lostMembers = (overview) => (overview.lost_members ?? []).filter((one) =>
+  browserStorage[lossKey(overview, one)] !== one.since && !overview.cluster.members.some(({ name }) => name === one.name));
+
 const describeDelay = (failover) => `${failover.is_early ? "about" : "up to about"} ${duration(failover.within)}`;
 
 /* The key of a failed leader remains until it expires, so the key alone does not show that writes are possible. */
@@ -59,9 +71,7 @@ function clusterWarnings(overview) {
   // A problem of the leader can be the cause of the others.
   const rank = ([name]) => (name === leaderOf(overview)?.name ? 0 : 1);
   for (const [name, problem] of Object.entries(overview.problems ?? {}).toSorted((one, other) => rank(one) - rank(other))) warnings.push(sentence(`${name}: ${problem}`));
-  const isRegistered = (name) => overview.cluster.members.some((one) => one.name === name);
-  const lost = overview.incidents.filter((one) => one.open && one.member && !isRegistered(one.member));
-  for (const name of new Set(lost.map((one) => one.member))) warnings.push(`${name} has an unacknowledged incident, and is no longer registered in the DCS.`);
+  for (const { name, incident } of lostMembers(overview)) warnings.push(`${name} ${incident ? "has an unacknowledged incident, and " : ""}is no longer registered in the DCS.`);
   for (const problem of leaderOf(overview)?.citus_problems ?? []) warnings.push(sentence(`Citus: ${problem}`));
   const pending = overview.cluster.members.filter((one) => one.pending_restart).map((one) => one.name);
   if (pending.length) warnings.push(`${pending.join(", ")} ${pending.length > 1 ? "need" : "needs"} a restart to apply changed settings.`);

@@ -137,36 +137,6 @@ function showSlots(slots) {
   pairs($("slots"), names.map((name) => [name, `${size(slots.lags[name])} behind`]));
 }
 
-/* Return the URL of an incident's report, or null if no member can explain the incident. */
-function reportAddress(incident) {
-  const path = `/explain?${new URLSearchParams({ incident: incident.name, format: "html" })}`;
-  if (!BASE) return ownAddress(path);
-  const member = state.overview.cluster.members.find((one) => incident.known_to?.includes(one.name));
-  return member ? memberAddress(member, path) : null;
-}
-
-function showIncidents({ incidents, incidents_unknown: unknown }) {
-  const list = $("incidents");
-  if (list.contains(document.activeElement)) return; // the user is about to press a button
-  const lines = incidents.map((one) => {
-    const line = createElement("li");
-    const text = createElement("span", null, one.open ? "unread" : "");
-    const href = reportAddress(one);
-    const summary = summarizeIncident(one);
-    text.append(href ? Object.assign(createElement("a", summary), { href, target: "_blank", rel: "noopener" }) : summary);
-    line.append(time(startOf(one)), text);
-    if (one.open && !BASE) {
-      const button = createElement("button", "Acknowledge");
-      button.type = "button";
-      button.addEventListener("click", () => acknowledge(one.name));
-      line.append(button);
-    }
-    return line;
-  });
-  if (unknown || !lines.length) lines.push(createElement("li", unknown ?? (BASE ? "No incidents are recorded." : "This member has recorded no incidents; the others may have."), "muted"));
-  setChildren(list, lines);
-}
-
 function showEvent(event) {
   const name = event.type.split(".").slice(1, -1).join("."); // the type is regnal.NAME.vVERSION
   const line = createElement("li");

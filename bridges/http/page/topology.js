@@ -7,14 +7,17 @@ const CORNER = 7;             // radius in pixels of a line's corners
 let connections = [];
 
 function showTopology(overview) {
-  const members = overview.cluster.members.toSorted(byName);
-  const links = new Map(members.map((one) => [one.name, linkOf(one, overview)]));
+  const lost = lostMembers(overview);
+  const members = [...overview.cluster.members, ...lost].toSorted(byName);
+  const links = new Map(members.map((one) => [one.name, lost.includes(one) ? {} : linkOf(one, overview)]));
   const leader = leaderOf(overview);
   const sites = [...new Set([...(leader ? [leader] : []), ...members].map((one) => one.site ?? ""))];
-  const nodes = new Map(members.map((one) => [one.name, memberNode(one, links.get(one.name), leader)]));
+  const nodes = new Map(members.map((one) => [one.name, lost.includes(one) ? lostNode(one, overview) : memberNode(one, links.get(one.name), leader)]));
   $("top").classList.toggle("large", members.length > MAX_NARROW_MEMBERS);
+  const focused = [...$("sites").querySelectorAll("button")].indexOf(document.activeElement);
   $("sites").replaceChildren(...sites.map((site) =>
     siteBand(site || (sites.length > 1 ? "No site" : ""), members.filter((one) => (one.site ?? "") === site), links, nodes)));
+  $("sites").querySelectorAll("button")[focused]?.focus({ preventScroll: true });
   if (!members.length) $("sites").append(createElement("p", "No members are known.", "muted"));
   connections = members
     .map((one) => ({ ...links.get(one.name), from: nodes.get(links.get(one.name).upstream), to: nodes.get(one.name) }))
@@ -49,6 +52,18 @@ function memberNode(member, link, leader) {
   const detail = createElement("span", status, "status");
   detail.title = status;
   node.append(name, detail, createElement("span", figure, "figure"));
+  return node;
+}
+
+function lostNode(member, overview) {
+  const node = createElement("div", null, "node unhealthy lost");
+  node.append(Object.assign(createElement("b", member.name), { title: member.name }), createElement("span", "lost", "status"));
+  if (member.incident) return node;
+  const button = acknowledgeButton(`the loss of ${member.name} in this browser`, () => {
+    browserStorage[lossKey(overview, member)] = member.since;
+    show(state.overview);
+  });
+  node.append(Object.assign(button, { className: "figure" }));
   return node;
 }
 

@@ -105,17 +105,7 @@ function drawLag({ values, color }, trends, x, y) {
   return createSvg("path", { d: steps.join(""), class: `lag ${color}` });
 }
 
-const startOf = (incident) => incident.outage_began ?? incident.began;
-
-function summarizeIncident({ sentence, what, member, text }) {
-  if (sentence) return sentence;
-  // Each member reports its own loss of the DCS, and `regnalctl ui` lists those of all members.
-  if (what === "store_outage") return `${member}: ${text}`;
-  // Only the leader of the time has the diagnosis, and what a standby saw first may not be the cause.
-  return what === "reign_ended" ? `Observed, not diagnosed here: ${text}` : text;
-}
-
-const incidentsIn = (trends) => (trends.incidents ?? state.overview?.incidents ?? []).filter((one) => Date.parse(startOf(one)) / 1000 >= trends.since);
+const incidentsIn = (trends) => (trends.incidents ?? incidentsOf(state.overview)).filter((one) => Date.parse(startOf(one)) / 1000 >= trends.since);
 
 function drawIncidents(trends, x) {
   return incidentsIn(trends).map((one) => {

@@ -10,7 +10,6 @@ from typing import Any
 import click
 
 from regnal.cli.ctl.incident_lists import (
-    ServedIncident,
     format_cause,
     format_outage,
     gather_incidents,
@@ -22,6 +21,7 @@ from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.cli.table import Format, column, print_table
 from regnal.messages.cluster import ClusterView
+from regnal.runtime.incident_lists import ServedIncident
 
 COLUMNS = (
     column("TL", align_right=True),

@@ -1,14 +1,7 @@
-"""Collect a cluster's incidents from its members and merge them.
+"""Collect a cluster's incidents from its members for `regnalctl`, and format them."""
 
-Each member that witnessed an incident stores it, and all members use the same name for
-the end of a leadership term. The affected member has the best description of what
-happened. The subsequent leader adds the explanation.
-"""
-
-import json
-from collections.abc import Iterable, Mapping, Sequence
-from datetime import datetime, timedelta
-from typing import Any
+from collections.abc import Iterable, Sequence
+from datetime import timedelta
 
 from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.cli.rest_client import MemberUnreachable
@@ -16,15 +9,13 @@ from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView, HistoryLine, MemberView
 from regnal.messages.frozen import frozen
 from regnal.messages.incidents import format_outage_duration
-
-ServedIncident = Mapping[str, Any]
-"""An incident as returned by `GET /incidents` (section 4.12 of docs/contracts.md)."""
-
-
-class IncidentsUnsupported(Exception):
-    """The member does not provide `GET /incidents`, probably because it does not run
-    Regnal.
-    """
+from regnal.runtime.incident_lists import (
+    IncidentsUnsupported,
+    ServedIncident,
+    merge_incidents,
+    parse_incidents,
+    parse_timestamp,
+)
 
 
 @frozen
@@ -51,99 +42,11 @@ def gather_incidents(client: CtlMemberClient, cluster: ClusterView) -> ClusterIn
     return ClusterIncidents(merge_incidents(by_member), tuple(errors), len(by_member))
 
 
-def merge_incidents(
-    by_member: Mapping[MemberName, Sequence[ServedIncident]],
-) -> tuple[ServedIncident, ...]:
-    """Merge the incidents that have the same name, and return them newest first."""
-    by_name: dict[str, dict[MemberName, ServedIncident]] = {}
-    for name, incidents in by_member.items():
-        for incident in incidents:
-            by_name.setdefault(str(incident["name"]), {})[name] = incident
-    merged = [_merge(views) for views in by_name.values()]
-    merged.sort(key=lambda incident: str(incident["began"]), reverse=True)
-    return tuple(merged)
-
-
 def _fetch_incidents(
     client: CtlMemberClient, member: MemberView
 ) -> list[ServedIncident]:
     response = client.request(member, "GET", "incidents")
     return parse_incidents(response.text if response.status == 200 else "")
-
-
-def parse_incidents(body: str) -> list[ServedIncident]:
-    """Parse the body of `GET /incidents`. Raise IncidentsUnsupported if it is no list."""
-    try:
-        found = json.loads(body)
-    except (ValueError, RecursionError):
-        found = None
-    if not isinstance(found, list):
-        raise IncidentsUnsupported("it records no incidents (it does not run Regnal)")
-    return [one for one in found if isinstance(one, dict) and "name" in one]
-
-
-def _merge(views: Mapping[MemberName, ServedIncident]) -> dict[str, Any]:
-    """Merge several members' records of one incident, preferring the affected member's
-    record.
-    """
-    names = sorted(views)
-    affected = {str(view.get("member")) for view in views.values()}
-    base = next((name for name in names if name in affected), names[0])
-    merged = dict(views[base])
-    explained = [views[name] for name in (base, *names) if views[name].get("cause")]
-    if explained:
-        # A later leader explains an uncertain incident again when it has more journals.
-        best = min(explained, key=_rank_explanation)
-        merged |= {key: best.get(key) for key in EXPLANATION_FIELDS}
-    successor = _find_successors_record(views)
-    if successor is not None and merged.get("leader") != successor["leader"]:
-        merged |= {key: successor.get(key) for key in SUCCESSION_FIELDS}
-    for name in names:
-        view = views[name]
-        for key in ("leader", "change", "acknowledged_by", "comment"):
-            if merged.get(key) is None:
-                merged[key] = view.get(key)
-    # Use the earliest time: the affected member might have been down and noticed the
-    # incident last.
-    merged["began"] = min(str(view.get("began")) for view in views.values())
-    is_notice = merged.get("weight") == "notice"
-    merged["open_on"] = (
-        [] if is_notice else [name for name in names if views[name].get("open")]
-    )
-    merged["known_to"] = names
-    merged["open"] = bool(merged["open_on"])
-    merged["bars"] = [name for name in names if views[name].get("bars_leadership")]
-    return merged
-
-
-def _rank_explanation(view: ServedIncident) -> tuple[bool, bool]:
-    return view["cause"] == "unknown", view.get("is_sure") is False
-
-
-def _find_successors_record(
-    views: Mapping[MemberName, ServedIncident],
-) -> ServedIncident | None:
-    """Return the record of the first member that became the leader after a term had ended.
-
-    A member that missed that change takes the next leader that it sees for the successor.
-    """
-    found = (
-        view
-        for name, view in views.items()
-        if view.get("what") == "reign_ended" and view.get("leader") == name
-    )
-    return min(found, key=lambda view: str(view.get("settled") or "~"), default=None)
-
-
-SUCCESSION_FIELDS = ("leader", "change", "text", "settled")
-
-EXPLANATION_FIELDS = (
-    *("cause", "root", "is_sure", "sentence", "author"),
-    *("outage", "outage_began", "outage_accuracy", "commit_wait"),
-)
-"""The fields that an explanation adds to an incident. They are always taken from the
-same member.
-"""
 
 
 def format_cause(incident: ServedIncident) -> str | None:
@@ -195,15 +98,6 @@ def incident_for_history_entry(
         if settled is None or promoted <= settled + CLOCK_SKEW_TOLERANCE:
             return incident
     return None
-
-
-def parse_timestamp(text: Any) -> datetime | None:
-    """Parse an ISO 8601 timestamp. Return None if it is invalid or has no time zone."""
-    try:
-        timestamp = datetime.fromisoformat(str(text))
-    except ValueError:
-        return None
-    return timestamp if timestamp.tzinfo is not None else None
 
 
 CLOCK_SKEW_TOLERANCE = timedelta(seconds=5)

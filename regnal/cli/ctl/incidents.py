@@ -1,18 +1,16 @@
 """`incidents` and `ack`: list the cluster's incidents, and mark them as reviewed."""
 
 from collections.abc import Sequence
-from datetime import datetime, timedelta
+from datetime import datetime
 
 import click
 
 from regnal.cli.ctl.incident_completion import complete_incidents
 from regnal.cli.ctl.incident_lists import (
-    ServedIncident,
     format_cause,
     format_outage,
     gather_incidents,
     open_incidents,
-    parse_timestamp,
 )
 from regnal.cli.ctl.list import format_option
 from regnal.cli.ctl.member_selection import cluster_argument, group_option
@@ -20,6 +18,12 @@ from regnal.cli.ctl.rest import CtlMemberClient, report_rejection
 from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.cli.table import Format, Row, column, print_table
 from regnal.messages.cluster import ClusterView
+from regnal.runtime.incident_lists import (
+    ServedIncident,
+    describe_incident,
+    describe_state,
+    fold_outages,
+)
 
 COLUMNS = (
     column("Name"),
@@ -30,29 +34,6 @@ COLUMNS = (
     column("No Writes", align_right=True),
     column("State"),
 )
-
-INCIDENT_DESCRIPTIONS = {
-    "primary_interrupted": "PostgreSQL of {member} exited while primary",
-    "primary_stopped": "PostgreSQL of {member} was shut down",
-    "backend_crashed": "a PostgreSQL process on {member} crashed",
-    "primary_unresponsive": "PostgreSQL of {member} did not respond",
-    "fenced": "the guard fenced {member}",
-    "store_outage": "{member} could not reach the DCS",
-    "stall": "the daemon of {member} stalled",
-    "actor_failed": "an actor of {member} failed",
-    "second_primary": "{member} ran a second primary",
-    "commits_blocked": "{member} had no standby to confirm commits",
-}
-LEADER_CHANGE_DESCRIPTIONS = {
-    "planned": "planned change of leader",
-    "manual": "manual failover",
-    "automatic": "failover",
-    "none": "the leader key was lost",
-    None: "no leader",
-}
-
-START_TOLERANCE = timedelta(milliseconds=100)
-"""Time by which two diagnoses of one outage can differ, because each aligns the clocks again."""
 
 
 @click.command("incidents")
@@ -82,7 +63,7 @@ def incidents_command(
         text = f"{name} is not in the cluster, so incidents that only it recorded are missing"
         click.echo(f"Warning: {text}", err=True)
     if output == "pretty":
-        shown = _fold_outages(shown)
+        shown = fold_outages(shown)
     rows = [_row(incident, pretty=output == "pretty") for incident in shown]
     title = scope if handle.group is None else f"{scope} (group: {handle.group})"
     print_table(COLUMNS, rows, output, title=f"Incidents: {title}")
@@ -96,55 +77,6 @@ def _find_absent_members(
     return sorted(names - {member.name for member in cluster.members})
 
 
-def _fold_outages(incidents: Sequence[ServedIncident]) -> list[ServedIncident]:
-    """Combine the records of one outage: those that several members keep of a DCS outage, and
-    those of terms that ended before writes resumed. The result has all their names, because
-    each is acknowledged separately.
-    """
-    folded: list[ServedIncident] = []
-    for incident in incidents:  # newest first
-        if folded and _is_same_dcs_outage(incident, folded[-1]):
-            member = f"{incident.get('member')}, {folded[-1].get('member')}"
-        elif folded and _is_same_write_outage(incident, folded[-1]):
-            member = str(incident.get("member"))
-        else:
-            folded.append(incident)
-            continue
-        later = folded.pop()
-        folded.append(
-            {
-                **(later if later.get("cause") else incident),
-                "name": f"{incident['name']} {later['name']}",
-                "member": member,
-                "began": incident.get("began"),
-            }
-        )
-    return folded
-
-
-def _is_same_write_outage(earlier: ServedIncident, later: ServedIncident) -> bool:
-    """Return True if both diagnoses found the same outage, and both are in the same state."""
-    began, other = (
-        parse_timestamp(one.get("outage_began")) for one in (earlier, later)
-    )
-    if began is None or other is None:
-        return False
-    is_same_state = _state_cell(earlier) == _state_cell(later)
-    return is_same_state and abs(began - other) <= START_TOLERANCE
-
-
-def _is_same_dcs_outage(earlier: ServedIncident, later: ServedIncident) -> bool:
-    """Return True if both are DCS outages that overlap and are in the same state."""
-    if {earlier.get("what"), later.get("what")} != {"store_outage"}:
-        return False
-    ended, began = (
-        parse_timestamp(earlier.get("settled")),
-        parse_timestamp(later.get("began")),
-    )
-    overlaps = ended is None or (began is not None and began <= ended)
-    return overlaps and _state_cell(earlier) == _state_cell(later)
-
-
 def _row(incident: ServedIncident, *, pretty: bool) -> Row:
     # A member whose host was lost dates the incident at its last journal record, which
     # can be long before the failure. The diagnosis has the time from all journals.
@@ -152,23 +84,12 @@ def _row(incident: ServedIncident, *, pretty: bool) -> Row:
     return {
         "Name": incident["name"],
         "When": local_time(started) if pretty else started,
-        "What": _describe(incident),
+        "What": describe_incident(incident),
         "Cause": format_cause(incident) if pretty else incident.get("cause"),
         "Leader": _leader_cell(incident),
         "No Writes": format_outage(incident) if pretty else incident.get("outage"),
-        "State": _state_cell(incident),
+        "State": describe_state(incident),
     }
-
-
-def _describe(incident: ServedIncident) -> str:
-    if incident.get("what") == "reign_ended":
-        return LEADER_CHANGE_DESCRIPTIONS.get(
-            incident.get("change"), "change of leader"
-        )
-    text = INCIDENT_DESCRIPTIONS.get(
-        str(incident.get("what")), str(incident.get("what"))
-    )
-    return text.format(member=incident.get("member"))
 
 
 def _leader_cell(incident: ServedIncident) -> str:
@@ -179,23 +100,6 @@ def _leader_cell(incident: ServedIncident) -> str:
     if incident.get("what") != "reign_ended":
         return str(after or "")
     return f"{before} → {after or 'no leader'}"
-
-
-def _state_cell(incident: ServedIncident) -> str:
-    parts: list[str] = []
-    by = incident.get("acknowledged_by")
-    if incident["open"] and by is not None:
-        parts.append(f"open on {', '.join(incident['open_on'])}")
-    elif incident["open"]:
-        parts.append("open")
-    if by is not None:
-        parts.append(f"acknowledged by {by}")
-    if incident.get("settled") is None:
-        parts.insert(0, "going on")
-    elif not parts:
-        parts.append("settled")
-    parts += [f"{name} must not lead" for name in incident["bars"]]
-    return ", ".join(parts)
 
 
 def local_time(text: str) -> str:

@@ -12,11 +12,13 @@ from regnal.actors.shared.stale_status import for_display
 from regnal.actors.shared.upstreams import configured_upstream
 from regnal.bridges.interface import Clock
 from regnal.configuration.problems import ConfigurationError
-from regnal.messages.base import Instant, MemberName, Seconds
+from regnal.messages.base import Instant, JsonText, MemberName, Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.messages.settings import Settings
 from regnal.runtime.console.cluster_settings import cluster_settings
 from regnal.runtime.console.forecast import forecast_document
+from regnal.runtime.console.incidents import MemberIncidents
+from regnal.runtime.console.lost_members import LostMembers
 from regnal.runtime.console.survey import Fetch, survey_members
 from regnal.runtime.console.trends import Trends, TrendSample, Writes
 from regnal.runtime.console.writes import may_block_commits, write_availability
@@ -38,7 +40,7 @@ class _RunningSurvey(NamedTuple):
 
 
 class ClusterConsole:
-    """The trends and the forecast of one cluster. It has no thread of its own."""
+    """The trends, incidents and forecast of one cluster. It has no thread of its own."""
 
     def __init__(
         self,
@@ -58,6 +60,9 @@ class ClusterConsole:
         self._fetch = fetch
         self._clock = clock
         self._trends = Trends()
+        self.incidents = MemberIncidents(fetch)
+        self._incidents_at: Instant | None = None
+        self._lost = LostMembers()
         self._recorded: ClusterView | None = None
         self._was_local_primary = False
         self._survey: _RunningSurvey | None = None
@@ -87,6 +92,8 @@ class ClusterConsole:
         )
         self._trends.add(sample, self._clock())
         self._recorded = view
+        if view is not None:
+            self._lost.record(view)
         # A primary that has stopped remains a witness until another member leads.
         self._was_local_primary = is_local_primary or (
             self._was_local_primary and leader == facts.member and writes == "refused"
@@ -95,8 +102,10 @@ class ClusterConsole:
     def trends(self, minutes: int) -> dict[str, Any]:
         return self._trends.document(minutes * 60, self._clock(), time.time())
 
-    def details(self) -> dict[str, Any]:
+    def details(self, own_incidents: JsonText | None = None) -> dict[str, Any]:
         facts = self._facts()
+        if own_incidents is not None:
+            self.incidents.set_own(facts.member, own_incidents)
         view = facts.cluster
         members = view.members if view else ()
         current, settings = _current_view(facts), facts.settings
@@ -109,7 +118,22 @@ class ClusterConsole:
             },
             "problems": _problems(view, settings) if view else {},
             "blocked_actions": _blocked_actions(current),
+            "cluster_incidents": self.incidents.rows(),
+            "incidents_unknown": self.incidents.unknown,
+            "lost_members": self._lost.document(
+                view, self.incidents.merged, settings.ttl
+            )
+            if view and settings
+            else [],
         }
+
+    async def refresh_incidents(self) -> None:
+        facts, now, last = self._facts(), self._clock(), self._incidents_at
+        if facts.cluster is None or (last is not None and now - last < SURVEY_LIFETIME):
+            return
+        self._incidents_at = now
+        others = [one for one in facts.cluster.members if one.name != facts.member]
+        await self.incidents.refresh(others)
 
     async def forecast(self) -> dict[str, Any]:
         facts, now = self._facts(), self._clock()

@@ -19,6 +19,7 @@ from tests.bridges.http.console_page import HOSTILE, large_cluster, serving_clus
 from tests.regnal.runtime.console.clusters import (
     FixedCluster,
     cluster_view,
+    failover_record,
     leader,
     standby,
     sync_key,
@@ -153,7 +154,7 @@ def test_a_dcs_outage_names_the_member_that_reports_it(browser: Browser) -> None
         document = json.dumps([{**incident, "began": began, "open": False}])
         api.daemon.perform(PublishIncidents(document=document))
         open_console(browser, api)
-        assert browser.text("#incidents a") == "pg2: no DCS"
+        assert browser.text("#incidents a") == "pg2 could not reach the DCS"
 
 
 def test_an_outage_after_an_unknown_period_is_a_lower_bound(browser: Browser) -> None:
@@ -294,3 +295,49 @@ def test_leader_that_nothing_confirms_is_not_drawn_as_healthy(browser):
             show({...state.overview, store_answers: false});
             return document.querySelector(".node.leader.unconfirmed .status").textContent""")
     assert shown == "Leader, unconfirmed"
+
+
+def test_incident_has_the_diagnosis_of_another_member(browser):
+    diagnosed = failover_record(
+        member=HOSTILE,
+        cause="host_lost",
+        root="host_lost",
+        is_sure=False,
+        outage=4.1,
+        outage_accuracy="at_most",
+        loss={"wal_bytes": 2048, "certainty": "at_least"},
+    )
+    cluster = small_cluster()
+    cluster.bodies["pg2", "incidents"] = json.dumps([diagnosed])
+    with serving_cluster(cluster) as api:
+        own = json.dumps([failover_record(member=HOSTILE)])
+        api.daemon.perform(PublishIncidents(document=own))
+        open_console(browser, api)
+        assert [browser.text(f"#incidents td:nth-child({n})") for n in (2, 3, 4)] == [
+            f"failover from {HOSTILE} to pg2probable cause: host lost",
+            "at most 4.10 s",
+            "at least 2.0 KiB of WAL",
+        ]
+        assert browser.text(".node.lost b") == HOSTILE
+        assert browser.count("img") == 0
+        for loss, text in (
+            (None, "unknown"),
+            ({"wal_bytes": None, "acknowledged": None}, "unknown"),
+            ({"wal_bytes": None, "acknowledged": 0}, "no acknowledged commit"),
+            ({"wal_bytes": 90, "transactions": 0}, "none"),
+            ({"wal_bytes": 90, "transactions": 2}, "2 transactions"),
+        ):
+            incident = diagnosed | {"loss": loss}
+            assert browser.run("return describeLoss(arguments[0])[0]", incident) == text
+
+
+def test_lost_standby_stays_in_the_diagram_until_it_is_acknowledged(browser):
+    cluster = small_cluster()
+    cluster.run_for(10)
+    cluster.view = cluster_view(leader(), standby("pg2"))
+    with serving_cluster(cluster) as api:
+        open_console(browser, api)
+        assert browser.text(".node.lost").startswith("pg3lost")
+        browser.run("document.querySelector('.node.lost button').click()")
+        open_console(browser, api)
+        assert browser.count(".node.lost") == 0

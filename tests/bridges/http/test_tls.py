@@ -384,3 +384,14 @@ def test_curl_is_served(signer: CertificateAuthority) -> None:
             pytest.skip("curl is not installed")
         assert done.returncode == 0, done.stderr
         assert b'"role": "primary"' in done.stdout
+
+
+def test_browser_without_a_certificate_is_told_how_to_get_a_report(signer):
+    options = with_tls(signer, cafile=signer.certificate, verify_client="optional")
+    with serving(options, explain=lambda query, canceled: pytest.fail("denied")) as api:
+        api.tls = client_context(signer)
+        path = "/explain?format=html"
+        page = api.request("GET", path, headers={"Accept": "text/html,*/*"})
+        assert page.status == 403
+        assert "regnal certificates" in page.text
+        assert api.request("GET", path).text == "client certificate required"

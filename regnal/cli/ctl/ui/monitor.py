@@ -1,6 +1,5 @@
 """Read one cluster's keys periodically, and provide the documents of its console."""
 
-import asyncio
 import json
 import logging
 import threading
@@ -12,22 +11,16 @@ from regnal.actors.facts import Facts
 from regnal.actors.rest.cluster import cluster_document, without_leader
 from regnal.bridges.dcs.clock import boottime
 from regnal.bridges.http.get_handlers import OVERVIEW_INCIDENTS
-from regnal.bridges.http.member_client import MemberRequestFailed
 from regnal.cli.ctl.dcs_client import ClusterDCSClient
-from regnal.cli.ctl.incident_lists import (
-    IncidentsUnsupported,
-    ServedIncident,
-    merge_incidents,
-    parse_incidents,
-)
 from regnal.configuration.problems import ConfigurationError
 from regnal.messages.base import Instant, Seconds
-from regnal.messages.cluster import ClusterView, MemberView
+from regnal.messages.cluster import ClusterView
 from regnal.messages.frozen import replace
 from regnal.runtime.console.cluster_settings import cluster_settings
 from regnal.runtime.console.shared_hosts import configured_dcs_hosts
-from regnal.runtime.console.source import SURVEY_LIFETIME, ClusterConsole
+from regnal.runtime.console.source import ClusterConsole
 from regnal.runtime.console.survey import Fetch
+from regnal.runtime.incident_lists import ServedIncident
 
 logger = logging.getLogger(__name__)
 
@@ -50,12 +43,8 @@ class ClusterMonitor:
             lambda: self.facts, fetch, boottime, lambda: hosts, dcs.lacks_spare_voter
         )
         self._dcs = dcs
-        self._fetch = fetch
         self._read_at: Instant | None = None
         self._error: str | None = None
-        self._incidents: list[ServedIncident] = []
-        self._incidents_unknown: str | None = "The members have not been queried yet."
-        self._incidents_at: Instant | None = None
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._run, name="ui-read", daemon=True)
 
@@ -93,7 +82,6 @@ class ClusterMonitor:
             "cluster": cluster,
             "cluster_is_known": is_known,
             "incidents": self.incidents()[:OVERVIEW_INCIDENTS],
-            "incidents_unknown": self._incidents_unknown,
             **self.console.details(),
         }
 
@@ -103,7 +91,7 @@ class ClusterMonitor:
         """
         view = self.facts.cluster
         if view is None or any(one.runs_regnal for one in view.members):
-            return self._incidents
+            return list(self.console.incidents.merged)
         return [
             {
                 "name": f"timeline-{line.timeline + 1}",
@@ -119,30 +107,7 @@ class ClusterMonitor:
 
     async def refresh_incidents(self) -> None:
         """Query the members for their incidents, unless that was done recently."""
-        view, now, last = self.facts.cluster, boottime(), self._incidents_at
-        if view is None or (last is not None and now - last < SURVEY_LIFETIME):
-            return
-        self._incidents_at = now
-        members = [one for one in view.members if one.runs_regnal]
-        results = await asyncio.gather(*map(self._query_incidents, members))
-        by_member = {
-            one.name: found
-            for one, found in zip(members, results, strict=True)
-            if found is not None
-        }
-        missing = ", ".join(one.name for one in members if one.name not in by_member)
-        self._incidents = list(merge_incidents(by_member))
-        self._incidents_unknown = None
-        if missing:
-            self._incidents_unknown = f"Could not retrieve the incidents of {missing}."
-        elif not members:
-            self._incidents_unknown = "Patroni records promotions, but no incidents."
-
-    async def _query_incidents(self, member: MemberView) -> list[ServedIncident] | None:
-        try:
-            return parse_incidents(await self._fetch(member, "incidents"))
-        except (MemberRequestFailed, IncidentsUnsupported):
-            return None
+        await self.console.refresh_incidents()
 
     def _run(self) -> None:
         while not self._stopping.is_set():

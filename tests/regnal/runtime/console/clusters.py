@@ -134,3 +134,20 @@ class FixedCluster:
             and one.name not in self.unresponsive
             and (one.tags.replicatefrom or self.view.leader_name) == member.name
         ]
+
+
+def failover_record(**fields: Any) -> dict[str, Any]:
+    """Return a member's undiagnosed record of a failover from pg9 to pg2."""
+    return {
+        "name": "reign-7",
+        "what": "reign_ended",
+        "weight": "outage",
+        "open": True,
+        "member": "pg9",
+        "leader": "pg2",
+        "change": "automatic",
+        "began": "2026-12-23T03:00:00+00:00",
+        "settled": "2026-12-23T03:00:09+00:00",
+        "text": "the leader key of pg9 is gone",
+        **fields,
+    }
