@@ -25,6 +25,10 @@ INCIDENT = {
     "settled": "2026-12-24T11:08:14.000000Z",
     "open": False,
     "includes": [],
+    "what": "leader_changed",
+    "text": "leader changed",
+    "member": "a",
+    "leader": "b",
     "sentence": "The host of a was lost; b took over",
 }
 MEMBER = {
@@ -138,7 +142,10 @@ def test_observer_page_has_incidents_and_no_buttons(tmp_path: Path) -> None:
     with running_server() as port, chromium(tmp_path) as browser:
         browser.open(f"http://127.0.0.1:{port}/ui")
         browser.wait("the members", lambda: browser.count("#members tbody tr") == 1)
-        assert "b took over" in browser.text("#incidents")
+        assert "b took over" in browser.run(
+            "return document.querySelector('#incidents a').title"
+        )
+        assert browser.text("#incidents a") == "leader changed from a to b"
         assert "yes" in browser.text("#members")
         assert "as its observer sees it" in browser.text("#own-title")
         assert browser.count("#cluster-buttons button, #own-buttons button") == 0
