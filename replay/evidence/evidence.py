@@ -9,6 +9,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
 from heapq import merge
+from math import inf
 from typing import Any, Generic, NamedTuple, TypeAlias, TypeVar, cast
 
 from regnal.messages.base import LSN, JsonText, MemberName, Seconds
@@ -306,16 +307,21 @@ class Evidence:
         """Return True if the member's daemon was stalled or cut off from the DCS from
         `since` until about `until`.
         """
-        until -= CATCH_UP_TIME
-        return any(
-            span.until is None or span.until >= until
-            for span in self.overlapping(member, "store", "unreachable", since, since)
-        ) or any(
-            stall.timestamp - stall.content.missing <= since
-            for stall in self.between(
-                max(since, until), self.end, StallNoticed, member=member
+        periods = [
+            (span.since, inf if span.until is None else span.until)
+            for span in self.overlapping(
+                member, "store", "unreachable", since, max(since, until)
             )
-        )
+        ]
+        periods += [
+            (stall.timestamp - stall.content.missing, stall.timestamp)
+            for stall in self.between(since, self.end, StallNoticed, member=member)
+        ]
+        reached = since
+        for began, ended in sorted(periods):
+            if began <= reached:
+                reached = max(reached, ended + CATCH_UP_TIME)
+        return reached > since and reached >= until
 
     def next_promoted(self, timestamp: Timestamp) -> MemberName | None:
         """Return the member that was promoted next after `timestamp`, according to the

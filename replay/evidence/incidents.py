@@ -75,6 +75,9 @@ class DetectedIncident:
     minor_incidents: tuple[MinorIncident, ...] = ()
     """The minor incidents that fall within the incident's window."""
 
+    concurrent: tuple[MinorIncident, ...] = ()
+    """The faults that overlap the write outage, including those that are separate incidents."""
+
 
 def find_incidents(evidence: Evidence) -> tuple[DetectedIncident, ...]:
     """Return all incidents in chronological order."""
@@ -84,7 +87,9 @@ def find_incidents(evidence: Evidence) -> tuple[DetectedIncident, ...]:
     ]
     outages = _truncate_overlaps(outages)
     rest: list[MinorIncident] = []
-    for minor_incident in find_minor_incidents(evidence, all_terms):
+    minor_incidents = find_minor_incidents(evidence, all_terms)
+    outages = [_add_concurrent(one, minor_incidents) for one in outages]
+    for minor_incident in minor_incidents:
         owner = _find_owner(outages, minor_incident)
         if owner is None:
             rest.append(minor_incident)
@@ -95,6 +100,24 @@ def find_incidents(evidence: Evidence) -> tuple[DetectedIncident, ...]:
             )
     others = _group_minor_incidents(rest)
     return tuple(sorted([*outages, *others], key=lambda incident: incident.started))
+
+
+CONCURRENT_KINDS = ("store_outage", "stall", "daemon_interrupted", "actor_failed")
+"""The minor incidents that can lengthen an outage, and are never its effect."""
+
+
+def _add_concurrent(
+    incident: DetectedIncident, candidates: Sequence[MinorIncident]
+) -> DetectedIncident:
+    outage = incident.outage
+    assert outage is not None
+    since, until = outage.before.until, outage.ended or incident.ended
+    found = (
+        one
+        for one in candidates
+        if one.kind in CONCURRENT_KINDS and one.started <= until and one.ended >= since
+    )
+    return replace(incident, concurrent=tuple(found))
 
 
 def _group_minor_incidents(found: Sequence[MinorIncident]) -> list[DetectedIncident]:

@@ -158,12 +158,27 @@ def _infer_whole_interval(evidence: Evidence, term: LeadershipTerm) -> WriteInte
             if resumed_at is None
             else _estimate_uptime_end(evidence, resumed_at, term.ended)
         )
+        last_alive = _allow_for_extended_lease(evidence, term, last_alive)
         ran = max(ran, last_alive, find_late_wal(evidence, term) or since)
         return WriteInterval(term.holder, since, ran, "last_sign")
     streams = _find_stream_loss_after(evidence, term.holder, term.ended)
     if streams is not None:
         return WriteInterval(term.holder, since, streams, "standbys")
     return WriteInterval(term.holder, since, term.ended, "key")
+
+
+def _allow_for_extended_lease(
+    evidence: Evidence, term: LeadershipTerm, last_alive: Timestamp
+) -> Timestamp:
+    """Return the leader's last publication if it is shortly before the estimate `last_alive`.
+
+    A DCS can restart all TTLs after an outage that is too short for any member to notice.
+    """
+    status = evidence.last_status(term.holder, last_alive + KEY_EXPIRY_TOLERANCE)
+    if status is None or find_final_heartbeat(evidence, term) is not None:
+        return last_alive
+    is_recent = 0 < last_alive - status.timestamp < DEFAULT_TTL
+    return status.timestamp if is_recent else last_alive
 
 
 def find_late_wal(evidence: Evidence, term: LeadershipTerm) -> Timestamp | None:

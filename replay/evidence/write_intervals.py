@@ -411,7 +411,7 @@ def _build_observed_interval(
     is_observed = evidence.histories[span.member].is_observed
     if stall and exited and not exited.content.expected and not is_observed:
         started = stall.timestamp - get_stall_duration(stall)
-        if evidence.first(started, stall.timestamp, LeaderElected):
+        if evidence.first(started, noticed_by, LeaderElected):
             return WriteInterval(
                 span.member, span.since, max(started, span.since), "last_record"
             )

@@ -257,6 +257,9 @@ def _find_published_reason(context: OutageContext) -> Symptom | None:
                 facts={"ended_by": crash.signal},
                 missing=(MISSING_EXIT_STATUS,),
             )
+            if crash.signal == SIGKILL and not crash.oom_killed and context.run is None:
+                doubt = f"the journal of {context.member}: whether its guard sent the signal"
+                reason = replace(reason, is_certain=False, missing=(doubt,))
         case StepDownReason(code="DAEMON_STOPS"):
             reason = symptoms.DaemonStop()
         case _:

@@ -12,8 +12,8 @@ from regnal.replay.evidence.inferred_terms import KEY_EXPIRY_TOLERANCE
 from regnal.replay.explain.causes import REQUESTED_CAUSES
 from regnal.replay.explain.clauses import describe_blocker
 from regnal.replay.explain.findings import CauseAnalysis, CauseFinding, SourceRecord
-from regnal.replay.explain.outage import (
-    find_end_of_slow_shutdown,
+from regnal.replay.explain.outage import find_end_of_slow_shutdown
+from regnal.replay.explain.outage_bounds import (
     is_resumption_unrecorded,
     is_successor_observed,
 )

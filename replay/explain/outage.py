@@ -7,15 +7,12 @@ from regnal.messages.availability import report_delay
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import StoreUnreachable
 from regnal.messages.daemon import ShutdownRequested
-from regnal.messages.dcs_changes import LeaderElected, LeaderLost
+from regnal.messages.dcs_changes import LeaderLost
 from regnal.messages.fencing import GuardFenced
-from regnal.messages.host import StallNoticed
 from regnal.messages.lease import LeaderAcquired, LeaseRefused, LeaseUnconfirmed
 from regnal.messages.observer import POLL_INTERVAL
 from regnal.messages.operations import DemotePostgres
 from regnal.messages.postgres import (
-    PostgresPromoted,
-    PostgresStarted,
     PostmasterExited,
     ReplicationEnded,
 )
@@ -24,22 +21,22 @@ from regnal.replay.evidence.commit_waits import (
     measure_wait_after_promotion,
     measure_wait_after_restart,
 )
-from regnal.replay.evidence.coverage import find_end_of_watch
 from regnal.replay.evidence.decoding import BackendCrashed
 from regnal.replay.evidence.evidence import Timestamp
 from regnal.replay.evidence.history_postgres import SHUTDOWN_DETECTION_TIME
-from regnal.replay.evidence.inferred_terms import (
-    DEFAULT_TTL,
-    KEY_EXPIRY_TOLERANCE,
-    MAX_PUBLISH_DELAY,
-    estimate_last_alive,
-    find_late_wal,
-    find_stopping_time,
+from regnal.replay.explain.outage_bounds import (
+    find_known_end,
+    find_known_stop,
+    find_possible_joint_stall,
+    is_dated_by_announcement,
+    is_last_sign_unseen,
+    is_restart_seen_in_dcs,
+    is_resumption_unrecorded,
+    is_successor_observed,
+    may_have_begun_earlier,
+    may_have_begun_later,
+    was_resumed_manually,
 )
-from regnal.replay.evidence.outages import RELATED_WINDOW
-from regnal.replay.evidence.polled_roles import list_polled_roles
-from regnal.replay.evidence.write_intervals import MAX_FENCING_DELAY, get_stall_duration
-from regnal.replay.explain.observed_symptoms import find_dcs_failure
 from regnal.replay.explain.outage_context import OutageContext
 from regnal.replay.explain.report import POLLED, Outage, Phase, PhaseCode
 from regnal.replay.explain.report_builder import SLOW_SHUTDOWN, build_phases
@@ -78,20 +75,6 @@ _START_DESCRIPTIONS = {
     "open": "writes have not stopped",
 }
 
-_CERTAINTY: dict[str, Literal["measured", "at_most", "at_least"]] = {
-    "observed": "measured",
-    "fenced": "measured",
-    "late": "at_least",
-    "still": "at_most",
-    "silent": "measured",
-    "standbys": "measured",
-    "last_beat": "measured",
-    "last_record": "at_most",
-    "last_sign": "at_most",
-    "key": "at_least",
-    "open": "measured",
-}
-
 MIN_DURATION: Seconds = 0.0
 
 NOTICEABLE_WAIT: Seconds = 1.0
@@ -110,39 +93,14 @@ def measure_outage(context: OutageContext) -> Outage:
             how="the next primary accepted writes before the former one stopped",
         )
     since, evidence = min(before.until, context.end), before.end_evidence
-    certainty, is_announced = _CERTAINTY[evidence], _is_dated_by_announcement(context)
-    # In a smart shutdown, logins are rejected while open sessions can still write.
-    is_smart = context.is_smart_shutdown
-    if is_announced:
-        certainty = "measured"
-    elif until is None and since == context.final_heartbeat:
-        evidence = "last_beat"
-    elif certainty == "at_most" and (until is None or _is_last_sign_unseen(context)):
-        # A lower bound cannot start at a time after which writes may have continued.
-        certainty, term = "at_least", context.outage.term
-        if term is not None and term.ended is not None and term.ended > since:
-            since, evidence = min(term.ended, context.end), "key"
-        elif evidence == "last_record" and context.next_run is not None:
-            since, evidence = context.next_run.started, "observed"
-    stalled_since = (
-        _find_possible_joint_stall(context) if evidence == "fenced" else None
+    certainty, known_end = _choose_certainty(context), context.end
+    if certainty == "at_least":
+        since, evidence = find_known_stop(context)
+        known_end = find_known_end(context)
+    is_announced, is_smart = (
+        is_dated_by_announcement(context),
+        context.is_smart_shutdown,
     )
-    if (
-        until is None
-        or _is_cut_off(context)
-        or stalled_since is not None
-        or (evidence == "observed" and _is_failure_noticed_after_stall(context))
-        or (evidence == "standbys" and _may_have_stopped_before_streams(context))
-        or (evidence == "standbys" and _may_have_hung_before_streams(context))
-    ):
-        certainty = "at_least"
-    elif certainty == "measured" and (
-        is_resumption_unrecorded(context)
-        or is_smart
-        # PostgreSQL recovers from a backend crash without its daemon.
-        or (context.crashed_backend and context.stall)
-    ):
-        certainty = "at_most"
     start = (
         "it published that PostgreSQL was stopping"
         if is_announced
@@ -167,7 +125,7 @@ def measure_outage(context: OutageContext) -> Outage:
         and successor not in (None, context.member)
         and not context.evidence.covers(successor or "", context.end)
     )
-    seconds = max(MIN_DURATION, _find_known_end(context, certainty) - since)
+    seconds = max(MIN_DURATION, known_end - since)
     is_stream_polled = evidence == "standbys" and _is_loss_polled(context)
     if certainty != "at_least" and (is_smart or is_stream_polled):
         is_polled = True
@@ -188,21 +146,31 @@ def measure_outage(context: OutageContext) -> Outage:
         is_approximate=is_announced or is_polled or is_end_inferred,
         excludes_shutdown=evidence == "standbys"
         and certainty == "at_most"
-        and _is_restart_seen_in_dcs(context)
+        and is_restart_seen_in_dcs(context)
         and (reason is None or reason.signal is None),
         excludes_open_sessions=evidence == "silent" and not _was_hang_complete(context),
         commit_wait=None if is_waiting else wait,
         commits_still_wait=is_waiting,
-        stalled_since=stalled_since,
+        stalled_since=find_possible_joint_stall(context)
+        if evidence == "fenced"
+        else None,
     )
 
 
-def _is_failure_noticed_after_stall(context: OutageContext) -> bool:
-    """Return True if PostgreSQL may have failed at any time during a stall of its daemon."""
-    stall = context.stall
-    if stall is None or not (context.exit or context.crashed_backend):
-        return False
-    return abs(stall.timestamp - context.writes_ended) <= MAX_FENCING_DELAY
+def _choose_certainty(
+    context: OutageContext,
+) -> Literal["measured", "at_most", "at_least"]:
+    if context.outage.ended is None or may_have_begun_earlier(context):
+        return "at_least"
+    may_be_shorter = (
+        may_have_begun_later(context)
+        or is_resumption_unrecorded(context)
+        # In a smart shutdown, logins are rejected while open sessions can still write.
+        or context.is_smart_shutdown
+        # PostgreSQL recovers from a backend crash without its daemon.
+        or (context.crashed_backend and context.stall)
+    )
+    return "at_most" if may_be_shorter else "measured"
 
 
 def _was_hang_complete(context: OutageContext) -> bool:
@@ -239,226 +207,6 @@ def _is_loss_polled(context: OutageContext) -> bool:
     return ended is not None and context.evidence.histories[ended.member].is_observed
 
 
-def _find_known_end(context: OutageContext, certainty: str) -> Timestamp:
-    """Return the end of the outage, or the last time at which it is known to have lasted."""
-    if context.outage.unseen_successors:
-        since, until = context.writes_ended, find_end_of_watch(context.evidence)
-        # A member that has the key can be promoted at any time.
-        elections = context.evidence.between(since, until, LeaderElected)
-        unseen = context.outage.unseen_successors
-        taken = (one.timestamp for one in elections if one.content.member in unseen)
-        return max(since, min(taken, default=until))
-    if certainty == "at_least" and _is_restart_seen_in_dcs(context):
-        down = (
-            status.timestamp
-            for status in context.evidence.published.get(context.member, ())
-            if status.timestamp < context.end
-            and (status.role, status.state) != ("primary", "running")
-        )
-        polls = list_polled_roles(
-            context.evidence, context.member, context.writes_ended, context.end
-        )
-        polled = (at for at, is_primary in polls if not is_primary)
-        return max((*down, *polled), default=context.writes_ended)
-    if certainty == "at_least" and (acquired := _find_unrecorded_acquisition(context)):
-        return acquired
-    stalled_at = _find_stall_before_resumption(context)
-    if certainty == "at_least" and stalled_at and stalled_at > context.writes_ended:
-        return min(stalled_at, context.end)
-    return context.end
-
-
-def _find_stall_before_resumption(context: OutageContext) -> Timestamp | None:
-    """Return the start of a stall at whose end the successor saw writes resume, or None."""
-    since, until = context.end - MAX_FENCING_DELAY, context.end + MAX_FENCING_DELAY
-    successor = context.outage.successor
-    if successor is None:
-        return None
-    stall = context.evidence.first(since, until, StallNoticed, member=successor)
-    return None if stall is None else stall.timestamp - get_stall_duration(stall)
-
-
-def _find_unrecorded_acquisition(context: OutageContext) -> Timestamp | None:
-    """Return when the successor acquired the key if only its published role dates the
-    promotion, which happened at some time between the two. Otherwise return None.
-    """
-    evidence, successor = context.evidence, context.outage.successor
-    if successor in (None, context.member):
-        return None
-    assert successor is not None
-    if evidence.covers(successor, context.end):
-        return None
-    if evidence.promoted_at(successor, context.writes_ended, context.end) is not None:
-        return None
-    elected = context.find_election()
-    return None if elected is None else elected.timestamp
-
-
-def _is_last_sign_unseen(context: OutageContext) -> bool:
-    """Return True if the leader's last sign of life is derived from the expiration of its
-    key, and no recorded daemon could see the DCS then. The key may have expired late.
-    """
-    at = context.writes_ended
-    return (
-        context.outage.before.end_evidence == "last_sign"
-        and not _is_dated_by_announcement(context)
-        and context.final_heartbeat is None
-        and bool(context.others)
-        and all(context.evidence.is_blind(member, at, at) for member in context.others)
-    )
-
-
-def _find_possible_joint_stall(context: OutageContext) -> Timestamp | None:
-    """Return when the daemon stalled before the guard killed PostgreSQL. Return None if it did
-    not, or if the standbys' WAL positions show that PostgreSQL kept working meanwhile.
-    """
-    evidence, fenced_at = context.evidence, context.writes_ended
-    stall = evidence.first(fenced_at, evidence.end, StallNoticed, member=context.member)
-    if stall is None:
-        return None
-    stalled_at = stall.timestamp - get_stall_duration(stall)
-    since = stalled_at + MAX_FENCING_DELAY
-    has_worked = any(
-        len({one.lsn for one in statuses if since < one.timestamp < fenced_at} - {None})
-        > 1
-        for statuses in evidence.published.values()
-    )
-    return stalled_at if since < fenced_at and not has_worked else None
-
-
-def _is_dated_by_announcement(context: OutageContext) -> bool:
-    """Return True if the outage starts when other members saw the state `stopping`, which
-    can be just before or just after the shutdown began.
-    """
-    term = context.outage.term
-    return (
-        context.outage.before.end_evidence == "last_sign"
-        and term is not None
-        and find_stopping_time(context.evidence, term) == context.writes_ended
-    )
-
-
-def is_resumption_unrecorded(context: OutageContext) -> bool:
-    """Return True if the successor's journal does not show when it began to accept writes,
-    and another source may have shown it late.
-
-    That is the case if the journal had ended, if the member that saw the promotion had just
-    stalled or been cut off, if only its member key shows a restart, if another program started or promoted
-    PostgreSQL, or if PostgreSQL was already a primary when its daemon first looked.
-    """
-    run = context.evidence.run_at(context.outage.successor or "", context.end)
-    if _is_restart_seen_in_dcs(context):
-        return True
-    if run is None:
-        since, until = context.end - RELATED_WINDOW, context.end + RELATED_WINDOW
-        return context.evidence.first(since, until, StallNoticed) is not None or all(
-            context.evidence.is_blind(member, since, context.end)
-            for member in context.evidence.members
-        )
-    if _find_stall_before_resumption(context) is not None:
-        return True
-    if run.last < context.end or _was_resumed_manually(context):
-        return True
-    state = "unknown"
-    for span in context.evidence.spans_of(context.outage.successor or "", "postgres"):
-        if span.since == context.end and span.state == "primary":
-            return state == "unknown"
-        state = span.state
-    return False
-
-
-def is_successor_observed(context: OutageContext) -> bool:
-    history = context.evidence.histories.get(context.outage.successor or "")
-    return history is not None and history.is_observed
-
-
-def _was_resumed_manually(context: OutageContext) -> bool:
-    """Return True if another program started or promoted PostgreSQL during a pause. The daemon
-    notices that only in its next HA cycle.
-    """
-    evidence, successor, end = context.evidence, context.outage.successor, context.end
-    if successor is None or is_successor_observed(context):
-        return False
-    if context.crashed_backend or context.outage.before.end_evidence == "silent":
-        return False  # PostgreSQL recovered by itself.
-    by_daemon = evidence.first(
-        context.writes_ended,
-        end + RELATED_WINDOW,
-        PostgresStarted,
-        PostgresPromoted,
-        member=successor,
-    )
-    return evidence.state(successor, "paused", end) == "paused" and by_daemon is None
-
-
-def _is_restart_seen_in_dcs(context: OutageContext) -> bool:
-    """Return True if the outage ends when other members saw the same leader publish that
-    PostgreSQL runs again, which can be several HA cycles after it did. In a paused cluster,
-    the leader also acquires the key again only then.
-    """
-    return (
-        context.outage.successor == context.member
-        and not context.evidence.covers(context.member, context.end)
-        and context.outage.term is not None
-        and (context.was_paused or not context.has_term_ended)
-    )
-
-
-def _may_have_stopped_before_streams(context: OutageContext) -> bool:
-    """Return True if the leader may have shut PostgreSQL down, and no journal shows when.
-
-    Streams last until the end of a shutdown, but writes stop at its start. That is
-    possible if the leader's daemon outlived PostgreSQL and gave up the key, or if the
-    standbys could not see it announce a shutdown. A standby notices a DCS outage only
-    when a request times out, which can be after its stream has ended.
-    """
-    until, term = context.writes_ended, context.outage.term
-    if (
-        context.run is None
-        and term is not None
-        and context.outage.successor != context.member
-        and estimate_last_alive(context.evidence, term) is None
-    ):
-        return True
-    since = max(until - DEFAULT_TTL, context.outage.before.since)
-    noticed_by = min(until + DEFAULT_TTL, context.end)
-    return any(
-        any(
-            context.evidence.overlapping(
-                member, "store", "unreachable", since, noticed_by
-            )
-        )
-        for member in context.others
-    )
-
-
-def _may_have_hung_before_streams(context: OutageContext) -> bool:
-    """Return True if the streams outlived the last renewal of a leader without a journal by more
-    than a cycle, and carried no WAL meanwhile. A hung PostgreSQL keeps its connections open.
-    """
-    evidence, term = context.evidence, context.outage.term
-    if context.run is not None or term is None:
-        return False
-    last_alive = estimate_last_alive(evidence, term)
-    cycle = context.settings.get("loop_wait") or MAX_PUBLISH_DELAY
-    return (
-        last_alive is not None
-        and context.writes_ended > last_alive + cycle + KEY_EXPIRY_TOLERANCE
-        and find_late_wal(evidence, term) is None
-    )
-
-
-def _is_cut_off(context: OutageContext) -> bool:
-    """Return True if the leader was partitioned, so clients may have lost it before it
-    demoted.
-    """
-    if context.is_observed:
-        found = find_dcs_failure(context)
-        return found is not None and found.scope == "member"
-    others = [context.has_lost_dcs(member) for member in context.others]
-    return context.ended_without_lease and False in others
-
-
 def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
     """Return the consecutive phases: detection, decision, promotion and `clients_back`. An
     upgrade has its own phases instead of the first.
@@ -468,7 +216,7 @@ def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
     """
     if (
         context.outage.unseen_successors
-        or _is_last_sign_unseen(context)
+        or is_last_sign_unseen(context)
         or context.is_smart_shutdown
         or context.outage.is_overlap
     ):
@@ -496,7 +244,7 @@ def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
         )
     elif context.outage.ended is None:
         ends["decision"] = end, "no member accepted writes until the journals end"
-    elif _was_resumed_manually(context):
+    elif was_resumed_manually(context):
         ends["decision"] = end, "until the daemon found PostgreSQL accepting writes"
     elif "upgrade" in ends and context.outage.successor == context.member:
         ends["startup"] = end, "from then until PostgreSQL accepted writes again"

@@ -354,6 +354,8 @@ class EpisodeTold(ReportPart):
     ended: Timestamp
     members: tuple[MemberName, ...]
     text: str
+    is_concurrent_fault: bool = False
+    """True for a fault during the write outage that the causes of the verdict do not describe."""
 
 
 class IncidentTold(ReportPart):

@@ -157,9 +157,16 @@ def _find_sign_of_overlap(
     if before.member == after.member:
         return None
     until = format_clock(before.until)
-    if before.end_evidence == "last_sign" and any(
-        term.holder == before.member and find_late_wal(evidence, term) == before.until
-        for term in terms
+    status = evidence.last_status(before.member, after.since)
+    has_stopped = status and (status.role, status.state) != ("primary", "running")
+    if (
+        before.end_evidence == "last_sign"
+        and not has_stopped
+        and any(
+            term.holder == before.member
+            and find_late_wal(evidence, term) == before.until
+            for term in terms
+        )
     ):
         return (
             f"{before.member} still sent WAL after {until}, and no journal shows that its "

@@ -124,7 +124,7 @@ def collect_details(inputs: ReportInput) -> ReportDetails:
         },
         events=build_timeline_events(inputs.records),
         troubles=inputs.problems,
-        episodes=summarize_minor_incidents(inputs.incident),
+        episodes=summarize_minor_incidents(inputs.incident, inputs.analysis),
         scope=inputs.scope,
         aliases=inputs.aliases,
     )
@@ -195,17 +195,38 @@ def summarize_incident(
     return "; ".join(parts)
 
 
-def summarize_minor_incidents(incident: DetectedIncident) -> tuple[EpisodeTold, ...]:
+def summarize_minor_incidents(
+    incident: DetectedIncident, analysis: CauseAnalysis
+) -> tuple[EpisodeTold, ...]:
+    found = dict.fromkeys((*incident.minor_incidents, *incident.concurrent))
     return tuple(
         EpisodeTold(
-            kind=minor_incident.kind,
-            began=minor_incident.started,
-            ended=minor_incident.ended,
-            members=minor_incident.members,
-            text=minor_incident.text,
+            kind=one.kind,
+            began=one.started,
+            ended=one.ended,
+            members=one.members,
+            text=one.text,
+            is_concurrent_fault=one in incident.concurrent
+            and not (
+                incident.member in one.members
+                and analysis.root.code in CAUSES_BY_FAULT.get(one.kind, ())
+            ),
         )
-        for minor_incident in incident.minor_incidents
+        for one in sorted(found, key=lambda one: one.started)
     )
+
+
+CAUSES_BY_FAULT = {
+    "store_outage": (
+        "dcs_down",
+        "dcs_slow",
+        "dcs_certificate",
+        "leader_cut_off_from_dcs",
+    ),
+    "stall": ("daemon_frozen", "daemon_stalled"),
+    "daemon_interrupted": ("daemon_killed", "host_lost", "watchdog"),
+}
+"""The root causes that already describe a minor incident of the former leader."""
 
 
 def _find_subject(incident: DetectedIncident, finding: CauseFinding) -> MemberName:

@@ -188,10 +188,9 @@ def _closing_rows(report: Story) -> Iterator[Sequence[str]]:
         if verdict.alternatives:
             open_points.append(f"not ruled out: {', '.join(verdict.alternatives)}")
         yield ["to confirm", "; ".join(open_points)]
-    if report.outage is not None and "dcs" not in format_cause(verdict):
-        for episode in report.episodes:
-            if episode.kind == "store_outage":
-                yield ["note", f"during this incident, {episode.text}"]
+    for episode in report.episodes:
+        if episode.is_concurrent_fault:
+            yield ["note", f"during this incident, {episode.text}"]
     notes = LOG_NOTES if report.source == "logs" else JOURNAL_NOTES
     for warning in report.troubles:
         if warning.code in notes:

@@ -1,0 +1,324 @@
+"""Bound the start and the end of a write outage.
+
+An upper bound of its duration needs evidence of a working primary on both sides. A lower bound
+needs evidence that there was none at both of its ends.
+"""
+
+from typing import NamedTuple
+
+from regnal.messages.dcs_changes import LeaderElected
+from regnal.messages.host import StallNoticed
+from regnal.messages.postgres import (
+    PostgresPromoted,
+    PostgresStarted,
+    ReplicationEnded,
+)
+from regnal.replay.evidence.coverage import find_end_of_watch
+from regnal.replay.evidence.evidence import Timestamp
+from regnal.replay.evidence.inferred_terms import (
+    DEFAULT_TTL,
+    KEY_EXPIRY_TOLERANCE,
+    MAX_PUBLISH_DELAY,
+    estimate_last_alive,
+    find_late_wal,
+    find_stopping_time,
+)
+from regnal.replay.evidence.outages import RELATED_WINDOW
+from regnal.replay.evidence.polled_roles import list_polled_roles
+from regnal.replay.evidence.write_interval import EndEvidence
+from regnal.replay.evidence.write_intervals import MAX_FENCING_DELAY, get_stall_duration
+from regnal.replay.explain.cause_rules import SIGKILL
+from regnal.replay.explain.observed_symptoms import find_dcs_failure
+from regnal.replay.explain.outage_context import OutageContext
+
+_LAST_SIGNS: tuple[EndEvidence, ...] = ("still", "last_record", "last_sign")
+"""The kinds of evidence after which writes may have continued."""
+
+
+class KnownStop(NamedTuple):
+    """A time by which writes had stopped."""
+
+    at: Timestamp
+    evidence: EndEvidence
+
+
+def may_have_begun_earlier(context: OutageContext) -> bool:
+    """Return True if nothing shows a working primary at `context.writes_ended`."""
+    reason = context.step_down_reason
+    if _is_cut_off(context):
+        return True
+    if (
+        context.run is None
+        and reason
+        and reason.signal == SIGKILL
+        and context.has_term_ended
+    ):
+        return True  # A guard kills PostgreSQL when its frozen host resumes.
+    match context.outage.before.end_evidence:
+        case "fenced":
+            return find_possible_joint_stall(context) is not None
+        case "observed":
+            return _is_failure_noticed_after_stall(context)
+        case "standbys":
+            return _may_have_stopped_before_streams(
+                context
+            ) or _may_have_hung_before_streams(context)
+        case "last_sign":
+            return is_last_sign_unseen(context)
+        case evidence:
+            return evidence in ("late", "key")
+
+
+def may_have_begun_later(context: OutageContext) -> bool:
+    """Return True if writes may have continued after `context.writes_ended`."""
+    is_last_sign = context.outage.before.end_evidence in _LAST_SIGNS
+    return is_last_sign and not is_dated_by_announcement(context)
+
+
+def find_known_stop(context: OutageContext) -> KnownStop:
+    """Return the start of a lower bound."""
+    evidence, term, end = context.evidence, context.outage.term, context.end
+    stop = KnownStop(min(context.writes_ended, end), context.outage.before.end_evidence)
+    if stop.at == context.final_heartbeat:
+        return KnownStop(stop.at, "last_beat")
+    if may_have_begun_later(context):
+        if term is not None and term.ended is not None and term.ended > stop.at:
+            stop = KnownStop(min(term.ended, end), "key")
+        elif stop.evidence == "last_record" and context.next_run is not None:
+            stop = KnownStop(min(context.next_run.started, end), "observed")
+    if stop.evidence == "key":
+        # A primary can outlive its key.
+        if streams := evidence.first(stop.at, end, ReplicationEnded):
+            return KnownStop(streams.timestamp, "standbys")
+    elif stop.evidence == "standbys" and context.run is None and term is not None:
+        # Streams also end in a crash recovery, after which writes resume until a shutdown.
+        stopping = find_stopping_time(evidence, term)
+        if stopping is not None and stop.at < stopping <= end:
+            return KnownStop(stopping, "observed")
+    return stop
+
+
+def find_known_end(context: OutageContext) -> Timestamp:
+    """Return the last time at which the outage is known to have lasted."""
+    evidence, since, end = context.evidence, context.writes_ended, context.end
+    if unseen := context.outage.unseen_successors:
+        until = find_end_of_watch(evidence)
+        # A member that has the key can be promoted at any time.
+        elections = evidence.between(since, until, LeaderElected)
+        taken = (one.timestamp for one in elections if one.content.member in unseen)
+        return max(since, min(taken, default=until))
+    if is_restart_seen_in_dcs(context):
+        down = (
+            status.timestamp
+            for status in evidence.published.get(context.member, ())
+            if status.timestamp < end
+            and (status.role, status.state) != ("primary", "running")
+        )
+        polls = list_polled_roles(evidence, context.member, since, end)
+        polled = (at for at, is_primary in polls if not is_primary)
+        return max((*down, *polled), default=since)
+    if (successor := context.outage.successor) is None:
+        return end
+    if not evidence.covers(successor, end):
+        if (promoted := evidence.promoted_at(successor, since, end)) is not None:
+            return promoted
+        # The promotion lies between the election and the publication of the new role.
+        elected = context.find_election()
+        acquired = end if elected is None else elected.timestamp
+        return acquired if _was_key_watched(context, acquired) else since
+    stalled_at = _find_stall_before_resumption(context)
+    return min(stalled_at, end) if stalled_at and stalled_at > since else end
+
+
+def _was_key_watched(context: OutageContext, at: Timestamp) -> bool:
+    """Return True if a member saw the DCS just before `at`, and so saw no change late."""
+    evidence, before = context.evidence, at - RELATED_WINDOW
+    return any(
+        evidence.covers(member, before) and not evidence.is_blind(member, before, at)
+        for member in evidence.members
+    )
+
+
+def _is_failure_noticed_after_stall(context: OutageContext) -> bool:
+    """Return True if PostgreSQL may have failed at any time during a stall of its daemon."""
+    stall = context.stall
+    if stall is None or not (context.exit or context.crashed_backend):
+        return False
+    return abs(stall.timestamp - context.writes_ended) <= MAX_FENCING_DELAY
+
+
+def _find_stall_before_resumption(context: OutageContext) -> Timestamp | None:
+    """Return the start of a stall at whose end the successor saw writes resume, or None."""
+    since, until = context.end - MAX_FENCING_DELAY, context.end + MAX_FENCING_DELAY
+    successor = context.outage.successor
+    if successor is None:
+        return None
+    stall = context.evidence.first(since, until, StallNoticed, member=successor)
+    return None if stall is None else stall.timestamp - get_stall_duration(stall)
+
+
+def is_last_sign_unseen(context: OutageContext) -> bool:
+    """Return True if the leader's last sign of life is derived from the expiration of its
+    key, and no recorded daemon could see the DCS then. The key may have expired late.
+    """
+    at = context.writes_ended
+    return (
+        context.outage.before.end_evidence == "last_sign"
+        and not is_dated_by_announcement(context)
+        and context.final_heartbeat is None
+        and bool(context.others)
+        and all(context.evidence.is_blind(member, at, at) for member in context.others)
+    )
+
+
+def find_possible_joint_stall(context: OutageContext) -> Timestamp | None:
+    """Return when the daemon stalled before the guard killed PostgreSQL. Return None if it did
+    not, or if the standbys' WAL positions show that PostgreSQL kept working meanwhile.
+    """
+    evidence, fenced_at = context.evidence, context.writes_ended
+    stall = evidence.first(fenced_at, evidence.end, StallNoticed, member=context.member)
+    if stall is None:
+        return None
+    stalled_at = stall.timestamp - get_stall_duration(stall)
+    since = stalled_at + MAX_FENCING_DELAY
+    has_worked = any(
+        len({one.lsn for one in statuses if since < one.timestamp < fenced_at} - {None})
+        > 1
+        for statuses in evidence.published.values()
+    )
+    return stalled_at if since < fenced_at and not has_worked else None
+
+
+def is_dated_by_announcement(context: OutageContext) -> bool:
+    """Return True if the outage starts when other members saw the state `stopping`, which
+    can be just before or just after the shutdown began.
+    """
+    term = context.outage.term
+    return (
+        context.outage.before.end_evidence == "last_sign"
+        and term is not None
+        and find_stopping_time(context.evidence, term) == context.writes_ended
+    )
+
+
+def is_resumption_unrecorded(context: OutageContext) -> bool:
+    """Return True if the successor's journal does not show when it began to accept writes,
+    and another source may have shown it late.
+
+    That is the case if the journal had ended, if the member that saw the promotion had just
+    stalled or been cut off, if only its member key shows a restart, if another program started or promoted
+    PostgreSQL, or if PostgreSQL was already a primary when its daemon first looked.
+    """
+    run = context.evidence.run_at(context.outage.successor or "", context.end)
+    if is_restart_seen_in_dcs(context):
+        return True
+    if run is None:
+        since, until = context.end - RELATED_WINDOW, context.end + RELATED_WINDOW
+        return context.evidence.first(since, until, StallNoticed) is not None or all(
+            context.evidence.is_blind(member, since, context.end)
+            for member in context.evidence.members
+        )
+    if _find_stall_before_resumption(context) is not None:
+        return True
+    if run.last < context.end or was_resumed_manually(context):
+        return True
+    state = "unknown"
+    for span in context.evidence.spans_of(context.outage.successor or "", "postgres"):
+        if span.since == context.end and span.state == "primary":
+            return state == "unknown"
+        state = span.state
+    return False
+
+
+def is_successor_observed(context: OutageContext) -> bool:
+    history = context.evidence.histories.get(context.outage.successor or "")
+    return history is not None and history.is_observed
+
+
+def was_resumed_manually(context: OutageContext) -> bool:
+    """Return True if another program started or promoted PostgreSQL during a pause. The daemon
+    notices that only in its next HA cycle.
+    """
+    evidence, successor, end = context.evidence, context.outage.successor, context.end
+    if successor is None or is_successor_observed(context):
+        return False
+    if context.crashed_backend or context.outage.before.end_evidence == "silent":
+        return False  # PostgreSQL recovered by itself.
+    by_daemon = evidence.first(
+        context.writes_ended,
+        end + RELATED_WINDOW,
+        PostgresStarted,
+        PostgresPromoted,
+        member=successor,
+    )
+    return evidence.state(successor, "paused", end) == "paused" and by_daemon is None
+
+
+def is_restart_seen_in_dcs(context: OutageContext) -> bool:
+    """Return True if the outage ends when other members saw the same leader publish that
+    PostgreSQL runs again, which can be several HA cycles after it did. Only a promotion is dated exactly.
+    """
+    return (
+        context.outage.successor == context.member
+        and not context.evidence.covers(context.member, context.end)
+        and context.outage.term is not None
+        and context.evidence.promoted_at(
+            context.member, context.writes_ended, context.end
+        )
+        is None
+    )
+
+
+def _may_have_stopped_before_streams(context: OutageContext) -> bool:
+    """Return True if the leader may have shut PostgreSQL down, and no journal shows when.
+
+    Streams last until the end of a shutdown, but writes stop at its start. That is
+    possible if the leader's daemon outlived PostgreSQL and gave up the key, or if the
+    standbys could not see it announce a shutdown. A standby notices a DCS outage only
+    when a request times out, which can be after its stream has ended.
+    """
+    until, term = context.writes_ended, context.outage.term
+    if (
+        context.run is None
+        and term is not None
+        and context.outage.successor != context.member
+        and estimate_last_alive(context.evidence, term) is None
+    ):
+        return True
+    since = max(until - DEFAULT_TTL, context.outage.before.since)
+    noticed_by = min(until + DEFAULT_TTL, context.end)
+    return any(
+        any(
+            context.evidence.overlapping(
+                member, "store", "unreachable", since, noticed_by
+            )
+        )
+        for member in context.others
+    )
+
+
+def _may_have_hung_before_streams(context: OutageContext) -> bool:
+    """Return True if the streams outlived the last renewal of a leader without a journal by more
+    than a cycle, and carried no WAL meanwhile. A hung PostgreSQL keeps its connections open.
+    """
+    evidence, term = context.evidence, context.outage.term
+    if context.run is not None or term is None:
+        return False
+    last_alive = estimate_last_alive(evidence, term)
+    cycle = context.settings.get("loop_wait") or MAX_PUBLISH_DELAY
+    return (
+        last_alive is not None
+        and context.writes_ended > last_alive + cycle + KEY_EXPIRY_TOLERANCE
+        and find_late_wal(evidence, term) is None
+    )
+
+
+def _is_cut_off(context: OutageContext) -> bool:
+    """Return True if the leader was partitioned, so clients may have lost it before it
+    demoted.
+    """
+    if context.is_observed:
+        found = find_dcs_failure(context)
+        return found is not None and found.scope == "member"
+    others = [context.has_lost_dcs(member) for member in context.others]
+    return context.ended_without_lease and False in others
