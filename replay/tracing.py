@@ -32,6 +32,7 @@ UNPLANNED_ROOTS = frozenset(
         "failover",
         "failover averted",
         "postgres crash",
+        "postgres hang",
         "fencing",
         "dcs outage",
         "stall",

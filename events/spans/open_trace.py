@@ -140,6 +140,8 @@ class SegmentTracker:
 
     def is_busy(self, segment: TraceSegment) -> bool:
         memory = self.memory
+        if segment.is_hanging and memory.facts.phase == "primary":
+            return True
         if memory.facts.store_lost_at is not None or memory.facts.phase not in _SETTLED:
             return True
         if (

@@ -21,6 +21,7 @@ RootName = Literal[
     "rebuild",
     "fencing",
     "postgres crash",
+    "postgres hang",
     "shutdown",
     "dcs outage",
     "stall",

@@ -26,7 +26,14 @@ _TRACE_PREFIXES: dict[str, str] = {
 incident ID.
 """
 
-_FAILURE_ROOTS = ("fencing", "postgres crash", "dcs outage", "stall", "actor failure")
+_FAILURE_ROOTS = (
+    "fencing",
+    "postgres crash",
+    "postgres hang",
+    "dcs outage",
+    "stall",
+    "actor failure",
+)
 
 
 def member_span_id(

@@ -147,6 +147,9 @@ class TraceSegment(_StoredModel):
     gone_at: UnixNanos | None = None
     """The time at which the leader key disappeared, or None if it exists."""
 
+    is_hanging: bool = False
+    """True until the primary whose hang opened the incident responds again."""
+
     awaits_stream: bool = False
     """True if the local standby has not resumed streaming yet."""
 

@@ -39,6 +39,7 @@ from regnal.messages import (
     takeover,
 )
 from regnal.messages import postgres as pg
+from regnal.messages.availability import ServiceObserved
 from regnal.messages.base import Instant, JsonText, Message, kind_of
 from regnal.messages.cluster import ClusterObserved, StoreAnswered, StoreUnreachable
 from regnal.messages.dcs_changes import StoreBack, StoreLost
@@ -55,6 +56,7 @@ _TRACED_MESSAGES: tuple[type[Message], ...] = (
     StoreAnswered,
     StoreLost,
     StoreBack,
+    ServiceObserved,
     daemon.DaemonStarted,
     daemon.ShutdownRequested,
     daemon.ShutdownCompleted,

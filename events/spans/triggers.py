@@ -10,6 +10,7 @@ from regnal.events.spans.span import Span
 from regnal.events.spans.state import NO_FACTS
 from regnal.messages import daemon, fencing, incidents, requests, takeover
 from regnal.messages import postgres as pg
+from regnal.messages.availability import ServiceObserved
 from regnal.messages.base import Instant, Message
 from regnal.messages.cluster import ClusterObserved, StoreAnswered, StoreUnreachable
 from regnal.messages.dcs_changes import StoreBack, StoreLost
@@ -24,6 +25,7 @@ _ROOT_BY_INCIDENT: dict[incidents.IncidentType, RootName] = {
     "primary_interrupted": "postgres crash",
     "primary_stopped": "postgres crash",
     "backend_crashed": "postgres crash",
+    "primary_unresponsive": "postgres hang",
     "fenced": "fencing",
     "store_outage": "dcs outage",
     "stall": "stall",
@@ -89,6 +91,10 @@ def _handle_incident_or_request(
             tracker.add_event(
                 envelope, "incident continued", {semantic_attributes.REASON_TEXT: text}
             )
+        case ServiceObserved(silent_for=0):
+            if (segment := tracker.memory.episode) is not None and segment.is_hanging:
+                segment.is_hanging = False
+                tracker.add_event(envelope, "postgres responds")
         case incidents.SuccessorNoted(change=change):
             segment = tracker.memory.episode
             if segment is not None:
@@ -196,8 +202,8 @@ def _handle_opened_incident(
         return spans  # the daemon takes no action that could be traced
     if opened.what == "reign_ended" and tracker.memory.episode is None:
         return spans  # already traced from the leader key
-    # No symptom precedes a backend crash, so the current trace segment is about something else.
-    is_fresh = opened.what == "backend_crashed"
+    # No symptom precedes these, so the current trace segment is about something else.
+    is_fresh = opened.what in ("backend_crashed", "primary_unresponsive")
     spans = tracker.record_symptom(
         envelope, _ROOT_BY_INCIDENT[opened.what], is_fresh=is_fresh
     )
@@ -209,6 +215,7 @@ def _handle_opened_incident(
         segment.incident = opened.incident
         segment.start = min(segment.start, started_at)
     segment.includes = list(opened.includes)
+    segment.is_hanging = opened.what == "primary_unresponsive"
     segment.attributes[semantic_attributes.REASON_TEXT] = opened.text
     return spans
 
