@@ -43,7 +43,7 @@ class IncidentOpened(Event):
 
 class IncidentSettled(Event):
     """The cluster has been healthy for `loop_wait` seconds after an incident, or until
-    the primary failed again.
+    the primary failed or was stopped again.
     """
 
     name: ClassVar[EventName] = "incident.settled"

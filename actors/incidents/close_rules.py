@@ -127,19 +127,23 @@ def settle_blocked_commits(
 def settle_before_another_failure(
     state: Incidents, now: Instant
 ) -> RuleResult[Incidents] | None:
-    """Mark an outage as settled if the primary accepted writes again and now fails.
+    """Mark an outage as settled if the primary accepted writes again, and now fails or stops.
 
-    The new failure then opens its own incident, as it gets its own report.
+    The new outage is then not merged with it, as it gets its own report. The end of a term is
+    never merged, and need not be settled for a stop.
     """
     trigger, since = state.context.happening, state.context.resumed_at
-    if trigger is None or trigger.what not in PRIMARY_EXIT_TYPES:
+    has_failed = trigger is not None and trigger.what in PRIMARY_EXIT_TYPES
+    if since is None or not (has_failed or state.context.is_stopping):
         return None
-    if since is None or since > now - trigger.lasted:
+    if trigger is not None and since > now - trigger.lasted:
         return None
     over = tuple(
         incident
         for incident in state.memory.unsettled
-        if incident.weight == "outage" and incident.began_at <= since
+        if incident.weight == "outage"
+        and incident.began_at <= since
+        and (has_failed or incident.what != "reign_ended")
     )
     return _settle(state, over, since, now)
 

@@ -72,6 +72,9 @@ class MessageContext:
     ended_unasked: bool = False
     """True if the message reports an unexpected exit of PostgreSQL, in any role."""
 
+    is_stopping: bool = False
+    """True if the message reports that the daemon begins to stop PostgreSQL."""
+
     was_promoted_outside: bool = False
     """True if the message reports a promotion that the daemon did not perform."""
 

@@ -58,6 +58,7 @@ def update(
         and not message.reign.is_released
         else state.resumed_at,
         ended_unasked=isinstance(message, PostmasterExited) and not message.expected,
+        is_stopping=isinstance(message, PhaseChanged) and message.phase == "stopping",
         was_promoted_outside=isinstance(message, PhaseChanged)
         and (message.previous, message.phase) == ("standby", "primary"),
     )

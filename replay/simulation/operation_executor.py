@@ -11,6 +11,7 @@ from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.base import Command, Instant, Message, Seconds, kind_of
 from regnal.messages.envelope import Envelope
 from regnal.messages.postgres import (
+    BackendCrashSurvived,
     CancelOperation,
     CheckClone,
     CheckDivergence,
@@ -477,12 +478,13 @@ class SimulatedOperationExecutor:
         """
         self._server.crash_backend()
         delay = self._cluster.scheduler.delay(*DURATIONS[StartPostgres])
-        self._schedule_in_postgres(
-            delay + self._server.recovery, self._accept_after_crash
-        )
+        lasted = delay + self._server.recovery
+        self._schedule_in_postgres(lasted, lambda: self._accept_after_crash(lasted))
 
-    def _accept_after_crash(self) -> None:
+    def _accept_after_crash(self, lasted: Seconds) -> None:
         self._accept()
+        survived = BackendCrashSurvived(lasted=lasted, oom_killed=None)
+        self._member.emit(self._daemon, "monitor", survived)
         self._cluster.observe(self._member.name)
 
     def _promote(self, command: PromotePostgres) -> None:

@@ -600,12 +600,16 @@ def test_oldest_open_incident_lapses_at_limit() -> None:
     assert len(harness.state.memory.open) == MAXIMUM_OPEN
 
 
-def test_crash_loop_displaces_no_other_incident():
-    harness = leader(*RESTARTED)
-    (first,) = incidents(harness)
-    for number in range(MAXIMUM_OPEN):
-        harness = harness.receive(BACKEND_CRASH, at=104.0 + number)
-    assert only(harness.of(IncidentLapsed)).incident != first
+def test_frequent_incidents_displace_no_other():
+    memory = apply_event(
+        IncidentHistory(), opened(0).model_copy(update={"what": "fenced"})
+    )
+    memory = apply_event(memory, settled(0))
+    for number in range(1, MAXIMUM_OPEN):
+        memory = apply_event(apply_event(memory, opened(number)), settled(number))
+    harness = start_actor(INCIDENTS, recalled(*memory.incidents), configured())
+    harness = harness.receive(phase("primary"), held_by("pg1"), exited())
+    assert only(harness.of(IncidentLapsed)).incident == "stall-1"
 
 
 @pytest.mark.parametrize(
