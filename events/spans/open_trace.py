@@ -241,14 +241,16 @@ class SegmentTracker:
 
     def split_from(self, revision: str) -> list[Span]:
         """Close the trace segment if it belongs to the end of a different term than
-        `revision`, and return its spans. Commands in progress move to a new trace
-        segment.
+        `revision`, and return its spans.
         """
         segment = self.memory.episode
         if segment is None or segment.ending is None:
             return []
-        if segment.ending.revision == revision:
-            return []
+        return [] if segment.ending.revision == revision else self.split()
+
+    def split(self) -> list[Span]:
+        """Close the trace segment and return its spans. Commands in progress move to a new one."""
+        segment = self.segment
         moving = [
             draft
             for draft in segment.open

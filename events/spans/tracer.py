@@ -69,6 +69,7 @@ _TRACED_MESSAGES: tuple[type[Message], ...] = (
     fencing.FencingJudged,
     incidents.IncidentOpened,
     incidents.IncidentContinued,
+    incidents.IncidentSettled,
     incidents.SuccessorNoted,
     requests.SwitchoverRequested,
     requests.RestartRequested,

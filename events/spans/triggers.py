@@ -95,6 +95,10 @@ def _handle_incident_or_request(
             if (segment := tracker.memory.episode) is not None and segment.is_hanging:
                 segment.is_hanging = False
                 tracker.add_event(envelope, "postgres responds")
+        case incidents.IncidentSettled(incident=name):
+            segment = tracker.memory.episode
+            if segment and segment.incident == name and segment.ending is None:
+                return tracker.split()
         case incidents.SuccessorNoted(change=change):
             segment = tracker.memory.episode
             if segment is not None:
@@ -192,6 +196,19 @@ def handle_daemon_start(
     return spans
 
 
+def _has_other_outage(
+    tracker: SegmentTracker, opened: incidents.IncidentOpened
+) -> bool:
+    """Return True if a new outage would become part of the trace of an earlier incident."""
+    segment = tracker.memory.episode
+    if segment is None or opened.weight != "outage":
+        return False
+    return segment.ending is not None or segment.incident not in (
+        None,
+        *opened.includes,
+    )
+
+
 def _handle_opened_incident(
     tracker: SegmentTracker,
     envelope: Envelope[Message],
@@ -202,9 +219,11 @@ def _handle_opened_incident(
         return spans  # the daemon takes no action that could be traced
     if opened.what == "reign_ended" and tracker.memory.episode is None:
         return spans  # already traced from the leader key
+    if opened.what != "reign_ended" and _has_other_outage(tracker, opened):
+        spans = tracker.split()
     # No symptom precedes these, so the current trace segment is about something else.
     is_fresh = opened.what in ("backend_crashed", "primary_unresponsive")
-    spans = tracker.record_symptom(
+    spans += tracker.record_symptom(
         envelope, _ROOT_BY_INCIDENT[opened.what], is_fresh=is_fresh
     )
     segment = tracker.segment

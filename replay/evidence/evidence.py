@@ -242,6 +242,14 @@ class Evidence:
         last = max((run.last for run in runs if run.started < until), default=until)
         return max(span.since, min(until, last))
 
+    def runs_regnal(self, member: MemberName) -> bool:
+        """Return True if another member saw it publish a timestamp, which only Regnal does."""
+        return any(
+            stamp.member == member
+            for history in self.histories.values()
+            for stamp in history.observed_stamps
+        )
+
     def is_same_server(self, one: MemberName, other: MemberName) -> bool:
         """Return True if the names are equal, or those of a primary that was renamed."""
         return one == other or any(

@@ -97,7 +97,10 @@ def read_request(
 
 
 def _find_requests(context: OutageContext) -> Iterator[Symptom]:
-    if step := context.switchover_step:
+    has_recovered = (
+        context.crashed_backend and context.outage.successor == context.member
+    )
+    if (step := context.switchover_step) and not has_recovered:
         change = symptoms.ChangeRequest(action="failover", is_certain=False)
         if step.content.request is not None:
             change = read_request(step.content.request, context.member)
@@ -321,6 +324,7 @@ def _find_dcs_failure(context: OutageContext) -> Symptom | None:
     elif failures and any(
         span.state == "reachable"
         and failures[0].timestamp < span.since < context.writes_ended
+        and (member == context.member or span.until is not None)
         for member in (context.member, *context.others)
         for span in context.evidence.spans_of(member, "store")
     ):

@@ -26,7 +26,11 @@ from regnal.replay.evidence.inferred_terms import (
 from regnal.replay.evidence.outages import RELATED_WINDOW
 from regnal.replay.evidence.polled_roles import list_polled_roles
 from regnal.replay.evidence.write_interval import EndEvidence
-from regnal.replay.evidence.write_intervals import MAX_FENCING_DELAY, get_stall_duration
+from regnal.replay.evidence.write_intervals import (
+    MAX_FENCING_DELAY,
+    get_stall_duration,
+    has_adopted_primary,
+)
 from regnal.replay.explain.cause_rules import SIGKILL
 from regnal.replay.explain.observed_symptoms import find_dcs_failure
 from regnal.replay.explain.outage_context import OutageContext
@@ -63,6 +67,10 @@ def may_have_begun_earlier(context: OutageContext) -> bool:
             return _may_have_stopped_before_streams(
                 context
             ) or _may_have_hung_before_streams(context)
+        case "silent":
+            return (
+                context.run is None
+            )  # A member publishes a hang only when it reaches the DCS.
         case "last_sign":
             return is_last_sign_unseen(context)
         case evidence:
@@ -71,6 +79,11 @@ def may_have_begun_earlier(context: OutageContext) -> bool:
 
 def may_have_begun_later(context: OutageContext) -> bool:
     """Return True if writes may have continued after `context.writes_ended`."""
+    following = context.next_run
+    if context.outage.before.end_evidence == "last_beat" and following is not None:
+        return has_adopted_primary(
+            context.evidence, following
+        )  # Only the guard had ended.
     is_last_sign = context.outage.before.end_evidence in _LAST_SIGNS
     return is_last_sign and not is_dated_by_announcement(context)
 
@@ -93,7 +106,12 @@ def find_known_stop(context: OutageContext) -> KnownStop:
     elif stop.evidence == "standbys" and context.run is None and term is not None:
         # Streams also end in a crash recovery, after which writes resume until a shutdown.
         stopping = find_stopping_time(evidence, term)
-        if stopping is not None and stop.at < stopping <= end:
+        # Patroni announces that late.
+        if (
+            stopping is not None
+            and stop.at < stopping <= end
+            and evidence.runs_regnal(term.holder)
+        ):
             return KnownStop(stopping, "observed")
     return stop
 
@@ -262,10 +280,13 @@ def is_restart_seen_in_dcs(context: OutageContext) -> bool:
         context.outage.successor == context.member
         and not context.evidence.covers(context.member, context.end)
         and context.outage.term is not None
-        and context.evidence.promoted_at(
-            context.member, context.writes_ended, context.end
+        and (
+            not context.has_term_ended
+            or context.evidence.promoted_at(
+                context.member, context.writes_ended, context.end
+            )
+            is None
         )
-        is None
     )
 
 

@@ -119,7 +119,7 @@ class OutageContext:
         because another program managed the member by then. It is also None if the member
         resumed as primary, and its journal ends before the outage.
         """
-        run = self.evidence.run_at(self.member, self.writes_ended)
+        run = self.evidence.run_at(self.member, min(self.writes_ended, self.end))
         if run is None or run.last < self.outage.before.since:
             return None
         is_outdated = (
@@ -402,7 +402,7 @@ class OutageContext:
     def promotion(self) -> MemberEvent[PostgresPromoted] | None:
         """The promotion that ended the outage, or None if no journal records it."""
         return self.evidence.last(
-            self.writes_ended,
+            min(self.writes_ended, self.end),
             self.end + 1,
             PostgresPromoted,
             member=self.outage.successor,

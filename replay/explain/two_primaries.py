@@ -157,11 +157,14 @@ def _find_sign_of_overlap(
     if before.member == after.member:
         return None
     until = format_clock(before.until)
-    status = evidence.last_status(before.member, after.since)
-    has_stopped = status and (status.role, status.state) != ("primary", "running")
+    # A guard stops PostgreSQL before the key expires.
+    is_guarded = evidence.runs_regnal(before.member) and all(
+        evidence.settings(member, before.until).get("guard")
+        for member in evidence.members
+    )
     if (
         before.end_evidence == "last_sign"
-        and not has_stopped
+        and not is_guarded
         and any(
             term.holder == before.member
             and find_late_wal(evidence, term) == before.until
