@@ -51,14 +51,18 @@ class DemoWriter:
 
     def longest_outage(self, since: float) -> CommitGap:
         """Return the longest gap between two acknowledged commits from `since` onward."""
+        gaps = self.list_gaps(since)
+        return max(gaps, key=lambda gap: gap.seconds, default=CommitGap(since, 0.0))
+
+    def list_gaps(self, since: float) -> list[CommitGap]:
+        """Return the gaps between all acknowledged commits from `since` onward."""
         times = [at for at in self._acknowledged_at if at >= since]
         before = [at for at in self._acknowledged_at if at < since]
         times = before[-1:] + times
-        gaps = [
+        return [
             CommitGap(earlier, later - earlier)
             for earlier, later in itertools.pairwise(times)
         ]
-        return max(gaps, key=lambda gap: gap.seconds, default=CommitGap(since, 0.0))
 
     def commits_since(self, instant: float) -> int:
         return sum(1 for at in reversed(self._acknowledged_at) if at >= instant)

@@ -8,7 +8,8 @@ from typing import NamedTuple
 from regnal.journal.hlc import format_wall_time
 from regnal.replay.explain.investigation import Investigation
 from regnal.replay.simulation.host import EPOCH_US
-from tests.oracle.runs import TRUE_CAUSES, draw_views
+from tests.oracle.agreement import compare_lists
+from tests.oracle.runs import CAUSES_OF, CONSEQUENCES, TRUE_CAUSES, draw_views
 from tests.oracle.truth import Period, observe
 
 EPOCH = EPOCH_US / 1e6
@@ -51,16 +52,31 @@ def check_view(journals, view, truth):
     outages = [one for one in found.incidents if one.outage]
     reports = [found.build_report(one, with_records=False) for one in outages]
     for report in reports:
-        for check in (check_duration, check_cause, check_loss):
+        for check in (check_duration, check_cause, check_concurrent, check_loss):
             for kind, text in check(report, view, truth):
                 yield Finding(
                     kind, f"{text}: {period_of(report)}: {report.verdict.sentence}"
                 )
     yield from find_missed_outages(found, reports, view, truth)
+    yield from check_commit_waits(found, reports, view, truth)
+    for one in found.incidents:
+        if one.outage is None and one.severity != "notice":
+            report = found.build_report(one, with_records=False)
+            for kind, text in check_cause(report, view, truth):
+                yield Finding(kind, f"{text}: {report.verdict.sentence}")
+    if view.name == "all":
+        directories = [journals / name for name in view.members]
+        for text in compare_lists(found, directories, found.list_incidents()):
+            yield Finding("disagreement", text)
     is_warned = any(one.code == "TWO_PRIMARIES" for one in found.problems)
     if is_warned and not truth.two_primaries:
         yield Finding("invented primary", str(found.problems))
-    if not is_warned and truth.two_primaries and view.name == "all":
+    if (
+        not is_warned
+        and truth.two_primaries
+        and not truth.is_synchronous
+        and view.name == "all"
+    ):
         yield Finding("missed primary", str(truth.two_primaries[0]))
 
 
@@ -90,8 +106,11 @@ def check_duration(report, view, truth):
         shortest,
         sum(one.seconds for one in during(period, truth.without_commits, view)),
     )
+    shortest -= count_unnoticed_hang(gaps, period, view, truth)
     actual = f"no primary from {', '.join(map(str, gaps))}"
     tolerance = 2 * TOLERANCE if outage.is_approximate else TOLERANCE
+    if truth.two_primaries and (outage.certainty == "at_most" or not outage.seconds):
+        return  # The leader changed without a gap, which both statements allow.
     if not longest:
         yield "invented outage", "writes did not stop"
     elif outage.certainty != "at_most" and outage.seconds > longest + tolerance:
@@ -106,16 +125,84 @@ def check_duration(report, view, truth):
             yield "weak bound", actual
 
 
+def count_unnoticed_hang(gaps, period, view, truth):
+    """Return for how long PostgreSQL hung before another fault, if no probe could find that."""
+    if not gaps or len(truth.faults) < 2:
+        return 0
+    before = Period(gaps[0].since, period.since)
+    seconds = sum(max(0, before.overlap(one)) for one in truth.hangs)
+    return (
+        seconds
+        if seconds < time_to_notice(gaps[0], view._replace(name="all"), truth)
+        else 0
+    )
+
+
 def check_cause(report, _view, truth):
     started = [kind for at, kind, _ in truth.faults if at <= report.ended - EPOCH]
     is_true = any(report.verdict.root in TRUE_CAUSES[kind] for kind in started)
     # The manual defines a lost host as the end of both.
-    is_true |= report.verdict.root == "host_lost" and {
-        "kill_daemon",
-        "kill_postgres",
-    } <= {*started}
+    if "kill_daemon" in started and {"kill_postgres", "stop_postgres"} & {*started}:
+        is_true |= report.verdict.root == "host_lost"
+    is_true |= report.outage is None and report.verdict.root in CONSEQUENCES
     if report.verdict.certainty == "shown" and not is_true:
         yield "false cause", report.verdict.root
+
+
+def check_concurrent(report, view, truth):
+    """A fault is named as the cause, as an obstacle to the failover, or in a note."""
+    codes = {report.verdict.root, *report.verdict.hindrances}
+    notes = [one for one in report.episodes if one.is_concurrent_fault]
+    for fault in truth.lasting if view.name == "all" else ():
+        if fault.period.overlap(period_of(report)) < 2 * TOLERANCE:
+            continue
+        if fault.kind == "store_outage" and fault.period.seconds < 2 * DETECTION_TIME:
+            continue
+        if fault.kind == "stall" and any(
+            one.member == fault.member
+            and abs(one.period.since - fault.period.until) < 0.1
+            for one in truth.lasting
+        ):
+            continue  # A daemon that is killed in a stall never records it.
+        is_cause = (
+            fault.member in (None, report.former) and codes & CAUSES_OF[fault.kind]
+        )
+        if not is_cause and not any(
+            one.kind == fault.kind and fault.member in (None, *one.members)
+            for one in notes
+        ):
+            yield "unnamed fault", str(fault)
+
+
+def check_commit_waits(found, reports, view, truth):
+    """While commits are said to wait, none is acknowledged."""
+    waits = [
+        Period(minor.started - EPOCH, minor.ended - EPOCH)
+        for one in found.incidents
+        for minor in one.minor_incidents
+        if minor.kind == "commits_waited"
+    ]
+    for wait in waits:
+        actual = sum(one.seconds for one in during(wait, truth.without_commits, view))
+        if wait.seconds > actual + 2 * TOLERANCE:
+            yield Finding("invented wait", f"{wait}, but for {actual:.1f} s")
+    # Only a client can tell whether it reached a primary, or one whose daemon did not run.
+    if view.name != "all" or any(
+        kind in {"cut_off", *UNWATCHED} for _, kind, _ in truth.faults
+    ):
+        return
+    for gap in truth.without_commits:
+        known = [*waits, *truth.without_primary]
+        known += [
+            Period(until, until + (one.outage.commit_wait or 0))
+            for one in reports
+            for _, until in [period_of(one)]
+        ]
+        if (
+            gap.seconds - sum(max(0, gap.overlap(one)) for one in known)
+            > 2 * DETECTION_TIME
+        ):
+            yield Finding("missed wait", str(gap))
 
 
 def check_loss(report, _view, truth):

@@ -33,6 +33,16 @@ TRUE_CAUSES = {
 }
 """The kinds of faults and of operator actions, with the causes that are true of each."""
 
+CONSEQUENCES = {"standby_silent", "no_eligible_candidate"}
+"""The causes of minor incidents that state an observation, which any fault can lead to."""
+
+CAUSES_OF = {
+    "daemon_interrupted": {"host_lost", "daemon_killed"},
+    "stall": STALLED,
+    "store_outage": {"dcs_down", *CUT_OFF},
+}
+"""The causes that name each kind of `LastingFault`."""
+
 MODES = (
     {},
     {"synchronous_mode": "on"},

@@ -6,34 +6,21 @@ from regnal.replay.simulation.faults import parse_fault
 from regnal.replay.simulation.run import RunSpec
 from tests.oracle.checks import check_run, check_view
 from tests.oracle.runs import MODES, NAMES, View, draw_run
-from tests.oracle.truth import Period, observe
+from tests.oracle.truth import LastingFault, Period, observe
 
 pytestmark = pytest.mark.heavy
 
-ONCE_FAILED = (233, 244, 251, 286, 295, 423, 429, 467, 468)
-
-OPEN = {
-    303: "a kill by the leader's guard is published like one from outside",
-    313: "a primary outlives its deleted key, so the lower bound begins too early",
-    370: "a leader in failsafe mode outlives its key, which is taken for a second primary",
-    391: "PostgreSQL hangs unnoticed before its host is lost, so the upper bound is too low",
-    404: "an unnoticed DCS outage extends the lease, so the upper bound is too low",
-    512: "a frozen daemon records a crash late, which is taken for a second primary",
-    528: "a member without a DCS sees its successor late, so the lower bound is too high",
-    532: "PostgreSQL is stopped while its daemon is down, which is taken for a lost host",
-}
+ONCE_FAILED = (
+    *(233, 244, 251, 286, 295, 303, 313, 370, 404, 423, 429, 467, 468, 512, 528),
+    *(624, 631, 733, 761, 768, 787, 792, 821, 873),
+)
 
 
 def run_of(settings, *faults):
     return RunSpec(NAMES, 9021, tuple(map(parse_fault, faults)), settings)
 
 
-def as_open(seed):
-    mark = pytest.mark.xfail(reason=OPEN[seed], raises=AssertionError)
-    return pytest.param(seed, marks=mark)
-
-
-@pytest.mark.parametrize("seed", [*range(200), *ONCE_FAILED, *map(as_open, OPEN)])
+@pytest.mark.parametrize("seed", [*range(200), *ONCE_FAILED])
 def test_reports_are_true(seed):
     assert check_run(draw_run(seed)) == []
 
@@ -44,11 +31,24 @@ def test_reports_are_true(seed):
         ("45 kill_host @primary 36", "45 kill_host @standby 18"),
         ("35 store_down 45", "57 kill_host @primary 60"),
         ("35 pause 30", "40 stop_daemon @primary 5"),
+        ("35 store_down 20", *(f"35 kill_host {name} 20" for name in NAMES)),
+        tuple(f"{at} kill_backend @primary" for at in (35, 41, 47)),
     ],
-    ids=["two hosts", "leader lost without a DCS", "daemon restarted in a pause"],
+    ids=[
+        "two hosts",
+        "leader lost without a DCS",
+        "daemon restarted in a pause",
+        "all hosts",
+        "repeated backend crash",
+    ],
 )
 def test_reports_of_known_situations_are_true(faults):
     assert check_run(run_of(MODES[-1], *faults)) == []
+
+
+@pytest.mark.parametrize("mode", MODES)
+def test_reports_of_a_primary_that_outlives_its_guard_are_true(mode):
+    assert check_run(run_of(mode, "35 kill_daemon_and_guard @primary 50")) == []
 
 
 def test_each_check_notices_another_truth(tmp_path):
@@ -70,4 +70,6 @@ def test_each_check_notices_another_truth(tmp_path):
     assert with_gaps(Period(gap.since + 2, gap.until)) == {"too long"}
     assert kinds(faults=[(40, "store_down", ())]) == {"false cause"}
     assert kinds(failovers=[truth.failovers[-1]._replace(lost=1)]) == {"false loss"}
-    assert kinds(two_primaries=[gap]) == {"missed primary"}
+    assert kinds(without_commits=[Period(5, 35), gap]) == {"missed wait"}
+    assert kinds(lasting=[LastingFault("stall", "pg1", gap)]) == {"unnamed fault"}
+    assert kinds(two_primaries=[gap], is_synchronous=False) == {"missed primary"}

@@ -32,6 +32,14 @@ class Failover(NamedTuple):
     """Number of acknowledged rows that no earlier failover lost, and that the successor lacks."""
 
 
+class LastingFault(NamedTuple):
+    kind: str
+    """The kind of minor incident that reports it."""
+
+    member: str | None
+    period: Period
+
+
 @dataclass
 class Truth:
     without_primary: list[Period] = field(default_factory=list)
@@ -45,10 +53,32 @@ class Truth:
     faults: list[tuple[float, str, tuple[str, ...]]] = field(default_factory=list)
     """The start, the kind and the targets of each fault."""
 
+    lasting: list[LastingFault] = field(default_factory=list)
+    hangs: list[Period] = field(default_factory=list)
     down: dict[str, list[Period]] = field(default_factory=dict)
     """The periods in which each host was down."""
 
     end: float = 0.0
+    is_synchronous: bool = False
+    """If True, a replaced primary acknowledges no commit."""
+
+
+def list_faults(cluster):
+    """Yield the kind and the member of each fault that is in effect."""
+    stopped = {
+        names[0] for _, kind, names in cluster.injector.started if kind == "stop_daemon"
+    }
+    if cluster.dcs.is_down:
+        yield "store_outage", None
+    for name, member in cluster.members.items():
+        if not cluster.hosts[name].is_up:
+            yield "down", name
+        if cluster.postgres[name].frozen:
+            yield "hang", name
+        if member.daemon is None and member.incarnation and name not in stopped:
+            yield "daemon_interrupted", name
+        elif cluster.is_frozen(name):
+            yield "stall", name
 
 
 def observe(spec, journals):
@@ -61,8 +91,7 @@ def observe(spec, journals):
             missing = set(cluster.acknowledged) - cluster.rows(name) - lost
             truth.failovers.append(Failover(cluster.now, name, len(missing)))
             lost.update(missing)
-        down = {name for name, host in cluster.hosts.items() if not host.is_up}
-        samples.append((cluster.now, cluster.primaries, down))
+        samples.append((cluster.now, cluster.primaries, set(list_faults(cluster))))
         cluster.scheduler.after(SAMPLE_INTERVAL, sample)
 
     def periods(condition):
@@ -77,7 +106,19 @@ def observe(spec, journals):
     truth.without_commits = [
         Period(one.started, one.started + one.duration) for one in result.outages
     ]
-    for name in spec.names:
-        truth.down[name] = periods(lambda _, down, name=name: name in down)
-    truth.faults, truth.end = cluster.injector.started, cluster.now
+    for fault in sorted({one for *_, faults in samples for one in faults}):
+        kind, name = fault
+        found = periods(lambda _, faults, fault=fault: fault in faults)
+        if kind == "down":
+            truth.down[name] = found
+        elif kind == "hang":
+            truth.hangs += found
+        else:
+            truth.lasting += [LastingFault(kind, name, one) for one in found]
+    # No report distinguishes whether the guard was killed too.
+    truth.faults = [
+        (at, kind.removesuffix("_and_guard"), names)
+        for at, kind, names in cluster.injector.started
+    ]
+    truth.end, truth.is_synchronous = cluster.now, "synchronous_mode" in spec.settings
     return result, truth

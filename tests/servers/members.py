@@ -35,6 +35,7 @@ from regnal.demo.cluster import (
 from regnal.demo.writer import DemoWriter
 from regnal.journal.chain_check import Damage
 from regnal.journal.reader import JournalRecord, follow
+from tests.oracle.real_clusters import check_reports
 from tests.servers.postgres import HAS_EVERY_PROGRAM, postgres_programs
 from tests.servers.processes import ServerProcess
 from tests.servers.scratch import SCRATCH
@@ -306,7 +307,8 @@ def running_cluster(
 ) -> Iterator[ScenarioCluster]:
     """Yield a newly bootstrapped cluster of three, with a client writing.
 
-    Afterwards it is stopped, and removed unless a test failed. `variations` need root.
+    Afterwards its reports are checked, and it is stopped, and removed unless a test failed.
+    `variations` need root.
     """
     assert LAB_ONLY.isdisjoint(variations), "these variations need `running_lab`"
     assert kind is DemoCluster or not variations, "variations need their own class"
@@ -345,6 +347,12 @@ def running_cluster(
         running.writer.start()
         cleanup.callback(running.writer.stop)
         yield running
+        # A variation can give a member another clock than the client's.
+        findings = (
+            [] if variations else list(check_reports(cluster.members, running.writer))
+        )
+        running.keep_files |= bool(findings)
+        assert not findings, "\n".join([f"In {directory}:", *findings])
 
 
 def _reinitialize_instead_of_rewinding(document: Document) -> None:

@@ -1,0 +1,40 @@
+"""Check the reports of a real cluster, with its writing client as the truth.
+
+The client also waits while it reconnects and while a test holds its commits. Its gaps therefore
+bound an outage only from above.
+"""
+
+import time
+
+from regnal.replay.explain.investigation import Investigation
+from tests.oracle.agreement import compare_lists
+from tests.oracle.checks import TOLERANCE
+from tests.oracle.truth import Period
+
+
+def check_reports(members, writer):
+    """Yield a description of each report that the client or another list contradicts."""
+    offset = time.time() - time.monotonic()
+    gaps = [
+        Period(one.started_at + offset, one.started_at + one.seconds + offset)
+        for one in writer.list_gaps(0.0)
+    ]
+    if not gaps:
+        return
+    journals = {one.name: one.journal for one in members if one.journal.is_dir()}
+    found = Investigation(journals)
+    watched = Period(gaps[0].since, gaps[-1].until)
+    outages = [
+        one
+        for one in found.list_incidents()
+        if one.outage is not None
+        and watched.since < one.outage_began < watched.until - one.outage
+    ]
+    for one in outages:
+        if one.has_caveats or one.outage_accuracy == "at_most":
+            continue
+        period = Period(one.outage_began, one.outage_began + one.outage)
+        longest = max(gap.seconds for gap in gaps if gap.overlap(period) > -TOLERANCE)
+        if one.outage > longest + TOLERANCE * (1 + (one.outage_accuracy != "measured")):
+            yield f"the client waited only {longest:.2f} s: {one.sentence}"
+    yield from compare_lists(found, journals.values(), outages)
