@@ -14,6 +14,7 @@ from regnal.actors.incidents.state import Incidents
 from regnal.actors.rest.responses import JSON
 from regnal.actors.rule_list import RuleResult
 from regnal.messages.base import Instant, MemberName
+from regnal.messages.frozen import replace
 from regnal.messages.incidents import (
     Incident,
     IncidentAcknowledged,
@@ -145,6 +146,9 @@ def settle_before_another_failure(
         and incident.began_at <= since
         and (has_failed or incident.what != "reign_ended")
     )
+    if not has_failed and over == state.memory.unsettled:
+        # A DCS outage that was part of these incidents needs its own.
+        state = replace(state, store_told=False)
     return _settle(state, over, since, now)
 
 

@@ -260,7 +260,7 @@ def open_when_the_guard_fenced(
 def open_when_the_daemon_stalled(
     state: Incidents, now: Instant
 ) -> RuleResult[Incidents] | None:
-    """Open an incident when the daemon has stalled for at least `loop_wait`."""
+    """Open an incident when the daemon has stalled for `loop_wait`, or with its primary."""
     return _open_if_triggered(state, now, "stall")
 
 

@@ -38,6 +38,9 @@ FAILURES_FOR_INCIDENT = 3
 demotion.
 """
 
+NOTICEABLE_SUSPENSION: Seconds = 1.0
+"""Time for which a primary's host must have been suspended for that to be an outage."""
+
 _PRIMARY: tuple[Phase, ...] = ("primary", "promoting", "checkpointing")
 
 
@@ -279,7 +282,9 @@ def _trigger_from(state: Incidents, message: Message) -> IncidentTrigger | None:
             return IncidentTrigger("primary_unresponsive", text, lasted=silent_for)
         case GuardFenced(postmaster_pid=pid):
             return IncidentTrigger("fenced", f"the guard killed PostgreSQL (pid {pid})")
-        case StallNoticed(missing=missing) if missing >= state.loop_wait:
+        case StallNoticed(missing=missing) if missing >= state.loop_wait or (
+            state.was_primary and message.suspended > NOTICEABLE_SUSPENSION
+        ):
             text = f"the daemon did not run for {missing:.1f} s"
             return IncidentTrigger("stall", text, lasted=missing)
         case ActorFailed(actor=actor, failures=failures, error=error) if (

@@ -145,7 +145,8 @@ def align_clocks(histories: Iterable[MemberHistory]) -> ClockAlignment:
         {reference: ()},
         {pair: [*found, *samples.get(pair, ())] for pair, found in prompt.items()},
     )
-    chains = _extend_chains(chains, samples)
+    walls = {run.boot: run.wall_offset for history in histories for run in history.runs}
+    chains = _extend_chains(chains, samples, walls)
     estimates = _estimate_epochs(histories, chains)
     epoch = _choose_epoch(estimates)
     skews = tuple(
@@ -153,13 +154,7 @@ def align_clocks(histories: Iterable[MemberHistory]) -> ClockAlignment:
         for member, estimate in sorted(estimates.items())
         if abs(estimate - epoch) >= MIN_REPORTED_SKEW
     )
-    wall_offsets = {
-        run.boot: run.wall_offset
-        for history in histories
-        for run in history.runs
-        if run.boot not in chains
-    }
-    return ClockAlignment(chains, wall_offsets, epoch, skews)
+    return ClockAlignment(chains, walls, epoch, skews)
 
 
 def _choose_epoch(estimates: dict[MemberName, Seconds]) -> Seconds:
@@ -270,25 +265,35 @@ def _count_samples(samples: Samples, boot: BootId) -> int:
 
 
 def _extend_chains(
-    known: dict[BootId, tuple[Offsets, ...]], samples: Samples
+    known: dict[BootId, tuple[Offsets, ...]],
+    samples: Samples,
+    walls: dict[BootId, Seconds] | None = None,
 ) -> dict[BootId, tuple[Offsets, ...]]:
     """Extend `known` with every boot that the samples link to an already aligned boot.
 
     Each value is the chain of offsets that converts that boot's clock to the reference
-    clock.
+    clock. If the wall clock offsets `walls` are given, the samples only correct those that they
+    contradict.
     """
     chains, frontier = dict(known), list(known)
     while frontier:
         near = frontier.pop(0)
         for far in sorted({boot for pair in samples for boot in pair} - set(chains)):
-            offsets = _compute_offsets(far, near, samples)
+            assumed = (
+                walls[far] - walls[near]
+                if walls and {far, near} <= walls.keys()
+                else None
+            )
+            offsets = _compute_offsets(far, near, samples, assumed)
             if offsets is not None:
                 chains[far] = (offsets, *chains[near])
                 frontier.append(far)
     return chains
 
 
-def _compute_offsets(far: BootId, near: BootId, samples: Samples) -> Offsets | None:
+def _compute_offsets(
+    far: BootId, near: BootId, samples: Samples, assumed: Seconds | None
+) -> Offsets | None:
     """Return the offsets that convert clock `far` to clock `near`, or None without
     samples.
     """
@@ -310,7 +315,7 @@ def _compute_offsets(far: BootId, near: BootId, samples: Samples) -> Offsets | N
     tightened = _tighten_bounds(buckets, bounds)
     return Offsets(
         [
-            ((bucket + 0.5) * BUCKET_SECONDS, _choose_offset(bound))
+            ((bucket + 0.5) * BUCKET_SECONDS, _choose_offset(bound, assumed))
             for bucket, bound in zip(buckets, tightened, strict=True)
         ]
     )
@@ -345,10 +350,10 @@ def _tighten_bounds(
     return tightened
 
 
-def _choose_offset(bound: OffsetBounds) -> Seconds:
-    """Return the midpoint of a clock offset's lower and upper bounds, or the only
-    finite bound.
-    """
+def _choose_offset(bound: OffsetBounds, assumed: Seconds | None) -> Seconds:
+    """Return `assumed` if it is within the bounds, or else their midpoint or the only finite one."""
+    if assumed is not None and bound.lower <= assumed <= bound.upper:
+        return assumed
     if bound.lower <= -UNBOUNDED / 2:
         return bound.upper
     if bound.upper >= UNBOUNDED / 2:

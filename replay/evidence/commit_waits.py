@@ -250,6 +250,11 @@ def _find_waits_for_unresponsive(evidence: Evidence) -> Iterator[_Wait]:
                 for name, unconfirmed in unresponsive.items()
                 if name in needed
             )
+            needed = tuple(
+                dict.fromkeys(
+                    (*_find_replaced(evidence, history, since, seen_at), *needed)
+                )
+            )
             wait = _Wait(leader, since, until, needed, is_for_named_standbys=True)
             if last is not None and since > last.until:
                 yield last
@@ -258,6 +263,16 @@ def _find_waits_for_unresponsive(evidence: Evidence) -> Iterator[_Wait]:
             last = wait
         if last is not None:
             yield last
+
+
+def _find_replaced(
+    evidence: Evidence, history: MemberHistory, since: Timestamp, until: Timestamp
+) -> Iterator[str]:
+    """Yield the standbys that were removed from `synchronous_standby_names` in that period."""
+    for before, after in pairwise(history.standby_names):
+        if since < evidence.clocks.to_timestamp(after.when) <= until:
+            kept = (*_names_in(after.value), PLACEHOLDER)
+            yield from (name for name in _names_in(before.value) if name not in kept)
 
 
 def _estimate_write_time(

@@ -175,6 +175,7 @@ class RecordedSettings(TypedDict, total=False):
     synchronous_mode: Literal["off", "on", "quorum"]
     synchronous_mode_strict: bool
     synchronous_node_count: int
+    synchronous_commit: str
     failsafe_mode: bool
     paused: bool
     standby_cluster: dict[str, Any] | None

@@ -306,7 +306,9 @@ class Evidence:
         if any(latest < at < started for _, at in found):
             return None
         is_watched = any(
-            self.covers(watcher, latest) and not self.is_blind(watcher, latest, started)
+            self.covers(watcher, latest)
+            and self.run_at(watcher, latest) == self.run_at(watcher, started)
+            and not self.is_blind(watcher, latest, started)
             for watcher in self.members
         )
         return None if is_watched else latest

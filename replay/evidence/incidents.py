@@ -5,7 +5,7 @@ Every write outage (see `find_outages`) is an incident. Every other minor incide
 recovery from one.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import Literal
 
 from regnal.messages.base import MemberName, Seconds
@@ -13,8 +13,12 @@ from regnal.messages.frozen import frozen, replace
 from regnal.replay.evidence.evidence import Evidence, Timestamp
 from regnal.replay.evidence.minor_incident import MinorIncident
 from regnal.replay.evidence.minor_incidents import find_minor_incidents
-from regnal.replay.evidence.outages import WriteOutage, find_outages
-from regnal.replay.evidence.terms import LeadershipTerm, find_terms
+from regnal.replay.evidence.outages import (
+    MAX_SWITCHOVER_OUTAGE,
+    WriteOutage,
+    find_outages,
+)
+from regnal.replay.evidence.terms import find_terms
 
 IncidentKind = Literal[
     "leader_changed",
@@ -83,7 +87,7 @@ def find_incidents(evidence: Evidence) -> tuple[DetectedIncident, ...]:
     """Return all incidents in chronological order."""
     all_terms = find_terms(evidence)
     outages = [
-        _from_outage(outage, all_terms) for outage in find_outages(evidence, all_terms)
+        _from_outage(evidence, outage) for outage in find_outages(evidence, all_terms)
     ]
     outages = _truncate_overlaps(outages)
     rest: list[MinorIncident] = []
@@ -213,9 +217,18 @@ def _truncate_overlaps(found: Sequence[DetectedIncident]) -> list[DetectedIncide
     return truncated
 
 
-def _from_outage(
-    outage: WriteOutage, found: Iterable[LeadershipTerm]
-) -> DetectedIncident:
+def _was_takeover_slow(evidence: Evidence, outage: WriteOutage) -> bool:
+    """Return True if a member that ran throughout took longer than a switchover may."""
+    after, since = outage.after, outage.before.until
+    if after is None or after.member == outage.member or outage.upgrade is not None:
+        return False
+    run = evidence.run_at(after.member, since)
+    is_paused = evidence.state(after.member, "paused", since) == "paused"
+    is_ready = run is not None and run.last >= after.since and not is_paused
+    return is_ready and after.since - since > MAX_SWITCHOVER_OUTAGE
+
+
+def _from_outage(evidence: Evidence, outage: WriteOutage) -> DetectedIncident:
     term = outage.term
     if outage.is_starting:
         kind: IncidentKind = "primary_interrupted"
@@ -233,7 +246,9 @@ def _from_outage(
     return DetectedIncident(
         name=name,
         kind=kind,
-        severity="notice" if outage.is_planned else "outage",
+        severity="notice"
+        if outage.is_planned and not _was_takeover_slow(evidence, outage)
+        else "outage",
         started=outage.started,
         ended=outage.recovered,
         member=outage.member,

@@ -320,7 +320,7 @@ def _find_published_interruptions(
     for status in evidence.published.get(whole.member, ()):
         if not whole.since < status.timestamp <= whole.until:
             continue
-        if status.state != "running":
+        if status.state != "running" or (down_since and status.role == "replica"):
             down_since = status.timestamp if down_since is None else down_since
         elif down_since is not None:
             streams = evidence.first(

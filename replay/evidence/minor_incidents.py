@@ -15,6 +15,7 @@ from regnal.messages.daemon import ActorFailed
 from regnal.messages.dcs_commands import WriteSync
 from regnal.messages.frozen import replace
 from regnal.messages.host import ClockStepped, StallNoticed
+from regnal.messages.incidents import IncidentOpened
 from regnal.messages.postgres import DatabaseInitialised, PostgresStarted
 from regnal.replay.evidence.commit_waits import find_commit_waits
 from regnal.replay.evidence.dcs_contact import find_onset
@@ -90,7 +91,12 @@ def find_dcs_outages(
         for member in evidence.members
         for span in evidence.spans_of(member, "store")
         if span.state == "unreachable"
-        and not is_shutting_down(evidence, member, span.since)
+        and (
+            not is_shutting_down(evidence, member, span.since)
+            or evidence.first(
+                span.since, evidence.recorded_until(span), IncidentOpened, member=member
+            )
+        )
     ]
     for group in group_spans(evidence, spans):
         members = tuple(sorted({span.member for span in group}))
@@ -155,6 +161,8 @@ def find_daemon_crashes(
                 continue
             following = evidence.run_after(run)
             ended = following.started if following is not None else evidence.end
+            has_rebooted = following is not None and following.run.boot != run.run.boot
+            what = "went down with its host" if has_rebooted else "exited unexpectedly"
             yield MinorIncident(
                 kind="daemon_interrupted",
                 severity="degraded",
@@ -164,7 +172,7 @@ def find_daemon_crashes(
                 members=(member,),
                 name=f"daemon-{member}-{run.run.incarnation}",
                 text=(
-                    f"the daemon of {member} exited unexpectedly and was back after "
+                    f"the daemon of {member} {what} and was back after "
                     f"{ended - run.last:.1f} s"
                 ),
             )

@@ -10,6 +10,7 @@ that is known.
 from collections.abc import Iterator
 from typing import Literal
 
+from regnal.actors.shared.failover_forecast import UNCONFIRMED_COMMIT_LEVELS
 from regnal.actors.shared.synchronous_standby_names import (
     StandbyNames,
     parse_standby_names,
@@ -62,8 +63,21 @@ def classify_lost_commits(
     """
     if not is_synchronous(context.settings):
         return ASYNCHRONOUS
+    if context.settings.get("synchronous_commit") in UNCONFIRMED_COMMIT_LEVELS:
+        return UNPROTECTED
     found = _classify_from_own_journal(context, fork_lsn, end)
     return NONE if found is UNKNOWN and _was_successor_entitled(context) else found
+
+
+def was_successor_asynchronous(context: OutageContext) -> bool:
+    """Return True if the `sync` key that the successor replaced did not name it."""
+    successor = context.outage.successor
+    claim = context.evidence.first(
+        context.outage.started, context.end, WriteSync, member=successor
+    )
+    record = claim.content.term if claim else None
+    before = record.before if record else None
+    return before is not None and successor not in (before.leader, *before.standbys)
 
 
 def _was_successor_entitled(context: OutageContext) -> bool:

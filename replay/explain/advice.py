@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from importlib import import_module
 from typing import Any
 
+from regnal.actors.shared.failover_forecast import UNCONFIRMED_COMMIT_LEVELS
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.postgres import PostgresCloned
 from regnal.replay.evidence.decoding import (
@@ -203,13 +204,21 @@ def advise_synchronous_mode(inputs: AdviceInput) -> Iterator[Advice]:
     if loss is None or loss.acknowledged == 0 or loss.wal_bytes == 0:
         return
     if not is_synchronous(inputs.settings):
-        modal = "could" if loss.certainty == "unknown" else "would"
         yield Advice(
             setting="synchronous_mode",
             now="off",
             try_="on",
-            gain=f"no acknowledged transaction {modal} have been lost; every commit then "
-            "waits for a standby",
+            gain="an automatic failover then loses no acknowledged transaction; commits wait for "
+            "a standby while one is available",
+        )
+    elif (
+        level := inputs.settings.get("synchronous_commit", "on")
+    ) in UNCONFIRMED_COMMIT_LEVELS:
+        yield Advice(
+            setting="synchronous_commit",
+            now=level,
+            try_="on",
+            gain="commits would have waited for the synchronous standbys",
         )
     elif loss.is_unprotected and not inputs.settings.get("synchronous_mode_strict"):
         yield Advice(

@@ -5,7 +5,7 @@ end of WAL and the fork point. Until then, only its last journaled or published 
 is known.
 """
 
-from regnal.messages.base import LSN, Bytes, Seconds, format_lsn
+from regnal.messages.base import LSN, Bytes, format_lsn
 from regnal.messages.lease import LeaderHandedOver, ReleaseLeader
 from regnal.messages.operations import IntentFailed
 from regnal.messages.postgres import (
@@ -17,11 +17,12 @@ from regnal.messages.postgres import (
     ReplicationEnded,
 )
 from regnal.replay.evidence.evidence import MemberEvent, is_observed
-from regnal.replay.evidence.inferred_terms import find_stopping_time
+from regnal.replay.evidence.inferred_terms import MAX_PUBLISH_DELAY, find_stopping_time
 from regnal.replay.evidence.terms import find_terms
 from regnal.replay.explain.acknowledged_commits import (
     AcknowledgedCommits,
     classify_lost_commits,
+    was_successor_asynchronous,
 )
 from regnal.replay.explain.causes import sentence
 from regnal.replay.explain.outage_context import OutageContext
@@ -234,6 +235,17 @@ def _loss_from_last_position(context: OutageContext, fork_lsn: LSN | None) -> Lo
         text += f", but no acknowledged transaction was lost {UNLESS_NO_WAIT}"
     elif commits_acknowledged.reason and certainty == "at_least":
         text += f", including transactions acknowledged to clients{commits_acknowledged.reason}"
+    elif commits_acknowledged.is_unprotected:
+        text += (
+            f", and acknowledged transactions may be lost{commits_acknowledged.reason}"
+        )
+    elif commits_acknowledged.count == "unknown" and was_successor_asynchronous(
+        context
+    ):
+        text += (
+            f", and acknowledged transactions may be lost: {context.outage.successor} was not a "
+            "synchronous standby"
+        )
     elif commits_acknowledged.count == "unknown":
         text += (
             ", and these journals do not show whether synchronous mode protected every "
@@ -315,10 +327,6 @@ def _was_handed_over(context: OutageContext) -> bool:
         member=context.outage.successor,
     )
     return streamed is not None
-
-
-MAX_PUBLISH_DELAY: Seconds = 10.0
-"""Time within which a member publishes that it is stopping (one HA cycle)."""
 
 
 def _successor_has_all_wal(context: OutageContext, fork_lsn: LSN | None) -> bool:

@@ -171,7 +171,10 @@ def _explain_dcs_outage(
     is_down = set(map(classify_connection_error, first_errors.values())) == {"refused"}
     late = () if is_down else _find_late_responses(evidence, minor_incident)
     if failure.scope == "all" and late:
-        failure = replace(failure, responses="late", is_certain=True, shown_by=late)
+        # One late response can also be the end of a short outage.
+        failure = replace(
+            failure, responses="late", is_certain=len(late) > 1, shown_by=late
+        )
     return find_cause(failure)
 
 

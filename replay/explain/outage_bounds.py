@@ -48,16 +48,8 @@ class KnownStop(NamedTuple):
 
 def may_have_begun_earlier(context: OutageContext) -> bool:
     """Return True if nothing shows a working primary at `context.writes_ended`."""
-    reason = context.step_down_reason
-    if _is_cut_off(context):
+    if _is_cut_off(context) or _may_have_been_fenced(context):
         return True
-    if (
-        context.run is None
-        and reason
-        and reason.signal == SIGKILL
-        and context.has_term_ended
-    ):
-        return True  # A guard kills PostgreSQL when its frozen host resumes.
     match context.outage.before.end_evidence:
         case "fenced":
             return find_possible_joint_stall(context) is not None
@@ -71,10 +63,50 @@ def may_have_begun_earlier(context: OutageContext) -> bool:
             return (
                 context.run is None
             )  # A member publishes a hang only when it reaches the DCS.
+        case "last_sign" if is_dated_by_announcement(context):
+            return _may_be_announced_late(context)
         case "last_sign":
             return is_last_sign_unseen(context)
         case evidence:
             return evidence in ("late", "key")
+
+
+def _may_be_announced_late(context: OutageContext) -> bool:
+    """Return True unless a standby streamed and saw the DCS just before the announcement."""
+    evidence, at = context.evidence, context.writes_ended - MAX_FENCING_DELAY
+    return all(
+        evidence.state(member, "replication", at) == "ended"
+        or evidence.is_blind(member, at, at)
+        for member in context.others
+    )
+
+
+def _may_have_been_fenced(context: OutageContext) -> bool:
+    """Return True if a leader without a journal published a kill that may be its guard's, which
+    kills PostgreSQL when a frozen host resumes.
+    """
+    reason = context.step_down_reason
+    if context.run is not None or reason is None or reason.signal != SIGKILL:
+        return False
+    status = context.evidence.last_status(context.member, context.just_before)
+    return status is None or context.just_before - status.timestamp > MAX_PUBLISH_DELAY
+
+
+def _may_have_missed_a_leader(context: OutageContext) -> bool:
+    """Return True if the history shows more promotions in the outage than the journals do."""
+    evidence = context.evidence
+    if evidence.covers(context.outage.successor or "", context.end):
+        return False
+    promotions = [
+        (timeline, at)
+        for history in evidence.histories.values()
+        for timeline, (_, at) in history.promotions.items()
+    ]
+    before, after = (
+        max((timeline for timeline, at in promotions if at <= limit), default=1)
+        for limit in (context.writes_ended, context.end)
+    )
+    return after > before + 1
 
 
 def may_have_begun_later(context: OutageContext) -> bool:
@@ -103,6 +135,9 @@ def find_known_stop(context: OutageContext) -> KnownStop:
         # A primary can outlive its key.
         if streams := evidence.first(stop.at, end, ReplicationEnded):
             return KnownStop(streams.timestamp, "standbys")
+        if context.outage.successor == context.member:
+            down = (at for at in _list_published_downtimes(context) if at >= stop.at)
+            return KnownStop(next(down, end), "observed")
     elif stop.evidence == "standbys" and context.run is None and term is not None:
         # Streams also end in a crash recovery, after which writes resume until a shutdown.
         stopping = find_stopping_time(evidence, term)
@@ -126,17 +161,14 @@ def find_known_end(context: OutageContext) -> Timestamp:
         taken = (one.timestamp for one in elections if one.content.member in unseen)
         return max(since, min(taken, default=until))
     if is_restart_seen_in_dcs(context):
-        down = (
-            status.timestamp
-            for status in evidence.published.get(context.member, ())
-            if status.timestamp < end
-            and (status.role, status.state) != ("primary", "running")
-        )
+        down = _list_published_downtimes(context)
         polls = list_polled_roles(evidence, context.member, since, end)
         polled = (at for at, is_primary in polls if not is_primary)
         return max((*down, *polled), default=since)
     if (successor := context.outage.successor) is None:
         return end
+    if _may_have_missed_a_leader(context):
+        return since
     if not evidence.covers(successor, end):
         if (promoted := evidence.promoted_at(successor, since, end)) is not None:
             return promoted
@@ -146,6 +178,16 @@ def find_known_end(context: OutageContext) -> Timestamp:
         return acquired if _was_key_watched(context, acquired) else since
     stalled_at = _find_stall_before_resumption(context)
     return min(stalled_at, end) if stalled_at and stalled_at > since else end
+
+
+def _list_published_downtimes(context: OutageContext) -> list[Timestamp]:
+    """Return when the former leader published, before writes resumed, that it had no primary."""
+    return [
+        status.timestamp
+        for status in context.evidence.published.get(context.member, ())
+        if status.timestamp < context.end
+        and (status.role, status.state) != ("primary", "running")
+    ]
 
 
 def _was_key_watched(context: OutageContext, at: Timestamp) -> bool:
@@ -228,7 +270,7 @@ def is_resumption_unrecorded(context: OutageContext) -> bool:
     PostgreSQL, or if PostgreSQL was already a primary when its daemon first looked.
     """
     run = context.evidence.run_at(context.outage.successor or "", context.end)
-    if is_restart_seen_in_dcs(context):
+    if is_restart_seen_in_dcs(context) or _may_have_missed_a_leader(context):
         return True
     if run is None:
         since, until = context.end - RELATED_WINDOW, context.end + RELATED_WINDOW

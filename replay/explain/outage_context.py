@@ -280,7 +280,17 @@ class OutageContext:
             GuardFenced,
             member=self.member,
         ):
-            if self.outage.before.end_evidence in ("fenced", "late", "still"):
+            # The guard can also end a demotion that takes too long.
+            is_in_demotion = (
+                self.demoted
+                and self.exit
+                and (abs(event.timestamp - self.exit.timestamp) < RELATED_WINDOW)
+            )
+            if is_in_demotion or self.outage.before.end_evidence in (
+                "fenced",
+                "late",
+                "still",
+            ):
                 return event
         return None
 

@@ -68,6 +68,9 @@ def check_view(journals, view, truth):
         directories = [journals / name for name in view.members]
         for text in compare_lists(found, directories, found.list_incidents()):
             yield Finding("disagreement", text)
+    for one in found.problems:
+        if one.code == "CLOCK_SKEW":
+            yield Finding("invented skew", one.text)
     is_warned = any(one.code == "TWO_PRIMARIES" for one in found.problems)
     if is_warned and not truth.two_primaries:
         yield Finding("invented primary", str(found.problems))
@@ -231,7 +234,8 @@ def time_to_notice(gap, view, truth):
     kinds = {kind for at, kind, _ in truth.faults if at < gap.until}
     if view.name == "one":
         return inf
-    if view.name == "down" or (kinds & UNWATCHED and len(kinds) > 1):
+    is_unwatched = kinds & UNWATCHED or {"pause", "stop_daemon"} <= kinds
+    if view.name == "down" or (is_unwatched and len(kinds) > 1):
         return TTL + DETECTION_TIME
     if view.name == "cut":
         return 2 * DETECTION_TIME

@@ -63,6 +63,8 @@ def draw_run(seed):
             Fault(round(at, 1), kind, targets[: KINDS[kind].targets], duration)
         )
         at += random.choice([0, random.uniform(0, duration or 5)])
+        # Deleting the key of a leader that cannot react is unsafe (docs/safety.md).
+        at += 0.5 if kind == "delete_leader_key" else 0
     return RunSpec(NAMES, seed, sort_faults(faults), random.choice(MODES))
 
 

@@ -32,6 +32,7 @@ def test_reports_are_true(seed):
         ("35 store_down 45", "57 kill_host @primary 60"),
         ("35 pause 30", "40 stop_daemon @primary 5"),
         ("35 store_down 20", *(f"35 kill_host {name} 20" for name in NAMES)),
+        ("35 kill_host pg1 15", "35 kill_host pg3 15", "46 kill_host pg2 60"),
         tuple(f"{at} kill_backend @primary" for at in (35, 41, 47)),
     ],
     ids=[
@@ -39,6 +40,7 @@ def test_reports_are_true(seed):
         "leader lost without a DCS",
         "daemon restarted in a pause",
         "all hosts",
+        "standbys and then the leader",
         "repeated backend crash",
     ],
 )
