@@ -131,7 +131,7 @@ def settle_before_another_failure(
     """Mark an outage as settled if the primary accepted writes again, and now fails or stops.
 
     The new outage is then not merged with it, as it gets its own report. The end of a term is
-    never merged, and need not be settled for a stop.
+    never merged, and need not be settled for a stop unless it hides a DCS outage.
     """
     trigger, since = state.context.happening, state.context.resumed_at
     has_failed = trigger is not None and trigger.what in PRIMARY_EXIT_TYPES
@@ -144,7 +144,7 @@ def settle_before_another_failure(
         for incident in state.memory.unsettled
         if incident.weight == "outage"
         and incident.began_at <= since
-        and (has_failed or incident.what != "reign_ended")
+        and (has_failed or state.store_told or incident.what != "reign_ended")
     )
     if not has_failed and over == state.memory.unsettled:
         # A DCS outage that was part of these incidents needs its own.

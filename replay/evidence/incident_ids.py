@@ -12,6 +12,7 @@ from regnal.messages.base import Seconds
 from regnal.messages.incidents import IncidentOpened
 from regnal.replay.evidence.evidence import Evidence, MemberEvent
 from regnal.replay.evidence.incidents import FAULT_KINDS, DetectedIncident
+from regnal.replay.evidence.minor_incident import MinorIncident
 from regnal.replay.evidence.terms import LeadershipTerm
 
 OPENING_DELAY: Seconds = 3.0
@@ -71,7 +72,7 @@ def _find_owner(
         return _last(
             one
             for one in incidents
-            for minor in one.minor_incidents
+            for minor in (*one.minor_incidents, *_find_own_faults(one, opened))
             if minor.kind == kind
             and opened.member in minor.members
             and minor.started <= at <= minor.ended + OPENING_DELAY
@@ -87,6 +88,14 @@ def _find_owner(
         and one.started <= at
         and (at <= one.ended + OPENING_DELAY or (may_be_late and _was_unseen(one)))
     )
+
+
+def _find_own_faults(
+    incident: DetectedIncident, opened: MemberEvent[IncidentOpened]
+) -> tuple[MinorIncident, ...]:
+    """Return the concurrent faults if the former leader opened the ID during this incident."""
+    is_own = incident.member == opened.member and incident.started <= opened.timestamp
+    return incident.concurrent if is_own else ()
 
 
 def _was_unseen(incident: DetectedIncident) -> bool:

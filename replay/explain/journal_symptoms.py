@@ -434,7 +434,8 @@ def _find_without_journal(context: OutageContext) -> Symptom:
     """Return what the other members saw of a leader whose journal is missing."""
     missing = (f"the journal of {context.member}, the former leader",)
     seen, request = observe_missing_leader(context), context.preceding_request()
-    if request is not None and (successor := context.outage.successor) is not None:
+    successor = context.outage.successor
+    if request is not None and successor not in (None, context.member):
         change = read_request(request, context.member)
         if change.action == "switchover":
             return change

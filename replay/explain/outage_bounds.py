@@ -60,9 +60,11 @@ def may_have_begun_earlier(context: OutageContext) -> bool:
                 context
             ) or _may_have_hung_before_streams(context)
         case "silent":
-            return (
-                context.run is None
-            )  # A member publishes a hang only when it reaches the DCS.
+            # A member can publish a hang only while the DCS responds.
+            at = context.writes_ended
+            return context.run is None and _has_any_lost_dcs(
+                context, at, at + MAX_PUBLISH_DELAY
+            )
         case "last_sign" if is_dated_by_announcement(context):
             return _may_be_announced_late(context)
         case "last_sign":
@@ -350,12 +352,14 @@ def _may_have_stopped_before_streams(context: OutageContext) -> bool:
         return True
     since = max(until - DEFAULT_TTL, context.outage.before.since)
     noticed_by = min(until + DEFAULT_TTL, context.end)
+    return _has_any_lost_dcs(context, since, noticed_by)
+
+
+def _has_any_lost_dcs(
+    context: OutageContext, since: Timestamp, until: Timestamp
+) -> bool:
     return any(
-        any(
-            context.evidence.overlapping(
-                member, "store", "unreachable", since, noticed_by
-            )
-        )
+        any(context.evidence.overlapping(member, "store", "unreachable", since, until))
         for member in context.others
     )
 

@@ -40,6 +40,15 @@ def at(name: str, true_time: float, boot_offset: float) -> BootTime:
     return BootTime(f"boot-{name}", true_time - boot_offset)
 
 
+def test_old_stamp_that_is_read_after_a_boot_shows_no_skew():
+    lost, booted = host("pg1", 0.0, 0.0), host("pg2", 90.0, 0.0)
+    lost.published["stamp"] = at("pg1", 92.0, 0.0)
+    seen = at("pg2", 100.0, 90.0)
+    booted.record_change("store", seen, "reachable", 1)
+    booted.observed_stamps.append(ObservedStamp("pg1", "stamp", seen))
+    assert align_clocks([lost, booted]).skews == ()
+
+
 @given(
     st.tuples(offsets, offsets, offsets),
     st.tuples(wall_errors, wall_errors, wall_errors),

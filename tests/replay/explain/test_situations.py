@@ -47,6 +47,7 @@ def latest(found):
         ({"synchronous_mode": "quorum"}, False, 0),
         ({"synchronous_mode": "quorum"}, True, None),
         ({}, False, None),
+        ({"synchronous_mode": "quorum", "synchronous_commit": "local"}, False, None),
     ],
 )
 def test_survivors_show_that_no_acknowledged_commit_is_lost(
@@ -58,6 +59,25 @@ def test_survivors_show_that_no_acknowledged_commit_is_lost(
         world.request_switchover(None, others(world, leader)[0])
     world.run(45)
     assert latest(explain(world, others(world, leader))).loss.acknowledged == lost
+
+
+def test_failover_to_an_asynchronous_standby_is_named_as_the_risk(start, explain):
+    world, leader = start(synchronous_mode="on")
+    (chosen,) = set(others(world, leader)) - set(world.dcs.view().sync.standbys)
+    world.kill_host(leader)
+    world.request_switchover(None, chosen)
+    world.run(45)
+    loss = latest(explain(world, others(world, leader))).loss
+    assert f"{chosen} was not a synchronous standby" in loss.sentence
+
+
+def test_shutdown_with_a_slow_takeover_is_an_outage(start, explain):
+    world, leader = start()
+    world.partition(leader, "store")
+    world.shut_down(leader)
+    world.run(45)
+    report = latest(explain(world))
+    assert (report.verdict.root, report.weight) == ("leader_shut_down", "outage")
 
 
 def test_loss_of_all_hosts_is_not_blamed_on_one(start, explain):
