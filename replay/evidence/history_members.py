@@ -2,7 +2,6 @@
 clock alignment.
 """
 
-from regnal.journal.hlc import parse_hlc
 from regnal.messages.availability import HANG_TROUBLES
 from regnal.messages.base import JsonText, MemberName
 from regnal.messages.cluster import ClusterView, MemberView
@@ -17,10 +16,6 @@ MAX_STAMPS = 50_000
 """Maximum number of published timestamps in a history. Beyond it, every second one is
 dropped.
 """
-
-
-MAX_WRITE_DELAY = 30.0
-"""Seconds by which a write can be late. An older timestamp means that a clock was set back."""
 
 
 class MemberTracker:
@@ -52,8 +47,6 @@ class MemberTracker:
 
     def process_view(self, view: ClusterView, when: BootTime) -> None:
         for other in view.members:
-            if self._is_overtaken(other):
-                continue
             if other.role == "primary" and other.conn_url and other.timeline:
                 server = other.conn_url, other.timeline
                 self.history.primaries.setdefault(server, set()).add(other.name)
@@ -74,17 +67,6 @@ class MemberTracker:
             if len(published) > MAX_STAMPS:
                 for stamp in list(published)[::2]:
                     del published[stamp]
-
-    def _is_overtaken(self, other: MemberView) -> bool:
-        """Return True if the DCS has applied this write of the member's key after a newer one."""
-        last = self._stamps.get(other.name)
-        if last is None or other.hlc is None or other.hlc == last:
-            return False
-        try:
-            age = parse_hlc(last).wall_us - parse_hlc(other.hlc).wall_us
-        except ValueError:
-            return False
-        return 0 < age / 1e6 < MAX_WRITE_DELAY
 
     def _record_stamp(self, other: MemberView, when: BootTime) -> None:
         if other.hlc is None or self._stamps.get(other.name) == other.hlc:

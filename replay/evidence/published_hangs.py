@@ -24,6 +24,8 @@ def exclude_published_hangs(
         if not whole.since < at <= whole.until:
             continue
         if status.is_unresponsive and since is not None:
+            if whole.since < since > at - MIN_RECOVERY:
+                continue  # No hang is detected so soon, so the DCS has applied an old write.
             frozen_after = evidence.settings(evidence.members[0], at).get(
                 "frozen_after"
             )
