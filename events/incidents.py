@@ -56,7 +56,12 @@ class IncidentSettled(Event):
 
     is_lower_bound: bool = False
     """True if a leadership term ended and this member has no earlier sign of the outage.
-    The leader may then have failed up to `ttl` before `began`.
+    The leader may then have failed before `began`. False if `is_prolonged` is true.
+    """
+
+    is_prolonged: bool = False
+    """True if a leadership term ended, and the daemon restarted or another incident began
+    before this one was settled. `lasted_seconds` then says nothing about the outage.
     """
 
 

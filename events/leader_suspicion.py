@@ -77,13 +77,19 @@ def suspicion_events(
         ):
             return _add(memory, envelope, leader, "postgres_exited", now)
         case LeaderFellSilent(leader=leader, last_beat_at=last_beat_at):
-            since = now if last_beat_at is None else last_beat_at
-            return _add(memory, envelope, leader, "heartbeat_timeout", since)
+            return _add(memory, envelope, leader, "heartbeat_timeout", last_beat_at)
         case LeaderHeardAgain(leader=leader):
             return _conclude(_remove(memory, leader, _HEARTBEAT_SYMPTOMS), now)
         case PostgresObserved(status=status) if status.replication_state == "streaming":
             if memory.stream == "awaited":
                 memory = memory.model_copy(update={"stream": "established"})
+            cluster = memory.facts.cluster
+            if (
+                cluster is not None
+                and _is_leading(cluster.leader_member)
+                and cluster.leader_name == _upstream(memory, reporter.member)
+            ):
+                memory = memory.model_copy(update={"has_seen_leader_work": True})
             # A stream that has not ended yet says nothing about a reported exit.
             if "replication_ended" in _symptoms(memory):
                 source = _upstream(memory, reporter.member)
@@ -113,6 +119,17 @@ def hang_events(
     if _HANG_SYMPTOM in _symptoms(memory) and _is_leading(leader):
         return _conclude(_remove(memory, term.leader, (_HANG_SYMPTOM,)), now)
     return memory, []
+
+
+def note_working_leader(memory: TranslatorState, view: ClusterView) -> TranslatorState:
+    """Record that the leader works if it has just published that."""
+    before, leader = memory.facts.cluster, view.leader_member
+    if memory.has_seen_leader_work or not memory.is_seen or before is None:
+        return memory
+    if not _is_leading(leader) or before.leader_name != view.leader_name:
+        return memory
+    has_published = _status(leader) != _status(before.leader_member)
+    return memory.model_copy(update={"has_seen_leader_work": has_published})
 
 
 def check_suspicion(
@@ -186,18 +203,35 @@ def _upstream(memory: TranslatorState, name: MemberName) -> MemberName | None:
     return cascade if cascade and cluster.member(cascade) else cluster.leader_name
 
 
+def _could_start_outage(memory: TranslatorState, since: Instant) -> bool:
+    """Return True if this member saw the leader work, and had the DCS to show it no failure
+    before a symptom that began at `since`.
+    """
+    term = memory.current_term
+    if term is None or memory.dcs_since is None or since < memory.dcs_since:
+        return False
+    had_failed = term.failed_at is not None and term.failed_at < since - DCS_DELAY
+    return memory.has_seen_leader_work and not had_failed
+
+
 def _add(
     memory: TranslatorState,
     envelope: Envelope[Message],
     member: MemberName | None,
     symptom: str,
-    since: Instant,
+    since: Instant | None,
 ) -> tuple[TranslatorState, list[EventDraft]]:
+    """Record a symptom. `since` is None if its start is unknown."""
+    is_dated = since is not None and _could_start_outage(memory, since)
+    since = envelope.at if since is None else since
     term, cluster = memory.current_term, memory.facts.cluster
     if term is None or cluster is None or term.leader != member:
         return memory, []
     known = term.suspicion
     if known is not None and (known.symptoms or since <= (known.resumed_at or since)):
+        if symptom == _HANG_SYMPTOM != known.first_symptom:
+            # The hang can be older than the first symptom.
+            known = known.model_copy(update={"is_outlived": True})
         symptoms = tuple(dict.fromkeys((*known.symptoms, symptom)))
         return _with(memory, term, known.model_copy(update={"symptoms": symptoms})), []
     request = cluster.failover
@@ -207,7 +241,7 @@ def _add(
         and request.is_due(envelope.wall_us)
     ):
         # A requested change of leader stops it on purpose.
-        if term.stopping_at is None:
+        if term.stopping_at is None and is_dated:
             term = term.model_copy(update={"stopping_at": since})
         return _with(memory, term, None), []
     is_upgrading = stops_the_leader(parse_upgrade(cluster.config))
@@ -221,7 +255,7 @@ def _add(
         symptoms=(symptom,),
         # After an unconfirmed recovery, either symptom can be the start of the outage.
         # During an upgrade, the outage can be older than any symptom.
-        is_outlived=known is not None or is_upgrading,
+        is_outlived=known is not None or is_upgrading or not is_dated,
     )
     event = LeaderSuspected(leader=term.leader, revision=term.revision, symptom=symptom)
     draft = EventDraft(event, None, term_trace(term.revision))
@@ -262,7 +296,7 @@ def _conclude(
         suspected_seconds=now - term.suspicion.since,
     )
     draft = EventDraft(event, None, term_trace(term.revision))
-    return _with(memory, term, None), [draft]
+    return _with(memory, term.model_copy(update={"failed_at": None}), None), [draft]
 
 
 def _with(

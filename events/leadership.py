@@ -144,9 +144,9 @@ class FailoverCompleted(_LeadershipMoved):
 
     outage_seconds: Seconds | None = None
     """Time from the first symptom that the new leader observed until its PostgreSQL
-    accepted writes. Null if it observed no symptom, or if the former leader kept
-    running after the symptom. If `commits_held` is true, `commits.released` has the
-    full outage.
+    accepted writes. Null if it observed no symptom, had not seen the former leader work
+    before the symptom, or if that leader kept running after it. If `commits_held` is
+    true, `commits.released` has the full outage.
     """
 
     symptom: str | None = None

@@ -58,7 +58,10 @@ def record_opened_incident(
     suspicion = former.suspicion if former is not None else None
     if suspicion is not None and suspicion.is_outlived:
         suspicion = None
-    stopping_at = former.stopping_at if former is not None else None
+    # A leader that had failed accepted no writes even before it was stopped.
+    stopping_at = (
+        former.stopping_at if former is not None and former.failed_at is None else None
+    )
     signs = [] if stopping_at is None else [stopping_at]
     if suspicion is not None and opened.weight != "notice":
         signs.append(suspicion.since)
@@ -105,12 +108,18 @@ def settled_event(
     # The former leader dates the incident by its own journal, not by the leader key.
     is_own_term = change is not None and change.former == reporter.member
     is_dated_by_key = backdated_by is None and not is_own_term
+    is_term = is_term_incident(message.incident)
+    was_restarted = is_term and change is None and message.incident in memory.unsettled
+    is_prolonged = was_restarted or (
+        is_term and message.incident in memory.unsettled[:-1]
+    )
     return incidents.IncidentSettled(
         incident=message.incident,
         leader=message.leader,
         settled=message.settled,
         lasted_seconds=message.lasted + (backdated_by or 0.0),
-        is_lower_bound=is_dated_by_key and is_term_incident(message.incident),
+        is_lower_bound=is_dated_by_key and is_term and not is_prolonged,
+        is_prolonged=is_prolonged,
     )
 
 

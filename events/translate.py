@@ -33,6 +33,7 @@ from regnal.events.leader_suspicion import (
     SUSPICION_MESSAGES,
     check_suspicion,
     hang_events,
+    note_working_leader,
     suspicion_events,
 )
 from regnal.events.leadership_changes import (
@@ -111,13 +112,14 @@ def is_translated(memory: TranslatorState, kind: str) -> bool:
     """Return True if a message of this kind can affect the translation now.
 
     PostgreSQL is observed in every cycle, but that matters only during a suspicion, and
-    until a restarted standby streams.
+    until a standby streams after a restart or a change of leader.
     """
     if kind != kind_of(PostgresObserved):
         return kind in KINDS
     term = memory.current_term
     is_suspected = term is not None and term.suspicion is not None
-    return is_suspected or (memory.stream == "awaited" and memory.role != "primary")
+    awaits_stream = memory.stream == "awaited" or not memory.has_seen_leader_work
+    return is_suspected or (awaits_stream and memory.role != "primary")
 
 
 def translate(
@@ -157,6 +159,7 @@ def _draft_events(
     match message:
         case ClusterObserved(view=view):
             now = envelope.at
+            memory = note_working_leader(memory, view)
             memory, steps = upgrade_events(check_suspicion(memory, view, now), view)
             memory, elected = apply_snapshot(memory, view, now)
             memory, suspected = hang_events(memory, envelope, view, reporter)

@@ -11,6 +11,7 @@ from typing import Any, Literal, NamedTuple
 from pydantic import BaseModel, ConfigDict, field_serializer, model_validator
 
 from regnal.actors.facts import Facts
+from regnal.messages.availability import HANG_TROUBLES
 from regnal.messages.base import (
     LSN,
     Bytes,
@@ -93,6 +94,11 @@ class ObservedTerm(_StoredModel):
     stopping_at: Instant | None = None
     """Time of the first sign that the leader is stopping PostgreSQL on purpose, or None
     if there is none.
+    """
+
+    failed_at: Instant | None = None
+    """Time at which the leader first published a crash or a hang, or None if it has not done
+    so since it last recovered.
     """
 
     ended_at: Instant | None = None
@@ -187,6 +193,11 @@ class TranslatorState(_StoredModel):
     is_seen: bool = False
     """True if a cluster snapshot has been received since the daemon started."""
 
+    has_seen_leader_work: bool = True
+    """False from the start of a daemon run or a term until the leader is seen to work. An
+    outage can then be older than its first sign.
+    """
+
     dcs_since: Instant | None = 0.0
     """Time at which the last DCS outage ended, 0 if there was none, or None during one."""
 
@@ -242,14 +253,14 @@ class TranslatorState(_StoredModel):
         """Return the state for a new run of the daemon. Earlier instants may be from
         another boot, and changes during the downtime were not reported.
         """
-        forgotten = dict.fromkeys(("suspicion", "stopping_at", "ended_at"))
+        forgotten = dict.fromkeys(("suspicion", "stopping_at", "failed_at", "ended_at"))
         terms = {
             name: term.model_copy(update=forgotten)
             for name, term in (("reign", self.reign), ("former", self.former))
             if term is not None
         }
         reset = {"promotion": None, "changes": (), "is_seen": False, "handover": None}
-        reset |= {"hold": None}
+        reset |= {"hold": None, "has_seen_leader_work": False}
         return self.model_copy(update={**reset, **terms, "dcs_since": 0.0})
 
     def conn_url_of(self, member: MemberName) -> str | None:
@@ -267,6 +278,7 @@ class TranslatorState(_StoredModel):
         current = self.current_term
         if current is not None and current.leader != view.leader_name:
             changes["former"] = current.model_copy(update={"ended_at": now})
+            changes["has_seen_leader_work"] = False
             current = None
         if view.leader is not None:
             changes["reign"] = ObservedTerm(
@@ -275,7 +287,10 @@ class TranslatorState(_StoredModel):
                 position=max(_position(view), current.position if current else 0),
                 system=view.initialize or None,
                 suspicion=current.suspicion if current else None,
-                stopping_at=_stopping_at(current, self.facts.cluster, view, now),
+                failed_at=_failed_at(current, view, now),
+                stopping_at=_stopping_at(current, self.facts.cluster, view, now)
+                if self.has_seen_leader_work
+                else None,
             )
         return self.model_copy(update=changes)
 
@@ -415,6 +430,17 @@ def _legacy_cluster(stored: dict[str, Any]) -> dict[str, Any]:
     }
 
 
+def _failed_at(
+    term: ObservedTerm | None, view: ClusterView, now: Instant
+) -> Instant | None:
+    if term is not None and term.failed_at is not None:
+        return term.failed_at
+    leader = view.leader_member
+    if leader is None:
+        return None
+    return now if leader.state == "crashed" or leader.trouble in HANG_TROUBLES else None
+
+
 def _stopping_at(
     term: ObservedTerm | None,
     before: ClusterView | None,
@@ -427,6 +453,8 @@ def _stopping_at(
         return None if term is None else term.stopping_at
     if term.stopping_at is None:
         return now if leader.state in STOPPED_STATES else None
+    if leader.state == "starting":
+        return None
     if not leader.is_running:
         return term.stopping_at
     # During a switchover, the stream can end before the leader has published its state.

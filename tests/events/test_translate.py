@@ -25,6 +25,7 @@ from regnal.messages.cluster import (
     LeaderView,
     SyncState,
 )
+from regnal.messages.daemon import DaemonStarted
 from regnal.messages.dcs_changes import (
     ConfigurationKeyChanged,
     LeaderElected,
@@ -471,6 +472,14 @@ def leader_is(state: str) -> ClusterObserved:
         ((STREAM_ENDED, leader_is("running"), leader_is("stopping")), 8.0),
         ((leader_is("stopping"), leader_is("running")), None),
         ((STREAM_ENDED, LED), None),
+        ((STREAM_ENDED, leader_is("starting"), leader_is("stopping")), 6.0),
+        (
+            (
+                leader_is("stopping"),
+                published(state="stopping", trouble=min(HANG_TROUBLES)),
+            ),
+            None,
+        ),
         ((), None),
     ],
 )
@@ -721,3 +730,41 @@ def test_outage_of_a_hung_leader_starts_before_it_reports_the_hang() -> None:
 def test_leader_that_no_longer_hangs_has_recovered() -> None:
     events = translate_all(LED, HANGING, HANGING, LEADING)
     assert names(events) == ["leader.suspected", "leader.recovered"]
+
+
+RESTARTED = DaemonStarted.model_construct(incarnation=2, versions=())
+
+
+@pytest.mark.parametrize("contact", [(), (STREAMING,), (WROTE,)])
+def test_an_outage_is_dated_only_if_this_run_saw_the_leader_work(contact):
+    *_, completed, settled = translate_all(
+        LEADING, RESTARTED, LEADING, *contact, SILENT, *REPLACED, SETTLED
+    )
+    assert (completed.data["outage_seconds"] is None) == (not contact)
+    assert settled.data["is_lower_bound"] == (not contact)
+
+
+def test_a_timeout_without_any_heartbeat_dates_no_outage():
+    silent = SILENT.model_copy(update={"last_beat_at": None})
+    assert translate_all(LED, silent, *REPLACED)[-1].data["outage_seconds"] is None
+
+
+@pytest.mark.parametrize(
+    "trouble", [RESTARTED, opened().model_copy(update={"incident": "reign-33"})]
+)
+def test_a_duration_that_includes_later_trouble_is_no_lower_bound(trouble):
+    data = translate_all(LED, *REPLACED, trouble, SETTLED)[-1].data
+    assert (data["is_lower_bound"], data["is_prolonged"]) == (False, True)
+
+
+@pytest.mark.parametrize(
+    "signs",
+    [
+        (DCS_LOST, STREAM_ENDED, DCS_BACK),
+        (DCS_LOST, DCS_BACK, published(trouble=min(HANG_TROUBLES))),
+        (STREAM_ENDED, published(trouble=min(HANG_TROUBLES))),
+        (published(state="crashed"), *[LEADING] * 5, STREAM_ENDED),
+    ],
+)
+def test_a_symptom_that_may_be_late_dates_no_outage(signs):
+    assert translate_all(LEADING, *signs, *REPLACED)[-1].data["outage_seconds"] is None

@@ -1,13 +1,26 @@
 """Compare the incidents of `explain --list` with those that the daemons recorded.
 
 `regnalctl incidents`, the events and the console show the recorded ones, and take their durations
-from the reports. They therefore agree if each ID selects the right report.
+from the reports. They therefore agree if each ID selects the right report. The events that
+complete a change of leader measure the outage themselves.
 """
 
+from regnal.events.cloudevents import Reporter
+from regnal.journal.public_events import EventReader
+from regnal.journal.reader import JournalRecord, scan
 from regnal.messages.incidents import IncidentOpened
+from regnal.messages.postgres import PostgresPromoted
 from regnal.replay.explain.investigation import NoSuchIncident
 from regnal.replay.sources.journal_set import open_journals
 from regnal.replay.tracing import group_traces, read_spans
+
+TOLERANCE = 1.0
+"""Seconds by which an event may differ from the report."""
+
+TAKEOVER_AFTER = 2.0
+"""Seconds for which a disconnected leader runs but confirms no commits. Only events count them."""
+
+COMPLETIONS = ("failover.completed/", "switchover.completed/")
 
 
 def compare_lists(found, journals, listed):
@@ -20,18 +33,56 @@ def compare_lists(found, journals, listed):
     merged = {name for one in opened for name in one.includes}
     recorded = {one.incident: one for one in opened if one.incident not in merged}
     for name, one in recorded.items():
-        try:
-            found.find(name)
-        except NoSuchIncident:
+        if select(found, name) is None:
             yield f"no report for {name}: {one.text}"
     traced = list_traces(journals)
+    selected = {one.name for name in traced if (one := select(found, name))}
     for one in listed:
         if one.weight != "outage" or one.outage is None:
             continue
         if recorded.keys().isdisjoint(one.recorded_as):
             yield f"not recorded: {one.sentence}"
-        elif traced.isdisjoint(one.recorded_as):
+        elif traced.isdisjoint(one.recorded_as) and one.name not in selected:
             yield f"no trace of {one.recorded_as}: {one.sentence}"
+    yield from compare_events(found)
+
+
+def select(found, name):
+    try:
+        return found.find(name)
+    except NoSuchIncident:
+        return None
+
+
+def compare_events(found):
+    """Yield a description of each event whose outage contradicts the report."""
+    evidence = found.evidence
+    promotions = evidence.between(evidence.start, evidence.end, PostgresPromoted)
+    promoted = {one.member: found._directories[one.member] for one in promotions}
+    for event in list_completions(promoted):
+        seconds = event.data["outage_seconds"]
+        incident = select(found, event.data["incident"])
+        if seconds is None or incident is None:
+            continue
+        outage = found.build_report(incident, with_records=False).outage
+        bound, reported = (outage.certainty, outage.seconds) if outage else ("none", 0)
+        waited = (
+            TAKEOVER_AFTER if event.data.get("symptom") == "heartbeat_timeout" else 0
+        )
+        is_long = bound != "at_least" and seconds > reported + waited + TOLERANCE
+        is_short = bound != "at_most" and seconds < reported - TOLERANCE
+        if is_long or is_short:
+            source = f"{event.id} of {event.reporter} ({event.data.get('symptom')})"
+            yield f"{source} has {seconds} s, but the report {reported:.2f} s ({bound})"
+
+
+def list_completions(journals):
+    for member, journal in journals.items():
+        reader = EventReader(Reporter("demo", member))
+        for record in scan(journal):
+            if isinstance(record, JournalRecord):
+                events = reader.read(record)
+                yield from (one for one in events if one.id.startswith(COMPLETIONS))
 
 
 def list_traces(journals):
