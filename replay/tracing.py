@@ -32,6 +32,7 @@ UNPLANNED_ROOTS = frozenset(
         "failover",
         "failover averted",
         "postgres crash",
+        "primary down",
         "postgres hang",
         "fencing",
         "dcs outage",

@@ -248,8 +248,10 @@ class SegmentTracker:
             return []
         return [] if segment.ending.revision == revision else self.split()
 
-    def split(self) -> list[Span]:
-        """Close the trace segment and return its spans. Commands in progress move to a new one."""
+    def split(self, since: UnixNanos | None = None) -> list[Span]:
+        """Close the trace segment and return its spans. Commands in progress move to a new one,
+        and so do the spans that started after `since`.
+        """
         segment = self.segment
         moving = [
             draft
@@ -257,19 +259,21 @@ class SegmentTracker:
             if draft.kind and draft.kind not in INTENT_KINDS
         ]
         segment.open = [one for one in segment.open if one not in moving]
+        late = [] if since is None else pending_spans.remove_since(segment, since)
         spans = self.close()
-        if moving:
-            first = min(moving, key=lambda draft: draft.start)
+        if moving or late:
+            first = min((*moving, *late), key=lambda draft: draft.start)
             instant = self._instant(segment, first.start)
             self.memory.episode = TraceSegment(
                 opened_by=first.key,
                 what="upkeep",
                 start=first.start,
-                last=first.start,
+                last=max(one.end or one.start for one in (first, *late)),
                 anchor=instant,
                 anchor_wall=first.start,
                 was_leader=self.memory.facts.phase in PRIMARY_PHASES,
-                count=len(moving),
+                count=len(moving) + len(late),
+                ended=[one.model_copy(update={"parent": None}) for one in late],
                 open=[one.model_copy(update={"parent": None}) for one in moving],
             )
         return spans

@@ -119,6 +119,18 @@ def end_span(
     segment.last = max(segment.last, draft.end)
 
 
+def remove_since(segment: TraceSegment, since: UnixNanos) -> list[SpanDraft]:
+    """Remove and return the ended spans that started after `since`, and shorten the trace
+    segment to what remains.
+    """
+    late = [one for one in segment.ended if one.start > since]
+    segment.ended = [one for one in segment.ended if one.start <= since]
+    if not segment.open:
+        ends = (one.end or one.start for one in segment.ended)
+        segment.last = max([segment.start, *ends, *(one.at for one in segment.moments)])
+    return late
+
+
 def end_all(segment: TraceSegment, result: CommandResult) -> None:
     """End all open spans at the time of the trace segment's last activity."""
     for draft in tuple(reversed(segment.open)):

@@ -22,6 +22,7 @@ RootName = Literal[
     "fencing",
     "postgres crash",
     "postgres hang",
+    "primary down",
     "shutdown",
     "dcs outage",
     "stall",

@@ -17,6 +17,7 @@ from regnal.messages.base import MemberName
 
 _TRACE_PREFIXES: dict[str, str] = {
     "postgres crash": "postgres",
+    "primary down": "postgres",
     "fencing": "guard",
     "dcs outage": "store",
     "actor failure": "actor",
@@ -29,6 +30,7 @@ incident ID.
 _FAILURE_ROOTS = (
     "fencing",
     "postgres crash",
+    "primary down",
     "postgres hang",
     "dcs outage",
     "stall",

@@ -60,6 +60,7 @@ _TRACED_MESSAGES: tuple[type[Message], ...] = (
     daemon.DaemonStarted,
     daemon.ShutdownRequested,
     daemon.ShutdownCompleted,
+    pg.BackendCrashSurvived,
     pg.PostmasterExited,
     pg.ReplicationEnded,
     takeover.LeaderEnded,

@@ -11,7 +11,7 @@ from regnal.events.spans.state import NO_FACTS
 from regnal.messages import daemon, fencing, incidents, requests, takeover
 from regnal.messages import postgres as pg
 from regnal.messages.availability import ServiceObserved
-from regnal.messages.base import Instant, Message
+from regnal.messages.base import Instant, Message, Seconds
 from regnal.messages.cluster import ClusterObserved, StoreAnswered, StoreUnreachable
 from regnal.messages.dcs_changes import StoreBack, StoreLost
 from regnal.messages.envelope import Envelope
@@ -45,6 +45,8 @@ def handle_message(tracker: SegmentTracker, envelope: Envelope[Message]) -> list
             spans = tracker.record_symptom(envelope, "postgres crash")
             tracker.add_event(envelope, "postmaster exited", _exit_attributes(message))
             return spans
+        case pg.BackendCrashSurvived(lasted=lasted):
+            return _handle_backend_crash(tracker, envelope, lasted)
         case fencing.GuardFenced(postmaster_pid=pid):
             spans = tracker.record_symptom(envelope, "fencing")
             tracker.add_event(envelope, "guard fenced", {semantic_attributes.PID: pid})
@@ -162,6 +164,17 @@ def _handle_symptom(
     return spans
 
 
+def _handle_backend_crash(
+    tracker: SegmentTracker, envelope: Envelope[Message], lasted: Seconds
+) -> list[Span]:
+    """End the trace of an earlier crash before this one, which is reported only once it is over."""
+    segment = tracker.memory.episode
+    if segment is None or segment.what != "postgres crash" or segment.ending:
+        return []
+    crashed_at = tracker.timestamp(envelope) - to_nanoseconds(lasted)
+    return tracker.split(crashed_at) if crashed_at > segment.start else []
+
+
 def _handle_streaming(tracker: SegmentTracker, envelope: Envelope[Message]) -> None:
     segment = tracker.memory.episode
     if segment is None or tracker.memory.facts.phase != "standby" or segment.gone_at:
@@ -219,13 +232,16 @@ def _handle_opened_incident(
         return spans  # the daemon takes no action that could be traced
     if opened.what == "reign_ended" and tracker.memory.episode is None:
         return spans  # already traced from the leader key
+    root, current = _ROOT_BY_INCIDENT[opened.what], tracker.memory.episode
+    if opened.what == "primary_interrupted" and (
+        current is None or current.what != root
+    ):
+        root = "primary down"  # no exit was observed, so the host may have failed
     if opened.what != "reign_ended" and _has_other_outage(tracker, opened):
         spans = tracker.split()
     # No symptom precedes these, so the current trace segment is about something else.
     is_fresh = opened.what in ("backend_crashed", "primary_unresponsive")
-    spans += tracker.record_symptom(
-        envelope, _ROOT_BY_INCIDENT[opened.what], is_fresh=is_fresh
-    )
+    spans += tracker.record_symptom(envelope, root, is_fresh=is_fresh)
     segment = tracker.segment
     started_at = tracker.timestamp(envelope) - to_nanoseconds(
         envelope.at - opened.began_at
@@ -233,6 +249,8 @@ def _handle_opened_incident(
     if opened.what != "reign_ended":
         segment.incident = opened.incident
         segment.start = min(segment.start, started_at)
+    if opened.what == "backend_crashed":
+        tracker.add_event(envelope, "postgres responds")
     segment.includes = list(opened.includes)
     segment.is_hanging = opened.what == "primary_unresponsive"
     segment.attributes[semantic_attributes.REASON_TEXT] = opened.text

@@ -50,6 +50,7 @@ from regnal.messages.operations import (
     StopForShutdown,
 )
 from regnal.messages.postgres import (
+    BackendCrashSurvived,
     CheckpointDone,
     CheckpointPostgres,
     ClonePostgres,
@@ -717,3 +718,39 @@ def test_dcs_responses_are_read_only_during_an_open_trace() -> None:
     assert traced.tracer.handles("key_written")
     traced.emit(KeyWritten(key="history", revision=35), cause=write)
     assert traced.span("write_history").attributes[semantic_attributes.KEY] == "history"
+
+
+def open_outage(traced, what, lasted):
+    traced.emit(
+        IncidentOpened(
+            incident=f"postgres-pg1-1-{traced.count}",
+            what=what,
+            includes=(),
+            weight="outage",
+            member="pg1",
+            began="2026-11-23T07:31:00Z",
+            began_at=traced.now - lasted,
+            text="",
+        )
+    )
+
+
+def test_commands_during_a_backend_crash_do_not_prolong_the_previous_one():
+    traced = leader()
+    open_outage(traced, "backend_crashed", 0.3)
+    slot = traced.emit(CreateSlot(name="pg3"), after=3.0)
+    traced.emit(SlotChanged(name="pg3", change="created"), cause=slot)
+    traced.emit(BackendCrashSurvived(lasted=0.3, oom_killed=None))
+    open_outage(traced, "backend_crashed", 0.3)
+    traced.advance(6.0)
+    first, second = (one for one in traced.spans if one.name == "postgres crash")
+    assert (first.end - first.start) / 1e9 == pytest.approx(0.31)
+    assert traced.span("create_slot").parent == second.span
+
+
+def test_primary_that_is_found_down_at_startup_is_not_called_crashed():
+    traced = TracedMember("pg1")
+    traced.emit(STARTED)
+    open_outage(traced, "primary_interrupted", 18.0)
+    traced.advance(6.0)
+    assert traced.names == {"primary down"}
