@@ -17,7 +17,7 @@ ServedIncident = Mapping[str, Any]
 
 
 INCIDENT_DESCRIPTIONS = {
-    "primary_interrupted": "PostgreSQL of {member} exited while primary",
+    "primary_interrupted": "the primary on {member} went down",
     "primary_stopped": "PostgreSQL of {member} was shut down",
     "backend_crashed": "a PostgreSQL process on {member} crashed",
     "primary_unresponsive": "PostgreSQL of {member} did not respond",
@@ -78,12 +78,13 @@ def _merge(views: Mapping[MemberName, ServedIncident]) -> dict[str, Any]:
     affected = {str(view.get("member")) for view in views.values()}
     base = next((name for name in names if name in affected), names[0])
     merged = dict(views[base])
-    explained = [views[name] for name in (base, *names) if views[name].get("cause")]
+    successor = _find_successors_record(views)
+    preferred = (successor or {}, views[base], *(views[name] for name in names))
+    explained = [view for view in preferred if view.get("cause")]
     if explained:
         # A later leader explains an uncertain incident again when it has more journals.
         best = min(explained, key=_rank_explanation)
         merged |= {key: best.get(key) for key in EXPLANATION_FIELDS}
-    successor = _find_successors_record(views)
     if successor is not None and merged.get("leader") != successor["leader"]:
         merged |= {key: successor.get(key) for key in SUCCESSION_FIELDS}
     for name in names:
@@ -91,6 +92,10 @@ def _merge(views: Mapping[MemberName, ServedIncident]) -> dict[str, Any]:
         for key in ("leader", "change", "acknowledged", "acknowledged_by", "comment"):
             if merged.get(key) is None:
                 merged[key] = view.get(key)
+    # A member that was down did not see the request, and assumes an election.
+    changes = [(view.get("leader"), view.get("change")) for view in views.values()]
+    if merged["change"] == "automatic" and (merged["leader"], "manual") in changes:
+        merged["change"] = "manual"
     # Use the earliest time: the affected member might have been down and noticed the
     # incident last.
     merged["began"] = min(str(view.get("began")) for view in views.values())
@@ -142,8 +147,8 @@ same member.
 
 def fold_outages(incidents: Sequence[ServedIncident]) -> list[ServedIncident]:
     """Combine the records of one outage: those that several members keep of a DCS outage, and
-    those of terms that ended before writes resumed. The result has all their names, because
-    each is acknowledged separately.
+    those of terms that ended before writes resumed. The result has the names of all that are
+    open, because each is acknowledged separately, or all names if none is.
     """
     folded: list[ServedIncident] = []
     for incident in incidents:  # newest first
@@ -154,29 +159,39 @@ def fold_outages(incidents: Sequence[ServedIncident]) -> list[ServedIncident]:
         else:
             folded.append(incident)
             continue
-        later = folded.pop()
-        folded.append(
-            {
-                **(later if later.get("cause") else incident),
-                "name": f"{incident['name']} {later['name']}",
-                "names": [*incident["names"], *later["names"]],
-                "open_on": sorted({*incident["open_on"], *later["open_on"]}),
-                "member": member,
-                "began": incident.get("began"),
-            }
-        )
+        folded.append(_combine(incident, folded.pop()) | {"member": member})
     return folded
 
 
+def _combine(earlier: ServedIncident, later: ServedIncident) -> dict[str, Any]:
+    """Return one record with the more urgent state and the better explanation of the two."""
+    both = (later, earlier) if later.get("cause") else (earlier, later)
+    combined = dict(
+        max(both, key=lambda one: (one["open"], one.get("weight") != "notice"))
+    )
+    if explained := [one for one in both if one.get("cause")]:
+        best = min(explained, key=_rank_explanation)
+        combined |= {key: best.get(key) for key in EXPLANATION_FIELDS}
+    named = [one for one in (earlier, later) if one["open"] == combined["open"]]
+    names = [name for one in named for name in one["names"]]
+    return combined | {
+        "name": " ".join(map(str, names)),
+        "names": names,
+        "open_on": sorted({*earlier["open_on"], *later["open_on"]}),
+        "bars": sorted({*earlier["bars"], *later["bars"]}),
+        "began": earlier.get("began"),
+        "leader": both[0].get("leader"),
+    }
+
+
 def _is_same_write_outage(earlier: ServedIncident, later: ServedIncident) -> bool:
-    """Return True if both diagnoses found the same outage, and both are in the same state."""
+    """Return True if both diagnoses found the same outage."""
     began, other = (
         parse_timestamp(one.get("outage_began")) for one in (earlier, later)
     )
     if began is None or other is None:
         return False
-    is_same_state = describe_state(earlier) == describe_state(later)
-    return is_same_state and abs(began - other) <= START_TOLERANCE
+    return abs(began - other) <= START_TOLERANCE
 
 
 def _is_same_dcs_outage(earlier: ServedIncident, later: ServedIncident) -> bool:

@@ -63,7 +63,9 @@ def incidents_command(
         text = f"{name} is not in the cluster, so incidents that only it recorded are missing"
         click.echo(f"Warning: {text}", err=True)
     if output == "pretty":
-        shown = fold_outages(shown)
+        # An outage can begin with an incident that is not open, such as a failed handover.
+        folded = fold_outages(found.incidents)
+        shown = folded if with_closed else open_incidents(folded)
     rows = [_row(incident, pretty=output == "pretty") for incident in shown]
     title = scope if handle.group is None else f"{scope} (group: {handle.group})"
     print_table(COLUMNS, rows, output, title=f"Incidents: {title}")

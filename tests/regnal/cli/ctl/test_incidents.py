@@ -197,7 +197,7 @@ def test_affected_members_record_takes_precedence(
 @pytest.mark.parametrize(
     ("what", "text"),
     [
-        ("primary_interrupted", "PostgreSQL of n1 exited while primary"),
+        ("primary_interrupted", "the primary on n1 went down"),
         ("store_outage", "n1 could not reach the DCS"),
         ("comet", "comet"),
     ],
@@ -431,3 +431,31 @@ def test_later_leader_does_not_replace_the_first_successor(ctl, members):
     later = incident_record(leader="n3", settled="2026-11-28T15:00:00+00:00")
     serve_incidents(members["n3"], later)
     assert "n1 → n1" in ctl("incidents").stdout
+
+
+@pytest.mark.parametrize("options", [(), ("--all",)])
+def test_failed_handover_is_one_failover_from_the_last_primary(ctl, members, options):
+    diagnosis = {**DIAGNOSIS, "outage_began": "2026-11-28T07:31:02+00:00"}
+    handover = incident_record(
+        "reign-4", weight="notice", open=False, change="planned", leader="n3"
+    )
+    failover = incident_record(member="n3", began="2026-11-28T07:31:04+00:00")
+    serve_incidents_on_all(members, failover | diagnosis, handover | diagnosis)
+    lines = ctl("incidents", *options).stdout.splitlines()
+    (row,) = [line for line in lines if "reign-" in line]
+    cells = {cell.strip() for cell in row.split("|")}
+    assert {"reign-10", "failover", "n1 → n2", "open"} <= cells
+
+
+@pytest.mark.parametrize("witness", ["n2", "n3"])
+def test_failover_remains_manual_when_the_former_leader_returns(ctl, members, witness):
+    serve_incidents_on_all(members)
+    serve_incidents(members["n1"], incident_record())
+    serve_incidents(members[witness], incident_record(change="manual"))
+    assert "| manual failover " in ctl("incidents").stdout
+
+
+def test_diagnosis_of_the_successor_is_preferred_to_an_equal_one(ctl, members):
+    serve_incidents_on_all(members, incident_record(cause="host_lost"))
+    serve_incidents(members["n2"], incident_record(cause="manual_failover"))
+    assert "| manual_failover " in ctl("incidents").stdout
