@@ -8,7 +8,7 @@ from typing import Any
 from regnal.actors.incidents.open_rules import relevant_since
 from regnal.actors.incidents.state import Incidents, PendingExplanation
 from regnal.actors.rule_list import RuleResult
-from regnal.messages.base import Instant, JsonText, Seconds
+from regnal.messages.base import Instant, JsonText, MemberName, Seconds
 from regnal.messages.frozen import replace
 from regnal.messages.incidents import (
     DropExplanation,
@@ -57,11 +57,30 @@ def _concerns_own_primary(incident: Incident | None) -> bool:
     return incident is not None and incident.what in _OWN_PRIMARY_TYPES
 
 
+def _needs_successor(state: Incidents, incident: Incident) -> bool:
+    """Return True if the explanation depends on the journal of the member that took over,
+    because this member was the one that failed or the successor was chosen manually.
+    """
+    if incident.change == "automatic":
+        return incident.member == state.member
+    return incident.change == "manual" and incident.leader != state.member
+
+
+def _awaits_successor(state: Incidents, name: IncidentName) -> bool:
+    """Return True if an explanation now could replace the successor's with a worse one."""
+    incident, cluster = state.memory.find(name), state.cluster
+    if incident is None or incident.leader is None or cluster is None:
+        return False
+    return _needs_successor(state, incident) and cluster.member(incident.leader) is None
+
+
 def _queue(state: Incidents, names: Iterable[IncidentName]) -> Incidents:
     added = (
         name
         for name in dict.fromkeys(names)
-        if name not in state.unexplained and _is_responsible(state, name)
+        if name not in state.unexplained
+        and _is_responsible(state, name)
+        and not _awaits_successor(state, name)
     )
     waiting = (*state.unexplained, *added)[-MAXIMUM_UNEXPLAINED:]
     return replace(state, unexplained=waiting)
@@ -126,19 +145,34 @@ def explain_again_who_is_back(
     """Explain an uncertain incident again when the affected member streams again.
 
     The first explanation used only the other members' journals. Now its own is
-    available.
+    available. This also starts an explanation that has waited for the successor's journal.
     """
     rejoined = state.context.back
     names = tuple(
         incident.name
         for incident in state.memory.incidents
-        if _is_uncertain(incident)
-        and incident.member in rejoined
+        if rejoined
+        and not _find_missing_witnesses(state, incident).isdisjoint(rejoined)
         and incident.name not in state.unexplained
     )
     if not names or not state.is_leader:
         return None
     return RuleResult(_queue(state, names), (), {"back": rejoined})
+
+
+def _find_missing_witnesses(state: Incidents, incident: Incident) -> set[MemberName]:
+    """Return the members whose return can improve the explanation of the incident."""
+    if _is_uncertain(incident):
+        # Terms that were settled together can be one outage, which began with the first.
+        return {
+            one.member
+            for one in state.memory.incidents
+            if one.settled == incident.settled and one.began_at <= incident.began_at
+        }
+    is_due = incident.verdict is None and incident.is_open and incident.is_settled
+    if is_due and incident.leader is not None and _needs_successor(state, incident):
+        return {incident.leader}
+    return set()
 
 
 def _is_uncertain(incident: Incident) -> bool:
