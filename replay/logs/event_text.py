@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 
 from regnal.replay.logs.kinds import FAULT_SIGNALS, LogKind
+from regnal.replay.logs.merged_files import UNIDENTIFIED
 from regnal.replay.logs.timeline import TimedLogEvent
 
 DESCRIPTIONS: Mapping[LogKind, str] = {
@@ -163,7 +164,16 @@ class _TemplateValues(dict[str, str]):
         return "?"
 
 
+def describe_or_quote(event: TimedLogEvent) -> str:
+    """Describe the event, or quote its line if that was not interpreted."""
+    if event.member == UNIDENTIFIED:
+        return f"it logged “{event.text}”"
+    return describe_log_event(event)
+
+
 def describe_log_event(event: TimedLogEvent) -> str:
+    if event.member == UNIDENTIFIED:
+        return "it logged a line that names no member"
     if event.kind == "turns" and event.leader is None:
         return "its daemon sees that the leader key is free"
     if event.shows_other_primary and "down" in event.facts:

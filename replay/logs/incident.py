@@ -198,7 +198,7 @@ def _describe_minor_outcome(incident: LogIncident) -> str:
     if incident.analysis.root.code == "configuration":
         return "probably the standby cluster was promoted by removing standby_cluster"
     if incident.member in log_timeline.with_merged_log:
-        return "these logs do not show whether writes were interrupted"
+        return "writes may have been interrupted: measuring that needs one file for each member"
     if incident.kind == NO_INCIDENT:
         return "there is no failover in these logs, and no error or warning of Patroni or PostgreSQL"
     if incident.kind == "bootstrap_unfinished":

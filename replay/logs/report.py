@@ -28,7 +28,7 @@ from regnal.replay.explain.report_builder import (
     build_report,
 )
 from regnal.replay.explain.timeline import build_writable_bar
-from regnal.replay.logs.event_text import describe_log_event
+from regnal.replay.logs.event_text import describe_log_event, describe_or_quote
 from regnal.replay.logs.gaps import MAX_CYCLE_GAP
 from regnal.replay.logs.incident import (
     LogIncident,
@@ -287,7 +287,7 @@ def _select_key_events(incident: LogIncident) -> Iterator[StepTold]:
 
     def add(event: TimedLogEvent | None, at: Timestamp | None = None) -> None:
         if event is not None and len(steps) < MAX_KEY_EVENTS:
-            text = describe_log_event(event)
+            text = describe_or_quote(event)
             step = StepTold(
                 moment=at or event.timestamp, member=event.member, text=text
             )
@@ -334,7 +334,7 @@ def _build_link(event: TimedLogEvent) -> Link:
         heard=None,
         facts=dict(event.facts),
         said=(),
-        text=describe_log_event(event),
+        text=describe_or_quote(event),
         at=build_reference(event),
     )
 
@@ -349,7 +349,7 @@ def _build_event(event: TimedLogEvent, number: int) -> Event:
         is_decision=False,
         cause=None,
         facts={**event.facts, "text": event.text},
-        text=describe_log_event(event),
+        text=describe_or_quote(event),
         at=build_reference(event),
     )
 

@@ -163,3 +163,11 @@ def test_merged_file_quotes_trouble_without_naming_a_member(tmp_path: Path) -> N
     (report,) = reports(tmp_path, merged=lines)
     assert report.outage is None
     assert "unidentified member logged “Postgresql is not running.”" in text_of(report)
+
+
+def test_merged_file_quotes_a_demotion_and_a_promotion(tmp_path: Path) -> None:
+    lines = log(f"0-60 {LEADS}\n5-65 {FOLLOWS}\n31 {OFFLINE}\n33 {PROMOTES}")
+    (report,) = reports(tmp_path, merged=lines)
+    texts = {one.text for one in report.events}
+    assert {f"it logged “{OFFLINE}”", f"it logged “{PROMOTES}”"} <= texts
+    assert "writes may have been interrupted" in report.verdict.sentence
