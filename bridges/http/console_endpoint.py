@@ -7,11 +7,14 @@ from collections.abc import Mapping
 from typing import Any, Protocol
 
 from regnal.bridges.http.responses import JSON, Response, text
-from regnal.messages.base import JsonText
+from regnal.messages.base import JsonText, Seconds
 
 logger = logging.getLogger(__name__)
 
 CONSOLE_ENDPOINTS = ("forecast", "trends")
+
+INCIDENTS_WAIT: Seconds = 0.3
+"""Time for which `GET /overview` waits for the incidents of the other members."""
 
 NO_STORE = (("Cache-Control", "no-store"),)
 
@@ -43,13 +46,22 @@ class ConsoleSource(Protocol):
         ...
 
 
-async def respond_to_console(
-    source: ConsoleSource | None, name: str, query: str, *, with_incidents: bool = False
-) -> Response:
-    """Return the response of the endpoint `name`, one of `CONSOLE_ENDPOINTS`.
+async def await_incidents(source: ConsoleSource) -> None:
+    """Refresh the members' incidents. A slow query continues, for a later request."""
+    try:
+        await asyncio.wait_for(
+            asyncio.shield(source.refresh_incidents()), INCIDENTS_WAIT
+        )
+    except TimeoutError:
+        pass
+    except Exception:  # the rest of the overview is still useful
+        logger.exception("Could not query the incidents of the other members.")
 
-    If `with_incidents`, a forecast also refreshes the incidents of the other members.
-    """
+
+async def respond_to_console(
+    source: ConsoleSource | None, name: str, query: str
+) -> Response:
+    """Return the response of the endpoint `name`, one of `CONSOLE_ENDPOINTS`."""
     if source is None:
         return text(503, "The console is not available on this member")
     if name == "trends" and query not in TREND_MINUTES:
@@ -57,12 +69,7 @@ async def respond_to_console(
     try:
         if name == "trends":
             return json_document(source.trends(TREND_MINUTES[query]))
-        if not with_incidents:
-            return json_document(await source.forecast())
-        forecast, _ = await asyncio.gather(
-            source.forecast(), source.refresh_incidents()
-        )
-        return json_document(forecast)
+        return json_document(await source.forecast())
     except Exception:  # no request may crash the server
         logger.exception("Could not handle GET /%s.", name)
         return text(500, "Internal error")

@@ -20,6 +20,7 @@ from regnal.bridges.http.bodies import InvalidBody, parse_object
 from regnal.bridges.http.console_endpoint import (
     CONSOLE_ENDPOINTS,
     ConsoleSource,
+    await_incidents,
     respond_to_console,
 )
 from regnal.bridges.http.copy_progress import CopyProgress
@@ -301,11 +302,9 @@ class RestRouter:
                     request, self._route_protected(name, query, request)
                 )
             if name == "overview" and request.method == "GET":
-                return overview(served, now, self._console)
+                return self._overview()
             if name in CONSOLE_ENDPOINTS and request.method == "GET":
-                return respond_to_console(
-                    self._console, name, query, with_incidents=True
-                )
+                return respond_to_console(self._console, name, query)
             if name == "ui" and request.method == "GET":
                 return PAGE
             if name == "progress" and request.method == "GET":
@@ -342,6 +341,11 @@ class RestRouter:
         route = post_handlers.route_of(request)
         assert route is not None, "every unsafe endpoint has a handler"
         return self._authorized(request, self._handle_unsafe(request, route))
+
+    async def _overview(self) -> AnyResponse:
+        if self._console is not None:
+            await await_incidents(self._console)
+        return overview(self._served, self._clock(), self._console)
 
     def _route_protected(
         self, name: str, query: str, request: HttpRequest

@@ -17,7 +17,11 @@ from urllib.parse import unquote, urlsplit
 from regnal.bridges.http import auth
 from regnal.bridges.http.bodies import InvalidBody, parse_object
 from regnal.bridges.http.bridge import server_header
-from regnal.bridges.http.console_endpoint import json_document, respond_to_console
+from regnal.bridges.http.console_endpoint import (
+    await_incidents,
+    json_document,
+    respond_to_console,
+)
 from regnal.bridges.http.http1 import HttpRequest
 from regnal.bridges.http.member_pools import CertificateUnusable
 from regnal.bridges.http.options import RestOptions
@@ -113,6 +117,7 @@ class ConsoleApplication:
             case "ui":
                 return PAGE
             case "overview":
+                await await_incidents(monitor.console)
                 return json_document(self._overview(monitor))
             case "incidents":
                 await monitor.refresh_incidents()
