@@ -574,6 +574,7 @@ class Guard:
         started_by = max(self._deadline, self._armed_at)
         if self._find_postmaster(started_by=started_by):
             self._fence(self._deadline)
+            self._disarm()
             return
         self._fence_orphans(self._deadline, started_by)
         if now() < self._deadline + SEARCH_TIMEOUT:
@@ -594,12 +595,11 @@ class Guard:
             self._alarm.set(max(min(deadline, fence_at), 0.001))
             return False
         # Until the standbys acknowledge heartbeats again, a newly started server must
-        # be fenced too.
+        # be fenced too. The guard stays armed, because the daemon may start one under the same lease.
         if self._find_postmaster():
             self._lease_until = min(self._lease_until, standbys.takeover_at)
             self._fence(fence_at)
-        else:
-            self._alarm.set(now() + POLL_INTERVAL)
+        self._alarm.set(now() + POLL_INTERVAL)
         return True
 
     def _start_heartbeats(
@@ -790,7 +790,6 @@ class Guard:
     def _fence(self, deadline: float) -> None:
         postmaster = self._postmaster
         assert postmaster is not None
-        self._disarm()
         started_at = now()
         family: list[ProcessHandle] = []
         # If the lease has already expired, there is no time for an immediate shutdown.

@@ -109,7 +109,6 @@ def _guard_moves(
     if context.fences_in_time and must_stop_postgres(host.heartbeats):
         transition = PendingTransition(context, state)
         verify_heartbeat_fencing(transition, index)
-        transition.change(index, guard=None)
         transition.crash(index)
         transition.send_final_notice(index)
         yield (

@@ -894,7 +894,7 @@ class SimulatedCluster:
         after `deadline` was set.
 
         `due_at` is the time at which fencing was due, if that is earlier than
-        `deadline`.
+        `deadline`. The guard then stays armed.
         """
         server = self.postgres[name]
         if self.guards.get(name) != deadline or not server.running:
@@ -902,7 +902,8 @@ class SimulatedCluster:
         if self.hosts[name].is_suspended:
             return
         invariants.verify_fencing(self, name)
-        del self.guards[name]
+        if due_at is None:
+            del self.guards[name]
         now = self.scheduler.now
         self.fenced.append((now, name))
         self._unreported_fencings[name] = GuardFenced(

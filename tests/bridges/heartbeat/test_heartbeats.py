@@ -353,6 +353,22 @@ def test_unacknowledged_guard_stops_heartbeats_at_its_fencing_deadline(
         assert count_packets_until_timeout(standby, limit=5) < 5
 
 
+@pytest.mark.server
+def test_guard_stays_armed_after_fencing_for_heartbeats(guard, data, server):
+    """The daemon can start PostgreSQL again under the same lease, without a new deadline."""
+    later = boot_clock() + 3600
+    arming = ArmGuard(deadline=later, lease_until=later, postmaster_pid=server.pid)
+    guard.perform(command_envelope(arming))
+    to = (target_at(free_port()),)
+    guard.perform(command_envelope(SendBeats(to=to, needed=1, after=1.0, binding=True)))
+    wait_for("the fencing", data.with_name("guard.jsonl").exists)
+    second = start_fake_postmaster(data)
+    try:
+        assert exits(second)
+    finally:
+        kill_process(second)
+
+
 def bind_to_one_standby(
     make: BridgeFactory,
     ports: list[int],
