@@ -145,8 +145,9 @@ class FailoverCompleted(_LeadershipMoved):
     outage_seconds: Seconds | None = None
     """Time from the first symptom that the new leader observed until its PostgreSQL
     accepted writes. Null if it observed no symptom, had not seen the former leader work
-    before the symptom, or if that leader kept running after it. If `commits_held` is
-    true, `commits.released` has the full outage.
+    before the symptom, or if that leader kept running after it. A hang that the leader could not
+    publish has no symptom, and is not included. If `commits_held` is true,
+    `commits.released` has the full outage.
     """
 
     symptom: str | None = None

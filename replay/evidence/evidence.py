@@ -308,7 +308,9 @@ class Evidence:
         is_watched = any(
             self.covers(watcher, latest)
             and self.run_at(watcher, latest) == self.run_at(watcher, started)
-            and not self.is_blind(watcher, latest, started)
+            and not self.is_blind(
+                watcher, max(latest, started - CATCH_UP_TIME), started
+            )
             for watcher in self.members
         )
         return None if is_watched else latest

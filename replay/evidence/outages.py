@@ -164,10 +164,12 @@ def _skip_nested(
     kept: list[WriteInterval] = []
     for interval in intervals:
         if kept and interval.until <= kept[-1].until:
-            own, former = _find_term(terms, interval), _find_term(terms, kept[-1])
+            cut = replace(kept[-1], until=interval.since)
+            own, former = _find_term(terms, interval), _find_term(terms, cut)
             if own is None or former is None or own.started <= former.started:
                 continue
-            kept[-1] = replace(kept[-1], until=interval.since)
+            is_certain = cut.end_evidence in ("observed", "fenced")
+            kept[-1] = replace(cut, end_evidence="open") if is_certain else cut
         kept.append(interval)
     return kept
 

@@ -29,7 +29,6 @@ from regnal.replay.evidence.write_interval import EndEvidence
 from regnal.replay.evidence.write_intervals import (
     MAX_FENCING_DELAY,
     get_stall_duration,
-    has_adopted_primary,
 )
 from regnal.replay.explain.cause_rules import SIGKILL
 from regnal.replay.explain.observed_symptoms import find_dcs_failure
@@ -59,6 +58,8 @@ def may_have_begun_earlier(context: OutageContext) -> bool:
             return _may_have_stopped_before_streams(
                 context
             ) or _may_have_hung_before_streams(context)
+        case "silent" if context.stall is not None:
+            return True
         case "silent":
             # A member can publish a hang only while the DCS responds.
             at = context.writes_ended
@@ -113,11 +114,18 @@ def _may_have_missed_a_leader(context: OutageContext) -> bool:
 
 def may_have_begun_later(context: OutageContext) -> bool:
     """Return True if writes may have continued after `context.writes_ended`."""
-    following = context.next_run
-    if context.outage.before.end_evidence == "last_beat" and following is not None:
-        return has_adopted_primary(
-            context.evidence, following
-        )  # Only the guard had ended.
+    run, following = context.run, context.next_run
+    if (
+        run is not None
+        and context.crashed_backend
+        and run.last < context.end - RELATED_WINDOW
+    ):
+        # PostgreSQL finishes its crash recovery without the daemon.
+        return (
+            context.evidence.state(context.member, "postgres", run.last) == "starting"
+        )
+    if context.outage.before.end_evidence == "last_beat" and run and following:
+        return run.run.boot == following.run.boot  # PostgreSQL can outlive its guard.
     is_last_sign = context.outage.before.end_evidence in _LAST_SIGNS
     return is_last_sign and not is_dated_by_announcement(context)
 

@@ -35,7 +35,7 @@ def compare_lists(found, journals, listed):
     for name, one in recorded.items():
         if select(found, name) is None:
             yield f"no report for {name}: {one.text}"
-    traced = list_traces(journals)
+    traced = list_traces(list(journals.values()))
     selected = {one.name for name in traced if (one := select(found, name))}
     for one in listed:
         if one.weight != "outage" or one.outage is None:
@@ -44,7 +44,7 @@ def compare_lists(found, journals, listed):
             yield f"not recorded: {one.sentence}"
         elif traced.isdisjoint(one.recorded_as) and one.name not in selected:
             yield f"no trace of {one.recorded_as}: {one.sentence}"
-    yield from compare_events(found)
+    yield from compare_events(found, journals)
 
 
 def select(found, name):
@@ -54,11 +54,11 @@ def select(found, name):
         return None
 
 
-def compare_events(found):
+def compare_events(found, journals):
     """Yield a description of each event whose outage contradicts the report."""
     evidence = found.evidence
     promotions = evidence.between(evidence.start, evidence.end, PostgresPromoted)
-    promoted = {one.member: found._directories[one.member] for one in promotions}
+    promoted = {one.member: journals[one.member] for one in promotions}
     for event in list_completions(promoted):
         seconds = event.data["outage_seconds"]
         incident = select(found, event.data["incident"])
@@ -71,7 +71,9 @@ def compare_events(found):
         )
         is_long = bound != "at_least" and seconds > reported + waited + TOLERANCE
         is_short = bound != "at_most" and seconds < reported - TOLERANCE
-        if is_long or is_short:
+        # A standby has no symptom of a hang that the leader could not publish.
+        is_hang = incident.outage and incident.outage.before.end_evidence == "silent"
+        if is_long or (is_short and not is_hang):
             source = f"{event.id} of {event.reporter} ({event.data.get('symptom')})"
             yield f"{source} has {seconds} s, but the report {reported:.2f} s ({bound})"
 

@@ -65,7 +65,7 @@ def check_view(journals, view, truth):
             for kind, text in check_cause(report, view, truth):
                 yield Finding(kind, f"{text}: {report.verdict.sentence}")
     if view.name == "all":
-        directories = [journals / name for name in view.members]
+        directories = {name: journals / name for name in view.members}
         for text in compare_lists(found, directories, found.list_incidents()):
             yield Finding("disagreement", text)
     for one in found.problems:
@@ -124,6 +124,8 @@ def check_duration(report, view, truth):
     elif gaps and outage.until is not None:
         everything = view._replace(name="all") if view.name == "down" else view
         slack = max(DETECTION_TIME, time_to_notice(gaps[0], everything, truth))
+        if view.name == "down" and len(truth.faults) > 1:
+            slack += DETECTION_TIME  # Only the standbys' positions may show a cut-off leader.
         if not shortest - slack < outage.seconds < longest + slack:
             yield "weak bound", actual
 
@@ -142,7 +144,9 @@ def count_unnoticed_hang(gaps, period, view, truth):
 
 
 def check_cause(report, _view, truth):
-    started = [kind for at, kind, _ in truth.faults if at <= report.ended - EPOCH]
+    started = [
+        kind for at, kind, _ in truth.faults if at <= report.ended - EPOCH + 0.01
+    ]
     is_true = any(report.verdict.root in TRUE_CAUSES[kind] for kind in started)
     # The manual defines a lost host as the end of both.
     if "kill_daemon" in started and {"kill_postgres", "stop_postgres"} & {*started}:

@@ -37,4 +37,4 @@ def check_reports(members, writer):
         longest = max(gap.seconds for gap in gaps if gap.overlap(period) > -TOLERANCE)
         if one.outage > longest + TOLERANCE * (1 + (one.outage_accuracy != "measured")):
             yield f"the client waited only {longest:.2f} s: {one.sentence}"
-    yield from compare_lists(found, journals.values(), outages)
+    yield from compare_lists(found, journals, outages)

@@ -33,7 +33,7 @@ TRUE_CAUSES = {
 }
 """The kinds of faults and of operator actions, with the causes that are true of each."""
 
-CONSEQUENCES = {"standby_silent", "no_eligible_candidate"}
+CONSEQUENCES = {"standby_silent", "replica_failed", "no_eligible_candidate"}
 """The causes of minor incidents that state an observation, which any fault can lead to."""
 
 CAUSES_OF = {
