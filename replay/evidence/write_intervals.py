@@ -381,7 +381,8 @@ def _build_interval(evidence: Evidence, span: StateSpan) -> WriteInterval:
     if fenced is not None:
         return fenced
     may_continue = run.run.end == "open" or evidence.histories[span.member].is_observed
-    if following is None and may_continue and _is_still_leader(evidence, run):
+    is_still_primary = may_continue and _is_still_leader(evidence, run)
+    if following is None and (is_still_primary or _was_left_in_pause(evidence, run)):
         since = max(span.since, run.last - KEY_EXPIRY_TOLERANCE)
         if (lost := find_unresolved_loss(evidence, span.member, since)) is not None:
             return WriteInterval(span.member, span.since, lost, "standbys")
@@ -419,6 +420,18 @@ def _build_observed_interval(
                 span.member, span.since, max(started, span.since), "last_record"
             )
     return WriteInterval(span.member, span.since, until, "observed")
+
+
+def _was_left_in_pause(evidence: Evidence, run: RunSpan) -> bool:
+    """Return True if the daemon stopped during a pause, and nothing shows since then that its
+    primary has ended or been replaced. The key expires, but PostgreSQL keeps running.
+    """
+    return (
+        run.run.end == "stopped"
+        and evidence.state(run.member, "paused", run.last) == "paused"
+        and evidence.first(run.last, evidence.end, ReplicationEnded, LeaderElected)
+        is None
+    )
 
 
 def _is_still_leader(evidence: Evidence, run: RunSpan) -> bool:

@@ -80,6 +80,15 @@ def test_shutdown_with_a_slow_takeover_is_an_outage(start, explain):
     assert (report.verdict.root, report.weight) == ("leader_shut_down", "outage")
 
 
+def test_primary_whose_daemon_is_still_stopped_in_a_pause_has_no_outage(start, explain):
+    world, leader = start()
+    world.edit_configuration(paused=True)
+    world.run(2)
+    world.shut_down(leader)
+    world.run(45)
+    assert [one for one in explain(world).incidents if one.outage] == []
+
+
 def test_loss_of_all_hosts_is_not_blamed_on_one(start, explain):
     world, _ = start(**TAKEOVER)
     for name in NAMES:
