@@ -44,6 +44,10 @@ SHUTDOWN_DETECTION_TIME: Seconds = 6.0
 """Time within which the daemon reports a shutdown that it did not request."""
 
 
+MIN_UPTIME: Seconds = 0.05
+"""Time for which a server that was seen as a primary is taken to have worked."""
+
+
 class ServerTracker:
     """Maintainer of a history's `postgres`, `replication` and `service` state variables
     and WAL positions.
@@ -93,7 +97,7 @@ class ServerTracker:
             case ServiceObserved(silent_for=silent_for) as hang if silent_for > 0:
                 # The report arrives late and states how long clients have already
                 # waited.
-                since = when._replace(at=when.at - silent_for)
+                since = self._after_last_start(when._replace(at=when.at - silent_for))
                 history.record_change("service", since, "silent", number)
                 extent = "complete" if hang.hung_for > 0 else "partial"
                 history.record_change("hang", when, extent, number)
@@ -138,6 +142,13 @@ class ServerTracker:
         if server_role(status) == state.get("runs") == state.get("phase"):
             self._accepting_pid = status.postmaster_pid
             self._process_status(status, when, entry.number)
+
+    def _after_last_start(self, probed: BootTime) -> BootTime:
+        """Return the start of a hang, given a last probe that may predate the running primary."""
+        for change in self.history.changes_of("postgres")[-1:]:
+            if change.state == "primary" and change.when >= probed:
+                return probed._replace(at=change.when.at + MIN_UPTIME)
+        return probed
 
     def _is_stale(self, status: PostgresStatus, facts: Facts) -> bool:
         """Return True if the poll began before its postmaster's stop or exit was reported."""

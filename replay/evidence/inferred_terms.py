@@ -153,11 +153,7 @@ def _infer_whole_interval(evidence: Evidence, term: LeadershipTerm) -> WriteInte
         return WriteInterval(term.holder, since, max(since, streams), "standbys")
     last_alive = estimate_last_alive(evidence, term)
     if last_alive is not None:
-        ran = (
-            since
-            if resumed_at is None
-            else _estimate_uptime_end(evidence, resumed_at, term.ended)
-        )
+        ran = since if resumed_at is None else resumed_at
         last_alive = _allow_for_extended_lease(evidence, term, last_alive)
         ran = max(ran, last_alive, find_late_wal(evidence, term) or since)
         return WriteInterval(term.holder, since, ran, "last_sign")
@@ -266,21 +262,6 @@ def _find_stream_loss_after(
         return None  # The promotion ended a later term.
     ended = evidence.first(key_lost, promoted, ReplicationEnded)
     return None if ended is None else ended.timestamp
-
-
-def _estimate_uptime_end(
-    evidence: Evidence, resumed_at: Timestamp, ended: Timestamp
-) -> Timestamp:
-    """Return a lower bound for the primary's uptime: when the last standby resumed
-    streaming.
-    """
-    resumed = (
-        span.since
-        for member in evidence.members
-        for span in evidence.spans_of(member, "replication")
-        if span.state == "streaming" and resumed_at < span.since < ended
-    )
-    return max(resumed, default=resumed_at)
 
 
 def _split_at_restarts(

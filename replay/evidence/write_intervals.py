@@ -27,7 +27,6 @@ from regnal.replay.evidence.evidence import (
 from regnal.replay.evidence.heartbeats import find_last_heartbeat
 from regnal.replay.evidence.inferred_terms import (
     KEY_EXPIRY_TOLERANCE,
-    MAX_PUBLISH_DELAY,
     find_late_wal,
     find_unresolved_loss,
     infer_write_intervals,
@@ -317,11 +316,9 @@ def _keep_responsive_parts(
     """Yield the parts of the interval in which neither PostgreSQL hung nor its host slept."""
     member, since = whole.member, whole.since
     pauses: list[tuple[Timestamp, Timestamp, EndEvidence]] = [
-        # A hang is dated from the last successful probe, which can precede the promotion.
-        (max(span.since, since + CLOCK_ERROR), span.until or evidence.end, "silent")
+        (span.since, evidence.end if span.until is None else span.until, "silent")
         for span in evidence.spans_of(member, "service")
         if span.state == "silent"
-        and (span.since > since or (span.until or inf) > since + MAX_PUBLISH_DELAY / 2)
     ]
     pauses += [
         (stall.timestamp - get_stall_duration(stall), stall.timestamp, "still")

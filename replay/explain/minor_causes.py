@@ -259,7 +259,10 @@ def _explain_lost_replica(
         evidence.state(leader, "postgres", minor_incident.started + RELATED_WINDOW)
         == "primary"
     ) and not evidence.first(started, minor_incident.ended, LoginChecked, member=leader)
-    has_dcs = evidence.state(leader, "store", minor_incident.started + 1) == "reachable"
+    # The states of a stalled daemon are outdated.
+    has_dcs = evidence.state(
+        leader, "store", started + 1
+    ) == "reachable" and not evidence.is_blind(leader, started, started)
     may_be_all = (
         is_still_primary and has_dcs and len(minor_incident.members) == len(standbys)
     )

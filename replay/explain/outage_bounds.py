@@ -180,7 +180,10 @@ def find_known_end(context: OutageContext) -> Timestamp:
     if _may_have_missed_a_leader(context):
         return since
     if not evidence.covers(successor, end):
-        if (promoted := evidence.promoted_at(successor, since, end)) is not None:
+        earliest = (
+            since - RELATED_WINDOW
+        )  # A standby can record the stop after the promotion.
+        if (promoted := evidence.promoted_at(successor, earliest, end)) is not None:
             return promoted
         # The promotion lies between the election and the publication of the new role.
         elected = context.find_election()

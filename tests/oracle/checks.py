@@ -240,7 +240,9 @@ def time_to_notice(gap, view, truth):
         return inf
     is_unwatched = kinds & UNWATCHED or {"pause", "stop_daemon"} <= kinds
     if view.name == "down" or (is_unwatched and len(kinds) > 1):
-        return TTL + DETECTION_TIME
+        # No key expires while the DCS is down.
+        outages = (one.period for one in truth.lasting if one.kind == "store_outage")
+        return TTL + DETECTION_TIME + sum(max(0, gap.overlap(one)) for one in outages)
     if view.name == "cut":
         return 2 * DETECTION_TIME
     return DETECTION_TIME if "freeze_postgres" in kinds else TOLERANCE
