@@ -44,7 +44,6 @@ def compare_lists(found, journals, listed):
             yield f"not recorded: {one.sentence}"
         elif traced.isdisjoint(one.recorded_as) and one.name not in selected:
             yield f"no trace of {one.recorded_as}: {one.sentence}"
-    yield from compare_events(found, journals)
 
 
 def select(found, name):

@@ -8,7 +8,7 @@ from typing import NamedTuple
 from regnal.journal.hlc import format_wall_time
 from regnal.replay.explain.investigation import Investigation
 from regnal.replay.simulation.host import EPOCH_US
-from tests.oracle.agreement import compare_lists
+from tests.oracle.agreement import compare_events, compare_lists
 from tests.oracle.runs import CAUSES_OF, CONSEQUENCES, TRUE_CAUSES, draw_views
 from tests.oracle.truth import Period, observe
 
@@ -66,7 +66,10 @@ def check_view(journals, view, truth):
                 yield Finding(kind, f"{text}: {report.verdict.sentence}")
     if view.name == "all":
         directories = {name: journals / name for name in view.members}
-        for text in compare_lists(found, directories, found.list_incidents()):
+        for text in (
+            *compare_lists(found, directories, found.list_incidents()),
+            *compare_events(found, directories),
+        ):
             yield Finding("disagreement", text)
     for one in found.problems:
         if one.code == "CLOCK_SKEW":
