@@ -17,6 +17,7 @@ The resulting order is consistent with causality between hosts.
 from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Sequence
+from itertools import groupby
 from statistics import median
 
 from regnal.messages.base import MemberName, Seconds
@@ -210,7 +211,8 @@ def _sample_leader_keys(histories: Sequence[MemberHistory], known: Samples) -> S
     first: dict[str, dict[BootId, Seconds]] = defaultdict(dict)
     for history in histories:
         is_late = _build_catch_up_predicate(history)
-        for key in history.leader_keys:
+        # A key is recorded again when a request or the members change.
+        for _, (key, *_) in groupby(history.leader_keys, lambda one: one.revision):
             if key.revision and not is_late(key.when):
                 first[key.revision].setdefault(key.when.boot, key.when.at)
     boots_by_member = [{run.boot for run in history.runs} for history in histories]

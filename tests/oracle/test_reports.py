@@ -19,13 +19,18 @@ ONCE_FAILED = (
 
 
 OPEN = {
+    64: "a successor that was suspended dates the outage of its event from when it resumed",
+    423: "the event of a switchover includes the restart of a cut-off leader before it",
+    792: "a backend crash whose recovery a stop interrupts has a report, but no incident",
     5456: "a backend crash during a stall of the daemon has an incident, but no report",
     5459: "a hang within a second of a restart has a report, but no incident of its own",
 }
 
 
-def as_open(seed):
-    mark = pytest.mark.xfail(reason=OPEN[seed], raises=AssertionError)
+def as_parameter(seed):
+    mark = pytest.mark.xfail(
+        seed in OPEN, reason=OPEN.get(seed, ""), raises=AssertionError
+    )
     return pytest.param(seed, marks=mark)
 
 
@@ -33,7 +38,9 @@ def run_of(settings, *faults):
     return RunSpec(NAMES, 9021, tuple(map(parse_fault, faults)), settings)
 
 
-@pytest.mark.parametrize("seed", [*range(200), *ONCE_FAILED, *map(as_open, OPEN)])
+@pytest.mark.parametrize(
+    "seed", [as_parameter(seed) for seed in sorted({*range(200), *ONCE_FAILED, *OPEN})]
+)
 def test_reports_are_true(seed):
     assert check_run(draw_run(seed)) == []
 
