@@ -156,9 +156,8 @@ def _find_cause_event(context: OutageContext, root: CauseFinding) -> _KeyEvent |
     if context.outage.before.end_evidence == "last_beat":
         return None  # the last heartbeat is more precise
     if isinstance(since, float) and since > context.writes_ended + MERGE_WINDOW:
-        return (
-            None  # A DCS that restarts extends the lease from which this is estimated.
-        )
+        # A DCS that restarts extends the lease from which this is estimated.
+        return None
     if isinstance(since, float):
         text = "last sign of life from the daemon (estimated)"
         if "last_sign_at" not in root.facts:  # it may have sent heartbeats afterward

@@ -81,13 +81,9 @@ def observe_missing_leader(context: OutageContext) -> Symptom | None:
         return outage
     postgres_port = _most_informative(_find_postgres_probes(context, last_alive))
     # A DCS that returns from an outage can restart the TTL of every key.
-    is_lease_extended = last_alive > context.writes_ended and any(
-        any(
-            context.evidence.overlapping(
-                name, "store", "unreachable", context.writes_ended, term.ended
-            )
-        )
-        for name in context.others
+    is_lease_extended = (
+        last_alive > context.writes_ended
+        and context.has_another_lost_dcs(context.writes_ended, term.ended)
     )
     return symptoms.OutsideView(
         daemon=daemon,

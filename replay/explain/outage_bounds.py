@@ -63,8 +63,8 @@ def may_have_begun_earlier(context: OutageContext) -> bool:
         case "silent":
             # A member can publish a hang only while the DCS responds.
             at = context.writes_ended
-            return context.run is None and _has_any_lost_dcs(
-                context, at, at + MAX_PUBLISH_DELAY
+            return context.run is None and context.has_another_lost_dcs(
+                at, at + MAX_PUBLISH_DELAY
             )
         case "last_sign" if is_dated_by_announcement(context):
             return _may_be_announced_late(context)
@@ -180,9 +180,8 @@ def find_known_end(context: OutageContext) -> Timestamp:
     if _may_have_missed_a_leader(context):
         return since
     if not evidence.covers(successor, end):
-        earliest = (
-            since - RELATED_WINDOW
-        )  # A standby can record the stop after the promotion.
+        # A standby can record the stop after the promotion.
+        earliest = since - RELATED_WINDOW
         if (promoted := evidence.promoted_at(successor, earliest, end)) is not None:
             return promoted
         # The promotion lies between the election and the publication of the new role.
@@ -363,16 +362,7 @@ def _may_have_stopped_before_streams(context: OutageContext) -> bool:
         return True
     since = max(until - DEFAULT_TTL, context.outage.before.since)
     noticed_by = min(until + DEFAULT_TTL, context.end)
-    return _has_any_lost_dcs(context, since, noticed_by)
-
-
-def _has_any_lost_dcs(
-    context: OutageContext, since: Timestamp, until: Timestamp
-) -> bool:
-    return any(
-        any(context.evidence.overlapping(member, "store", "unreachable", since, until))
-        for member in context.others
-    )
+    return context.has_another_lost_dcs(since, noticed_by)
 
 
 def _may_have_hung_before_streams(context: OutageContext) -> bool:

@@ -458,6 +458,13 @@ class OutageContext:
         is_known = self.evidence.state(member, "store", self.writes_ended) != "unknown"
         return False if is_known else None
 
+    def has_another_lost_dcs(self, since: Timestamp, until: Timestamp) -> bool:
+        """Return True if any member but the former leader lacked the DCS in that period."""
+        return any(
+            any(self.evidence.overlapping(member, "store", "unreachable", since, until))
+            for member in self.others
+        )
+
     def preceding_request(self) -> FailoverRequest | None:
         """Return `request_in_key`, or None if it was made after writes had stopped."""
         request = self.request_in_key()
