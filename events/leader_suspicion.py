@@ -28,6 +28,7 @@ from regnal.messages.availability import HANG_TROUBLES, report_delay
 from regnal.messages.base import LSN, Instant, MemberName, Message, Seconds
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.envelope import Envelope
+from regnal.messages.host import StallNoticed
 from regnal.messages.operations import FollowLeader, Phase, PhaseChanged
 from regnal.messages.postgres import PostgresObserved, ReplicationEnded
 from regnal.messages.takeover import LeaderEnded, LeaderFellSilent, LeaderHeardAgain
@@ -40,6 +41,7 @@ SUSPICION_MESSAGES: tuple[type[Message], ...] = (
     LeaderEnded,
     LeaderHeardAgain,
     PostgresObserved,
+    StallNoticed,
 )
 
 DCS_DELAY: Seconds = 3.0
@@ -78,6 +80,8 @@ def suspicion_events(
             return _add(memory, envelope, leader, "postgres_exited", now)
         case LeaderFellSilent(leader=leader, last_beat_at=last_beat_at):
             return _add(memory, envelope, leader, "heartbeat_timeout", last_beat_at)
+        case StallNoticed(missing=missing):
+            return _undate_signs(memory, now - missing, now), []
         case LeaderHeardAgain(leader=leader):
             return _conclude(_remove(memory, leader, _HEARTBEAT_SYMPTOMS), now)
         case PostgresObserved(status=status) if status.replication_state == "streaming":
@@ -100,6 +104,24 @@ def suspicion_events(
             return _add(memory, envelope, source, "replication_ended", now)
         case _:
             return memory, []
+
+
+def _undate_signs(
+    memory: TranslatorState, stalled_at: Instant, now: Instant
+) -> TranslatorState:
+    """Record that this member may see the signs of an outage late, because it has stalled."""
+    caught_up = None if memory.dcs_since is None else now + DCS_DELAY
+    memory = memory.model_copy(
+        update={"has_seen_leader_work": False, "dcs_since": caught_up}
+    )
+    if (term := memory.current_term) is None:
+        return memory
+    suspicion = term.suspicion
+    if suspicion is not None and suspicion.since > stalled_at:
+        suspicion = suspicion.model_copy(update={"is_outlived": True})
+    if term.stopping_at is not None and term.stopping_at > stalled_at:
+        term = term.model_copy(update={"stopping_at": None})
+    return _with(memory, term, suspicion)
 
 
 def hang_events(
@@ -240,9 +262,10 @@ def _add(
         and request.leader in (None, member)
         and request.is_due(envelope.wall_us)
     ):
-        # A requested change of leader stops it on purpose.
+        # A requested change of leader stops it on purpose, but does not silence its guard.
         if term.stopping_at is None and is_dated:
-            term = term.model_copy(update={"stopping_at": since})
+            sign = "failed_at" if symptom in _HEARTBEAT_SYMPTOMS else "stopping_at"
+            term = term.model_copy(update={sign: since})
         return _with(memory, term, None), []
     is_upgrading = stops_the_leader(parse_upgrade(cluster.config))
     if is_upgrading and symptom in _STREAM_SYMPTOMS:

@@ -194,12 +194,14 @@ class TranslatorState(_StoredModel):
     """True if a cluster snapshot has been received since the daemon started."""
 
     has_seen_leader_work: bool = True
-    """False from the start of a daemon run or a term until the leader is seen to work. An
+    """False from a stall, or the start of a daemon run or a term, until the leader is seen to work. An
     outage can then be older than its first sign.
     """
 
     dcs_since: Instant | None = 0.0
-    """Time at which the last DCS outage ended, 0 if there was none, or None during one."""
+    """Time since which neither a DCS outage nor a stall has delayed the member's view, or None
+    during an outage.
+    """
 
     config: JsonText | None = None
     """The last reported dynamic configuration, or None if there was none."""
