@@ -137,7 +137,12 @@ def settle_before_another_failure(
     has_failed = trigger is not None and trigger.what in PRIMARY_EXIT_TYPES
     if since is None or not (has_failed or state.context.is_stopping):
         return None
-    if trigger is not None and since > now - trigger.lasted:
+    # A hang is dated from the last successful probe, which can precede a restart.
+    if (
+        trigger
+        and trigger.what != "primary_unresponsive"
+        and since > now - trigger.lasted
+    ):
         return None
     over = tuple(
         incident

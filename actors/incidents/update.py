@@ -275,6 +275,9 @@ def _trigger_from(state: Incidents, message: Message) -> IncidentTrigger | None:
             how = "was killed by the OOM killer" if message.oom_killed else "crashed"
             text = f"a process of the PostgreSQL primary {how}; all connections were closed"
             return IncidentTrigger("backend_crashed", text, lasted=lasted)
+        case PhaseChanged(phase="stopping") if _is_in_crash_recovery(state):
+            text = "a process of the PostgreSQL primary crashed, and the recovery was not completed"
+            return IncidentTrigger("backend_crashed", text)
         case ServiceObserved(silent_for=silent_for) if (
             silent_for > 0 and state.was_primary and not state.is_unresponsive
         ):
@@ -295,6 +298,16 @@ def _trigger_from(state: Incidents, message: Message) -> IncidentTrigger | None:
             )
         case _:
             return None
+
+
+def _is_in_crash_recovery(state: Incidents) -> bool:
+    """Return True if a postmaster that has accepted writes is starting up again."""
+    status = state.postgres
+    return (
+        state.resumed_at is not None
+        and status is not None
+        and status.process == "starting"
+    )
 
 
 def _primary_exit_trigger(exited: PostmasterExited) -> IncidentTrigger:

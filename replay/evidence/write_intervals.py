@@ -17,6 +17,7 @@ from regnal.messages.host import STALL_RESOLUTION, StallNoticed
 from regnal.messages.lease import LeaderAcquired
 from regnal.messages.postgres import PostmasterExited, ReplicationEnded
 from regnal.messages.takeover import TakeoverDue
+from regnal.replay.evidence.decoding import BackendCrashed
 from regnal.replay.evidence.evidence import (
     Evidence,
     MemberEvent,
@@ -299,7 +300,9 @@ def _find_primary_intervals(
         if span.state != "primary" or _is_replaced_primary(evidence, span):
             continue
         interval = _build_interval(evidence, span)
-        if last is not None and interval.since <= last.until:
+        # A daemon that has stalled records a crash and its recovery at the same time.
+        crash = evidence.first(span.since, span.since, BackendCrashed, member=member)
+        if last is not None and interval.since <= last.until and crash is None:
             interval = WriteInterval(
                 member, last.since, interval.until, interval.end_evidence
             )

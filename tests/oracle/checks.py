@@ -106,6 +106,9 @@ def during(period, candidates, view):
 def check_duration(report, view, truth):
     """A duration may count the time without a primary, or the longer one without commits."""
     outage, period = report.outage, period_of(report)
+    if outage.certainty == "at_least" and not outage.seconds:
+        # The report says only that writes stopped at some time in the incident.
+        period = period._replace(since=min(period.since, report.began - EPOCH))
     gaps = during(period, truth.without_primary, view)
     shortest = sum(one.seconds for one in gaps)
     longest = max(

@@ -14,33 +14,15 @@ ONCE_FAILED = (
     *(233, 244, 251, 286, 295, 303, 313, 370, 404, 423, 429, 467),
     *(468, 512, 528, 624, 631, 733, 761, 768, 787, 792, 821, 873),
     *(916, 917, 924, 950, 1013, 1020, 1023, 1037, 1085, 1090, 1125, 1134),
-    *(1299, 1313, 1347, 5189, 5274, 5345, 5349, 5424),
+    *(1299, 1313, 1347, 5189, 5274, 5345, 5349, 5424, 5456, 5459),
 )
-
-
-OPEN = {
-    64: "a successor that was suspended dates the outage of its event from when it resumed",
-    423: "the event of a switchover includes the restart of a cut-off leader before it",
-    792: "a backend crash whose recovery a stop interrupts has a report, but no incident",
-    5456: "a backend crash during a stall of the daemon has an incident, but no report",
-    5459: "a hang within a second of a restart has a report, but no incident of its own",
-}
-
-
-def as_parameter(seed):
-    mark = pytest.mark.xfail(
-        seed in OPEN, reason=OPEN.get(seed, ""), raises=AssertionError
-    )
-    return pytest.param(seed, marks=mark)
 
 
 def run_of(settings, *faults):
     return RunSpec(NAMES, 9021, tuple(map(parse_fault, faults)), settings)
 
 
-@pytest.mark.parametrize(
-    "seed", [as_parameter(seed) for seed in sorted({*range(200), *ONCE_FAILED, *OPEN})]
-)
+@pytest.mark.parametrize("seed", [*range(200), *ONCE_FAILED])
 def test_reports_are_true(seed):
     assert check_run(draw_run(seed)) == []
 
