@@ -209,12 +209,12 @@ def handle_daemon_start(
     return spans
 
 
-def _has_other_outage(
+def _has_other_incident(
     tracker: SegmentTracker, opened: incidents.IncidentOpened
 ) -> bool:
-    """Return True if a new outage would become part of the trace of an earlier incident."""
+    """Return True if a new incident would become part of the trace of an earlier one."""
     segment = tracker.memory.episode
-    if segment is None or opened.weight != "outage":
+    if segment is None:
         return False
     return segment.ending is not None or segment.incident not in (
         None,
@@ -237,7 +237,7 @@ def _handle_opened_incident(
         current is None or current.what != root
     ):
         root = "primary down"  # no exit was observed, so the host may have failed
-    if opened.what != "reign_ended" and _has_other_outage(tracker, opened):
+    if opened.what != "reign_ended" and _has_other_incident(tracker, opened):
         spans = tracker.split()
     # No symptom precedes these, so the current trace segment is about something else.
     is_fresh = opened.what in ("backend_crashed", "primary_unresponsive")

@@ -337,7 +337,8 @@ def _keep_responsive_parts(
                 end_evidence == "still" and whole.until - ended < MAX_FENCING_DELAY
             )
             since = whole.until if is_final else max(since, ended)
-    if since < whole.until:
+    # A primary that is stopped as soon as it runs has served no client either.
+    if whole.until - since > (CLOCK_ERROR if whole.end_evidence == "observed" else 0):
         yield replace(whole, since=since)
 
 

@@ -323,7 +323,7 @@ def _find_dcs_failure(context: OutageContext) -> Symptom | None:
         responses = "late"
     elif failures and any(
         span.state == "reachable"
-        and failures[0].timestamp < span.since < context.writes_ended
+        and failures[0].timestamp < span.since < context.just_before
         and (member == context.member or span.until is not None)
         for member in (context.member, *context.others)
         for span in context.evidence.spans_of(member, "store")
