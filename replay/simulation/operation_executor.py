@@ -504,10 +504,13 @@ class SimulatedOperationExecutor:
         if not server.running or server.starting:
             return
         server.checkpoints += 1
+        started_in = server.restart_count
 
         def end() -> None:
-            server.checkpoints -= 1
-            server.read_standby_names()
+            # The crash of a backend ends the checkpoint, but not the postmaster.
+            if server.restart_count == started_in:
+                server.checkpoints -= 1
+                server.read_standby_names()
 
         self._schedule_in_postgres(delay, end)
 
