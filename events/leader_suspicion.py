@@ -47,6 +47,9 @@ SUSPICION_MESSAGES: tuple[type[Message], ...] = (
 DCS_DELAY: Seconds = 3.0
 """Time allowed for a write to the DCS, or the expiration of a key, to become visible."""
 
+LAST_WRITE_DELAY: Seconds = 1.0
+"""Time after its failure within which a leader's last position normally becomes visible."""
+
 _DOWN_PHASES: tuple[Phase, ...] = (
     *("stopping", "restarting", "stopped", "absent"),
     *("recovering", "rewinding", "removing", "cloning", "upgrading"),
@@ -175,7 +178,7 @@ def check_suspicion(
             new is not None and _is_leading(new) and new.position > old.position
         )
         has_renewed = age > configured_ttl(before.config) + DCS_DELAY
-        if has_renewed or (has_written and age > DCS_DELAY):
+        if has_renewed or (has_written and age > LAST_WRITE_DELAY):
             suspicion = suspicion.model_copy(update={"is_outlived": True})
     return _with(memory, term, suspicion)
 

@@ -142,7 +142,9 @@ class TrackedLeaderChange(_StoredModel):
         """
         if self.change == "planned":
             return None if self.stopping_at is None else end - self.stopping_at
-        return None if self.suspicion is None else end - self.suspicion.since
+        if self.suspicion is None:
+            return None
+        return end - min(self.suspicion.since, self.stopping_at or end)
 
 
 class CommitHold(_StoredModel):

@@ -279,9 +279,8 @@ def open_when_a_second_primary_runs(
     that another program has promoted can accept writes until then. The incident is never
     merged with another, so that it cannot be overlooked.
     """
-    if not (state.paused or state.context.was_promoted_outside):
-        return None
-    if state.phase != "primary" or state.has_lease:
+    is_tolerated = state.paused and state.phase == "primary"
+    if state.has_lease or not (is_tolerated or state.context.was_promoted_outside):
         return None
     leader = state.cluster.leader_member if state.cluster else None
     if leader is None or leader.name == state.member or state.store_lost_at is not None:

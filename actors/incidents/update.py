@@ -63,7 +63,9 @@ def update(
         ended_unasked=isinstance(message, PostmasterExited) and not message.expected,
         is_stopping=isinstance(message, PhaseChanged) and message.phase == "stopping",
         was_promoted_outside=isinstance(message, PhaseChanged)
-        and (message.previous, message.phase) == ("standby", "primary"),
+        and message.previous in ("standby", "checking")
+        and "primary" in (message.phase, state.runs)
+        and not state.was_primary,
     )
     resumed_at = _find_resume_time(state, message, now)
     state = replace(state, hearing=context, resumed_at=resumed_at)

@@ -177,7 +177,7 @@ def _find_owner(
         # earlier.
         is_same_member = (
             outage.member in minor_incident.members
-            and minor_incident.kind != "commits_waited"
+            and minor_incident.kind not in ("commits_waited", "logins_failed")
         )
         if (
             is_same_member

@@ -33,7 +33,7 @@ def infer_write_intervals(
     """Yield the writable intervals of the term's leader, as inferred from other
     members.
     """
-    if not _was_never_promoted(evidence, term):
+    if not (_was_never_promoted(evidence, term) or _was_never_started(evidence, term)):
         whole = _infer_whole_interval(evidence, term)
         for interval in _split_at_restarts(evidence, whole):
             for part in exclude_published_hangs(evidence, interval):
@@ -81,6 +81,20 @@ def _was_never_promoted(evidence: Evidence, term: LeadershipTerm) -> bool:
     ):
         return False
     return evidence.promoted_at(term.holder, term.started, ended) is None
+
+
+def _was_never_started(evidence: Evidence, term: LeadershipTerm) -> bool:
+    """Return True if the leader published during its term, but never a running server."""
+    ended = evidence.end if term.ended is None else term.ended
+    before = evidence.last_status(term.holder, term.started)
+    states = {
+        status.state
+        for status in evidence.published.get(term.holder, ())
+        if term.started < status.timestamp <= ended
+    }
+    return (
+        before is not None and bool(states) and "running" not in {before.state, *states}
+    )
 
 
 def join_uninterrupted(
@@ -230,9 +244,24 @@ def find_unresolved_loss(
         for peer in probe.content.peers
         if peer.name == leader
     ]
-    if not responses or responses[-1]:
+    if (
+        not responses
+        or responses[-1]
+        or _has_outlived(evidence, leader, max(lost), evidence.end)
+    ):
         return None
     return min(one for one in lost if one > max(lost) - KEY_EXPIRY_TOLERANCE)
+
+
+def _has_outlived(
+    evidence: Evidence, leader: MemberName, lost: Timestamp, until: Timestamp
+) -> bool:
+    """Return True if a probe found a running primary after its streams had ended."""
+    return any(
+        (peer.name, peer.role, peer.state) == (leader, "primary", "running")
+        for probe in evidence.between(lost + JOINT_EXIT_TOLERANCE, until, PeersProbed)
+        for peer in probe.content.peers
+    )
 
 
 def _find_stream_loss_after(
@@ -523,7 +552,6 @@ def _find_stream_loss(
         is_streamed_from |= bool(at) and at[-1].state == "streaming"
     if is_streamed_from and last_alive is not None:
         lost = [timestamp for timestamp in lost if timestamp >= last_alive]
-    latest = max(lost, default=0.0)
-    return min(
-        (one for one in lost if one > latest - KEY_EXPIRY_TOLERANCE), default=None
-    )
+    if not lost or _has_outlived(evidence, term.holder, max(lost), term.ended):
+        return None
+    return min(one for one in lost if one > max(lost) - KEY_EXPIRY_TOLERANCE)

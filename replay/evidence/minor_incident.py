@@ -97,7 +97,7 @@ def describe_length(seconds: Seconds, *, is_over: bool) -> str:
     """Return the duration of a condition, which is a lower bound if its end is not recorded."""
     if is_over:
         return f"{seconds:.1f} s"
-    return f"at least {seconds:.1f} s, until the records end"
+    return f"at least {seconds:.1f} s, with no record of its end"
 
 
 def is_shutting_down(

@@ -172,7 +172,7 @@ def find_daemon_crashes(
                 members=(member,),
                 name=f"daemon-{member}-{run.run.incarnation}",
                 text=(
-                    f"the daemon of {member} {what} and was back after "
+                    f"the daemon of {member} {what} and was back within "
                     f"{ended - run.last:.1f} s"
                 ),
             )

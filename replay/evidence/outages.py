@@ -327,13 +327,7 @@ def _find_member_symptoms(
     """Yield the member's shutdown and restart requests, crashes and demotions near the
     outage.
     """
-    since = max(interval.since, interval.until - SHUTDOWN_WINDOW)
-    request = evidence.last(
-        since,
-        interval.until + RELATED_WINDOW,
-        ShutdownRequested,
-        member=interval.member,
-    )
+    request = find_shutdown_request(evidence, interval, None)
     if request is not None:
         yield _to_symptom(request)
     for event in evidence.between(
@@ -480,13 +474,30 @@ def latest_request_time(
     return soon
 
 
+def find_shutdown_request(
+    evidence: Evidence, before: WriteInterval, after: WriteInterval | None
+) -> MemberEvent[ShutdownRequested] | None:
+    """Return the request to stop the daemon run in which writes ended, or None. It can have
+    arrived during the promotion.
+    """
+    run = evidence.run_at(before.member, before.until)
+    return evidence.last(
+        max(
+            run.started if run and run.last >= before.since else before.since,
+            before.until - SHUTDOWN_WINDOW,
+        ),
+        latest_request_time(before, after),
+        ShutdownRequested,
+        member=before.member,
+    )
+
+
 def _is_planned(
     evidence: Evidence, before: WriteInterval, after: WriteInterval | None
 ) -> bool:
-    since = max(before.since, before.until - SHUTDOWN_WINDOW)
-    until = latest_request_time(before, after)
+    since, until = before.since, latest_request_time(before, after)
     member = before.member
-    if evidence.first(since, until, ShutdownRequested, member=member) is not None:
+    if find_shutdown_request(evidence, before, after) is not None:
         return True
     switchover = evidence.last(
         max(since, before.until - CAUSE_WINDOW),

@@ -5,8 +5,13 @@ from itertools import pairwise
 
 from regnal.messages.base import MemberName
 from regnal.messages.incidents import IncidentOpened
+from regnal.messages.lease import LeaderAcquired
 from regnal.replay.evidence.evidence import Evidence, StateSpan, Timestamp
-from regnal.replay.evidence.minor_incident import MinorIncident, find_last_record
+from regnal.replay.evidence.minor_incident import (
+    MinorIncident,
+    find_last_record,
+    get_span_end,
+)
 from regnal.replay.evidence.outages import RELATED_WINDOW
 from regnal.replay.evidence.terms import LeadershipTerm
 from regnal.replay.evidence.write_intervals import find_first_state, has_adopted_primary
@@ -30,7 +35,10 @@ def find_second_primaries(
         if opened.content.what != "second_primary":
             continue
         if _has_other_leader(evidence, terms, member, at) and not any(
-            one.member == member and abs(one.since - at) < RELATED_WINDOW
+            one.member == member
+            and one.since - RELATED_WINDOW
+            < at
+            < get_span_end(evidence, one) + RELATED_WINDOW
             for one in known
         ):
             how = "while the cluster was paused"
@@ -40,16 +48,18 @@ def find_second_primaries(
 def _find_outside_promotions(
     evidence: Evidence, terms: Sequence[LeadershipTerm]
 ) -> Iterator[StateSpan]:
-    """Yield the phases in which a standby had become a primary without the phase `promoting`.
+    """Yield the states in which a standby had become a primary without the lease.
     During a pause, that is the way to fail over manually.
     """
-    for member in evidence.members:
-        for before, span in pairwise(evidence.spans_of(member, "phase")):
+    for member, history in evidence.histories.items():
+        spans = () if history.is_observed else evidence.spans_of(member, "postgres")
+        for before, span in pairwise(spans):
             at = span.since
             if (
                 (before.state, span.state) == ("standby", "primary")
                 and evidence.state(member, "paused", at) != "paused"
                 and evidence.state(member, "lease", at) != "held"
+                and not evidence.first(before.since, at, LeaderAcquired, member=member)
                 and _has_other_leader(evidence, terms, member, at)
             ):
                 yield span

@@ -25,6 +25,7 @@ from regnal.replay.explain.acknowledged_commits import (
     was_successor_asynchronous,
 )
 from regnal.replay.explain.causes import sentence
+from regnal.replay.explain.outage_bounds import was_resumed_manually
 from regnal.replay.explain.outage_context import OutageContext
 from regnal.replay.explain.report import Loss
 from regnal.replay.explain.skipped_candidates import find_skipped_with_more_wal
@@ -91,6 +92,8 @@ def _find_divergence_check(
         for term in find_terms(context.evidence)
         if term.started > context.end
     ]
+    if was_resumed_manually(context) and context.find_election() is None:
+        del later[:1]  # The successor's own term began after its promotion.
     for found in context.evidence.between(
         context.writes_ended,
         min(later, default=context.evidence.end),
@@ -232,7 +235,8 @@ def _loss_from_last_position(context: OutageContext, fork_lsn: LSN | None) -> Lo
         text = f"at least {format_size(last - fork_lsn)} of WAL lost"
     commits_acknowledged = classify_lost_commits(context, fork_lsn, last)
     if commits_acknowledged.count == "none":
-        text += f", but no acknowledged transaction was lost {UNLESS_NO_WAIT}"
+        other = "other " if certainty == "unknown" else ""
+        text = f"no acknowledged transaction was lost {UNLESS_NO_WAIT}; {other}{text}"
     elif commits_acknowledged.reason and certainty == "at_least":
         text += f", including transactions acknowledged to clients{commits_acknowledged.reason}"
     elif commits_acknowledged.is_unprotected:

@@ -24,6 +24,7 @@ from regnal.replay.evidence.evidence import MemberEvent, Timestamp
 from regnal.replay.evidence.inferred_terms import DEFAULT_TTL
 from regnal.replay.evidence.member_history import StateVariable
 from regnal.replay.evidence.minor_incident import get_span_end
+from regnal.replay.evidence.outages import RELATED_WINDOW
 from regnal.replay.explain.cause_rules import find_cause
 from regnal.replay.explain.causes import CAUSES, REQUESTED_CAUSES
 from regnal.replay.explain.dcs_data_loss import detect_dcs_wipe
@@ -223,7 +224,15 @@ def find_failed_promotions(
     context: OutageContext, until: Timestamp
 ) -> Iterator[MemberEvent[IntentFailed]]:
     for failed in context.evidence.between(context.writes_ended, until, IntentFailed):
-        if failed.content.intent == "become_primary":
+        # PostgreSQL can complete a promotion that the daemon has ceased to wait for.
+        has_succeeded = (
+            failed.member == context.outage.successor
+            and not context.evidence.first(
+                failed.timestamp, context.end, LeaderAcquired, member=failed.member
+            )
+            and context.end - failed.timestamp < RELATED_WINDOW
+        )
+        if failed.content.intent == "become_primary" and not has_succeeded:
             yield failed
 
 

@@ -4,13 +4,13 @@ An upper bound of its duration needs evidence of a working primary on both sides
 needs evidence that there was none at both of its ends.
 """
 
+from functools import partial
 from typing import NamedTuple
 
 from regnal.messages.dcs_changes import LeaderElected
 from regnal.messages.host import StallNoticed
 from regnal.messages.postgres import (
     PostgresPromoted,
-    PostgresStarted,
     ReplicationEnded,
 )
 from regnal.replay.evidence.coverage import find_end_of_watch
@@ -58,14 +58,9 @@ def may_have_begun_earlier(context: OutageContext) -> bool:
             return _may_have_stopped_before_streams(
                 context
             ) or _may_have_hung_before_streams(context)
-        case "silent" if context.stall is not None:
-            return True
         case "silent":
-            # A member can publish a hang only while the DCS responds.
-            at = context.writes_ended
-            return context.run is None and context.has_another_lost_dcs(
-                at, at + MAX_PUBLISH_DELAY
-            )
+            # A member publishes a hang late if it has stalled or lacks the DCS.
+            return context.run is None or context.stall is not None
         case "last_sign" if is_dated_by_announcement(context):
             return _may_be_announced_late(context)
         case "last_sign":
@@ -115,19 +110,26 @@ def _may_have_missed_a_leader(context: OutageContext) -> bool:
 def may_have_begun_later(context: OutageContext) -> bool:
     """Return True if writes may have continued after `context.writes_ended`."""
     run, following = context.run, context.next_run
-    if (
-        run is not None
-        and context.crashed_backend
-        and run.last < context.end - RELATED_WINDOW
-    ):
-        # PostgreSQL finishes its crash recovery without the daemon.
-        return (
-            context.evidence.state(context.member, "postgres", run.last) == "starting"
-        )
+    if _may_have_started_unwatched(context):
+        return True
     if context.outage.before.end_evidence == "last_beat" and run and following:
         return run.run.boot == following.run.boot  # PostgreSQL can outlive its guard.
     is_last_sign = context.outage.before.end_evidence in _LAST_SIGNS
     return is_last_sign and not is_dated_by_announcement(context)
+
+
+def _may_have_started_unwatched(context: OutageContext) -> bool:
+    """Return True if the daemon ended during a start or a crash recovery of the primary, which
+    PostgreSQL finishes without it.
+    """
+    run = context.run
+    if run is None or run.last >= context.end - RELATED_WINDOW:
+        return False
+    state = partial(context.evidence.state, context.member, timestamp=run.last)
+    is_starting = (
+        state("phase") in ("starting", "restarting") and state("lease") == "held"
+    )
+    return is_starting or state("postgres") == "starting"
 
 
 def find_known_stop(context: OutageContext) -> KnownStop:
@@ -145,7 +147,7 @@ def find_known_stop(context: OutageContext) -> KnownStop:
         # A primary can outlive its key.
         if streams := evidence.first(stop.at, end, ReplicationEnded):
             return KnownStop(streams.timestamp, "standbys")
-        if context.outage.successor == context.member:
+        if context.outage.successor == context.member or context.was_paused:
             down = (at for at in _list_published_downtimes(context) if at >= stop.at)
             return KnownStop(next(down, end), "observed")
     elif stop.evidence == "standbys" and context.run is None and term is not None:
@@ -308,22 +310,22 @@ def is_successor_observed(context: OutageContext) -> bool:
 
 
 def was_resumed_manually(context: OutageContext) -> bool:
-    """Return True if another program started or promoted PostgreSQL during a pause. The daemon
-    notices that only in its next HA cycle.
+    """Return True if another program may have started or promoted PostgreSQL during a pause. The
+    daemon notices that only in its next HA cycle.
     """
     evidence, successor, end = context.evidence, context.outage.successor, context.end
     if successor is None or is_successor_observed(context):
         return False
     if context.crashed_backend or context.outage.before.end_evidence == "silent":
         return False  # PostgreSQL recovered by itself.
-    by_daemon = evidence.first(
-        context.writes_ended,
-        end + RELATED_WINDOW,
-        PostgresStarted,
-        PostgresPromoted,
-        member=successor,
+    # A start by the daemon also succeeds if the server is already running.
+    promoted = evidence.first(
+        context.writes_ended, end + RELATED_WINDOW, PostgresPromoted, member=successor
     )
-    return evidence.state(successor, "paused", end) == "paused" and by_daemon is None
+    pauses = evidence.overlapping(
+        successor, "paused", "paused", context.writes_ended, end
+    )
+    return any(pauses) and not (promoted or context.restart_step)
 
 
 def is_restart_seen_in_dcs(context: OutageContext) -> bool:

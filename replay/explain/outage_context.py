@@ -45,6 +45,7 @@ from regnal.replay.evidence.outages import (
     WriteOutage,
     find_related_stalls,
     find_renewal_failures,
+    find_shutdown_request,
     latest_request_time,
 )
 
@@ -164,11 +165,8 @@ class OutageContext:
     @cached_property
     def shutdown_request(self) -> MemberEvent[ShutdownRequested] | None:
         """The shutdown request that the former leader's daemon received, or None."""
-        return self.evidence.last(
-            max(self.outage.started - RELATED_WINDOW, self.outage.before.since),
-            latest_request_time(self.outage.before, self.outage.after),
-            ShutdownRequested,
-            member=self.member,
+        return find_shutdown_request(
+            self.evidence, self.outage.before, self.outage.after
         )
 
     @cached_property

@@ -30,6 +30,7 @@ from regnal.replay.explain.data_loss import calculate_loss
 from regnal.replay.explain.findings import CauseAnalysis, CauseFinding
 from regnal.replay.explain.minor_causes import DEFAULT_CAUSES
 from regnal.replay.explain.outage import measure_outage, split_into_phases
+from regnal.replay.explain.outage_bounds import was_resumed_manually
 from regnal.replay.explain.outage_context import OutageContext
 from regnal.replay.explain.report import (
     EpisodeTold,
@@ -330,6 +331,8 @@ def _describe_takeover(context: OutageContext, analysis: CauseAnalysis) -> str:
     timeline = context.promotion.content.timeline if context.promotion else None
     if analysis.cause.code == "paused" and outage.successor != outage.member:
         why = " after a delay, because automatic failover had been paused"
+        if was_resumed_manually(context):
+            why = " by a manual promotion during a pause"
     return describe_successor(outage.member, outage.successor, timeline) + why
 
 

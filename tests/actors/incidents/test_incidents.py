@@ -671,7 +671,9 @@ def test_second_primary_in_a_paused_cluster_is_one_incident_until_it_is_demoted(
     assert only(harness.of(IncidentSettled)).incident == opened.incident
 
 
-@pytest.mark.parametrize(("previous", "count"), [("standby", 1), ("promoting", 0)])
+@pytest.mark.parametrize(
+    ("previous", "count"), [("standby", 1), ("checking", 1), ("promoting", 0)]
+)
 def test_promotion_by_another_program_opens_an_incident(previous, count):
     opened = standby().receive(phase("primary", previous)).of(IncidentOpened)
     assert [one.what for one in opened] == ["second_primary"] * count

@@ -240,4 +240,4 @@ def test_overdue_schedule_has_failed_only_if_it_was_meant_for_this_leader(
 )
 def test_condition_without_a_recorded_end_is_not_described_as_over(fault) -> None:
     (found,) = only_incident(fault(Scenario("pg1", "pg2"))).minor_incidents
-    assert "until the records end" in found.text
+    assert "with no record of its end" in found.text

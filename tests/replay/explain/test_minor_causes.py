@@ -215,16 +215,14 @@ def test_partition_is_certain_only_if_the_leader_did_not_respond(
     assert (cause.code, cause.certainty) == expected
 
 
-@pytest.mark.parametrize(
-    ("is_manual", "certainty"), [(True, "at_most"), (False, "measured")]
-)
-def test_manual_start_during_a_pause_gives_an_upper_bound(is_manual, certainty):
+@pytest.mark.parametrize("daemon_starts_too", [False, True])
+def test_manual_start_during_a_pause_gives_an_upper_bound(daemon_starts_too):
     scenario = Scenario("pg1", "pg2").lane("pg1", "paused", 40.0, "paused")
     scenario.exit("pg1", 50.0, exit_status=0).lane("pg1", "postgres", 61.0, "primary")
-    if not is_manual:
+    if daemon_starts_too:
         scenario.mark("pg1", 61.0, "postgres_started", role="primary")
     outage = measure_outage(OutageContext(scenario.evidence(), scenario.gap()))
-    assert (outage.seconds, outage.certainty) == (pytest.approx(11), certainty)
+    assert (outage.seconds, outage.certainty) == (pytest.approx(11), "at_most")
 
 
 def test_key_that_the_leader_released_was_not_deleted():
