@@ -142,11 +142,12 @@ def align_clocks(histories: Iterable[MemberHistory]) -> ClockAlignment:
     # A stamp seen while catching up may be old. It gives a valid but loose bound, so it
     # links only boots that cannot be aligned otherwise. It can tighten any link.
     prompt = _collect_samples(histories, include_late=False)
+    walls = {run.boot: run.wall_offset for history in histories for run in history.runs}
     chains = _extend_chains(
         {reference: ()},
         {pair: [*found, *samples.get(pair, ())] for pair, found in prompt.items()},
+        walls,
     )
-    walls = {run.boot: run.wall_offset for history in histories for run in history.runs}
     chains = _extend_chains(chains, samples, walls)
     estimates = _estimate_epochs(histories, chains)
     epoch = _choose_epoch(estimates)
@@ -269,23 +270,18 @@ def _count_samples(samples: Samples, boot: BootId) -> int:
 def _extend_chains(
     known: dict[BootId, tuple[Offsets, ...]],
     samples: Samples,
-    walls: dict[BootId, Seconds] | None = None,
+    walls: dict[BootId, Seconds],
 ) -> dict[BootId, tuple[Offsets, ...]]:
     """Extend `known` with every boot that the samples link to an already aligned boot.
 
     Each value is the chain of offsets that converts that boot's clock to the reference
-    clock. If the wall clock offsets `walls` are given, the samples only correct those that they
-    contradict.
+    clock. Loose samples correct only those wall clock offsets (`walls`) that they contradict.
     """
     chains, frontier = dict(known), list(known)
     while frontier:
         near = frontier.pop(0)
         for far in sorted({boot for pair in samples for boot in pair} - set(chains)):
-            assumed = (
-                walls[far] - walls[near]
-                if walls and {far, near} <= walls.keys()
-                else None
-            )
+            assumed = walls[far] - walls[near] if {far, near} <= walls.keys() else None
             offsets = _compute_offsets(far, near, samples, assumed)
             if offsets is not None:
                 chains[far] = (offsets, *chains[near])
@@ -353,8 +349,9 @@ def _tighten_bounds(
 
 
 def _choose_offset(bound: OffsetBounds, assumed: Seconds | None) -> Seconds:
-    """Return `assumed` if it is within the bounds, or else their midpoint or the only finite one."""
-    if assumed is not None and bound.lower <= assumed <= bound.upper:
+    """Return `assumed` if it is within loose bounds, or else their midpoint or the only finite one."""
+    is_loose = bound.upper - bound.lower >= 2 * MIN_REPORTED_SKEW
+    if is_loose and assumed is not None and bound.lower <= assumed <= bound.upper:
         return assumed
     if bound.lower <= -UNBOUNDED / 2:
         return bound.upper

@@ -489,8 +489,12 @@ def _find_start_of_silence(
     """
     assert term.ended is not None
     beat = find_final_heartbeat(evidence, term)
-    if beat is not None or not was_taken_over_in_silence(
-        evidence, term.started, term.ended
+    # Only the successor records that a takeover is due.
+    silence = evidence.first(
+        term.ended - KEY_EXPIRY_TOLERANCE, term.ended, LeaderFellSilent
+    )
+    if beat is not None or not (
+        silence or was_taken_over_in_silence(evidence, term.started, term.ended)
     ):
         return beat
     ttl = evidence.settings(evidence.members[0], term.ended).get("ttl", DEFAULT_TTL)

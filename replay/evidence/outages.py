@@ -480,12 +480,11 @@ def find_shutdown_request(
     """Return the request to stop the daemon run in which writes ended, or None. It can have
     arrived during the promotion.
     """
-    run = evidence.run_at(before.member, before.until)
+    since, run = before.since, evidence.run_at(before.member, before.until)
+    if run is not None and run.last >= since:
+        since = max(run.started, since - HANDOVER_TIME)
     return evidence.last(
-        max(
-            run.started if run and run.last >= before.since else before.since,
-            before.until - SHUTDOWN_WINDOW,
-        ),
+        max(since, before.until - SHUTDOWN_WINDOW),
         latest_request_time(before, after),
         ShutdownRequested,
         member=before.member,

@@ -568,7 +568,7 @@ def _find_first_stream_end(
             seen.since
             for other in others
             for seen in evidence.spans_of(other, "leader")
-            if seen.since > run.last and seen.state != span.member
+            if seen.since > run.last and seen.state not in (span.member, "unknown")
         ),
         default=run.last + STREAM_END_WINDOW,
     )

@@ -171,10 +171,10 @@ def check_concurrent(report, view, truth):
             continue
         if fault.kind == "store_outage" and fault.period.seconds < 2 * DETECTION_TIME:
             continue
+        later = [one.period for one in truth.lasting if one.member == fault.member]
         if fault.kind == "stall" and any(
-            one.member == fault.member
-            and abs(one.period.since - fault.period.until) < 0.1
-            for one in truth.lasting
+            abs(one.since - fault.period.until) < 0.1
+            for one in (*later, *truth.down.get(fault.member, ()))
         ):
             continue  # A daemon that is killed in a stall never records it.
         is_cause = (

@@ -166,7 +166,7 @@ def test_primary_whose_journal_has_ended_is_not_said_to_accept_writes(
 
 
 @pytest.mark.slow
-def test_journal_that_ends_early_shows_neither_a_fencing_nor_protected_commits(
+def test_journal_that_ends_early_shows_no_fencing(
     tmp_path: Path,
 ) -> None:
     journals = record(tmp_path, "120 freeze_daemon @primary 60", synchronous_mode="on")
@@ -178,9 +178,9 @@ def test_journal_that_ends_early_shows_neither_a_fencing_nor_protected_commits(
     end_early(journals[incident.member], incident.started - 100)
     part = Investigation(journals)
     assert not list(part.evidence.between(0, part.evidence.end, GuardFenced))
-    assert "no acknowledged" not in render_text(
-        part.build_report(part.find(LATEST)), width=999
-    )
+    # The successor's election, not the outdated journal, proves that no commit is lost.
+    loss = part.build_report(part.find(LATEST)).loss
+    assert (loss.acknowledged, loss.certainty) == (0, "unknown")
 
 
 @pytest.mark.slow
