@@ -260,6 +260,7 @@ SENTENCES = {
         "not streaming, because {upstream} no longer has the WAL that this member needs: "
         "{error}; unless restore_command can fetch it, reinitialize this member"
     ),
+    "DCS_REJECTION": "{error}",
     "CLIENTS_WAIT": (
         "clients cannot use PostgreSQL: {step}; look for a suspended process or a hung "
         "disk, or kill the server with SIGKILL so that it is restarted"
