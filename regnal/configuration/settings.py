@@ -24,7 +24,7 @@ from regnal.messages.settings import (
     StandbyCluster,
 )
 
-PATRONI_VERSION = "4.1.5"
+PATRONI_VERSION = "4.1.6"
 """The Patroni version that Regnal advertises, because Patroni members enable features
 based on it (docs/contracts.md 11).
 """

@@ -38,7 +38,7 @@ SERVICES = (
     ("node_is_replica --is-async", 2, 0),
     ("node_is_pending_restart", 0, 0),
     ("node_tl_has_changed --timeline 99", 2, 2),
-    ("node_patroni_version --patroni-version 4.1.5", 0, 0),
+    ("node_patroni_version --patroni-version 4.1.6", 0, 0),
     ("node_patroni_version --patroni-version 1.0", 2, 2),
     ("cluster_has_leader", 0, 0),
     ("cluster_has_replica -w 1: -c 1:", 0, 0),
