@@ -2,6 +2,7 @@
 of a watch.
 """
 
+from collections.abc import Callable
 from dataclasses import dataclass
 
 from regnal.messages.base import Seconds
@@ -15,12 +16,17 @@ DEFAULT_RETRY_TIMEOUT: Seconds = 10.0
 
 @dataclass(slots=True)
 class ReadTimeout:
-    """A timeout that follows `retry_timeout`. It needs no lock, because it holds one
-    number.
+    """A timeout that follows `retry_timeout`. It needs no lock, because only one number
+    changes.
     """
 
     retry_timeout: Seconds = DEFAULT_RETRY_TIMEOUT
     """The value in effect. The daemon replaces it when the configuration changes."""
+
+    on_response: Callable[[], None] = lambda: None
+    """A callback for a response that shows that the watched keys are current. If they are
+    unchanged, no message reports this contact with the DCS (P-REST-01).
+    """
 
     @property
     def seconds(self) -> Seconds:

@@ -4,6 +4,7 @@ import importlib.metadata
 import logging
 import math
 import platform
+import time
 from collections.abc import Callable, Iterable, Sequence
 
 from regnal.bridges.http.console_endpoint import ConsoleSource
@@ -125,6 +126,10 @@ class HttpBridge:
     def is_alive(self) -> bool:
         """Return True if GET /liveness would succeed. This is fast and thread-safe."""
         return self._service.is_alive()
+
+    def record_dcs_contact(self) -> None:
+        """Advance `dcs_last_seen` to now. This is fast and thread-safe."""
+        self._service.record_dcs_contact(int(time.time()))
 
     def observe(
         self, part: PartName, envelope: Envelope[Message], step: object

@@ -188,6 +188,7 @@ class RestRouter:
         self._update_lock = threading.Lock()
         """Lock that serializes updates. Readers never take it."""
 
+        self._dcs_seen_at = 0
         self._options = options
         self.format = _format(options, product)
         snapshot = initial_snapshot(name, scope, patroni_version, clock())
@@ -207,10 +208,26 @@ class RestRouter:
 
     def publish(self, snapshot: StatusSnapshot) -> None:
         with self._update_lock:
-            self._served = render_status(snapshot, self.format, self._served.incidents)
+            served = self._served
+            if snapshot.dcs_last_seen < self._dcs_seen_at:
+                snapshot = snapshot.model_copy(
+                    update={"dcs_last_seen": self._dcs_seen_at}
+                )
+            self._served = render_status(snapshot, self.format, served.incidents)
         if self._console is not None:
             context = HealthContext(snapshot, False, self._clock())
             self._console.record(is_local_primary=is_primary(context))
+
+    def record_dcs_contact(self, unix_time: int) -> None:
+        with self._update_lock:
+            self._dcs_seen_at, served = unix_time, self._served
+            if served.snapshot.dcs_last_seen != unix_time:
+                self._served = render_status(
+                    served.snapshot.model_copy(update={"dcs_last_seen": unix_time}),
+                    self.format,
+                    served.incidents,
+                    withdrawn=served.withdrawn,
+                )
 
     def publish_incidents(self, document: JsonText) -> None:
         with self._update_lock:

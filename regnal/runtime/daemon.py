@@ -180,7 +180,9 @@ class Daemon:
         )
         self._http = self._make_http(effective)
         self._postgres.set_hold_clients(self._http.hold_clients)
-        self._read_timeout = ReadTimeout(self._settings.retry_timeout)
+        self._read_timeout = ReadTimeout(
+            self._settings.retry_timeout, self._http.record_dcs_contact
+        )
         self._dcs_client = self._open_dcs(effective)
         emitter = ThrottledEmitter(self._bus.emitter("dcs"), boot_clock)
         self._dcs = DcsBridge(self._dcs_client, emitter, boot_clock, self._read_timeout)

@@ -190,6 +190,7 @@ class EtcdWatch:
                     # If no server responds, there is no better server to switch to.
                     with contextlib.suppress(DCSUnavailable):
                         self._feed.probe(self._clock() + self._timeout.seconds)
+                        self._timeout.on_response()
                     idle_since = self._clock()
                 if self._feed.is_lagging(self._clock()):
                     raise StreamEnded("a known change was not delivered")

@@ -193,6 +193,8 @@ class KubernetesWatch:
                     raise StreamEnded("the server did not deliver a change")
             elif events:
                 report(self._newest.known)
+            if max(confirmed_at.values()) >= now:
+                self._timeout.on_response()
 
     def _check_due_at(self, kind: str, confirmed_at: Instant) -> Instant:
         """Return the time at which to list `kind` again, if its stream stays idle.

@@ -749,3 +749,17 @@ def test_queue_of_messages_for_the_journal_is_bounded() -> None:
     while sender.emit(message) and accepted < 5000:  # type: ignore[arg-type]
         accepted += 1
     assert accepted == 1000
+
+
+def test_contact_of_an_idle_watch_advances_only_dcs_last_seen(api: RunningApi) -> None:
+    """Covers requirement P-REST-01."""
+    api.publish(primary(dcs_last_seen=1))
+    api.withdraw()
+    api.bridge.record_dcs_contact()
+    reply = api.request("GET", "/primary")
+    seen_at = reply.document["dcs_last_seen"]
+    assert reply.status == 503
+    assert seen_at > 1
+    for published, served in ((2, seen_at), (seen_at + 1, seen_at + 1)):
+        api.publish(primary(dcs_last_seen=published))
+        assert api.request("GET", "/patroni").document["dcs_last_seen"] == served
