@@ -59,7 +59,9 @@ class Meter:
     def _metric(
         self, one: Measurement, labels: Mapping[str, str], now: UnixNanos
     ) -> Metric:
-        is_counter = one.metric.type == "counter"
+        # Prometheus appends `_total` to the name of a monotonic sum, so Patroni's counters
+        # keep their names only as gauges.
+        is_counter = one.metric.type == "counter" and one.metric.name.endswith("_total")
         points = [
             NumberDataPoint(
                 sanitize_values({**labels, **sample.labels}),
@@ -75,9 +77,7 @@ class Meter:
         return Metric(one.metric.name, one.metric.help, "", data)
 
     def _counter_start(self, name: str, sample: Sample, now: UnixNanos) -> UnixNanos:
-        """Return the counter's start time. A counter that has decreased, such as a
-        former primary's WAL position, starts again now.
-        """
+        """Return the counter's start time. A counter that has decreased starts again now."""
         value = float(sample.value)
         key = (name, tuple(sample.labels.values()))
         since, last_value = self._counters.get(key, (self._started_at, value))

@@ -150,19 +150,20 @@ def test_metrics_arrive_and_a_decreasing_counter_is_reset(
         samples = [Sample(value, {"consumer": "x"})]
         return [
             Measurement(primary, [Sample(1)]),
-            Measurement(position, samples),
+            Measurement(Metric("regnal_outbox_sent_total", "counter", "x"), samples),
             version,
+            Measurement(position, samples),
         ]
 
     with exporting(collector.endpoint, protocol) as exporter:
         for value in (100, 200, 0):
             batch = exporter.pack_metrics(("demo", "pg2"), measured(value))
-            assert exporter.send(batch) == 3
+            assert exporter.send(batch) == 4
     gauges = [p for p in collector.points if p.metric == "patroni_primary"]
     assert [(p.kind, p.value) for p in gauges] == [("gauge", 1.0)] * 3
     assert gauges[0].attributes == {"scope": "demo", "name": "pg2"}
     first, second, third = (
-        p for p in collector.points if p.metric == "patroni_xlog_location"
+        p for p in collector.points if p.metric == "regnal_outbox_sent_total"
     )
     assert [p.value for p in (first, second, third)] == [100, 200, 0]
     assert first.kind == "sum"
@@ -170,6 +171,7 @@ def test_metrics_arrive_and_a_decreasing_counter_is_reset(
     assert first.since == second.since <= first.at
     assert third.since == third.at
     assert collector.points[2].value == 40105
+    assert collector.points[3].kind == "gauge", "Prometheus would rename a sum"
 
 
 def test_configured_headers_are_sent(collector: Collector, protocol: str) -> None:
