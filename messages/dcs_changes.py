@@ -4,9 +4,10 @@
 members at startup is not reported as a change.
 """
 
+from collections.abc import Iterable
 from typing import ClassVar, Literal
 
-from regnal.messages.base import Decision, JsonText, MemberName, Seconds
+from regnal.messages.base import Decision, JsonText, LogLine, MemberName, Seconds
 
 
 class LeaderElected(Decision):
@@ -66,6 +67,9 @@ class StoreLost(Decision):
     kind: Literal["store_lost"] = "store_lost"
     report_template: ClassVar[str] = "the DCS is unreachable: {error}"
     error: str
+
+    def log_lines(self) -> Iterable[LogLine]:
+        yield LogLine("error", "Error communicating with DCS")
 
 
 class StoreBack(Decision):

@@ -3,6 +3,7 @@
 Only the member whose name is in the key may run PostgreSQL as primary.
 """
 
+from collections.abc import Iterable
 from typing import ClassVar, Literal
 
 from regnal.messages.base import (
@@ -10,6 +11,7 @@ from regnal.messages.base import (
     Command,
     Decision,
     Instant,
+    LogLine,
     MemberName,
     Outcome,
     Seconds,
@@ -187,6 +189,10 @@ class LeaseRefused(Outcome):
     action: LeaseAction
     holder: MemberName | None
     """The current holder, or None if there is none or the DCS did not report it."""
+
+    def log_lines(self) -> Iterable[LogLine]:
+        if self.action == "renew":
+            yield LogLine("error", "failed to update leader lock")
 
 
 class LeaseUnconfirmed(Outcome):

@@ -806,6 +806,14 @@ journal stores more.
 """
 
 
+_PATRONI_FAILURES = {
+    "start_postgres": "failed to start postgres",
+    "rewind_postgres": "Failed to rewind from the upstream",
+    "clone_postgres": "failed to bootstrap from the clone source",
+}
+"""Log texts by command, which begin with the words that alerts for Patroni match."""
+
+
 class OperationFailed(Outcome):
     """The command could not be performed."""
 
@@ -825,7 +833,8 @@ class OperationFailed(Outcome):
             else ""
         )
         command = self.command.replace("_", " ")
-        yield LogLine("warning", f"{command} failed: {self.reason}{output}")
+        failure = _PATRONI_FAILURES.get(self.command, f"{command} failed")
+        yield LogLine("warning", f"{failure}: {self.reason}{output}")
 
 
 class OperationCancelled(Outcome):

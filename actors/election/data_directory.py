@@ -38,9 +38,10 @@ def refuse_data_of_another_cluster(
         local=state.postgres.system_identifier,
         cluster=state.cluster.initialize,
     )
+    alert = f"system ID mismatch, node {state.member} belongs to a different cluster"
     return RuleResult(
         state,
-        emitted=(ExitDaemon(status=1, message=str(reason)),),
+        emitted=(ExitDaemon(status=1, message=f"{alert}: {reason}"),),
         facts={"reason": reason},
     )
 

@@ -20,7 +20,7 @@ FAILSAFE_TIMEOUT = 2.0
 """Seconds that members have to respond to a failsafe request (docs/contracts.md 4.11)."""
 
 
-@logged_as("demoting self because I do not hold the lock, {leader} does")
+@logged_as("demoting self because I do not have the lock and I was a leader")
 def step_down_when_another_leads(
     state: Election, now: Instant
 ) -> RuleResult[Election] | None:
@@ -38,7 +38,7 @@ def step_down_when_another_leads(
     return demote(state, "immediate", because("LEASE_LOST", holder=leader))
 
 
-@logged_as("demoting self because the lock is lost")
+@logged_as("demoting self because failed to update leader lock in DCS")
 def step_down_when_the_lease_is_refused(
     state: Election, now: Instant
 ) -> RuleResult[Election] | None:
