@@ -226,8 +226,8 @@ RULES: tuple[Rule[CitusState], ...] = (
     announce_primary,
     leave_former_primaries,
     verify_notices,
-    drop_obsolete_notices,
     release_hold,
+    drop_obsolete_notices,
     cancel_maintenance,
     disconnect_canceled_statement,
     # The last disconnection precedes any statement for another group.

@@ -199,10 +199,6 @@ def _find_stale_primary(
     return None
 
 
-def _next_hold(state: CitusState) -> ReceivedNotice | None:
-    return next((one for one in state.duty.notices if one.is_verified), None)
-
-
 def cancel_maintenance(state: CitusState, now: Instant) -> Result:
     """Cancel maintenance when a change of primary waits for the session, or a node that is
     needed to add or remove one is lost. Adding a worker can take minutes, and blocks DDL meanwhile.
@@ -220,7 +216,7 @@ def cancel_maintenance(state: CitusState, now: Instant) -> Result:
     is_lost = deposed or any(
         state.desired_for(one.group).leader != one.address for one in workers
     )
-    is_awaited = _next_hold(state) or _find_stale_primary(state, now)
+    is_awaited = state.next_notice or _find_stale_primary(state, now)
     if not is_lost and not is_awaited:
         return None
     addresses = (*deposed, *(one.address for one in workers))
@@ -277,7 +273,7 @@ def switch_primary(state: CitusState, now: Instant) -> Result:
 
 def hold_writes(state: CitusState, now: Instant) -> Result:
     """Lock the shards of a group whose primary is about to change, so that writes wait."""
-    nodes, received = state.nodes, _next_hold(state)
+    nodes, received = state.nodes, state.next_notice
     if nodes is None or received is None or state.is_session_busy or state.duty.hold:
         return None
     notice = received.notice

@@ -93,10 +93,20 @@ def close_session(
 def end_hold(
     state: CitusState, reason: Reason, now: Instant
 ) -> tuple[CitusState, tuple[Message, ...]]:
-    """Forget the hold, whose transaction has ended or is being ended, and report that."""
+    """Forget the hold, whose transaction has ended or is being ended, and report that.
+
+    The timeout of the next notice starts again, because its sender has not begun to stop.
+    """
     hold = state.duty.hold
     assert hold is not None
     ended = CitusHoldEnded(
         group=hold.row.group, seconds=round(now - hold.since, 3), reason=reason
     )
-    return with_duty(state, hold=None), (ended, *answer(hold.cause.request))
+    notices = tuple(
+        replace(one, at=now) if one is state.next_notice else one
+        for one in state.duty.notices
+    )
+    return with_duty(state, hold=None, notices=notices), (
+        ended,
+        *answer(hold.cause.request),
+    )

@@ -30,6 +30,8 @@ class ReceivedNotice:
 
     notice: CitusNotice
     at: Instant
+    """Time of its arrival, or of the end of the hold for which it had to wait."""
+
     stage: Literal["new", "reading", "read", "verified"] = "new"
     """Progress of the check, by a DCS read that begins after the notice, that the sender is the
     leader of its group.
@@ -215,6 +217,11 @@ class CitusState(Facts):
     def are_groups_outdated(self) -> bool:
         read_at = self.duty.groups_read_at
         return read_at is None or read_at < self.duty.rows_removed_at
+
+    @property
+    def next_notice(self) -> ReceivedNotice | None:
+        """Return the notice that gets the next hold."""
+        return next((one for one in self.duty.notices if one.is_verified), None)
 
     def build_notice(self, notice_type: NoticeType) -> NotifyCoordinator | None:
         return build_notice(self.settings, notice_type) if self.settings else None

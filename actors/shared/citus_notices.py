@@ -14,7 +14,7 @@ so it is the shortest whole number of seconds.
 """
 
 LOCK_MARGIN: Seconds = 5.0
-"""Time that the coordinator gets to take the locks after the cooldown has passed."""
+"""Time that the coordinator gets to take the locks after a cooldown or an earlier hold."""
 
 
 def build_notice(
@@ -26,7 +26,7 @@ def build_notice(
     cooldown, wait = PROMOTION_COOLDOWN, PROMOTION_WAIT
     if notice_type == "before_demote":
         cooldown = settings.retry_timeout
-        wait = min(settings.ttl, cooldown + LOCK_MARGIN)
+        wait = settings.ttl + LOCK_MARGIN  # the hold of another group may come first
     notice = CitusNotice(
         type=notice_type,
         group=settings.citus.group,

@@ -169,7 +169,9 @@ def stop(operation: OperationContext, command: StopPostgres) -> PostgresStopped:
         if command.notice is not None:
             notify = operation.server.notify_coordinator
             assert notify is not None  # a member of a Citus group always has the bridge
-            operation.emit(notify(command.notice, operation.cancel.wait))
+            notified = notify(command.notice, operation.cancel.wait)
+            operation.emit(notified)
+            deadline += notified.took
         _hold_clients(operation, command.hold_for)
     clients = ReplicationClients(operation.options)
     if command.mode == "fast":

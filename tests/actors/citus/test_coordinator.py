@@ -143,6 +143,19 @@ def test_second_group_waits_for_its_hold_until_the_first_has_ended(world):
     assert [held.group for held in world.of(CitusWritesHeld)] == [1, 2]
 
 
+@pytest.mark.parametrize("delay", [0, 2])
+def test_worker_outlasts_the_hold_of_a_stopped_group_and_gets_a_whole_one(world, delay):
+    """Covers requirement P-CITUS-03."""
+    sent = Coordinator(GROUPS, own_group=1).state.build_notice("before_demote")
+    assert sent.notice.timeout == HOLD_TIMEOUT
+    world.notify("before_demote", 2, "b1")
+    hold(world.run(delay)).set(group(2, None))
+    assert not world.run(sent.wait - 0.1).unanswered
+    assert [held.group for held in world.of(CitusWritesHeld)] == [2, 1]
+    assert world.of(CitusWritesHeld)[1].limit > HOLD_TIMEOUT - 1
+    assert world.run(HOLD_TIMEOUT).uncommitted is None
+
+
 def test_long_hold_gives_way_to_the_failover_of_another_group(world):
     hold(world).set(group(2, "b2"))
     assert (2, "primary", "b2") in world.run(3.1).rows
