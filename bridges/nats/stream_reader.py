@@ -58,6 +58,9 @@ class StreamMessage(NamedTuple):
     sequence: int = 0
     """The sequence number in the stream, or 0 if there is none."""
 
+    stored_at: datetime | None = None
+    """When the server stored the message. Only `follow` sets it, for a message in a stream."""
+
 
 class StreamReader:
     """A connection for reading streams. Only one thread may use it."""
@@ -120,34 +123,50 @@ class StreamReader:
         stream: str,
         matching: str,
         since: datetime | None = None,
-        after: int | None = None,
+        after: StreamMessage | None = None,
     ) -> Iterator[StreamMessage | None]:
-        """Yield messages indefinitely, starting after sequence `after`, at `since`, or
-        from now. Yield None while idle.
+        """Yield messages indefinitely, starting after the stored message `after`, at `since`,
+        or from now. Yield None while idle.
 
         If the stream does not exist, subscribe to live messages instead. Raise
         StreamUnreadable on failure.
         """
+        if after is not None:
+            # A stream that was recreated or restored reuses sequence numbers, but not times.
+            since = after.stored_at
         if not self._run(self._has_stream(stream)):
-            yield from self._follow_live(matching)
-        subscription = self._run(self._subscribe(stream, matching, since, after or 0))
+            yield from self._follow_live(matching, None if since is None else stream)
+        subscription = self._run(
+            self._subscribe(stream, matching, since, DeliverPolicy.NEW)
+        )
         while True:
             message = self._run(_next(subscription))
             if message is None:
                 yield None
                 continue
-            sequence = message.metadata.sequence.stream
-            yield StreamMessage(message.subject, message.data, sequence)
+            sequence, stored_at = (
+                message.metadata.sequence.stream,
+                message.metadata.timestamp,
+            )
+            stored = StreamMessage(message.subject, message.data, sequence, stored_at)
+            if stored != after:
+                yield stored
 
-    def _follow_live(self, matching: str) -> Iterator[StreamMessage | None]:
+    def _follow_live(
+        self, matching: str, awaited_stream: str | None
+    ) -> Iterator[StreamMessage | None]:
+        """Yield live messages until `awaited_stream` exists, which may hold earlier ones."""
         subscription = self._run(self._client.subscribe(matching))
         self._run(self._client.flush(CONNECT_TIMEOUT))
         yield None
-        while True:
+        while awaited_stream is None or not self._run(self._has_stream(awaited_stream)):
             message = self._run(_next_live(subscription))
             if message is None and not self._client.is_connected:
                 raise StreamUnreadable("the connection is lost")
             yield None if message is None else _live_message(message)
+        while subscription.pending_msgs:
+            yield _live_message(self._run(subscription.next_msg()))
+        self._run(subscription.unsubscribe())
 
     async def _has_stream(self, stream: str) -> bool:
         try:
@@ -193,18 +212,10 @@ class StreamReader:
         stream: str,
         matching: str,
         since: datetime | None,
-        after: int | None = None,
+        policy: DeliverPolicy = DeliverPolicy.ALL,
     ) -> JetStreamContext.PullSubscription:
-        """Create a consumer that starts after the nonzero sequence `after`, or else at
-        `since`.
-
-        If neither is given, it delivers only new messages if `after` is 0, and all
-        messages if `after` is None.
-        """
-        policy = DeliverPolicy.ALL if after is None else DeliverPolicy.NEW
-        if after:
-            policy, since = DeliverPolicy.BY_START_SEQUENCE, None
-        elif since is not None:
+        """Create a consumer that starts at `since`, or else according to `policy`."""
+        if since is not None:
             policy = DeliverPolicy.BY_START_TIME
         return await self._client.jetstream().pull_subscribe(
             matching,
@@ -212,7 +223,6 @@ class StreamReader:
             config=ConsumerConfig(
                 deliver_policy=policy,
                 opt_start_time=since,
-                opt_start_seq=after + 1 if after else None,
                 ack_policy=AckPolicy.NONE,
                 inactive_threshold=60,
             ),

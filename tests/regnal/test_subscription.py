@@ -2,25 +2,33 @@
 
 import json
 import queue
+import shutil
 import threading
 import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from dataclasses import replace
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
 
 from regnal import api
+from regnal.bridges.http.event_stream import EventQuery
 from regnal.bridges.http.options import BasicCredentials
 from regnal.cli.analysis import event_sources
+from regnal.journal.event_layout import PREFIX, STREAM
+from regnal.messages.dcs_changes import MemberJoined
 from tests.bridges.http.api_harness import PLAIN, primary, serving
 from tests.bridges.http.test_events import GrowingJournal
+from tests.journal.builders import Member
+from tests.servers.nats import NatsServer, Published, needs_nats
 from tests.servers.ports import free_port
 from tests.started_threads import started_threads
 from tests.waiting import TIMEOUT, wait_for
 
 LAST = "last"
+LONG_AGO = datetime(2000, 1, 1, tzinfo=UTC)
 
 
 class FakeMember:
@@ -58,12 +66,12 @@ def short_delays(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     wait_for("the threads to exit", lambda: not threads())
 
 
-def subscribe(member: FakeMember) -> "queue.Queue[str]":
-    """Collect the subjects of the member's events, up to `LAST`."""
+def subscribe(place: str | Path, since: datetime | None = None) -> "queue.Queue[str]":
+    """Collect the subjects of the events, up to `LAST`."""
     subjects: queue.Queue[str] = queue.Queue()
 
     def collect() -> None:
-        with closing(api.subscribe(member.url)) as events:
+        with closing(api.subscribe(place, since=since)) as events:
             for event in events:
                 subjects.put(event.subject)
                 if event.subject == LAST:
@@ -83,7 +91,7 @@ def test_a_disconnection_before_the_first_event_loses_nothing(tmp_path: Path) ->
     member = FakeMember(tmp_path)
     member.journal.record_joins("earlier")
     with member.running():
-        subjects = subscribe(member)
+        subjects = subscribe(member.url)
         wait_for("the connection", lambda: member.request_count)
     record_late(member, LAST)
     with member.running():
@@ -94,7 +102,7 @@ def test_members_are_discovered_after_an_outage_and_at_a_new_address(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
     given, other = FakeMember(tmp_path / "1"), FakeMember(tmp_path / "2")
-    subjects = subscribe(given)
+    subjects = subscribe(given.url)
     wait_for("the failed connection", lambda: "retrying" in caplog.text)
     for subject in ("missed", LAST):
         other.port = free_port()
@@ -116,3 +124,42 @@ def test_denied_access_is_an_error(restriction, advice: str) -> None:
         member.publish(primary())
         with pytest.raises(api.RegnalError, match=advice):
             next(api.subscribe(f"http://127.0.0.1:{member.port}"))
+
+
+def test_a_replaced_journal_is_read_from_its_beginning(tmp_path: Path) -> None:
+    directory = tmp_path / "journal"
+    GrowingJournal(directory).record_joins("old")
+    subjects = subscribe(directory, LONG_AGO)
+    assert subjects.get(timeout=TIMEOUT) == "old"
+    shutil.rmtree(directory)
+    new = Member(directory)
+    new.time.seconds += 60
+    new.open().enter(MemberJoined(member=LAST))
+    new.ledger.write()
+    assert subjects.get(timeout=TIMEOUT) == LAST
+
+
+@pytest.mark.server
+@needs_nats
+def test_a_recreated_stream_is_read_from_its_beginning(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("regnal.bridges.nats.stream_reader.IDLE_TIMEOUT", 0.2)
+    journal = GrowingJournal(tmp_path / "journal")
+    journal.record_joins("old", "new", LAST)
+    old, *new = (
+        Published(f"{PREFIX}.demo.pg1.member.joined", frame.document)
+        for frame in journal.source.events(EventQuery(None, None, False, (), ()))
+        if frame is not None
+    )
+    (tmp_path / "new").mkdir()
+    with NatsServer(tmp_path) as server:
+        server.publish(STREAM, [f"{PREFIX}.>"], [old])
+        subjects = subscribe(server.url, LONG_AGO)
+        assert subjects.get(timeout=TIMEOUT) == "old"
+    with NatsServer(tmp_path / "new") as other:
+        other.publish(STREAM, [f"{PREFIX}.>"], new)
+    shutil.rmtree(tmp_path / "nats")
+    (tmp_path / "new" / "nats").rename(tmp_path / "nats")
+    with server:
+        assert [subjects.get(timeout=TIMEOUT) for _ in new] == ["new", LAST]

@@ -34,9 +34,10 @@ from regnal.journal.event_layout import (
     STREAM,
     event_subject_filter,
 )
+from regnal.journal.following import follow_directory
 from regnal.journal.paths import find_journals
 from regnal.journal.public_events import EventReader
-from regnal.journal.reader import ALL_RECORDS, JournalRecord, follow, scan
+from regnal.journal.reader import ALL_RECORDS, JournalRecord, scan
 from regnal.messages.base import Instant, MemberName, Seconds
 from regnal.messages.masking import masked_text
 from regnal.replay.sources.discovery import CollectedSources
@@ -276,7 +277,7 @@ def _follow_stream(
 ) -> None:
     since = None if options.since is None else datetime.fromisoformat(options.since)
     started = datetime.now(UTC)
-    last: int | None = None
+    last = None
     last_error = ""
     while not options.stop.is_set():
         try:
@@ -292,7 +293,7 @@ def _follow_stream(
                     event = _parse_event(message.payload)
                     if event is not None:
                         on_event(event)
-                    last = message.sequence or last
+                    last = message if message.sequence else last
         except library.StreamUnreadable as error:
             if str(error) != last_error:
                 last_error = str(error)
@@ -312,7 +313,7 @@ def _follow_journal(
     is_past = options.since is None  # without --since, skip existing events
     subjects: set[MemberName] = set()
     is_reported = False
-    for item in follow(directory, ALL_RECORDS):
+    for item in follow_directory(directory, ALL_RECORDS):
         if isinstance(item, int):
             is_past = False
             if subjects and not is_reported:
@@ -321,7 +322,7 @@ def _follow_journal(
             if options.stop.wait(POLL_INTERVAL):
                 return
         elif isinstance(item, JournalRecord):
-            if reader is None:
+            if reader is None or item.n == 1:
                 reader = EventReader(Reporter.from_start_record(item.fields))
             events = reader.read(item)
             if not is_reported:

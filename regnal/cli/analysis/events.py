@@ -96,9 +96,11 @@ class RecentEvents:
         self._keys: OrderedDict[str, None] = OrderedDict()
 
     def is_new(self, event: CloudEvent) -> bool:
-        if event.key in self._keys:
+        # A new journal reuses the IDs of a lost one.
+        key = f"{event.key} {event.time}" if event.journalid in event.id else event.key
+        if key in self._keys:
             return False
-        self._keys[event.key] = None
+        self._keys[key] = None
         if len(self._keys) > RECENT_EVENTS:
             self._keys.popitem(last=False)
         return True

@@ -37,8 +37,9 @@ from regnal.cli.analysis.sources import (
 from regnal.cli.table import column, format_bordered
 from regnal.journal.chain_check import Damage
 from regnal.journal.encoding import masked_line
+from regnal.journal.following import follow_directory
 from regnal.journal.paths import Segment, list_segments
-from regnal.journal.reader import JournalRecord, JournalWindow, follow, scan
+from regnal.journal.reader import JournalRecord, JournalWindow, scan
 from regnal.journal.segment_input import first_record, open_segment
 from regnal.journal.tail import read_tail
 from regnal.messages.base import Seconds
@@ -227,7 +228,7 @@ def _state(segment: Segment) -> str:
 
 
 def _follow(journal: Path, window: JournalWindow) -> Iterator[JournalRecord | Damage]:
-    for item in follow(journal, window):
+    for item in follow_directory(journal, window):
         if isinstance(item, int):
             time.sleep(POLL_INTERVAL)
         else:
