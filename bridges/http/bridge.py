@@ -26,6 +26,7 @@ from regnal.bridges.http.upgrade_endpoint import UpgradeEndpoint
 from regnal.bridges.interface import Clock, Emitter, HybridClock
 from regnal.bridges.metric import Measurement
 from regnal.messages.base import Command, MemberName, Message, Seconds
+from regnal.messages.cluster import KeyWritten
 from regnal.messages.envelope import Envelope, PartName
 from regnal.messages.poolers import PoolerConfirmation
 from regnal.messages.probes import AskFailsafe, ProbePeers
@@ -134,11 +135,16 @@ class HttpBridge:
     def observe(
         self, part: PartName, envelope: Envelope[Message], step: object
     ) -> None:
-        """Take the progress of a clone or rewind from the message bus. This is fast and
-        thread-safe.
+        """Take the progress of a clone or rewind from the message bus, and the DCS writes, which
+        a snapshot shows only a cycle later. This is fast and thread-safe.
         """
         if step is None:
             self._service.copy_progress.observe(envelope)
+            if (
+                isinstance(envelope.message, KeyWritten)
+                and not envelope.message.is_cached
+            ):
+                self.record_dcs_contact()
 
     def hold_clients(
         self, wait: Wait, hold_for: Seconds = 0.0
