@@ -14,6 +14,7 @@ matches.
 import logging
 from collections.abc import Callable
 
+from regnal.actors.election import lease
 from regnal.actors.election.data_directory import refuse_an_unusable_data_directory
 from regnal.actors.election.race import leave_the_race_to_a_better_one
 from regnal.actors.election.rules import IDLE, LOG_TEXTS
@@ -32,6 +33,7 @@ from regnal.messages.fencing import (
     WatchdogFailed,
     WatchdogNotUsable,
 )
+from regnal.messages.operations import DemotePostgres, IntentFulfilled
 from regnal.messages.postgres import (
     PostgresObserved,
     SlotChanged,
@@ -58,6 +60,28 @@ LOGGERS = {
 names are stable, because users configure them in `log.loggers`.
 """
 
+DEMOTED_TEXTS = {
+    rule: f"demoted self because {reason}"
+    for reason, rules in (
+        (
+            "I do not have the lock and I was a leader",
+            names_of(lease.step_down_when_another_leads),
+        ),
+        (
+            "failed to update leader lock in DCS",
+            names_of(lease.step_down_when_the_lease_is_refused),
+        ),
+        (
+            "DCS is not accessible and I was a leader",
+            names_of(
+                lease.step_down_before_the_lease_ends, lease.step_down_without_a_lease
+            ),
+        ),
+    )
+    for rule in rules
+}
+"""The line for a completed demotion, by the rule that ordered it."""
+
 LEVELS = logging.getLevelNamesMapping()
 
 
@@ -68,6 +92,7 @@ class DecisionLogger:
         self._facts = facts
         self._last_watchdog_message: Message | None = None
         self._last_rule = ""
+        self._demoted_text: str | None = None
         self._reason: object = None
         """The reason that the last rule gave, or None if it gave none."""
 
@@ -101,6 +126,9 @@ class DecisionLogger:
                     self._names.check_senders(status, facts.cluster)
             case PeersProbed():
                 self._peers.receive(message)
+            case IntentFulfilled(intent="demote_postgres") if self._demoted_text:
+                logger.info("%s", self._demoted_text)
+                self._demoted_text = None
 
     def _loggable_part(self, message: Message) -> Message | None:
         """Return the part of a message that is worth logging, or None for a repetition,
@@ -130,6 +158,8 @@ class DecisionLogger:
         self, received: Envelope[Message], step: Step[object], state: Election
     ) -> None:
         rule = step.rule or ""
+        if any(isinstance(one, DemotePostgres) for one in step.emitted):
+            self._demoted_text = DEMOTED_TEXTS.get(rule)
         is_heartbeat = (
             isinstance(received.message, TimerFired)
             and received.message.name == HEARTBEAT
@@ -175,6 +205,11 @@ class DecisionLogger:
         if rule in IDLE and state.store_lost_at is not None and not state.has_lease:
             # The last known leader may be out of date.
             return "DCS is not accessible"
+        if rule in IDLE and state.has_lease and state.failsafe.active:
+            return (
+                "continue to run as a leader because failsafe mode is enabled and all "
+                "members are accessible"
+            )
         if state.paused and rule in IDLE:
             if is_down or leader is None:
                 return f"no action. I am ({state.member})"

@@ -6,6 +6,7 @@ import pytest
 
 from regnal.actors.registry import ACTORS
 from regnal.messages.base import MemberName
+from regnal.messages.lease import LeaseRefused
 from regnal.replay.simulation.world import SimulatedCluster
 from tests.regnal.runtime.logger_driver import LoggerDriver
 from tests.scenarios.simulated.builders import (
@@ -88,3 +89,41 @@ def test_clean_shutdown_logs_no_warnings(
         feed_logger(driver, world, member)
     assert caplog.records
     assert [r.getMessage() for r in caplog.records if r.levelno > logging.INFO] == []
+
+
+@pytest.mark.parametrize(
+    ("failsafe_mode", "result"),
+    [
+        (False, "demoted self because DCS is not accessible and I was a leader"),
+        (True, "continue to run as a leader because failsafe mode is enabled"),
+    ],
+)
+def test_dcs_outage_is_logged_in_the_words_of_patroni(
+    failsafe_mode: bool,
+    result: str,
+    world: SimulatedCluster,
+    event_loggers: dict[MemberName, LoggerDriver],
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    leader = primary_of(world)
+    world.configure(failsafe_mode=failsafe_mode)
+    world.run(20)
+    world.partition_dcs()
+    world.run(60)
+    feed_logger(event_loggers[leader], world, leader)
+    assert "Error communicating with DCS" in caplog.messages
+    assert result in caplog.text
+
+
+def test_rejected_renewal_is_logged_in_the_words_of_patroni(
+    world: SimulatedCluster,
+    event_loggers: dict[MemberName, LoggerDriver],
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    leader = primary_of(world)
+    refusal = LeaseRefused(action="renew", holder=others(world, leader)[0])
+    world.deliver(leader, refusal, "dcs")
+    world.run(10)
+    feed_logger(event_loggers[leader], world, leader)
+    assert "failed to update leader lock" in caplog.messages
+    assert "demoted self because failed to update leader lock in DCS" in caplog.messages
