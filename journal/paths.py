@@ -133,12 +133,16 @@ def usable_directory(
     """
     default = default_directory(data_directory)
     candidates = (default, *(other / name for other in fallbacks))
-    existing = next((path for path in candidates if path.is_dir()), None)
+    existing = next(
+        (path for path in candidates if os.access(f"{path}/", os.F_OK)), None
+    )
     return existing or next((p for p in candidates if _can_create(p)), default)
 
 
 def _can_create(directory: Path) -> bool:
-    ancestor = next(parent for parent in directory.parents if parent.exists())
+    ancestor = next(
+        parent for parent in directory.parents if os.access(parent, os.F_OK)
+    )
     return ancestor.is_dir() and os.access(ancestor, os.W_OK | os.X_OK)
 
 

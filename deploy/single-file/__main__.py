@@ -26,8 +26,14 @@ def main() -> None:
             )
         cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
         target = cache / "regnal" / f"{archive.comment.decode()}-{VERSION}"
-        if not target.exists():
-            unpack(archive, target)
+        try:
+            if not target.exists():
+                unpack(archive, target)
+        except OSError as error:
+            sys.exit(
+                f"{ARCHIVE.name} cannot be unpacked into {cache}: {error.strerror}; "
+                "set XDG_CACHE_HOME to a writable directory"
+            )
     python = target / "bin" / "python"
     program = target / "bin" / Path(sys.argv[0]).name
     if not program.exists():

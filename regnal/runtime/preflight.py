@@ -8,7 +8,7 @@ data. A daemon that runs can repair some problems, and retries until others are 
 import os
 import pwd
 import stat
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import replace
 from pathlib import Path
 from typing import Any
@@ -56,6 +56,8 @@ from regnal.runtime.reachability import (
     listen_problems,
     listen_problems_by_host,
 )
+
+_PathCheck = Callable[[str, Path], Iterator[ConfigurationProblem]]
 
 PROGRAMS = (
     "pg_ctl",
@@ -405,7 +407,13 @@ def _may_be_created_by_method(options: PostgresOptions) -> bool:
     """Return True if a custom bootstrap or replica method may still create the missing
     configuration directory.
     """
-    if path_exists(options.config_dir) or examine(options) not in ("missing", "empty"):
+    try:
+        if path_exists(options.config_dir) or examine(options) not in (
+            "missing",
+            "empty",
+        ):
+            return False
+    except OSError:
         return False
     has_methods = any(name != BASEBACKUP for name in options.create_replica_methods)
     return has_methods or options.bootstrap.get("method", "initdb") != "initdb"
@@ -423,12 +431,29 @@ def _check_journal(effective: HasConfiguration) -> Iterator[ConfigurationProblem
             f"journal is in {directory}",
             "set it to the desired directory",
         )
-    if path_exists(directory):
+    if os.access(directory, os.F_OK):
         yield from _check_writable_directory("journal.dir", directory)
     else:
         yield from _check_creatable("journal.dir", directory)
 
 
+def _reporting_errors(check: _PathCheck) -> _PathCheck:
+    """Make it a problem if the path cannot be examined, as in a directory that the user cannot enter."""
+
+    def checked(option: str, path: Path) -> Iterator[ConfigurationProblem]:
+        try:
+            yield from check(option, path)
+        except OSError as error:
+            yield ConfigurationProblem(
+                option,
+                f"{path} cannot be accessed by the user {_user_name()}: {error.strerror}",
+                "specify a path that this user can access",
+            )
+
+    return checked
+
+
+@_reporting_errors
 def _check_writable_file(path: str, file: Path) -> Iterator[ConfigurationProblem]:
     if is_directory(file):
         yield ConfigurationProblem(path, f"{file} is a directory", "specify a file")
@@ -446,6 +471,7 @@ def _check_writable_file(path: str, file: Path) -> Iterator[ConfigurationProblem
         )
 
 
+@_reporting_errors
 def _check_writable_directory(
     path: str, directory: Path
 ) -> Iterator[ConfigurationProblem]:
@@ -459,6 +485,7 @@ def _check_writable_directory(
         )
 
 
+@_reporting_errors
 def _check_creatable(path: str, directory: Path) -> Iterator[ConfigurationProblem]:
     """Yield a problem if the nearest existing ancestor does not allow creating the
     directory.
@@ -478,15 +505,19 @@ def _check_files(
     for section, names in table:
         for name in names:
             file = document.get(section, {}).get(name)
-            if isinstance(file, str) and not os.access(file, os.R_OK):
-                reason = "does not exist"
-                if path_exists(Path(file)):
-                    reason = f"cannot be read by the user {_user_name()}"
-                yield ConfigurationProblem(
-                    f"{section}.{name}",
-                    f"{file} {reason}",
-                    "correct the path or permissions",
-                )
+            if isinstance(file, str):
+                yield from _check_readable(f"{section}.{name}", Path(file))
+
+
+@_reporting_errors
+def _check_readable(path: str, file: Path) -> Iterator[ConfigurationProblem]:
+    if not os.access(file, os.R_OK):
+        reason = "does not exist"
+        if path_exists(file):
+            reason = f"cannot be read by the user {_user_name()}"
+        yield ConfigurationProblem(
+            path, f"{file} {reason}", "correct the path or permissions"
+        )
 
 
 def _format_major_version(major: int) -> str:

@@ -563,3 +563,24 @@ def test_version_of_real_binaries_is_detected(
     data_directory(tmp_path, "13")
     (problem,) = problems_at_startup(base, tmp_path)
     assert "is for PostgreSQL 13" in problem.reason
+
+
+@pytest.mark.parametrize(
+    "option",
+    [
+        "postgresql.pgpass",
+        "postgresql.data_dir",
+        "postgresql.config_dir",
+        "journal.dir",
+        "log.dir",
+        "restapi.certfile",
+    ],
+)
+def test_path_that_cannot_be_examined_is_a_problem(
+    option: str, base: dict[str, Any], tmp_path: Path
+) -> None:
+    """A name that is too long fails like a directory that cannot be entered, even for root."""
+    section, name = option.split(".")
+    base.setdefault(section, {})[name] = str(tmp_path / ("x" * 300) / "file")
+    problems = validation_problems(load_config(tmp_path, base))
+    assert option in [problem.path for problem in problems]
