@@ -9,6 +9,7 @@ import pwd
 import shutil
 from pathlib import Path
 
+from regnal.bridges.extras import install_command
 from regnal.messages.frozen import frozen
 
 DEBIAN_POSTGRES_ROOT = Path("/usr/lib/postgresql")
@@ -43,8 +44,7 @@ def postgres_directory() -> Path:
             return directory
     raise DemoFailed(
         "PostgreSQL was not found: install its server, which need not run; on x86-64 "
-        "with Python 3.11 or 3.12, pip install '.[demo]' in Regnal's source "
-        "directory installs one"
+        f"with Python 3.11 or 3.12, this installs one: {install_command('demo')}"
     )
 
 

@@ -15,6 +15,7 @@ from regnal.bridges.dcs.interface import DCS, DCSMisconfigured, DCSReader
 from regnal.bridges.dcs.keys import KeySpace
 from regnal.bridges.dcs.open_params import OpenParams
 from regnal.bridges.dcs.read_timeout import ReadTimeout
+from regnal.bridges.extras import install_command
 from regnal.bridges.interface import Clock
 from regnal.configuration.dcs_types import DCS_TYPES
 from regnal.messages.base import MemberName, Seconds
@@ -80,6 +81,6 @@ def _find_bridge(section: str | None) -> BackendModule:
         if importlib.util.find_spec(library) is None:
             raise DCSMisconfigured(
                 f"{section}: the Python package {library} is not installed: "
-                f"pip install '.[{kind.bridge.extra}]' in Regnal's source directory"
+                f"{install_command(kind.bridge.extra)}"
             )
     return kind.bridge

@@ -10,6 +10,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+from regnal.bridges.extras import install_command
 from regnal.bridges.nats.options import NatsOptions, StreamPlan
 from regnal.bridges.webhook.dead_letters import DeadLetters
 from regnal.events.cloudevents import Reporter
@@ -119,7 +120,7 @@ def _nats_consumers(
 def _nats_sink(configured: HasConfiguration, plan: StreamPlan | None) -> Sink:
     if importlib.util.find_spec(LIBRARY) is None:
         return UnavailableSink(
-            "the Python package nats-py is not installed: pip install '.[nats]' in Regnal's source directory"
+            f"the Python package nats-py is not installed: {install_command('nats')}"
         )
 
     def options() -> NatsOptions:

@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Protocol
 
 from regnal.bridges.export import NotSent, PartlyRejected
+from regnal.bridges.extras import install_command
 from regnal.bridges.metric import Measurement
 from regnal.bridges.otlp.options import OtlpOptions
 from regnal.events.cloudevents import Reporter
@@ -98,7 +99,7 @@ def create_exporter(options: OtlpOptions) -> CollectorExporter:
         extra = "otel-grpc" if options.is_grpc else "otel"
         return UnavailableExporter(
             f"the Python package of {missing[0]} is not installed: "
-            f"pip install '.[{extra}]' in Regnal's source directory"
+            f"{install_command(extra)}"
         )
     library: Any = importlib.import_module(_EXPORTER)
     exporter: CollectorExporter = library.open_exporter(options)

@@ -13,6 +13,7 @@ from itertools import chain
 from typing import Any, NamedTuple
 from urllib.parse import parse_qs, unquote, urlsplit
 
+from regnal.bridges.extras import install_command
 from regnal.journal.stream_layout import (
     PREFIX,
     STREAM,
@@ -246,6 +247,6 @@ def _import_reader() -> Any:
     """
     if importlib.util.find_spec(LIBRARY) is None:
         raise _StreamUnusable(
-            "the Python package nats-py is not installed: pip install '.[nats]' in Regnal's source directory"
+            f"the Python package nats-py is not installed: {install_command('nats')}"
         )
     return importlib.import_module(_READER)

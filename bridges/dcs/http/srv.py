@@ -5,6 +5,7 @@ from importlib.util import find_spec
 from typing import Any, NamedTuple
 
 from regnal.bridges.dcs.interface import DCSMisconfigured
+from regnal.bridges.extras import install_command
 from regnal.messages.base import Seconds
 from regnal.messages.frozen import frozen
 
@@ -69,5 +70,5 @@ def require_resolver(name: str) -> None:
     if find_spec("dns") is None:
         raise DCSMisconfigured(
             f"srv: {name!r}: needs the Python package dnspython: "
-            "pip install '.[etcd3]' in Regnal's source directory"
+            f"{install_command('etcd3')}"
         )

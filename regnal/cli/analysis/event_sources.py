@@ -16,6 +16,7 @@ from urllib.parse import parse_qs, unquote, urlsplit
 
 from pydantic import ValidationError
 
+from regnal.bridges.extras import install_command
 from regnal.bridges.http.event_listener import (
     AccessDenied,
     MemberListener,
@@ -375,7 +376,7 @@ def _import_nats_reader() -> Any:
     """
     if importlib.util.find_spec(LIBRARY) is None:
         raise EventSourceUnusable(
-            "the Python package nats-py is not installed: pip install '.[nats]' in Regnal's source directory"
+            f"the Python package nats-py is not installed: {install_command('nats')}"
         )
     return importlib.import_module(_READER)
 

@@ -206,5 +206,5 @@ def test_missing_package_and_wrong_address_are_reported(
         "find_spec",
         lambda name: None if name == "nats" else find_spec(name),
     )
-    assert "pip install '.[nats]'" in first_error(tmp_path / "two")
+    assert "pip install 'nats-py>=" in first_error(tmp_path / "two")
     assert "could not publish, will retry" in caplog.text

@@ -279,7 +279,7 @@ def test_missing_library_error_names_the_package_to_install(
     otel_section = section("http://127.0.0.1:1", logs=False)
     with publishing(copy_journal("pg2", tmp_path), "pg2", otel_section) as (one,):
         wait_for("attempts", lambda: one.counters.failures > 2)
-    assert "pip install '.[otel]'" in caplog.text
+    assert "pip install 'opentelemetry-" in caplog.text
     assert len([r for r in caplog.records if r.levelno == logging.WARNING]) == 1
 
 

@@ -240,4 +240,4 @@ def test_missing_library_error_names_the_package_to_install(
 ) -> None:
     monkeypatch.setattr(importlib.util, "find_spec", lambda name: None)
     with open_journals(["nats://127.0.0.1/demo"]) as case:
-        assert has_problem(case, ["pip install '.[nats]'"])
+        assert has_problem(case, ["pip install 'nats-py>="])
