@@ -2,7 +2,8 @@
 
 The probe periodically sends a connection request, and runs a short query on the
 daemon's shared session. It commits only if a backend is waiting for a WAL write or the disk
-is unresponsive. Otherwise it would generate WAL on an idle server indefinitely.
+is unresponsive. Otherwise it would generate WAL on an idle server indefinitely. Likewise, it
+writes to the server log only if a backend is blocked on its output.
 """
 
 import contextlib
@@ -12,6 +13,7 @@ import time
 
 from regnal.bridges.postgres.pgdata.wal import wal_directory
 from regnal.bridges.postgres.process.pid_file import read_pid_file
+from regnal.bridges.postgres.process.process_waits import read_wait
 from regnal.bridges.postgres.process.processes import ticks_since_boot
 from regnal.bridges.postgres.process.run import CancelToken
 from regnal.bridges.postgres.server.connections import (
@@ -60,15 +62,20 @@ soon monitored.
 PROBE_QUERY = """
 SELECT pg_is_in_recovery(), EXISTS (
   SELECT FROM pg_stat_get_activity(NULL) WHERE lower(wait_event) IN
-  ('walwrite', 'walsync', 'walinitwrite', 'walinitsync', 'walwritelock'))"""
-"""Query for the recovery status and for any process waiting on a WAL write, as commits
-do. The wait event WALSync was renamed WalSync in version 17.
+  ('walwrite', 'walsync', 'walinitwrite', 'walinitsync', 'walwritelock')), ARRAY(
+  SELECT pid FROM pg_stat_get_activity(NULL) WHERE state = 'active' AND wait_event IS NULL
+  AND query_start < now() - interval '1 s' ORDER BY query_start DESC LIMIT 8)"""
+"""Query for the recovery status, for any process waiting on a WAL write, as commits do, and for
+backends that may be waiting to write to the log, which has no wait event. WALSync was renamed
+WalSync in version 17.
 """
 
 PROBE_COMMIT = "SELECT FROM pg_am WHERE amname = 'btree' FOR KEY SHARE"
 """The smallest transaction that forces a WAL flush. It changes no data, is invisible to
 logical decoding, and does not wait for standbys (synchronous_commit=local).
 """
+
+PROBE_LOG = "DO $$BEGIN RAISE LOG 'checking whether the log is being read'; END$$"
 
 TIMED_OUT = "57014"
 """SQLSTATE of a canceled statement."""
@@ -163,13 +170,18 @@ class HealthProbe:
             self.pending_backends = (*self.pending_backends, session.backend_pid)
         limit = f"SET LOCAL statement_timeout = {STATEMENT_TIMEOUT * 1000:.0f};"
         self.pending_step = "statement"
-        ((in_recovery, has_wal_waiters),) = session.query(
+        ((in_recovery, has_wal_waiters, busy),) = session.query(
             limit + PROBE_QUERY, timeout=timeout, cancel=self._cancel
         )
         self.is_standby = in_recovery
         if not in_recovery and (has_wal_waiters or self.is_disk_unresponsive):
             self.pending_step = "commit"
             session.query(limit + PROBE_COMMIT, timeout=timeout, cancel=self._cancel)
+        if any(
+            one is not None and one.wait == "output" for one in map(read_wait, busy)
+        ):
+            self.pending_step = "log"
+            session.query(limit + PROBE_LOG, timeout=timeout, cancel=self._cancel)
 
 
 def probe_wal_disk(server: LocalServer) -> bool:

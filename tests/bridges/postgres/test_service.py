@@ -236,3 +236,29 @@ def test_hang_that_ends_before_it_is_reported_is_recorded_afterward(
     )
     assert observed.silent_for == 0
     assert 3 <= observed.lasted <= 10
+
+
+@pytest.mark.slow
+@pytest.mark.server
+def test_clients_that_wait_for_the_reader_of_the_log_are_reported(new_member):
+    member = new_member.make(pace=probe_interval_factor(2))
+    with (member.options.data_dir / "postgresql.auto.conf").open("a") as file:
+        file.write("logging_collector = on\n")
+    postmaster = psutil.Process(
+        member.do(START_PRIMARY, PostgresStarted).postmaster_pid
+    )
+    (reader,) = (
+        one for one in postmaster.children() if "logger" in " ".join(one.cmdline())
+    )
+    with closing(connect(member.options)) as client:
+        with suspended(reader.pid):
+            logging = run_in_thread(
+                client, "DO $$BEGIN RAISE LOG '%', repeat('x', 999999); END$$"
+            )
+            member.emitter.wait_for(
+                ServiceObserved,
+                lambda entry: entry.message.waits_for == "log",
+                "a hang",
+            )
+        logging.join()
+    wait_for_recovery(member)
