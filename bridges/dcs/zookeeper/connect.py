@@ -9,6 +9,7 @@ import contextlib
 import random
 import socket
 from collections.abc import Iterable, Sequence
+from itertools import product
 from typing import Any
 
 from kazoo.exceptions import ConnectionDropped
@@ -28,6 +29,9 @@ MIN_SERVER_TIMEOUT: Seconds = 1.0
 """Minimum timeout for one server, so that a server that is merely busy is not
 abandoned.
 """
+
+ACCEPT_TIME: Seconds = 0.15
+"""Time in which a host in the same region accepts a connection, however busy its server is."""
 
 HANDSHAKE_SIZE = 12
 """Length of the start of the server's handshake, which contains the message length, the
@@ -115,6 +119,10 @@ class ConnectionHandler(SequentialThreadingHandler):  # type: ignore[misc]  # ka
         # Start at a random server, so that the members do not all use the same one.
         self._server_index = random.randrange(1 << 16)  # noqa: S311
         self._is_disabled = False
+        self._server: ZooKeeperServer | None = None
+        self.accept_time = ACCEPT_TIME
+        """Time in which the host of `wire` is expected to accept another connection."""
+
         self.wire: TrackedSocket | None = None
         """The socket of the most recent connection to a ZooKeeper server."""
 
@@ -140,13 +148,15 @@ class ConnectionHandler(SequentialThreadingHandler):  # type: ignore[misc]  # ka
         servers = self._servers.known
         if not servers:
             self.problem = self._servers.problem
-        for _ in servers:
+        # A lost host must not delay the others, so the first round is short.
+        timeouts = (ACCEPT_TIME,) * (len(servers) > 1) + (self._server_timeout,)
+        for timeout, _server in product(timeouts, servers):
             if self._is_disabled:
                 break
             self._server_index += 1
             server = servers[self._server_index % len(servers)]
             try:
-                return self._connect(server)
+                return self._connect(server, timeout)
             except OSError as error:
                 self.problem = f"{server}: {error.strerror or error}"
         self._servers.invalidate()
@@ -183,10 +193,27 @@ class ConnectionHandler(SequentialThreadingHandler):  # type: ignore[misc]  # ka
         if wire is not None:
             wire.drop()
 
-    def _connect(self, server: ZooKeeperServer) -> TrackedSocket:
+    def drop_if_host_is_lost(self, wire: TrackedSocket) -> None:
+        """Turn to the next server if the host of `wire` accepts no connection. A lost host closes
+        none, so each of a member's sessions would otherwise wait for its own timeout.
+        """
+        if (server := self._server) is None or len(self._servers.known) < 2:
+            return
+        try:
+            connect_to_host(
+                self._servers.resolver, server.host, server.port, self.accept_time
+            ).close()
+        except OSError:
+            wire.drop()
+
+    def _connect(self, server: ZooKeeperServer, timeout: Seconds) -> TrackedSocket:
+        started_at = self._clock()
         connection: socket.socket = connect_to_host(
-            self._servers.resolver, server.host, server.port, self._server_timeout
+            self._servers.resolver, server.host, server.port, timeout
         )
+        self._server = server
+        self.accept_time = ACCEPT_TIME + 2 * (self._clock() - started_at)
+        connection.settimeout(self._server_timeout)
         if self._tls is not None:
             try:
                 connection = self._tls.wrap_socket(

@@ -196,6 +196,9 @@ class ZooKeeperConnection:
                 continue
             asked_at, zxid_before = self._clock(), client.last_zxid
             pending = requests(client, session[0])
+            late_after = max(handler.accept_time, self._timeouts.late_after)
+            if pending and 2 * late_after < timeout and not pending[0].wait(late_after):
+                handler.drop_if_host_is_lost(wire)
             results = tuple(self._result(each, asked_at + timeout) for each in pending)
             _raise_denial(self._settings().section, results)
             if any(each is NO_RESPONSE for each in results):

@@ -2,6 +2,7 @@
 
 import socket
 from collections.abc import Iterator
+from contextlib import closing
 from typing import Any
 
 import pytest
@@ -63,3 +64,21 @@ def test_a_socket_that_was_closed_is_a_lost_connection(
     connection.close()
     with pytest.raises(ConnectionDropped):
         dialing.select([connection], [], [], 1.0)
+
+
+def test_only_a_host_that_accepts_no_connection_is_left(listener):
+    servers = (ZooKeeperServer(*listener.getsockname()),) * 2
+    settings = ZooKeeperSettings("zookeeper", servers)
+    handler = ConnectionHandler(settings, ServerList(servers), 30.0, boottime)
+    listener.listen(
+        0
+    )  # With one connection in its queue, it ignores others like a lost host.
+    wire = handler.create_connection()
+    with closing(wire), listener.accept()[0] as accepted:
+        handler.drop_if_host_is_lost(wire)
+        wire.sendall(b"x")
+        assert accepted.recv(1) == b"x"
+
+        handler.drop_if_host_is_lost(wire)
+        accepted.settimeout(5)
+        assert accepted.recv(1) == b""
