@@ -1,8 +1,8 @@
 """The bridge that executes DCS commands and watches the cluster's keys.
 
-It uses three threads, so that a slow request cannot delay an urgent one. `dcs-watch`
-reports changes, `dcs-lease` handles only the leader key, and `dcs-keys` handles all
-other keys.
+It uses separate threads, so that a slow request cannot delay an urgent one. `dcs-watch`
+reports changes, `dcs-poll` does so while the watch is behind, `dcs-lease` handles only the
+leader key, and `dcs-keys` handles all other keys.
 """
 
 import contextlib
@@ -16,7 +16,6 @@ from typing import cast, get_args
 from regnal.bridges.dcs.clock import boottime
 from regnal.bridges.dcs.interface import (
     DCS,
-    EXPIRED_IN_QUEUE,
     DCSDenied,
     DCSUnavailable,
 )
@@ -31,6 +30,7 @@ from regnal.bridges.dcs.lease_commands import action_of, perform_lease_command
 from regnal.bridges.dcs.pending_writes import PendingWrites
 from regnal.bridges.dcs.read_timeout import MIN_READ_TIMEOUT, ReadTimeout
 from regnal.bridges.dcs.snapshot_order import SnapshotEmitter
+from regnal.bridges.dcs.watch_lag import WatchLag, is_unreported
 from regnal.bridges.interface import Clock, Emitter
 from regnal.messages.base import Command, Instant, Message, Seconds
 from regnal.messages.cluster import (
@@ -94,7 +94,10 @@ class DcsBridge:
         self._pending = PendingWrites()
         self._latency = LatencyMeter()
         self._views = SnapshotEmitter(dcs, emitter, clock, read_timeout)
+        self._read_timeout = read_timeout or ReadTimeout()
+        self._lag = WatchLag()
         self._threads = (
+            self._thread("dcs-poll", lambda: self._lag.run(self._poll)),
             self._thread("dcs-watch", self._watch),
             self._thread("dcs-lease", self._serve_lease_commands),
             self._thread("dcs-keys", self._serve_key_commands),
@@ -150,6 +153,7 @@ class DcsBridge:
     def stop(self) -> None:
         self._flush_writes()
         self._stopping.set()
+        self._lag.stop()
         self._dcs.close()
         for commands in (self._lease_commands, self._key_commands):
             # If the queue is full, its thread finds `_stopping` set.
@@ -188,10 +192,21 @@ class DcsBridge:
             self._stopping.wait(delay * random.uniform(0.2, 1))  # noqa: S311
 
     def _on_watched_view(self, view: ClusterView) -> None:
+        self._lag.note_report()
         if self._is_admitted(view):
             for observe in self._view_observers:
                 observe(view)
             self._views.accept(view)
+
+    def _poll(self) -> None:
+        """Read in place of the watch. The commands show whether the DCS is unreachable."""
+        try:
+            deadline = self._clock() + self._read_timeout.seconds
+            self._views.accept(self._dcs.read(deadline, consistent=True))
+        except DCSUnavailable as error:
+            logger.debug("Could not read the DCS in place of its watch: %s", error)
+        except Exception:
+            logger.exception("A DCS read failed with an internal error.")
 
     def _serve_lease_commands(self) -> None:
         self._serve(self._lease_commands, self._perform_lease)
@@ -211,9 +226,14 @@ class DcsBridge:
             if self._stopping.is_set():
                 return
             envelopes = self._pending.take(queued)
+            reports = self._lag.reports
             try:
                 outcome = perform(envelopes[-1])
                 if outcome is not None:
+                    if is_unreported(
+                        envelopes[-1].message, outcome, self._views.newest
+                    ):
+                        self._lag.note_write(reports)
                     for envelope in envelopes:
                         self._emitter.emit(outcome, envelope)
             except Exception:
@@ -229,7 +249,7 @@ class DcsBridge:
         )
         if report := self._latency.measure(outcome, sent_at, self._clock()):
             self._emitter.emit(report)
-        self._record_outcome(outcome, command.deadline)
+        self._record_outcome(outcome, sent_at, command.deadline)
         return outcome
 
     def _perform_key(self, envelope: Envelope[Command]) -> Message | None:
@@ -240,8 +260,9 @@ class DcsBridge:
         if self._admit is not None:
             self._emit_unconfirmed(envelope, "the DCS has not been read yet")
             return None
+        sent_at = self._clock()
         outcome = perform_write(self._dcs, command, self._views.newest, self._clock)
-        self._record_outcome(outcome, command.deadline)
+        self._record_outcome(outcome, sent_at, command.deadline)
         return outcome
 
     def _read(
@@ -281,13 +302,15 @@ class DcsBridge:
             )
         self._emitter.emit(outcome, envelope)
 
-    def _record_outcome(self, outcome: Message, deadline: Instant) -> None:
+    def _record_outcome(
+        self, outcome: Message, sent_at: Instant, deadline: Instant
+    ) -> None:
         """Record what a command's outcome shows about the availability of the DCS."""
         if isinstance(outcome, KeyWritten) and outcome.is_cached:
             return
         if not isinstance(outcome, LeaseUnconfirmed | KeyUnconfirmed):
             self._views.record_response()
-        elif outcome.error != EXPIRED_IN_QUEUE and not self._has_stalled(deadline):
+        elif sent_at < deadline and not self._has_stalled(deadline):
             self._record_failure(outcome.error)
 
     def _has_stalled(self, deadline: Instant) -> bool:

@@ -488,3 +488,23 @@ def test_bridge_declares_its_commands(join: JoinCluster) -> None:
         bridge.performs
     )
     assert len(set(bridge.performs)) == len(bridge.performs) == 18
+
+
+def test_confirmed_write_updates_the_view_although_the_watch_is_dead(join, member_dcs):
+    dcs, is_dead = member_dcs("ours"), threading.Event()
+    watch = dcs.watch
+    dcs.watch = lambda report: watch(lambda view: is_dead.is_set() or report(view))
+    local = BridgeMember("ours", dcs)
+    try:
+        local.view(lambda view: view.leader is None)
+        is_dead.set()
+        local.acquire()
+        assert local.view(lambda view: view.leader_name == "ours")
+
+        touch = TouchMember(
+            member="theirs", document="{}", ttl=TTL, deadline=deadline_in()
+        )
+        join("theirs").request(KeyWritten, touch)
+        assert local.view(lambda view: view.member("theirs") is not None)
+    finally:
+        local.bridge.stop()
