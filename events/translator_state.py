@@ -11,7 +11,6 @@ from typing import Any, Literal, NamedTuple
 from pydantic import BaseModel, ConfigDict, field_serializer, model_validator
 
 from regnal.actors.facts import Facts
-from regnal.messages.availability import HANG_TROUBLES
 from regnal.messages.base import (
     LSN,
     Bytes,
@@ -442,7 +441,7 @@ def _failed_at(
     leader = view.leader_member
     if leader is None:
         return None
-    return now if leader.state == "crashed" or leader.trouble in HANG_TROUBLES else None
+    return now if leader.state == "crashed" or leader.is_hanging else None
 
 
 def _stopping_at(

@@ -9,9 +9,9 @@ from collections.abc import Iterable, Mapping
 from typing import ClassVar, Literal, TypeAlias
 
 from regnal.messages.base import LogLine, Observation, Seconds
-from regnal.messages.reasons import SENTENCES, Reason, because
+from regnal.messages.reasons import Reason, because
 
-ClientOperation: TypeAlias = Literal["connection", "statement", "commit", "disk"]
+ClientOperation: TypeAlias = Literal["connection", "statement", "commit", "disk", "log"]
 """The operations that a client depends on, in the order in which it would notice their
 failure.
 """
@@ -22,6 +22,7 @@ HANG_DESCRIPTIONS: Mapping[ClientOperation, str] = {
     "statement": "statements get no response",
     "commit": "commits do not complete",
     "disk": "its disk does not respond",
+    "log": "the program that receives its log does not read it",
 }
 """Description of the failure of each operation."""
 
@@ -39,7 +40,9 @@ MIN_RECORDED_HANG: Seconds = 3.0
 HANG_TROUBLES = frozenset(
     str(because("CLIENTS_WAIT", step=one)) for one in HANG_DESCRIPTIONS.values()
 )
-"""The values of `trouble` in the member key of a server that hangs."""
+"""The values of `trouble` in the member key of a server that hangs. Members of release
+`0ef1748` compare them, so their wording must not change.
+"""
 
 
 def probe_interval_factor(frozen_after: Seconds) -> float:
@@ -207,14 +210,6 @@ class OperationDelayed(Observation):
     def log_lines(self) -> Iterable[LogLine]:
         if self.reason is not None:
             yield LogLine("info", str(self.reason))
-
-
-def is_operation_delay(trouble: str) -> bool:
-    """Return True if a member's published `trouble` is a wait and not a failure."""
-    return any(
-        code.startswith("SLOW_") and sentence == trouble
-        for code, sentence in SENTENCES.items()
-    )
 
 
 class ServerKilled(Observation):

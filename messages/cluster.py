@@ -8,7 +8,6 @@ from collections.abc import Iterable
 from datetime import datetime
 from typing import ClassVar, Literal
 
-from regnal.messages.availability import is_operation_delay
 from regnal.messages.base import (
     LSN,
     JsonText,
@@ -21,6 +20,7 @@ from regnal.messages.base import (
     Value,
     WallTime,
 )
+from regnal.messages.released_troubles import find_released_code
 from regnal.messages.term_record import Term
 
 Revision = int | str
@@ -118,6 +118,9 @@ class MemberView(Value):
     trouble: str | None = None
     """A problem that needs the administrator's attention, or None (Regnal extension)."""
 
+    trouble_code: str | None = None
+    """The reason code that was published with `trouble`. Compare `problem` instead."""
+
     slots_at_risk: tuple[SlotAtRisk, ...] = ()
     """Logical slots that a failover to this member would lose. On the leader, the slots
     that any failover would lose (Regnal extension).
@@ -181,13 +184,24 @@ class MemberView(Value):
         return self.state == "running"
 
     @property
+    def problem(self) -> str | None:
+        """Return the reason code of `trouble`, or None if there is none or it is unknown."""
+        if self.trouble is None:
+            return None
+        return self.trouble_code or find_released_code(self.trouble)
+
+    @property
+    def is_hanging(self) -> bool:
+        return self.problem == "CLIENTS_WAIT"
+
+    @property
     def has_failed(self) -> bool:
         """Return True if PostgreSQL is not running and the member reports a problem other
         than a slow command.
         """
         if not self.trouble or self.is_running:
             return False
-        return not is_operation_delay(self.trouble)
+        return not (self.problem or "").startswith("SLOW_")
 
     @property
     def runs_regnal(self) -> bool:
@@ -618,6 +632,9 @@ class KeyWritten(Outcome):
 
     is_cached: bool = False
     """True if no request was necessary. The outcome then says nothing about the DCS."""
+
+    warning: str | None = None
+    """What the DCS has rejected besides the key, such as the registration of a service."""
 
 
 class KeyRefused(Outcome):

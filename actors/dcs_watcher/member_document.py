@@ -16,6 +16,8 @@ _POSITION_KEYS = frozenset({"xlog_location", "receive_lsn", "replay_lsn"})
 TIMELINE_START_PROTOCOL = 4
 """First protocol version whose primaries publish `timeline_start`."""
 
+TROUBLE_CODE_PROTOCOL = 5
+
 
 def build_member_content(own: MemberStatus) -> dict[str, Any]:
     """Return the member key's content, without its timestamp. `own.is_known` must be
@@ -74,8 +76,10 @@ def build_member_content(own: MemberStatus) -> dict[str, Any]:
         content["disk_full"] = True
     if own.is_replay_stalled:
         content["replay_stalled"] = True
-    if own.trouble is not None:
+    if (problem := own.problem) is not None:
         content["trouble"] = own.trouble
+        if settings.protocol >= TROUBLE_CODE_PROTOCOL:
+            content["trouble_code"] = problem.code
     if own.takeover_blocker is not None:
         content["no_takeover"] = own.takeover_blocker
     if own.failover_blocker is not None:

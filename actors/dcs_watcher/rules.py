@@ -12,7 +12,6 @@ from regnal.actors.dcs_watcher.state import DcsWatcher, ReportedCluster
 from regnal.actors.foreign.provisional_lease import may_write_history
 from regnal.actors.rule_list import RuleResult
 from regnal.actors.shared.wall_time import format_hlc
-from regnal.messages.availability import HANG_TROUBLES
 from regnal.messages.base import Instant, Message
 from regnal.messages.cluster import FailsafeMember, HistoryLine
 from regnal.messages.dcs_changes import (
@@ -85,7 +84,7 @@ def tell_what_changed(watcher: DcsWatcher, now: Instant) -> OptionalResult:
         )
     own = watcher.member
     other = view.leader_member if leader != own else None
-    is_hanging = other is not None and other.trouble in HANG_TROUBLES
+    is_hanging = other is not None and other.is_hanging
     current = ReportedCluster(
         leader, leader or reported.last_leader, members, view.config, is_hanging
     )

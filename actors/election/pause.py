@@ -8,7 +8,7 @@ from regnal.actors.election.ranking import has_acknowledged_commits
 from regnal.actors.election.state import Election
 from regnal.actors.rule_list import RuleResult, known_as, logged_as
 from regnal.actors.shared.candidates import running_primary
-from regnal.actors.shared.upgrade import applies_to
+from regnal.actors.shared.foreign_data import explain_foreign_data
 from regnal.messages.base import Instant
 from regnal.messages.frozen import replace
 from regnal.messages.operations import BecomePrimary
@@ -216,14 +216,4 @@ def has_foreign_data(state: Election) -> bool:
     """Return True if the data directory's system identifier differs from that in the
     DCS, and no upgrade explains that.
     """
-    cluster, postgres = state.cluster, state.postgres
-    if cluster is None or postgres is None or not cluster.initialize:
-        return False
-    local, record = postgres.system_identifier or "", state.upgrade.record
-    if (
-        record
-        and applies_to(record, cluster)
-        and local in (record.old_system, record.new_system)
-    ):
-        return False
-    return len(local) >= 10 and local.isdigit() and local != cluster.initialize
+    return explain_foreign_data(state, state.upgrade.record) is not None

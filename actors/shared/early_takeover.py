@@ -4,7 +4,7 @@ expires.
 
 from typing import NamedTuple
 
-from regnal.messages.base import MemberName, Seconds
+from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.reasons import because
 
@@ -34,7 +34,7 @@ def early_takeover_status(view: ClusterView) -> EarlyTakeoverStatus:
         if blocker := _why_none_may_lead(standbys):
             return EarlyTakeoverStatus(None, blocker)
         for member in standbys:
-            if _misses_heartbeats(member, view.leader.name):
+            if member.problem == "LEADER_SILENT":
                 return EarlyTakeoverStatus(
                     None,
                     "the heartbeats have timed out, but no standby has taken over",
@@ -85,9 +85,3 @@ def _why_none_may_lead(standbys: list[MemberView]) -> str | None:
         return None
     reasons = "; ".join(f"{member.name}: {member.no_failover}" for member in allowed)
     return f"no synchronous standby may become the leader ({reasons})"
-
-
-def _misses_heartbeats(member: MemberView, leader: MemberName) -> bool:
-    """Return True if the member reports that the heartbeats of `leader` have timed out."""
-    reason = because("LEADER_SILENT", member=member.name, leader=leader)
-    return str(reason) in (member.trouble or "")

@@ -7,6 +7,7 @@ docs/contracts.md, section 1.
 from typing import Literal, TypeVar
 
 from regnal.actors.facts import Facts, as_promoted, as_upgraded
+from regnal.actors.shared.foreign_data import explain_foreign_data
 from regnal.actors.shared.lease import LEASE_OWNERSHIP_MESSAGES
 from regnal.actors.shared.pitr import explain_system_mismatch, parse_restore
 from regnal.actors.shared.slot_names import slot_name
@@ -31,6 +32,7 @@ from regnal.messages.backups import BackupsNotWatched, BackupsObserved
 from regnal.messages.base import Bytes, JsonText, Message, Timeline
 from regnal.messages.candidacy import CandidacyJudged
 from regnal.messages.citus import CitusProblemsChanged
+from regnal.messages.cluster import KeyWritten
 from regnal.messages.daemon import ShutdownRequested
 from regnal.messages.fencing import FencingJudged
 from regnal.messages.frozen import frozen, replace
@@ -236,6 +238,9 @@ class MemberStatus(Facts):
     upstream_refusal: Reason | None = None
     """The reason why this standby cannot stream from its upstream, or None if none is known."""
 
+    dcs_rejection: Reason | None = None
+    """What the DCS rejected with the last write of the member key, or None."""
+
     lease_decides: Reason | None = None
     """The reason why an early takeover was impossible at the last check; None if possible or
     unchecked.
@@ -254,60 +259,66 @@ class MemberStatus(Facts):
         return self.settings is not None and self.postgres is not None
 
     @property
-    def trouble(self) -> str | None:
+    def problem(self) -> Reason | None:
         """Return the problem that an administrator should know about, or None if there
         is none.
         """
         if self.full_disk is not None:
-            return str(because("DISK_FULL", directory=self.full_disk))
+            return because("DISK_FULL", directory=self.full_disk)
         if self.clients_miss is not None:
-            return str(
-                because("CLIENTS_WAIT", step=HANG_DESCRIPTIONS[self.clients_miss])
-            )
+            return because("CLIENTS_WAIT", step=HANG_DESCRIPTIONS[self.clients_miss])
         login_failure = self._login_failure
         is_monitored = self.postgres is not None and self.postgres.is_accepting
         if login_failure and (self.refuses_every_client or not is_monitored):
-            return str(login_failure)
-        if (mismatch := self._restore_mismatch) is not None:
-            return str(mismatch)
+            return login_failure
+        if (mismatch := self._system_mismatch) is not None:
+            return mismatch
         if (obsolete := self.obsolete_data) is not None:
             # The replacement of the data may have failed.
-            return str(self.failure or obsolete)
+            return self.failure or obsolete
         if self.standing == "forked" and self.phase in _STABLE:
-            return str(self.replaced_leader)
+            return self.replaced_leader
         # A command in a stable phase, such as a checkpoint, delays nothing.
         if self.slow_operation is not None and self.phase not in _STABLE:
-            return str(self.delay or self.reload_problem or self.slow_operation)
+            return self.delay or self.reload_problem or self.slow_operation
         if self.stands_aside and self.promotion_failure and not self.failure:
-            return str(because("PROMOTION_GIVEN_UP", error=str(self.promotion_failure)))
+            return because("PROMOTION_GIVEN_UP", error=str(self.promotion_failure))
         # The failure that made this member yield is more useful than the fact that it
         # did.
         if self.unfit is not None and not (self.stands_aside and self.failure):
-            remedy = NO_LEADER_REMEDIES.get(self.unfit.code)
-            why = "; ".join(filter(None, (str(self.unfit), remedy)))
-            return f"cannot become the leader: {why}"
+            return self.unfit
         if self.delay is not None or self.failure is not None:
-            return str(self.delay or self.failure)
+            return self.delay or self.failure
         if (replaced := self.replaced_leader) is not None:
-            return str(replaced)
+            return replaced
         if self.upstream_refusal is not None and not self._is_leader_stopped_by_upgrade:
-            return str(self.upstream_refusal)
+            return self.upstream_refusal
         if self.refused_names is not None:
-            return str(because("STANDBY_NAMES_NOT_SET", error=self.refused_names.error))
+            return because("STANDBY_NAMES_NOT_SET", error=self.refused_names.error)
         if self.blocks_commits:
-            return str(because("COMMITS_WAIT"))
+            return because("COMMITS_WAIT")
         if (unprotected := self._missing_upgraded_standby) is not None:
-            return str(unprotected)
+            return unprotected
         if self.phase == "absent" and self._has_invalid_data:
-            unusable = because("DATA_DIRECTORY_INVALID", directory="the data directory")
-            return str(unusable)
-        problem = (
+            return because("DATA_DIRECTORY_INVALID", directory="the data directory")
+        return (
             self.archive_problem
             or self._missing_slot
             or self.reload_problem
             or login_failure
+            or self.dcs_rejection
         )
-        return str(problem) if problem is not None else None
+
+    @property
+    def trouble(self) -> str | None:
+        """Return the description of `problem`."""
+        problem = self.problem
+        if problem is None or problem is not self.unfit:
+            return None if problem is None else str(problem)
+        why = "; ".join(
+            filter(None, (str(problem), NO_LEADER_REMEDIES.get(problem.code)))
+        )
+        return f"cannot become the leader: {why}"
 
     @property
     def refuses_every_client(self) -> bool:
@@ -316,14 +327,14 @@ class MemberStatus(Facts):
         return login is not None and login.affects_every_client
 
     @property
-    def _restore_mismatch(self) -> Reason | None:
+    def _system_mismatch(self) -> Reason | None:
         if self.cluster is None or self.postgres is None or self.phase != "stopped":
             return None
         return explain_system_mismatch(
             parse_restore(self.cluster.config),
             self.postgres.system_identifier,
             self.cluster.initialize,
-        )
+        ) or explain_foreign_data(self, parse_upgrade(self.cluster.config))
 
     @property
     def obsolete_data(self) -> Reason | None:
@@ -606,6 +617,9 @@ def update(before: Facts, own: M, message: Message) -> M:
             return replace(own, reload_problem=message.reason)
         case UpstreamLoginChecked():
             return replace(own, upstream_refusal=message.reason)
+        case KeyWritten(key="member", warning=warning):
+            rejection = because("DCS_REJECTION", error=warning) if warning else None
+            return replace(own, dcs_rejection=rejection)
         case BackupsObserved():
             return replace(own, backups=message)
         case BackupsNotWatched():

@@ -77,6 +77,9 @@ class KeyResult(NamedTuple):
     is_cached: bool = False
     """True if no request was sent, because the key was last seen in the desired state."""
 
+    warning: str | None = None
+    """What the DCS has rejected besides the key, such as the registration of a service."""
+
 
 class FailoverDraft(NamedTuple):
     """A value to write to the `failover` key. If all fields are None, the request is

@@ -70,7 +70,11 @@ def perform_write(
     if not result.written:
         return KeyRefused(key=key, request=request)
     return KeyWritten(
-        key=key, revision=result.revision, request=request, is_cached=result.is_cached
+        key=key,
+        revision=result.revision,
+        request=request,
+        is_cached=result.is_cached,
+        warning=result.warning,
     )
 
 

@@ -55,6 +55,7 @@ def parse_member(name: MemberName, text: str) -> MemberView:
         refuses_clients=as_bool(data.get("refuses_clients")),
         disk_full=as_bool(data.get("disk_full")),
         trouble=as_text(data.get("trouble")),
+        trouble_code=as_text(data.get("trouble_code")),
         slots_at_risk=_slots_at_risk(data.get("slots_at_risk")),
         citus_problems=_texts(data.get("citus_problems")),
         no_takeover=as_text(data.get("no_takeover")),

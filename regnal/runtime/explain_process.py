@@ -73,6 +73,9 @@ class ExplainProcessResult(NamedTuple):
     error: str
     """The process's error output or the reason why it was killed. Empty on success."""
 
+    is_busy: bool = False
+    """True if the process did not run because another one did."""
+
 
 class ExplainRequest(NamedTuple):
     """A request to explain an incident."""
@@ -135,7 +138,7 @@ class Explainer:
         """
         while not self._lock.acquire(timeout=POLL_INTERVAL):
             if not wait or canceled.is_set():
-                return ExplainProcessResult(None, b"", BUSY)
+                return ExplainProcessResult(None, b"", BUSY, is_busy=True)
         try:
             result = self._explain(request, canceled)
             observer_directories = [
@@ -240,7 +243,7 @@ def http_status(result: ExplainProcessResult) -> int:
     """Return the HTTP status for `GET /explain`."""
     if result.status == 0:
         return 200
-    if result.error == BUSY:
+    if result.is_busy:
         return 503
     # click prefixes user errors, such as an unknown incident, with `Error: `.
     is_user_error = result.status == 1 and result.error.startswith("Error: ")

@@ -97,7 +97,10 @@ def _describe_lone_leader(cluster: ClusterView, leader: MemberView) -> str | Non
         for one in standbys
     ):
         return None
-    if any(f"because {leader.name} refuses" in (one.trouble or "") for one in standbys):
+    if any(
+        one.problem == "REPLICATION_REFUSED" and not one.tags.replicatefrom
+        for one in standbys
+    ):
         return None  # its PostgreSQL responds, and the standby shows the error
     return (
         f"no standby streams from it, so its status may be stale{_age_note(leader)}; "

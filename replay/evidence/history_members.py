@@ -2,7 +2,6 @@
 clock alignment.
 """
 
-from regnal.messages.availability import HANG_TROUBLES
 from regnal.messages.base import JsonText, MemberName
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.replay.evidence.member_history import (
@@ -94,7 +93,7 @@ class MemberTracker:
                 other.state,
                 lsn,
                 other.last_words,
-                other.trouble in HANG_TROUBLES,
+                other.is_hanging,
             )
         )
         if len(statuses) > MAX_STAMPS:

@@ -1,16 +1,10 @@
 """Derive a cluster's write availability from its DCS keys."""
 
-from regnal.messages.availability import HANG_TROUBLES
 from regnal.messages.cluster import ClusterView, MemberView
-from regnal.messages.reasons import because
 from regnal.messages.settings import Settings
 from regnal.runtime.console.trends import Writes
 
-_BLOCKING_TROUBLES = HANG_TROUBLES | {str(because("COMMITS_WAIT"))}
-_UPGRADE_WAIT_PREFIX = str(because("UPGRADE_COMMITS_WAIT", seconds="\0")).partition(
-    "\0"
-)[0]
-_DISK_FULL_SUFFIX = str(because("DISK_FULL", directory="\0")).partition("\0")[2]
+_BLOCKING_PROBLEMS = ("CLIENTS_WAIT", "COMMITS_WAIT", "UPGRADE_COMMITS_WAIT")
 
 
 def write_availability(view: ClusterView, settings: Settings) -> Writes:
@@ -24,15 +18,11 @@ def write_availability(view: ClusterView, settings: Settings) -> Writes:
         return "unknown"
     if leader.role == "standby_leader":
         return "standby"
-    is_blocked = (
-        leader.refuses_clients
-        or leader.trouble in _BLOCKING_TROUBLES
-        or (leader.trouble or "").startswith(_UPGRADE_WAIT_PREFIX)
-    )
+    is_blocked = leader.refuses_clients or leader.problem in _BLOCKING_PROBLEMS
     if is_blocked or not _runs_primary(leader):
         return "refused"
     # Only some writes fail if the full disk is that of a tablespace.
-    is_disk_full = (leader.trouble or "").endswith(_DISK_FULL_SUFFIX)
+    is_disk_full = leader.problem == "DISK_FULL"
     return (
         "unknown" if is_disk_full or may_block_commits(view, settings) else "accepted"
     )

@@ -67,6 +67,7 @@ from regnal.messages.postgres import (
 )
 from regnal.messages.reasons import Reason, because
 from regnal.messages.requests import ScheduledRestartChanged
+from regnal.messages.settings import PROTOCOL
 from regnal.messages.slots import LogicalSlotsJudged, SlotReadiness
 from regnal.messages.takeover import TakeoversJudged
 from tests.actors.builders import (
@@ -898,3 +899,15 @@ def test_promotion_is_written_after_a_correction_that_was_in_flight() -> None:
 
     (write,) = harness.of(WriteHistory)
     assert [line.lsn for line in write.lines] == [100, 5000]
+
+
+def test_rejection_by_the_dcs_is_published_with_a_code_while_it_lasts():
+    written = KeyWritten(key="member", revision=None)
+    rejected = written.model_copy(update={"warning": "no service"})
+    harness = LEADER.receive(configured(protocol=PROTOCOL), rejected)
+    document = shown(harness)
+    assert (document["trouble"], document["trouble_code"]) == (
+        "no service",
+        "DCS_REJECTION",
+    )
+    assert "trouble" not in shown(harness.receive(written))

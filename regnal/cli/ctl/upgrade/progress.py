@@ -12,8 +12,9 @@ from regnal.cli.ctl.settings import ClusterSettings
 from regnal.cli.ctl.times import log_timestamp
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView
-from regnal.messages.reasons import because
 from regnal.messages.upgrade import UpgradeRecord
+
+_COMMIT_PROBLEMS = ("COMMITS_WAIT", "UPGRADE_COMMITS_WAIT", "UPGRADE_COMMITS_ALONE")
 
 POLL_INTERVAL: Seconds = 0.25
 REPORT_INTERVAL: Seconds = 15.0
@@ -117,22 +118,25 @@ class UpgradeProgress:
         Report the leader's problems meanwhile, such as commits that wait for a standby.
         """
         reported: str | None = None
+        problem: str | None = None
         waiting: set[str] = set()
         failing_since: dict[str, float] = {}
         settled_at = time.monotonic() + SETTLE_TIMEOUT
 
         def find_blocker(view: ClusterView, record: UpgradeRecord) -> str | None:
-            nonlocal reported, settled_at
+            nonlocal reported, problem, settled_at
             blocker, now, leader = None, time.monotonic(), view.leader_member
             if leader is not None and leader.trouble != reported:
-                if _concerns_commits(reported) and not _concerns_commits(
-                    leader.trouble
+                if (
+                    problem in _COMMIT_PROBLEMS
+                    and leader.problem not in _COMMIT_PROBLEMS
                 ):
                     report(
                         f"{leader.name}: it no longer reports that problem with commits"
                     )
                 reported = text = leader.trouble
-                if reported == str(because("COMMITS_WAIT")):
+                problem = leader.problem
+                if problem == "COMMITS_WAIT":
                     text = "commits are blocked until a standby runs this version and is synchronous"
                 if text is not None:
                     report(f"{leader.name}: {text}")
@@ -166,9 +170,9 @@ class UpgradeProgress:
                 report(describe_absent_member(name))
             if blocker is not None:
                 settled_at = now + SETTLE_TIMEOUT
-            elif now < settled_at and _concerns_commits(reported):
+            elif now < settled_at and problem in _COMMIT_PROBLEMS:
                 return reported
-            elif reported == str(because("COMMITS_WAIT")):
+            elif problem == "COMMITS_WAIT":
                 raise click.ClickException(_describe_blocked_commits(record))
             return blocker
 
@@ -240,11 +244,6 @@ class UpgradeProgress:
                 reported = now
                 report(f"Waiting for {goal}: {blocker}")
             time.sleep(POLL_INTERVAL)
-
-
-def _concerns_commits(trouble: str | None) -> bool:
-    """Return True if the leader reports that its commits are blocked or not replicated."""
-    return trouble is not None and trouble.startswith("commits are ")
 
 
 def _describe_blocked_commits(record: UpgradeRecord) -> str:
