@@ -198,7 +198,10 @@ def _read_alt_names(archive: Path) -> tuple[str, ...]:
         raise click.ClickException(
             f"{archive} was not created by this command"
         ) from error
-    return tuple(_SUBJECT_ALT_NAME.findall(text.decode()))
+    return tuple(
+        str(ipaddress.ip_address(name)) if _is_address(name) else name
+        for name in _SUBJECT_ALT_NAME.findall(text.decode())
+    )
 
 
 class _CertificateAuthority:

@@ -136,8 +136,8 @@ def _suggest_regnal_command(name: str) -> str | None:
     "--config-file",
     "-c",
     envvar="PATRONICTL_CONFIG_FILE",
-    help="Configuration file  [default: patroni/patronictl.yaml in $XDG_CONFIG_HOME, "
-    "or else in ~/.config]",
+    help="Configuration file  [default: patroni/patronictl.yaml in $XDG_CONFIG_HOME "
+    "or ~/.config, or else /etc/regnal/regnal.yml]",
 )
 @click.option(
     "--dcs-url",

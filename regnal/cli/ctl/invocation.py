@@ -12,6 +12,9 @@ from click.core import ParameterSource
 
 DEFAULT_CONFIG_FILE = Path(click.get_app_dir("patroni")) / "patronictl.yaml"
 
+DAEMON_CONFIG_FILE = Path("/etc/regnal/regnal.yml")
+"""The file of the packaged service, which is used if nothing else names a DCS."""
+
 REJECTED_KEY = "regnal.refused"
 """The key in click's `Context.meta` under which rejected requests are recorded, as a
 set.

@@ -147,6 +147,7 @@ def _run(
     if address is None:
         raise _QueryFailed(_unavailable_message(role, member))
     host, port = address
+    connection = None
     try:
         connection = psycopg2.connect(
             host=host,
@@ -178,6 +179,11 @@ def _run(
     except psycopg2.Error as error:
         if error.pgerror:  # standard output has only the code, as in patronictl
             print_hint(error.pgerror.rstrip())
+        if connection is None:  # libpq reports no SQLSTATE for a failed login
+            print_hint(
+                "Hint: query connects like psql, without the credentials in the configuration. "
+                "If the login failed, use -U USER, -d DATABASE and --password, or ~/.pgpass."
+            )
         reason = error.pgcode or " ".join(str(error).split())
         raise _QueryFailed(f"ERROR, SQLSTATE: {reason}") from error
 

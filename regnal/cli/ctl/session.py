@@ -3,7 +3,7 @@ each loaded on first use.
 """
 
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, MutableMapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property, update_wrapper
@@ -17,7 +17,12 @@ from regnal.bridges.http.options import ClientOptions
 from regnal.cli.ctl.dcs_client import ClusterDCSClient, DCSOpener
 from regnal.cli.ctl.dcs_connect import open_cluster_dcs
 from regnal.cli.ctl.groups import Groups
-from regnal.cli.ctl.invocation import DEFAULT_CONFIG_FILE, Invocation, print_hint
+from regnal.cli.ctl.invocation import (
+    DAEMON_CONFIG_FILE,
+    DEFAULT_CONFIG_FILE,
+    Invocation,
+    print_hint,
+)
 from regnal.cli.ctl.unknown_cluster import (
     describe_unknown_cluster,
     describe_unknown_group,
@@ -74,21 +79,25 @@ class CtlSession:
         return document
 
     def _read(self) -> Document:
-        path = (
-            DEFAULT_CONFIG_FILE
-            if self.invocation.config_file is None
-            else Path(self.invocation.config_file)
+        if (given := self.invocation.config_file) is not None:
+            if not os.access(Path(given), os.R_OK):
+                raise click.ClickException(
+                    f"Provided config file {given} not existing or no read rights. "
+                    "Check the -c/--config-file parameter"
+                )
+            return _read_document(Path(given), os.environ)
+        environment = dict(os.environ)  # reading removes the variables
+        path = DEFAULT_CONFIG_FILE if os.access(DEFAULT_CONFIG_FILE, os.F_OK) else None
+        document = _read_document(path, os.environ)
+        if path or self.invocation.dcs_url or document.keys() & DCS_TYPES.keys():
+            return document
+        if os.access(DAEMON_CONFIG_FILE, os.R_OK):
+            return _read_document(DAEMON_CONFIG_FILE, environment)
+        print_hint(
+            f"Hint: {DAEMON_CONFIG_FILE} is missing, or this user cannot read it. "
+            "Name a configuration with -c FILE or PATRONICTL_CONFIG_FILE."
         )
-        if self.invocation.config_file is not None and not os.access(path, os.R_OK):
-            raise click.ClickException(
-                f"Provided config file {path} not existing or no read rights. "
-                "Check the -c/--config-file parameter"
-            )
-        try:
-            local = LocalSource(path, os.environ).read(is_complete=False)
-        except ConfigurationError as error:
-            raise click.ClickException(str(error)) from error
-        return local.document
+        return document
 
     def scope(self, cluster_name: str | None) -> str:
         """Return `cluster_name`, or else the configured `scope`. Raise ClickException
@@ -246,3 +255,12 @@ def pass_session(command: F) -> F:
         return context.invoke(command, create_session(context), *arguments, **options)
 
     return cast(F, update_wrapper(with_session, command))
+
+
+def _read_document(
+    path: Path | None, environment: MutableMapping[str, str]
+) -> Document:
+    try:
+        return LocalSource(path, environment).read(is_complete=False).document
+    except ConfigurationError as error:
+        raise click.ClickException(str(error)) from error

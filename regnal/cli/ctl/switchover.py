@@ -61,12 +61,17 @@ class LeaderChangeRequest:
 
 
 class _LeaderChangeCommand(click.Command):
-    """A command that suggests `--candidate` if a name follows the cluster's name."""
+    """A command that suggests `--candidate` if the new leader is named in another way."""
 
     allow_extra_args = True
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        extra = super().parse_args(ctx, args)
+        try:
+            extra = super().parse_args(ctx, args)
+        except click.NoSuchOption as error:
+            if error.option_name in ("--to", "--target", "--member", "--new-leader"):
+                error.possibilities = ["--candidate"]
+            raise
         if extra and not ctx.resilient_parsing:
             ctx.fail(
                 f"Got unexpected extra argument ({' '.join(extra)}). "

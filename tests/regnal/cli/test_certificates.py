@@ -117,7 +117,10 @@ def test_renewed_certificates_keep_their_names_and_ca(
     """Covers requirement SEC-08."""
     run(directory, "pg1=10.0.0.11", "pg2=10.0.0.12,fe80::2")
     pg1, before = UnpackedArchive(directory, "pg1"), contents(directory)
-    assert run(directory, "--renew", "pg2").exit_code == 0
+    renewal = run(directory, "--renew", "pg2")
+    assert renewal.exit_code == 0
+    assert "fe80::2" in renewal.output
+    assert "0:0:0" not in renewal.output
     changed = contents(directory).items() - before.items()
     assert [name for name, _ in changed] == ["pg2.tar"]
     for name in ("pg2", "10.0.0.12", "fe80::2"):

@@ -582,5 +582,5 @@ def test_path_that_cannot_be_examined_is_a_problem(
     """A name that is too long fails like a directory that cannot be entered, even for root."""
     section, name = option.split(".")
     base.setdefault(section, {})[name] = str(tmp_path / ("x" * 300) / "file")
-    problems = validation_problems(load_config(tmp_path, base))
+    problems = validation_problems(load_config(base, directory=tmp_path))
     assert option in [problem.path for problem in problems]

@@ -29,6 +29,8 @@ def ctl(tmp_path):
     [
         ("switchover demo n2 --force", "Name the new leader with --candidate."),
         ("failover demo n2 --force", "Name the new leader with --candidate."),
+        ("switchover --to n2", "--candidate"),
+        ("failover --new-leader=n2", "--candidate"),
         ("list -c regnal.yml", "Put it before the command"),
     ],
 )

@@ -161,6 +161,7 @@ def test_errors_are_printed_as_timestamped_rows(
     time, _, text = result.stdout.partition("\t")
     assert (result.exit_code, len(time)) == (0, len("2030-01-01 10:00:00"))
     assert text.startswith(expected_text)
+    assert ("--password" in result.stderr) == ("n3" in arguments)
     assert text.count("\n") == 1
 
 

@@ -11,6 +11,7 @@ import pytest
 from regnal.bridges.dcs.interface import DCSDenied, DCSUnavailable
 from regnal.cli.ctl import dcs_client
 from regnal.cli.ctl import session as ctl_session
+from regnal.cli.ctl.invocation import Invocation
 from regnal.cli.dcs_url import DCSUrl, parse_dcs_url
 from regnal.messages.cluster import ClusterView
 from tests.regnal.cli.ctl.runs import CONFIGURATION, Ctl, dcs_with
@@ -26,6 +27,7 @@ def clean_environment(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     for name in ("PATRONICTL_CONFIG_FILE", "DCS_URL", "DCS"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setattr(ctl_session, "DEFAULT_CONFIG_FILE", tmp_path / "default.yml")
+    monkeypatch.setattr(ctl_session, "DAEMON_CONFIG_FILE", tmp_path / "daemon.yml")
 
 
 @pytest.mark.parametrize(
@@ -369,3 +371,20 @@ def test_unusable_client_certificate_is_reported(
 
     assert result.exit_code == 1
     assert "certificates of the ctl section" in result.stderr
+
+
+def test_daemon_configuration_is_the_last_resort(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    def scope(dcs_url: str | None = None) -> str | None:
+        return ctl_session.CtlSession(
+            Invocation(None, dcs_url, False), lambda _: MemoryDCS({})
+        ).document.get("scope")
+
+    assert scope() is None
+    assert "-c FILE" in capsys.readouterr().err
+    (tmp_path / "daemon.yml").write_text("scope: daemon")
+    assert scope() == "daemon"
+    assert scope("etcd3://127.0.0.1") is None
+    (tmp_path / "default.yml").write_text("scope: own")
+    assert scope() == "own"
