@@ -6,6 +6,7 @@ import shlex
 import time
 from functools import partial
 
+from regnal.bridges.citus.commit_barrier import commit_barrier
 from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.options import PostgresOptions
@@ -173,13 +174,14 @@ def stop(operation: OperationContext, command: StopPostgres) -> PostgresStopped:
             operation.emit(notified)
             deadline += notified.took
         _hold_clients(operation, command.hold_for)
-    clients = ReplicationClients(operation.options)
-    if command.mode == "fast":
-        clients = find_replication_clients(operation.server, operation.cancel)
-    postmaster.stop_expected = True
-    operation.server.expect_receiver_exit(command.timeout)
-    postmaster.send(STOP_SIGNALS[command.mode])
-    control = _wait_for_stop(operation, postmaster, deadline, command, clients)
+    with commit_barrier(operation, command) as safe:
+        clients = ReplicationClients(operation.options)
+        if safe.mode == "fast":
+            clients = find_replication_clients(operation.server, operation.cancel)
+        postmaster.stop_expected = True
+        operation.server.expect_receiver_exit(command.timeout)
+        postmaster.send(STOP_SIGNALS[safe.mode])
+        control = _wait_for_stop(operation, postmaster, deadline, safe, clients)
     stopped = _finish_stop(operation, control)
     end = stopped.control if command.archive_the_end else None
     if end is not None and end.state == "shut down":

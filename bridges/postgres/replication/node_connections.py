@@ -22,6 +22,14 @@ PATIENCE: Seconds = 0.5
 logger = logging.getLogger(__name__)
 
 
+def disconnect_nodes(data_dir: Path) -> int:
+    """Shut down the server's outgoing connections, and return their number. Raises OSError."""
+    server = read_pid_file(data_dir)
+    if server is None or not server.port.isdecimal():
+        return 0
+    return shut_down_outgoing_connections(child_pids(server.pid), int(server.port))
+
+
 class NodeConnections:
     """The connections to other nodes during one stop."""
 
@@ -37,12 +45,7 @@ class NodeConnections:
             return
         self._due = time.monotonic() + PATIENCE
         try:
-            server = read_pid_file(self._data_dir)
-            if server is None or not server.port.isdecimal():
-                return
-            count = shut_down_outgoing_connections(
-                child_pids(server.pid), int(server.port)
-            )
+            count = disconnect_nodes(self._data_dir)
         except OSError as error:
             self._due = math.inf
             logger.warning(
