@@ -177,6 +177,9 @@ class CitusObserved(Outcome):
     password_differs: bool
     """True if the superuser role has another password than the configured one."""
 
+    recovers_itself: bool = False
+    """True if `citus.recover_2pc_interval` turns on the periodic recovery of Citus."""
+
 
 class UpdateNode(Value):
     """Change the address of a node. For a primary, this first locks all of its shards."""
@@ -315,6 +318,9 @@ class CitusStatementsRun(Outcome):
     kind: Literal["citus_statements_run"] = "citus_statements_run"
     nodes: tuple[CitusNode, ...]
     """The rows after the statements."""
+
+    kept_records: tuple[Reason, ...] = ()
+    """After a recovery, a reason for each group and database whose commit records were kept."""
 
 
 class CitusFailed(Outcome):

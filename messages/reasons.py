@@ -523,6 +523,23 @@ SENTENCES = {
         "the superuser role has another password than the configured one, so pg_dist_authinfo "
         "is not updated; change whichever is outdated"
     ),
+    "CITUS_RECOVERS_ITSELF": (
+        "citus.recover_2pc_interval turns on Citus's own recovery, which can roll back a part of "
+        "a committed transaction after a failover; remove the parameter from the configuration "
+        "and from postgresql.auto.conf"
+    ),
+    "CITUS_RECORDS_NEED_PRIMARY": (
+        "the commit records of group {group} in the database {database} are kept, because "
+        "{address} could not be verified as its primary; check that this server can log in there"
+    ),
+    "CITUS_RECORDS_NEED_SHARD": (
+        "the commit records of group {group} in the database {database} are kept, because "
+        "{address} is not known to have the group's oldest shard"
+    ),
+    "CITUS_RECORDS_NEED_STANDBY": (
+        "the commit records of group {group} in the database {database} are kept, because "
+        "{address} is not known to have its synchronous standbys"
+    ),
     "CITUS_STATEMENT_FAILED": "could not {what}: {error}",
     "CITUS_GROUPS_UNKNOWN": "could not read the groups from the DCS: {error}",
     "CITUS_NO_PRIMARY": "the DCS shows no running primary of group {group}; pg_dist_node still has {address}",

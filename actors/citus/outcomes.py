@@ -27,7 +27,7 @@ from regnal.messages.citus import (
 )
 from regnal.messages.frozen import replace
 from regnal.messages.operations import PhaseChanged
-from regnal.messages.reasons import because
+from regnal.messages.reasons import Reason, because
 from regnal.messages.settings import ConfigurationApplied
 
 RETRY_DELAY: Seconds = 1.0
@@ -138,7 +138,17 @@ def _receive_outcome(
             return _record_failure(state, command, error, now)
         case CitusStatementsRun(nodes=nodes):
             assert command is not None
+            if RecoverTransactions() in command.statements:
+                state = _with_kept_records(state, outcome.kept_records, now)
             return _record_success(replace(state, is_copy=False), command, nodes, now)
+
+
+def _with_kept_records(
+    state: CitusState, reasons: Sequence[Reason], now: Instant
+) -> CitusState:
+    since = dict(state.duty.kept_records)
+    kept = tuple((reason, since.get(reason, now)) for reason in reasons)
+    return with_duty(state, kept_records=kept, records_kept_at=now if kept else 0.0)
 
 
 def _with_observation(

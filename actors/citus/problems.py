@@ -24,6 +24,11 @@ SYNC_PATIENCE: Seconds = 10.0
 Citus updates the workers in the background, and retries every 5 s.
 """
 
+RECORDS_PATIENCE: Seconds = 30.0
+"""Time after which a recovery that still keeps a group's commit records is reported. Those that
+follow a change of primary often do.
+"""
+
 
 def find_problems(state: CitusState, now: Instant) -> tuple[Reason, ...]:
     """Return the problems. They are unchanged while the rows are being read again."""
@@ -48,6 +53,11 @@ def _find_local_problems(state: CitusState) -> Iterator[Reason]:
         )
     if duty.observed.password_differs:
         yield because("CITUS_PASSWORD_DIFFERS")
+    if duty.observed.recovers_itself:
+        yield because("CITUS_RECOVERS_ITSELF")
+    for reason, since in duty.kept_records:
+        if duty.records_kept_at >= since + RECORDS_PATIENCE:
+            yield reason
     failure = state.failure_of(None)
     is_retrying = state.running is not None and state.running.group is None
     is_needed = duty.recover_at or is_retrying or not duty.observed.is_authinfo_current

@@ -129,6 +129,11 @@ class Duty:
     """The times at which to resolve the transactions that a change of primary has left."""
 
     routine_recovery_at: Instant = 0.0
+    kept_records: tuple[tuple[Reason, Instant], ...] = ()
+    """The reasons why the last recovery kept commit records, each with the time it was first given."""
+
+    records_kept_at: Instant = 0.0
+    """Time of the last recovery, if it kept any."""
 
     known_primaries: tuple[NodeAddress, ...] = ()
     """On a worker, the addresses of the primary rows when they were last read."""

@@ -7,6 +7,7 @@ from typing import Any
 from regnal.bridges.citus.authinfo import Query, write_authinfo
 from regnal.bridges.citus.session import connect_to_database
 from regnal.bridges.citus.statements import execute, read_nodes
+from regnal.bridges.citus.version import reject_old_version
 from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.process.run import CancelToken
@@ -37,6 +38,7 @@ def set_up_citus(
                 query(f"CREATE DATABASE {quote_identifier(citus.database)}", ())
         with _connected(options, citus.database, cancel) as query:
             query("CREATE EXTENSION IF NOT EXISTS citus", ())
+            reject_old_version(query)
             write_authinfo(query, options.superuser)
             # Existing rows come from a backup, and their nodes belong to another cluster.
             if citus.is_coordinator and not read_nodes(query):

@@ -108,9 +108,15 @@ def check_workers_can_commit(query: Query, *added: NodeAddress) -> None:
             )
 
 
-def can_all_nodes_commit(query: Query) -> bool:
-    """Return True if every primary has its synchronous standbys. Raises SessionFailed."""
-    return all(_can_commit(query, one) for one in _primaries(query, COORDINATOR_GROUP))
+def can_all_nodes_commit(query: Query, *addresses: NodeAddress) -> bool:
+    """Return True if these primaries, or else all, are known to have their synchronous standbys."""
+    try:
+        return all(
+            _can_commit(query, one)
+            for one in addresses or _primaries(query, COORDINATOR_GROUP)
+        )
+    except SessionFailed:
+        return False
 
 
 def _primaries(query: Query, first_group: int) -> list[NodeAddress]:

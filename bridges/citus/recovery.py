@@ -6,7 +6,8 @@ later call therefore finds committed transactions without a record, and rolls th
 node. Citus's periodic recovery is turned off for this reason, and this one takes its place.
 """
 
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
+from contextlib import contextmanager
 
 from regnal.bridges.citus.authinfo import Query
 from regnal.bridges.citus.copies import (
@@ -18,7 +19,9 @@ from regnal.bridges.citus.copies import (
 from regnal.bridges.citus.node_changes import can_all_nodes_commit
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.server.connections import Row, SessionFailed
+from regnal.bridges.postgres.server.replication_view import REQUIRED_STANDBY_COUNT
 from regnal.messages.citus import NodeAddress
+from regnal.messages.reasons import Reason, because
 from regnal.messages.settings import COORDINATOR_GROUP
 
 PRIMARIES = """
@@ -49,9 +52,28 @@ SKIP_GROUPS = """
 INSERT INTO pg_dist_poolinfo
 SELECT nodeid, 'host=/dev/null' FROM pg_dist_node WHERE noderole = 'primary' AND groupid = ANY(%s)
     ON CONFLICT (nodeid) DO UPDATE SET poolinfo = excluded.poolinfo"""
-"""Statement that makes the recovery's connections to nodes fail at once. Its transaction is always
-rolled back. A change of `pg_dist_node` would wait while Citus synchronizes a node that hangs.
+"""Statement that makes the recovery's connections to nodes fail at once. Its rows are never
+committed. A change of `pg_dist_node` would wait while Citus synchronizes a node that hangs.
 """
+
+TAKE_POOLINFO = """
+DELETE FROM pg_dist_poolinfo
+ WHERE nodeid IN (SELECT nodeid FROM pg_dist_node WHERE noderole = 'primary' AND groupid = ANY(%s))
+RETURNING nodeid, poolinfo"""
+
+HAS_RECORDS = (
+    "SELECT current_database() FROM pg_dist_transaction WHERE groupid = %s LIMIT 1"
+)
+
+RECORDS_END = "SELECT pg_current_wal_flush_lsn()::text FROM pg_dist_transaction LIMIT 1"
+
+IS_UNCONFIRMED = f"""
+SELECT pg_sleep(0.05) WHERE {REQUIRED_STANDBY_COUNT} > (
+       SELECT count(*) FROM pg_stat_replication WHERE sync_state IN ('sync', 'quorum') AND flush_lsn >= %s)"""  # noqa: S608 - no user input
+"""Query that returns a row, after a pause, if the synchronous standbys lack an LSN."""
+
+CONFIRMATION_ATTEMPTS = 100
+"""Enough for the 5 s that a standby can take to reconnect."""
 
 OTHER_DATABASES = """
 SELECT DISTINCT datname FROM pg_stat_activity
@@ -60,38 +82,105 @@ SELECT DISTINCT datname FROM pg_stat_activity
 
 def recover_transactions(
     query: Query, options: PostgresOptions, *, is_confirmed: bool = False
-) -> None:
-    """Commit or roll back the prepared transactions that began on this node.
+) -> list[Reason]:
+    """Commit or roll back the prepared transactions that began on this node, and return a reason
+    for each group whose commit records are kept.
 
     A node is skipped unless it has just responded as the primary of its group. If another group's
     primary has taken its address, Citus would find no commit records for that server, and would
     roll back committed transactions.
 
-    Records are deleted only if each node has its group's data, and was its primary throughout. A
-    primary cannot become a standby without a restart. The rollback does not undo what was done on the nodes.
+    A group's records are deleted only if its node has the group's data, and was its primary
+    throughout. If one is in doubt, the recovery is repeated without it for the sake of the others.
 
     Nothing is done while `pg_dist_node` names another server as the primary of this group,
     unless `is_confirmed` says that the managed database names this one. The rows in other
     databases do not follow a failover.
     """
+    _wait_for_standbys(query)
     rows = query(PRIMARIES, [IDENTITY])
     ((own,),) = query(IDENTITY, ())
     _reject_copy(query, own, rows)
     if not is_confirmed and not all(_own_rows(own, rows, options)):
-        return
-    unverified = [row[0] for row in rows if not _is_verified(row)]
-    query("BEGIN", ())
-    if unverified:
-        query(SKIP_GROUPS, [unverified])
-    query("SELECT recover_prepared_transactions()", ())
-    doubtful = [] if unverified else query(WITHOUT_SHARDS, [FIND_SHARD])
-    is_verified = not unverified and rows == query(PRIMARIES, [IDENTITY])
-    # A commit that no standby has confirmed can become a prepared transaction again.
-    is_final = is_verified and not doubtful and can_all_nodes_commit(query)
-    query("COMMIT" if is_final else "ROLLBACK", ())
+        return []
+    kept = {
+        row[0]: "CITUS_RECORDS_NEED_PRIMARY" for row in rows if not _is_verified(row)
+    }
+    without_shards: list[Row] = []
+    while True:
+        query("BEGIN", ())
+        with _skipping(query, list(kept)):
+            query("SELECT recover_prepared_transactions()", ())
+            without_shards += query(WITHOUT_SHARDS, [FIND_SHARD])
+            doubts = dict(_find_doubts(query, rows, kept, without_shards))
+        # The rollback restores the records, and does not undo what was done on the nodes.
+        query("ROLLBACK" if doubts else "COMMIT", ())
+        if not doubts:
+            break
+        kept |= doubts
     _report_empty_workers(rows)
-    if doubtful:
-        _report_missing_shards(query, doubtful)
+    if missing := [row for row in without_shards if row[-1] == "missing"]:
+        _report_missing_shards(query, missing)
+    return [
+        because(
+            kept[group],
+            group=group,
+            database=database,
+            address=str(NodeAddress(host=host, port=port)),
+        )
+        for group, _, host, port, _, _ in rows
+        if group in kept
+        for (database,) in query(HAS_RECORDS, [group])
+    ]
+
+
+def _wait_for_standbys(query: Query) -> None:
+    """Raise SessionFailed unless the synchronous standbys soon have the commit records. A restart
+    makes those visible whose commits were still waiting, and a failover could then lose them.
+    """
+    for position in query(RECORDS_END, ()):
+        if all(query(IS_UNCONFIRMED, position) for _ in range(CONFIRMATION_ATTEMPTS)):
+            raise SessionFailed(
+                "the synchronous standbys have not confirmed the commit records"
+            )
+
+
+@contextmanager
+def _skipping(query: Query, groups: list[int]) -> Iterator[None]:
+    """Make the primaries of these groups unreachable for the open transaction, during the block."""
+    if not groups:
+        yield
+        return
+    original = query(TAKE_POOLINFO, [groups])
+    query(SKIP_GROUPS, [groups])
+    yield
+    query(TAKE_POOLINFO, [groups])
+    for row in original:
+        query("INSERT INTO pg_dist_poolinfo VALUES (%s, %s)", row)
+
+
+def _find_doubts(
+    query: Query, before: list[Row], skipped: Container[int], without_shards: list[Row]
+) -> Iterator[tuple[int, str]]:
+    """Yield each group that was not skipped but must keep its records, with the code of the reason.
+
+    A primary cannot become a standby without a restart, which changes its row.
+    """
+    after = query(PRIMARIES, [IDENTITY])
+    are_all_verified = all(map(_is_verified, before))
+    for row in dict.fromkeys((*before, *after)):
+        group, has_metadata, host, port, _, _ = row
+        if group in skipped:
+            continue
+        # A worker without metadata could be the one that is missing at another address.
+        is_identified = has_metadata or group == COORDINATOR_GROUP or are_all_verified
+        if not (is_identified and row in before and row in after):
+            yield group, "CITUS_RECORDS_NEED_PRIMARY"
+        elif any(one[0] == group for one in without_shards):
+            yield group, "CITUS_RECORDS_NEED_SHARD"
+        elif not can_all_nodes_commit(query, NodeAddress(host=host, port=port)):
+            # A commit that no standby has confirmed can become a prepared transaction again.
+            yield group, "CITUS_RECORDS_NEED_STANDBY"
 
 
 def find_other_databases(query: Query) -> list[str]:
@@ -129,11 +218,11 @@ def _report_empty_workers(primaries: list[Row]) -> None:
             )
 
 
-def _report_missing_shards(query: Query, doubtful: list[Row]) -> None:
+def _report_missing_shards(query: Query, missing: list[Row]) -> None:
     """Raise SessionFailed if a shard is still missing, so that it was not just dropped or moved."""
     for row in query(WITHOUT_SHARDS, [FIND_SHARD]):
-        group, host, port, shard, result = row
-        if result == "missing" and row in doubtful:
+        group, host, port, shard, _ = row
+        if row in missing:
             raise SessionFailed(
                 f"{host}:{port} lacks shard {shard} of group {group}; if that group was created "
                 "again, bring back its original data"

@@ -3,7 +3,7 @@
 PostgreSQL enforces the deadlines too, so that no lock outlives its deadline if the daemon hangs.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import closing
 from functools import partial
 from typing import Any
@@ -44,6 +44,7 @@ from regnal.messages.citus import (
     RunCitusStatements,
     UpdateNode,
 )
+from regnal.messages.reasons import Reason
 
 APPLICATION_NAME = "Patroni"
 """The name that Patroni uses for this session."""
@@ -165,14 +166,15 @@ class MetadataSession:
                 cancel,
             )
             lock_shards(query, connect_again, command.group, command.drain_timeout)
+        kept: list[Reason] = []
         failures: list[str] = []
         for statement in command.statements:
             if isinstance(statement, RecoverTransactions):
-                failures += self._recover_other_databases(
+                kept, failures = self._recover_other_databases(
                     query, command.deadline, cancel
                 )
             try:
-                execute(query, statement, self._options())
+                kept += execute(query, statement, self._options())
             except (StatementFailed, SessionTimeout) as error:
                 if is_maintenance or not isinstance(statement, UpdateNode):
                     raise
@@ -191,14 +193,15 @@ class MetadataSession:
             self._begin(command.deadline + SERVER_GRACE, lock_timeout, cancel)
         elif not is_maintenance:
             query("COMMIT", ())
-        return CitusStatementsRun(nodes=nodes)
+        return CitusStatementsRun(nodes=nodes, kept_records=tuple(kept))
 
     def _recover_other_databases(
         self, query: Query, deadline: Instant, cancel: CancelToken
-    ) -> Iterator[str]:
-        """Run the recovery in each other database that uses Citus, and yield the errors. A
-        failure in one database must not leave locks in the others.
+    ) -> tuple[list[Reason], list[str]]:
+        """Run the recovery in each other database that uses Citus, and return the reasons for kept
+        records and the errors. A failure in one database must not leave locks in the others.
         """
+        kept, failures = [], []
         databases = find_other_databases(query)
         is_confirmed = bool(databases) and is_listed_as_primary(query, self._options())
         for database in databases:
@@ -206,7 +209,7 @@ class MetadataSession:
                 MetadataSession(self._options, database, self._clock)
             ) as other:
                 try:
-                    recover_transactions(
+                    kept += recover_transactions(
                         other._begin(deadline, MAINTENANCE_LOCK_TIMEOUT, cancel),
                         self._options(),
                         is_confirmed=is_confirmed,
@@ -214,7 +217,10 @@ class MetadataSession:
                 except (SessionFailed, StatementFailed) as error:
                     # The database or its extension may have been dropped.
                     if error.sqlstate not in (UNDEFINED_DATABASE, UNDEFINED_TABLE):
-                        yield f"in the database {database}: {self._describe(error)}"
+                        failures.append(
+                            f"in the database {database}: {self._describe(error)}"
+                        )
+        return kept, failures
 
     def _begin(
         self, deadline: Instant, lock_timeout: Seconds, cancel: CancelToken

@@ -18,6 +18,7 @@ from regnal.bridges.citus.node_changes import (
     roll_back_earlier_attempt,
 )
 from regnal.bridges.citus.recovery import recover_transactions
+from regnal.bridges.citus.version import reject_old_version
 from regnal.bridges.postgres.options import AccountCredentials, PostgresOptions
 from regnal.bridges.postgres.server.connections import SessionFailed
 from regnal.messages.citus import (
@@ -34,12 +35,17 @@ from regnal.messages.citus import (
     UpdateNode,
     WriteAuthinfo,
 )
+from regnal.messages.reasons import Reason
 from regnal.messages.settings import COORDINATOR_GROUP
 
 NODES_QUERY = """
 SELECT nodeid, groupid, nodename, nodeport, noderole::text, nodecluster::text, isactive,
        noderole = 'primary' AND isactive AND hasmetadata AND NOT metadatasynced
   FROM pg_dist_node ORDER BY nodeid"""
+
+RECOVERS_ITSELF = (
+    "SELECT current_setting('citus.recover_2pc_interval') NOT IN ('-1', '0')"
+)
 
 SYNC_MODE = "citus.metadata_sync_mode"
 
@@ -67,6 +73,7 @@ def read_nodes(query: Query) -> tuple[CitusNode, ...]:
 
 
 def observe(query: Query, superuser: AccountCredentials) -> CitusObserved:
+    reject_old_version(query)
     local_group = query("SELECT groupid FROM pg_dist_local_group", ())
     if not local_group:
         # Any row that the daemon wrote now would make citus_finish_pg_upgrade() fail.
@@ -79,10 +86,14 @@ def observe(query: Query, superuser: AccountCredentials) -> CitusObserved:
         local_group=local_group[0][0],
         is_authinfo_current=is_authinfo_current(query, superuser),
         password_differs=password_differs(query, superuser),
+        recovers_itself=query(RECOVERS_ITSELF, ())[0][0],
     )
 
 
-def execute(query: Query, statement: CitusStatement, options: PostgresOptions) -> None:
+def execute(
+    query: Query, statement: CitusStatement, options: PostgresOptions
+) -> list[Reason]:
+    """Run the statement, and return the reasons why it has kept commit records, if any."""
     _choose_sync_mode(query, statement)
     match statement:
         case UpdateNode(node=node, address=address, cooldown=cooldown):
@@ -126,9 +137,10 @@ def execute(query: Query, statement: CitusStatement, options: PostgresOptions) -
             cancel_moves_from_former_primaries(query)
             end_orphaned_transactions(query, 0.0)
         case RecoverTransactions():
-            recover_transactions(query, options)
+            return recover_transactions(query, options)
         case WriteAuthinfo():
             write_authinfo(query, options.superuser)
+    return []
 
 
 def _choose_sync_mode(query: Query, statement: CitusStatement) -> None:

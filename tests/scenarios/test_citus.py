@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextlib
+import os
 import random
 import shutil
 import signal
@@ -121,6 +122,49 @@ def test_hold_does_not_deadlock_with_transactions_on_many_shards(cluster):
 def test_planned_stop_of_the_coordinator_loses_nothing(cluster, bank, action):
     getattr(cluster.coordinator, action)()
     bank.wait_for_commits()
+
+
+@regnal_only
+@pytest.mark.parametrize("number", [0, 1])
+def test_restart_does_not_complete_a_commit_that_no_standby_has_confirmed(
+    cluster, number
+):
+    """Covers requirement P-CITUS-07."""
+    origin, other = cluster.groups[number], cluster.groups[2]
+    cluster.coordinator.sql("CREATE TABLE rate AS SELECT 0 AS value")
+    cluster.coordinator.sql("SELECT create_reference_table('rate')")
+    ((receiver,),) = origin.sql(
+        "SELECT pid FROM pg_stat_wal_receiver", member=origin.standby()
+    )
+    read = "SELECT value FROM rate"
+    with (
+        contextlib.closing(origin.connect()) as connection,
+        concurrent.futures.ThreadPoolExecutor(1) as pool,
+    ):
+        connection.cursor().execute("UPDATE rate SET value = 1")
+        backend = connection.info.backend_pid
+        waiting = (
+            "SELECT 1 FROM pg_stat_activity WHERE pid = %s AND wait_event = 'SyncRep'"
+        )
+        os.kill(receiver, signal.SIGSTOP)
+        try:
+            commit = pool.submit(connection.commit)
+            cluster.wait("a waiting commit", lambda: origin.sql(waiting, backend))
+            # The suspended WAL receiver delays the rest of the shutdown.
+            restart = threading.Thread(target=origin.restart)
+            restart.start()
+            assert commit.exception(timeout=TIMEOUT)
+            seen = other.sql(read)
+        finally:
+            os.kill(receiver, signal.SIGCONT)
+    restart.join()
+    cluster.wait(
+        "the recovery",
+        lambda: all(g.sql(read) == [(1,)] for g in cluster.groups.values()),
+    )
+    cluster.wait_until_healthy()
+    cluster.coordinator.sql("DROP TABLE rate")
+    assert seen == [(0,)]
 
 
 @pytest.mark.parametrize("number", [2, 0])
@@ -293,10 +337,13 @@ def test_commit_record_is_kept_while_a_standby_has_the_address_of_a_primary(clus
     coordinator, worker = cluster.coordinator, cluster.groups[2]
     assert coordinator.sql("SHOW citus.recover_2pc_interval") == [("-1",)]
     gid = "citus_0_1_0_0"
-    recorded = f"SELECT 1 FROM pg_dist_transaction WHERE gid = '{gid}'"
-    coordinator.sql("INSERT INTO pg_dist_transaction VALUES (2, %s)", gid)
+    recorded = f"SELECT groupid FROM pg_dist_transaction WHERE gid = '{gid}'"
+    coordinator.sql("INSERT INTO pg_dist_transaction VALUES (1, %s), (2, %s)", gid, gid)
     with recovered_with_wrong_address(cluster, 2, worker.standby()):
-        assert coordinator.sql(recorded)
+        assert coordinator.sql(recorded) == [(2,)]
+        assert coordinator.sql("SELECT poolinfo FROM pg_dist_poolinfo") == [
+            (f"port={worker.standby().postgres_port}",)
+        ]
     cluster.wait("the deletion of the record", lambda: not coordinator.sql(recorded))
 
 
@@ -338,6 +385,18 @@ def test_commit_record_is_kept_while_a_worker_lacks_the_shards_of_its_group(clus
     request_recovery(cluster)
     cluster.wait("the deletion of the record", lambda: not coordinator.sql(recorded))
     coordinator.sql("DROP TABLE sharded")
+
+
+@regnal_only
+def test_recovery_by_citus_itself_is_reported(cluster):
+    worker, name = cluster.groups[1], "citus.recover_2pc_interval"
+    for change, is_reported in ((f"SET {name} = '1h'", True), (f"RESET {name}", False)):
+        worker.sql(f"ALTER SYSTEM {change}")
+        worker.sql("SELECT pg_reload_conf()")
+        cluster.wait(
+            "the report",
+            lambda wanted=is_reported: (name in str(worker.problems())) == wanted,
+        )
 
 
 def request_recovery(cluster):

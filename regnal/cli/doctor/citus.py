@@ -1,10 +1,12 @@
 """Checks of `regnal doctor` for a Citus cluster: its groups, and the extension on this host."""
 
+import re
 import subprocess
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
+from regnal.bridges.citus.version import MINIMUM_VERSION, is_too_old
 from regnal.bridges.postgres.errors import MissingBinary
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.process.run import find_binary
@@ -58,15 +60,16 @@ def _check_group(
         )
     leader = view.leader_member
     for problem in leader.citus_problems if leader else ():
-        text, _, remedy = problem.partition("; ")
-        yield DoctorFinding("warning", subject, text, remedy or "see docs/citus.md")
+        yield DoctorFinding(
+            "warning", subject, problem, 'see "Problems" in docs/citus.md'
+        )
 
 
 def check_library(
     options: PostgresOptions, parameters: Mapping[str, Any]
 ) -> Iterator[DoctorFinding]:
-    """Check that PostgreSQL can find the Citus library. `parameters` are the configured ones."""
-    library_dir = _library_directory(options)
+    """Check that PostgreSQL can find a supported Citus. `parameters` are the configured ones."""
+    library_dir = _ask_pg_config(options, "--pkglibdir")
     if library_dir is None:
         yield DoctorFinding(
             "note",
@@ -84,12 +87,34 @@ def check_library(
             f"{LIBRARY} was not found in {search_path}: PostgreSQL cannot start on this host",
             "install Citus for this version of PostgreSQL, in the version of the other members",
         )
+    elif (version := _installed_version(options)) and is_too_old(version):
+        yield DoctorFinding(
+            "critical",
+            "Citus",
+            f"version {version} is not supported: the daemon would neither maintain pg_dist_node "
+            "nor resolve prepared transactions",
+            f"upgrade Citus to version {MINIMUM_VERSION} or later",
+        )
 
 
-def _library_directory(options: PostgresOptions) -> str | None:
+def _installed_version(options: PostgresOptions) -> str | None:
+    share_dir = _ask_pg_config(options, "--sharedir")
+    if share_dir is None:
+        return None
+    try:
+        control = Path(share_dir, "extension", "citus.control").read_text(
+            errors="replace"
+        )
+    except OSError:
+        return None
+    found = re.search(r"^default_version\s*=\s*'(.+?)'", control, re.MULTILINE)
+    return found[1] if found else None
+
+
+def _ask_pg_config(options: PostgresOptions, option: str) -> str | None:
     try:
         result = subprocess.run(
-            [find_binary(options, "pg_config"), "--pkglibdir"],
+            [find_binary(options, "pg_config"), option],
             capture_output=True,
             text=True,
             check=True,

@@ -18,6 +18,7 @@ from regnal.messages.citus import (
     UpdateNode,
     WriteAuthinfo,
 )
+from regnal.messages.reasons import because
 from regnal.messages.settings import CitusGroup
 from tests.actors.builders import configured, phase
 from tests.actors.citus.world import (
@@ -552,3 +553,14 @@ def test_addition_that_fails_late_is_rarely_repeated_and_always_reported(world):
             list(map(str, world.run(2).state.problems))
         )
     assert sum(map(adds, world.of(RunCitusStatements))) == 3
+
+
+def test_kept_commit_records_are_reported_unless_a_primary_has_just_changed(world):
+    """Covers requirement P-CITUS-06."""
+    code = "CITUS_RECORDS_NEED_PRIMARY"
+    world.kept_records = (because(code, group=2, database="app", address="b1:5432"),)
+    world.notify("after_promote", 1, "a1")
+    assert world.run(50).problems == []
+    assert world.run(20).problems == [code]
+    world.kept_records = ()
+    assert world.run(61).problems == []

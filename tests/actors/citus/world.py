@@ -84,6 +84,7 @@ class Coordinator:
         """The group to which the data on a host belong, where that is known."""
 
         self.is_authinfo_current, self.password_differs = True, False
+        self.kept_records = ()
         self.is_dcs_down = False
         self.duration = lambda command: LATENCY
         self.error = lambda command: None
@@ -234,7 +235,7 @@ class Coordinator:
         self.uncommitted = rows if command.task == "hold" else None
         if command.task != "hold":
             self.committed = rows
-        return CitusStatementsRun(nodes=tuple(rows))
+        return CitusStatementsRun(nodes=tuple(rows), kept_records=self.kept_records)
 
     def _execute(self, rows, statement, task):
         match statement:

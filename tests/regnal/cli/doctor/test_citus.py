@@ -42,7 +42,7 @@ def test_an_asynchronous_group_is_a_warning() -> None:
 
 def test_the_problems_of_each_leader_are_reported() -> None:
     (found,) = check_groups({0: group(citus_problems=["row 2 is stale; wait"])}, 1)
-    assert found == ("warning", "Citus group 0", "row 2 is stale", "wait")
+    assert found[:3] == ("warning", "Citus group 0", "row 2 is stale; wait")
 
 
 def test_the_library_is_searched_where_postgresql_searches(tmp_path: Path) -> None:
@@ -60,3 +60,8 @@ def test_the_library_is_searched_where_postgresql_searches(tmp_path: Path) -> No
     (tmp_path / "lib").mkdir()
     (tmp_path / "lib" / "citus.so").touch()
     assert severities() == []
+    control = tmp_path / "lib" / "extension" / "citus.control"
+    control.parent.mkdir()
+    for version, expected in (("9.5-1", ["critical"]), ("11.0-2", [])):
+        control.write_text(f"# Citus extension\ndefault_version = '{version}'\n")
+        assert severities() == expected
