@@ -1,11 +1,13 @@
-"""Read a streaming HTTP response that consists of JSON lines.
+"""Read a streaming HTTP response that consists of JSON values, usually one per line.
 
 The reading thread must be interruptible at any time and must wake periodically. A
 library that blocks in `recv` allows neither.
 """
 
+import codecs
 import json
 import os
+import re
 import select
 import socket
 import ssl
@@ -22,9 +24,10 @@ CHUNK = 1 << 16
 """Maximum number of bytes per read."""
 
 LINE_LIMIT = 64 << 20
-"""Maximum length of one line, in bytes."""
+"""Maximum length of one value, in characters."""
 
 DECODER = json.JSONDecoder()
+VALUE_START = re.compile(r"\S")
 
 
 class StreamEnded(Exception):
@@ -50,7 +53,8 @@ class LineStream:
         self._is_ended = False
         self._connection: socket.socket | None = None
         self._parser = httptools.HttpResponseParser(self)
-        self._pending = b""
+        self._utf8 = codecs.getincrementaldecoder("utf-8")("replace")
+        self._pending = ""
         self._lines: list[Any] = []
         self.is_complete = False
         """True once the whole response has been received."""
@@ -161,30 +165,27 @@ class LineStream:
         self.has_headers = True
 
     def on_body(self, data: bytes) -> None:
-        self._pending += data
-        *lines, self._pending = self._pending.split(b"\n")
-        if len(self._pending) > LINE_LIMIT:
-            raise ValueError("a line is too long")
-        self._lines.extend(json.loads(line) for line in lines if line.strip())
-        if self._pending.endswith(b"}"):
+        self._pending += self._utf8.decode(data)
+        # etcd before 3.4 sends no newline after an event.
+        if b"\n" in data or data.endswith((b"}", b"]")):
             self._parse_complete_values()
+        if len(self._pending) > LINE_LIMIT:
+            raise ValueError("a value is too long")
 
     def _parse_complete_values(self) -> None:
-        """Parse complete JSON values in the buffer, because etcd before 3.4 sends no
-        newline after an event.
-        """
-        values, start, text = [], 0, self._pending.decode("utf-8", "replace")
+        text, end = self._pending, 0
         try:
-            while start < len(text):
-                value, start = DECODER.raw_decode(text, start)
-                values.append(value)
-        except ValueError:
-            return  # the value is still incomplete
-        self._lines.extend(values)
-        self._pending = b""
+            while found := VALUE_START.search(text, end):
+                value, end = DECODER.raw_decode(text, found.start())
+                self._lines.append(value)
+        except json.JSONDecodeError as error:
+            # No token spans lines, so more data can only resolve an error in the last.
+            if "\n" in text[error.pos :]:
+                raise
+        self._pending = text[end:].lstrip()
 
     def on_message_complete(self) -> None:
         if self._pending.strip():
             self._lines.append(json.loads(self._pending))
-            self._pending = b""
+            self._pending = ""
         self.is_complete = True
