@@ -23,7 +23,7 @@ namespace (`tests.servers.network`).
 """
 
 
-def make_certificates(folder: Path) -> Certificates:
+def make_certificates(folder: Path, with_common_name: bool = True) -> Certificates:
     """Create the certificates in this existing directory."""
     ca_key = ec.generate_private_key(ec.SECP256R1())
     ca = _certificate("authority", ca_key, None, None)
@@ -31,7 +31,7 @@ def make_certificates(folder: Path) -> Certificates:
     pairs = []
     for name in ("server", "client"):
         key = ec.generate_private_key(ec.SECP256R1())
-        signed = _certificate(name, key, ca, ca_key)
+        signed = _certificate(name, key, ca, ca_key, with_common_name)
         (folder / f"{name}.pem").write_bytes(_pem(signed))
         (folder / f"{name}.key").write_bytes(
             key.private_bytes(
@@ -49,8 +49,10 @@ def _certificate(
     key: ec.EllipticCurvePrivateKey,
     issuer: x509.Certificate | None,
     issuer_key: ec.EllipticCurvePrivateKey | None,
+    with_common_name: bool = True,
 ) -> x509.Certificate:
-    subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
+    field = NameOID.COMMON_NAME if with_common_name else NameOID.ORGANIZATION_NAME
+    subject = x509.Name([x509.NameAttribute(field, name)])
     now = datetime.datetime.now(datetime.UTC)
     names = [x509.IPAddress(ipaddress.ip_address(address)) for address in ADDRESSES]
     signer = issuer_key or key

@@ -122,7 +122,11 @@ class Etcd3Transport:
         token = self.token(server, timeout)
         try:
             return self._post(server, path, request, timeout, token)
-        except NeedsLogin:
+        except (NeedsLogin, DCSDenied) as error:
+            # Authentication may have been enabled since the last login. With client
+            # certificates, etcd then denies a request instead of asking for a token.
+            if isinstance(error, DCSDenied) and token is not None:
+                raise
             with self._lock:
                 if (self._token or None) == token:
                     self._token = None

@@ -309,3 +309,24 @@ def test_rejected_login_is_not_repeated_at_once(guarded, scope, monkeypatch) -> 
             dcs.connect(deadline_in())
     dcs.close()
     assert sum(url.endswith("/authenticate") for url in urls) == 1
+
+
+def test_member_with_a_certificate_logs_in_once_authentication_is_enabled(
+    tmp_path: Path, scope: str
+) -> None:
+    """DCS-ETCD3-04: etcd then denies a request instead of asking for a token."""
+    certificates = make_certificates(tmp_path, with_common_name=False)
+    files = (certificates.ca, *certificates.server)
+    with EtcdCluster(tmp_path, size=1, tls=files) as cluster:
+        cert, key = map(str, certificates.client)
+        tls = {"cacert": str(certificates.ca), "cert": cert, "key": key}
+        dcs = open_client(cluster, scope, ROOT, protocol="https", **tls)
+        assert dcs.acquire_leader("ours", TTL, deadline_in()).granted
+        for path, request in (
+            ("/auth/user/add", ROOT._asdict()),
+            ("/auth/user/grant", {"user": "root", "role": "root"}),
+            ("/auth/enable", {}),
+        ):
+            dcs._client.call(path, request, deadline_in())
+        assert dcs.renew_leader("ours", TTL, deadline_in()).granted
+        dcs.close()
