@@ -60,7 +60,7 @@ class KubernetesClient:
         self.got_response = False
         """True if the last completed request got a response."""
 
-        self._may_discover_servers = True
+        self._is_discovery_denied = False
         self._authorized: set[tuple[bool, str]] = set()
         """The kinds of request that have been authorized before, as (is a delete,
         collection path).
@@ -116,8 +116,6 @@ class KubernetesClient:
         """Discover the API servers behind the `kubernetes` service if
         `bypass_api_service` is on.
         """
-        if not self._may_discover_servers:
-            return
         self.failover.refresh_topology(self._list_servers, deadline)
 
     def _list_servers(self, server: str, timeout: Seconds) -> Any:
@@ -125,8 +123,12 @@ class KubernetesClient:
         try:
             response = self._send("GET", url, None, timeout)
         except DCSDenied as error:
-            self._may_discover_servers = False
-            logger.warning("Disabled kubernetes.bypass_api_service: %s", error)
+            if not self._is_discovery_denied:
+                logger.warning(
+                    "Disabled kubernetes.bypass_api_service until it is permitted: %s",
+                    error,
+                )
+            self._is_discovery_denied = True
             raise
         urls = [
             f"https://{_host(address['ip'])}:{port['port']}"
@@ -147,17 +149,15 @@ class KubernetesClient:
             )
         permission = (method == "DELETE", _collection(url))
         response = send(self.failover.client, method, url, timeout, body, headers)
-        if response.status < 400 or response.status in (
-            NOT_FOUND,
-            CONFLICT,
-            UNPROCESSABLE,
-        ):
+        if response.status < 400 or response.status in (NOT_FOUND, CONFLICT):
             self._authorized.add(permission)
             return response
         error_body = parse_object(response.body.decode("utf-8", "replace"))
         reason = replace_surrogates(
             as_text(error_body.get("message")) or f"status {response.status}"
         )
+        if response.status == UNPROCESSABLE:
+            raise DCSDenied(f"kubernetes: {reason}")
         if response.status == 401:
             self.credentials.invalidate()
             raise ServerFailed(reason, may_be_applied=False)

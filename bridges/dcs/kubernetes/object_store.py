@@ -38,6 +38,9 @@ class ObjectStore:
         self._names = names
         self._settings = client.settings
         self._member = member
+        self._is_leader = False
+        """True if this process has acquired the lease and has not given it up."""
+
         self._address: Mapping[str, Any] | None = None
         """The Endpoints address of this member's pod, which is constant for the life of
         the process.
@@ -49,11 +52,26 @@ class ObjectStore:
         """
 
     def get(self, part: ObjectRole, deadline: Instant) -> ApiResponse:
-        """Read an object. The body is empty if the object does not exist."""
+        """Read an object in order to change it. The body is empty if it does not exist.
+
+        The leader restores its labels, without which the watch reports its keys as
+        missing. Other members do not, because one that is configured with other labels
+        would hide the object. The leader object gets them with the next renewal.
+        """
         response = self._client.get(
             self._names.kind, self._names.name_for(part), deadline
         )
-        return response._replace(body={}) if response.status == NOT_FOUND else response
+        if response.status == NOT_FOUND:
+            return response._replace(body={})
+        if (
+            self._is_leader
+            and part != "leader"
+            and self._names.missing_labels(response.body)
+        ):
+            restored = self.change(part, response, {}, deadline)
+            if restored.is_applied:
+                return restored
+        return response
 
     def change(
         self,
@@ -69,7 +87,10 @@ class ObjectStore:
         With Endpoints, `is_leader` sets the leader address to this pod (True), clears
         it (False) or leaves it unchanged (None).
         """
-        metadata: dict[str, Any] = {"annotations": dict(annotations)}
+        metadata: dict[str, Any] = {
+            "labels": dict(self._names.labels),
+            "annotations": dict(annotations),
+        }
         body: dict[str, Any] = {"metadata": metadata}
         if is_leader is not None and self._settings.use_endpoints:
             subsets = self._subsets(deadline) if is_leader else []
@@ -80,11 +101,7 @@ class ObjectStore:
             written = {
                 key: text for key, text in annotations.items() if text is not None
             }
-            metadata |= {
-                "name": name,
-                "labels": dict(self._names.labels),
-                "annotations": written,
-            }
+            metadata |= {"name": name, "annotations": written}
             response = self._client.create(self._names.kind, body, deadline)
             if (
                 response.is_applied
@@ -95,8 +112,18 @@ class ObjectStore:
         else:
             metadata["resourceVersion"] = version_of(found.body)
             response = self._client.patch(self._names.kind, name, body, deadline)
+            missing = self._names.missing_labels(found.body)
+            if missing and response.is_applied:
+                logger.warning(
+                    "Restored the labels %s of %s/%s, by which the members find it.",
+                    missing,
+                    self._names.kind,
+                    name,
+                )
         if response.is_applied:
             self.last_written[part] = response
+            if is_leader is not None:
+                self._is_leader = is_leader
         return response
 
     def _subsets(self, deadline: Instant) -> list[Mapping[str, Any]]:

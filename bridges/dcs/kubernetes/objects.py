@@ -71,6 +71,15 @@ class ObjectNames:
             return self._scope
         return f"{self._scope}-{part}"
 
+    def missing_labels(self, found: Mapping[str, Any]) -> str:
+        """Return the part of the selector that an object does not match."""
+        labels = (found.get("metadata") or {}).get("labels") or {}
+        return ",".join(
+            f"{name}={value}"
+            for name, value in self.labels.items()
+            if labels.get(name) != value
+        )
+
     def part_of(self, name: str) -> ObjectRole | None:
         parts: tuple[ObjectRole, ...] = ("leader", "config", "failover", "sync")
         return next((part for part in parts if self.name_for(part) == name), None)

@@ -42,6 +42,7 @@ from regnal.bridges.dcs.kubernetes.settings import (
     kubernetes_settings,
 )
 from regnal.bridges.dcs.leader_lock import LeaderLock
+from regnal.bridges.dcs.member_warning import MemberWarningLog
 from regnal.bridges.dcs.open_params import OpenParams
 from regnal.messages.base import Instant, JsonText, MemberName, Seconds
 from regnal.messages.cluster import (
@@ -81,6 +82,7 @@ class KubernetesDCS(DCSWithLock):
         key = KubernetesLeaderKey(self._objects, reader, request.clock)
         self._lock = LeaderLock("kubernetes", key)
         self._clock = request.clock
+        self._warning_log = MemberWarningLog(logger)
         self._not_renewing = threading.Event()
         self._not_renewing.set()
 
@@ -111,7 +113,12 @@ class KubernetesDCS(DCSWithLock):
             self._client.patch("pods", member, change, deadline)
             is_cached = False
         self._client.discover_servers(deadline)
-        return KeyResult(True, is_cached=is_cached)
+        warning = None
+        if missing := self._names.missing_labels(pod):
+            # They are not restored, because they also decide which controller owns a pod.
+            warning = f"is hidden from the cluster: add the labels {missing} to its pod"
+        self._warning_log.update(member, warning)
+        return KeyResult(True, is_cached=is_cached, warning=warning)
 
     def renew_leader(
         self, member: MemberName, ttl: Seconds, deadline: Instant

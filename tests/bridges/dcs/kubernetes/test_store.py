@@ -526,10 +526,17 @@ def test_api_service_is_used_without_permission_to_list_its_endpoints(
     api.injected_status = lambda method, path: (
         403 if path.endswith("/kubernetes") else None
     )
-    dcs = open_dcs_for(bypass_api_service=True, cacert=str(tmp_path / "ca.pem"))
+    clock, cacert = OffsetClock(), str(tmp_path / "ca.pem")
+    dcs = open_dcs_for(clock=clock, bypass_api_service=True, cacert=cacert)
     dcs.connect(deadline_in())
     assert "Disabled kubernetes.bypass_api_service" in caplog.text
     assert dcs.acquire_leader("pg-0", TTL, deadline_in()).granted
+    paths: list[str] = []
+    api.injected_status = lambda method, path: paths.append(path)
+    for _ in range(100):
+        clock.advance_cycle()
+    dcs.connect(clock.deadline_in())
+    assert paths[-1].endswith("/kubernetes")
 
 
 def test_the_role_of_the_example_permits_what_is_needed_and_no_more(
@@ -634,3 +641,40 @@ def test_error_mentions_both_the_pod_and_the_kubeconfig(
         DCSMisconfigured, match=r"not running in a pod, and .*none cannot be"
     ):
         open_dcs_for()
+
+
+def test_leader_restores_the_labels_of_the_objects(api: KubernetesApi) -> None:
+    dcs = open_dcs_for()
+    assert dcs.acquire_leader("pg-0", TTL, deadline_in()).granted
+    assert dcs.write_config("{}", None, deadline_in()).written
+    for name in ("demo-leader", "demo-config"):
+        metadata_of(api, "configmaps", name)["labels"] = {"chart": "new"}
+    assert (
+        open_dcs_for("pg-1").acquire_leader("pg-1", TTL, deadline_in()).holder == "pg-0"
+    )
+    assert dcs.read(deadline_in()).leader is None
+    assert dcs.renew_leader("pg-0", TTL, deadline_in()).granted
+    assert not dcs.write_config('{"ttl":20}', "absent", deadline_in()).written
+    view = dcs.read(deadline_in())
+    assert (view.leader_name, view.config) == ("pg-0", "{}")
+    assert metadata_of(api, "configmaps", "demo-config")["labels"]["chart"] == "new"
+
+
+def test_pod_without_the_labels_is_reported(
+    api: KubernetesApi, caplog: pytest.LogCaptureFixture
+) -> None:
+    dcs = open_dcs_for()
+    del metadata_of(api, "pods", "pg-0")["labels"]["application"]
+    for _ in range(2):
+        warning = dcs.touch_member("pg-0", "{}", TTL, deadline_in()).warning
+        assert "application=regnal" in warning
+    assert caplog.text.count(warning) == 1
+
+
+def test_invalid_change_fails_with_the_reason(api: KubernetesApi) -> None:
+    dcs = open_dcs_for()
+    api.injected_status = lambda method, path: None if method == "GET" else 422
+    with pytest.raises(DCSUnavailable, match="the test wants it"):
+        dcs.touch_member("pg-0", "{}", TTL, deadline_in())
+    with pytest.raises(DCSUnavailable, match="the test wants it"):
+        dcs.acquire_leader("pg-0", TTL, deadline_in())
