@@ -2,8 +2,8 @@
 
 It implements keys, sessions and services as in
 https://developer.hashicorp.com/consul/api-docs. Where that allows several behaviors, it
-chooses the hardest for a client: sessions expire as early as permitted, and a write
-with a lost lock is rejected.
+chooses the hardest for a client: sessions expire as early as permitted, a write
+with a lost lock is rejected, and responses are indented, as in development mode.
 """
 
 import base64
@@ -186,7 +186,7 @@ class ConsulAgent:
             with self._changed:  # The index must belong to the response.
                 status, response = self._execute(request.command, path, fields, body)
                 index = self.state.index
-            text = b"" if response is None else json.dumps(response).encode()
+            text = b"" if response is None else json.dumps(response, indent=4).encode()
         except ConsulRejection as refusal:
             status, text = refusal.status, refusal.text.encode()
             index = self.state.index
@@ -315,6 +315,8 @@ class ConsulAgent:
                     _, succeeded = self._put_key(key, index, value)
                 case "delete-cas":
                     _, succeeded = self._delete_key(key, index, b"")
+                case "delete":
+                    _, succeeded = self._delete_key(key, {}, b"")
                 case "lock":
                     session = {"acquire": step["Session"]}
                     _, succeeded = self._put_key(key, session, value)
@@ -367,7 +369,7 @@ class ConsulAgent:
         if session is None:
             raise ConsulRejection(404, f"Session id '{identity}' not found")
         session.ends_at = time.monotonic() + 2 * session.ttl
-        return 200, [{"ID": identity, **session.document}]
+        return 200, [{"ID": identity, "Node": AGENT_NODE, **session.document}]
 
     def _invalidate(self, identity: str) -> None:
         session = self.state.sessions.pop(identity, None)
@@ -379,6 +381,9 @@ class ConsulAgent:
             self.state.entries[key].session = None
         if session.behavior == "delete":
             self._drop(held)
+        elif held:
+            self.state.index += 1
+            self._changed.notify_all()
 
     def _end_sessions(self) -> None:
         while self._is_open:

@@ -27,7 +27,7 @@ from regnal.bridges.dcs.http.retry import (
 )
 from regnal.bridges.dcs.interface import DCSDenied, DCSUnavailable, KeyResult
 from regnal.bridges.dcs.json_values import as_unsigned, replace_surrogates
-from regnal.bridges.dcs.keys import decode
+from regnal.bridges.dcs.keys import LEADER, decode
 from regnal.bridges.http_errors import parse_retry_after
 from regnal.bridges.interface import Clock
 from regnal.messages.base import Instant, Seconds
@@ -197,6 +197,20 @@ class ConsulClient:
         index, items = found.value
         return ConsulSnapshot(parse_keys(items), as_unsigned(index) or 0)
 
+    def read_cluster(
+        self, prefix: str, deadline: Instant, consistency: Consistency
+    ) -> ConsulSnapshot:
+        """Read a cluster's keys. Raise DCSDenied if ACLs hide them.
+
+        Consul omits hidden keys from a list, but rejects the read of a single one.
+        """
+        found = self.read_prefix(prefix, deadline, consistency)
+        if found.nodes:
+            return found
+        self.read(prefix + LEADER, deadline)
+        # Access may have been granted after the first request.
+        return self.read_prefix(prefix, deadline, consistency)
+
     def put(
         self,
         key: str,
@@ -264,6 +278,8 @@ class ConsulClient:
                 return True
             if "invalid session" in response.body.lower():
                 raise SessionGone
+            if "permission denied" in response.body.lower():
+                raise DCSDenied("consul: Permission denied: see consul.token")
             if response.code == 409:
                 return False
             raise DCSUnavailable(f"consul: {replace_surrogates(response.body)}")
@@ -293,20 +309,11 @@ class ConsulClient:
         """Register a node that no agent manages in Consul's catalog."""
         # Consul requires an address, but nothing connects to it.
         document = {"Node": name, "Address": "127.0.0.1"}
+        self._put_document("/v1/catalog/register", document, require_success, deadline)
 
-        def check_registered(response: Any) -> None:
-            if response.code != 200:
-                raise DCSUnavailable(f"consul: {replace_surrogates(response.body)}")
-
-        self._put_document("/v1/catalog/register", document, check_registered, deadline)
-
-    def renew_session(self, session: str, deadline: Instant) -> Instant:
-        """Renew a session and return the time from which its TTL is counted. Raise
-        SessionGone if it has expired.
-        """
-        return self.call(
-            lambda library: library.session.renew(session), deadline
-        ).asked_at
+    def renew_session(self, session: str, deadline: Instant) -> ConsulResponse[Any]:
+        """Renew a session and return its definition. Raise SessionGone if it has expired."""
+        return self.call(lambda library: library.session.renew(session), deadline)
 
     def call(self, request: Callable[[Any], A], deadline: Instant) -> ConsulResponse[A]:
         try:
@@ -380,6 +387,13 @@ class ConsulClient:
                 retry_after=parse_retry_after(response),
             )
         return response
+
+
+def require_success(response: Any) -> None:
+    """Raise DCSUnavailable with Consul's message if it has rejected a request."""
+    if response.code != 200:
+        text = " ".join(response.body[:MAX_ERROR_LENGTH].split())
+        raise DCSUnavailable(f"consul: {replace_surrogates(text) or response.code}")
 
 
 def parse_keys(items: Any) -> tuple[ConsulKey, ...]:

@@ -5,15 +5,31 @@ Renewing the lease renews only the session and does not write the key.
 """
 
 import base64
+from collections.abc import Mapping
 from typing import NamedTuple
 
 from regnal.bridges.dcs import keys
 from regnal.bridges.dcs.consul.client import ConsulClient, ConsulKey, SessionGone
-from regnal.bridges.dcs.consul.session import ConsulSessionHolder, RenewedSession
+from regnal.bridges.dcs.consul.session import ConsulSessionHolder
+from regnal.bridges.dcs.consul.session_options import (
+    LEASE_NODE,
+    MAX_LOCK_DELAY,
+    RenewedSession,
+)
 from regnal.bridges.dcs.interface import DCSUnavailable
 from regnal.bridges.dcs.leader_lock import SyncRecord
+from regnal.bridges.dcs.lease_limit import LeaseLimit
 from regnal.bridges.interface import Clock
 from regnal.messages.base import Instant, JsonText, MemberName, Seconds
+
+TIMER_KEY = "leader_timer"
+"""The key that a timer locks (see `session_options`). Its value is the leader's session.
+It remains, unlocked, after the timer has ended.
+"""
+
+
+class LockDelayed(DCSUnavailable):
+    """The leader key does not exist, but Consul refuses to lock it."""
 
 
 class ConsulLeaderRecord(NamedTuple):
@@ -43,15 +59,39 @@ class ConsulLeaderKey:
         self._prefix = prefix
         self._path = prefix + keys.LEADER
         self._sessions = ConsulSessionHolder(client, name, clock, "leader")
+        self._limit = LeaseLimit(
+            "Consul", f"the token's access to the node {LEASE_NODE} to write"
+        )
         self._handed_over_session: str | None = None
         """The session of the key that this process last handed over."""
+
+    def shorten(self, ttl: Seconds) -> Seconds | None:
+        """Limit the lease to the lock delay, if it depends on one."""
+        return self._limit.shorten(
+            ttl, MAX_LOCK_DELAY if self._sessions.timer else None
+        )
+
+    def delete_if_expired(
+        self, found: Mapping[str, ConsulKey], deadline: Instant
+    ) -> bool:
+        """Delete the leader key and return True if a snapshot shows that its timer has
+        expired. The snapshot may be stale, because a session never gets another timer.
+        """
+        leader, timer = found.get(self._path), found.get(self._prefix + TIMER_KEY)
+        if not leader or not timer or timer.session or timer.value != leader.session:
+            return False
+        self._client.delete(self._path, leader.modified, deadline)
+        return True
 
     def read_for_acquire(
         self, member: MemberName, ttl: Seconds, deadline: Instant
     ) -> ConsulLeaderRecord:
         # Renew the session first, so that a key then found under it is valid for `ttl`.
         held = self._sessions.renew(ttl, deadline)
-        found = self._client.read(self._path, deadline).value
+        if held.timer is None:
+            found = self._client.read(self._path, deadline).value
+        else:
+            found = self._read_all(deadline).get(self._path)
         return _to_record(found, held.asked_at)._replace(held=held)
 
     def read_for_release(self, deadline: Instant) -> ConsulLeaderRecord:
@@ -91,9 +131,7 @@ class ConsulLeaderKey:
             if not deleted.value:
                 return None
         try:
-            written = self._client.put(
-                self._path, member, deadline, session=held.session
-            )
+            written = self._client.transact(self._lock_steps(member, held), deadline)
         except SessionGone:
             self._sessions.abandon(held.session)
             return None
@@ -103,10 +141,7 @@ class ConsulLeaderKey:
             seen.holder is None
             and self._client.read(self._path, deadline).value is None
         ):
-            raise DCSUnavailable(
-                "consul: the leader's session was invalidated, and Consul's lock delay "
-                "blocks the key until the old lease has expired"
-            )
+            raise LockDelayed
         return None
 
     def acquire_with_sync(
@@ -126,7 +161,7 @@ class ConsulLeaderKey:
                 "cas", self._prefix + keys.SYNC, sync_document, Index=index, Flags=index
             ),
             _step("delete-cas", self._path, Index=seen.modified),
-            _step("lock", self._path, member, Session=held.session),
+            *self._lock_steps(member, held),
         )
         try:
             is_applied = self._client.transact(steps, deadline).value
@@ -183,9 +218,22 @@ class ConsulLeaderKey:
         self._handed_over_session = session
         self._sessions.abandon(session)
 
+    def _lock_steps(
+        self, member: MemberName, held: RenewedSession
+    ) -> list[dict[str, object]]:
+        steps = [_step("lock", self._path, member, Session=held.session)]
+        if held.timer is not None:
+            path = self._prefix + TIMER_KEY
+            steps.append(_step("delete", path))  # an earlier timer may still lock it
+            steps.append(_step("lock", path, held.session, Session=held.timer))
+        return steps
+
     def _read_all(self, deadline: Instant) -> dict[str, ConsulKey]:
-        tree = self._client.read_prefix(self._prefix, deadline, "consistent")
-        return {node.key: node for node in tree.nodes}
+        while True:
+            tree = self._client.read_cluster(self._prefix, deadline, "consistent")
+            found = {node.key: node for node in tree.nodes}
+            if not self.delete_if_expired(found, deadline):
+                return found
 
     def _write_status(
         self, status: JsonText, seen: ConsulKey | None, deadline: Instant

@@ -13,6 +13,7 @@ from regnal.bridges.dcs.consul.client import (
     SESSION_TTL_FACTOR,
     ConsulClient,
     SessionGone,
+    require_success,
 )
 from regnal.bridges.dcs.consul.settings import ServiceSettings
 from regnal.bridges.dcs.json_values import as_text, parse_object
@@ -78,9 +79,10 @@ class ServiceRegistration:
             or self._is_changed
             or not self._is_registered(member, deadline)
         ):
+            self._is_changed = True  # so that a failed registration is repeated
             self._client.call(
                 lambda library: library.http.put(
-                    lambda response: response.code == 200,
+                    require_success,
                     "/v1/agent/service/register",
                     [],
                     json.dumps(definition),

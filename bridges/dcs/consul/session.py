@@ -5,18 +5,15 @@ handed over can expire while the member key is still renewed.
 """
 
 import threading
-from typing import NamedTuple
 
 from regnal.bridges.dcs.consul.client import ConsulClient, SessionGone
-from regnal.bridges.dcs.consul.session_options import KeyKind, SessionOpener
+from regnal.bridges.dcs.consul.session_options import (
+    KeyKind,
+    RenewedSession,
+    SessionOpener,
+)
 from regnal.bridges.interface import Clock
 from regnal.messages.base import Instant, Seconds
-
-
-class RenewedSession(NamedTuple):
-    session: str
-    asked_at: Instant
-    """Time from which the session is valid for the requested `ttl`."""
 
 
 class ConsulSessionHolder:
@@ -34,6 +31,9 @@ class ConsulSessionHolder:
         self._lock = threading.Lock()
         self._ttl: Seconds = 0.0
         self._asked_at: Instant = 0.0
+        self.timer: str | None = None
+        """The timer of the session that was opened last, if it has one."""
+
         self._opened: set[str] = set()
         self.current: str | None = None
         """The session ID, or None if no session has been opened or it was abandoned."""
@@ -48,16 +48,20 @@ class ConsulSessionHolder:
         with self._lock:
             if self.current is not None and self._ttl == ttl:
                 if self._clock() < self._asked_at + max_age:
-                    return RenewedSession(self.current, self._asked_at)
+                    return RenewedSession(self.current, self._asked_at, self.timer)
                 try:
-                    self._asked_at = self._client.renew_session(self.current, deadline)
-                    return RenewedSession(self.current, self._asked_at)
+                    renewed = self._client.renew_session(self.current, deadline)
+                    if self.timer is not None:
+                        self._client.renew_session(self.timer, deadline)
+                    self._asked_at = renewed.asked_at
+                    return RenewedSession(self.current, self._asked_at, self.timer)
                 except SessionGone:
                     self.current = None
             opened = self._opener.open(ttl, deadline)
-            self.current, self._ttl, self._asked_at = opened.value, ttl, opened.asked_at
-            self._opened.add(opened.value)
-            return RenewedSession(opened.value, opened.asked_at)
+            self.current, self._asked_at, self.timer = opened
+            self._ttl = ttl
+            self._opened.add(opened.session)
+            return opened
 
     def may_be_local(self, session: str | None) -> bool:
         """Return True if this run of the daemon opened `session`, or has not opened any

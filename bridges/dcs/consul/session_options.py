@@ -6,17 +6,23 @@ fails. An agent's node is removed when the agent leaves (as on `systemctl stop c
 and a dead server's node when autopilot cleans up. Both can happen long before the
 primary on that host has stopped. Regnal's sessions therefore belong to a node that has
 no agent, and expire only by TTL.
+
+If the token does not permit that, a lock delay protects the leader key instead. Consul
+would also apply it after an expiry, which doubles the failover time. The lease is
+therefore measured by a second, shorter session on the same node: the timer. Removing
+the node ends both sessions atomically, so a timer that has ended alone has expired.
+Any member may then delete the leader key, which causes no lock delay.
 """
 
 import logging
 import re
 from dataclasses import replace
-from typing import Literal
+from typing import Literal, NamedTuple
 
 from regnal.bridges.dcs.consul.client import (
     SESSION_TTL_FACTOR,
     ConsulClient,
-    ConsulResponse,
+    SessionGone,
     SessionRejected,
 )
 from regnal.bridges.dcs.interface import DCSDenied, DCSUnavailable
@@ -40,6 +46,11 @@ seconds.
 MAX_LOCK_DELAY: Seconds = 60.0
 """The longest lock delay that Consul supports (`MaxLockDelay`)."""
 
+TIMER_LEAD: Seconds = 10.0
+"""Time by which the leader's session outlives its timer, so that a member can delete
+the key.
+"""
+
 ATTEMPTS = 4
 """Maximum attempts to open a session. This allows retries for a missing node, a TTL
 that is too short, and a node that is removed concurrently.
@@ -50,6 +61,15 @@ TTL_REJECTED = re.compile(
 )
 
 KeyKind = Literal["leader", "member"]
+
+
+class RenewedSession(NamedTuple):
+    session: str
+    asked_at: Instant
+    """Time from which the session is valid for the requested `ttl`."""
+
+    timer: str | None = None
+    """The session that measures the lease, if `session` has a lock delay."""
 
 
 @frozen
@@ -69,6 +89,8 @@ class SessionOptions:
     does not apply to a released key.
     """
 
+    behavior: Literal["delete", "release"] = "delete"
+
 
 class SessionOpener:
     """Opens the sessions for one key: the leader key or a member key."""
@@ -78,7 +100,7 @@ class SessionOpener:
         self._name = name
         self._kind = kind
 
-    def open(self, ttl: Seconds, deadline: Instant) -> ConsulResponse[str]:
+    def open(self, ttl: Seconds, deadline: Instant) -> RenewedSession:
         """Open a session whose key is deleted when it expires. Raise DCSUnavailable
         on failure.
         """
@@ -97,7 +119,7 @@ class SessionOpener:
         ttl: Seconds,
         denial: DCSDenied,
         deadline: Instant,
-    ) -> ConsulResponse[str]:
+    ) -> RenewedSession:
         """Open a session on the Consul agent's catalog node, because the token has no
         access to the shared node.
 
@@ -107,29 +129,35 @@ class SessionOpener:
         """
         if self._kind == "member":
             return self._open(replace(options, node=None), deadline)
-        if ttl > MAX_LOCK_DELAY:
-            raise DCSDenied(
-                f"{denial}. Without access to the node {LEASE_NODE}, the ttl cannot exceed "
-                f"{MAX_LOCK_DELAY:.0f} s: see docs/stores.md"
-            ) from denial
-        opened = self._open(replace(options, node=None, lock_delay=ttl), deadline)
+        timer = self._open(replace(options, node=None, behavior="release"), deadline)
+        try:
+            # Consul may have required a longer TTL, and a load balancer may send the
+            # next request to the agent of another node.
+            granted = self._client.renew_session(timer.session, deadline).value
+        except SessionGone as error:
+            raise DCSUnavailable("consul: a new session has already ended") from error
+        options = SessionOptions(
+            parse_duration(granted["TTL"]) + TIMER_LEAD / SESSION_TTL_FACTOR,
+            node=granted["Node"],
+            lock_delay=min(ttl, MAX_LOCK_DELAY),
+        )
+        opened = self._open(options, deadline)
         logger.warning(
-            "consul.token gives no access to the node %s (%s), so the leader key is "
-            "deleted if the local Consul agent stops or this host fails. For safety, no "
-            "member can then acquire it for another %.0f s. Allow session:write and "
-            "node:write on that node: see docs/stores.md",
+            "consul.token gives no access to the node %s (%s). If the leader's Consul "
+            "agent leaves the catalog, the cluster has no leader for %.0f s. To avoid "
+            "that, allow session:write and node:write on that node: see docs/stores.md",
             LEASE_NODE,
             denial,
-            ttl,
+            options.lock_delay,
         )
-        return opened
+        return RenewedSession(opened.session, timer.asked_at, timer.session)
 
-    def _open(self, options: SessionOptions, deadline: Instant) -> ConsulResponse[str]:
+    def _open(self, options: SessionOptions, deadline: Instant) -> RenewedSession:
         for _ in range(ATTEMPTS):
             try:
-                return self._client.open_session(
-                    _document(self._name, options), deadline
-                )
+                document = _document(self._name, options)
+                opened = self._client.open_session(document, deadline)
+                return RenewedSession(opened.value, opened.asked_at)
             except SessionRejected as rejection:
                 reason = str(rejection)
             too_short = TTL_REJECTED.search(reason)
@@ -140,7 +168,7 @@ class SessionOpener:
                 and (least := parse_duration(too_short["least"])) > options.ttl
             ):
                 options = replace(options, ttl=least)
-            elif "missing node" in reason.lower() and options.node is not None:
+            elif "missing node" in reason.lower() and options.node == LEASE_NODE:
                 self._client.register_node(options.node, deadline)
             else:
                 break
@@ -153,7 +181,7 @@ def _document(name: str, options: SessionOptions) -> dict[str, object]:
         "TTL": f"{options.ttl:.3f}s",
         "Checks": list(options.checks),
         "LockDelay": f"{options.lock_delay:.3f}s",
-        "Behavior": "delete",
+        "Behavior": options.behavior,
     }
     return document | ({"Node": options.node} if options.node else {})
 

@@ -7,13 +7,14 @@ all changes.
 """
 
 import logging
+import time
 from collections.abc import Callable, Mapping
 from typing import Any
 
 from regnal.bridges.dcs import keys
 from regnal.bridges.dcs.base import CreateResult, DCSWithTakeover, SingleKeyDCS
 from regnal.bridges.dcs.consul.client import ConsulClient, SessionGone
-from regnal.bridges.dcs.consul.lock import ConsulLeaderKey
+from regnal.bridges.dcs.consul.lock import ConsulLeaderKey, LockDelayed
 from regnal.bridges.dcs.consul.reader import ConsulReader
 from regnal.bridges.dcs.consul.service import ServiceRegistration
 from regnal.bridges.dcs.consul.session import ConsulSessionHolder
@@ -27,6 +28,7 @@ from regnal.bridges.dcs.interface import (
 from regnal.bridges.dcs.keys import StoredKey
 from regnal.bridges.dcs.leader_lock import LeaderLockWithTakeover
 from regnal.bridges.dcs.member_key_refresh import renewal_skip_time
+from regnal.bridges.dcs.member_warning import MemberWarningLog
 from regnal.bridges.dcs.open_params import OpenParams
 from regnal.messages.base import Instant, JsonText, MemberName, Seconds
 from regnal.messages.cluster import (
@@ -49,6 +51,11 @@ SERVICE_TIMEOUT_FACTOR = 4
 writing the member key took.
 """
 
+LOCK_DELAY_PAUSE: Seconds = 0.5
+"""Pause after an attempt that a lock delay has blocked. Consul does not announce the end
+of the delay, so the candidates poll.
+"""
+
 ATTEMPTS = 5
 """Maximum attempts to write the member key if its session keeps expiring."""
 
@@ -69,8 +76,11 @@ class ConsulDCS(SingleKeyDCS, DCSWithTakeover):
         self._is_member = request.member is not None
         name = f"{request.key_space.scope}-{request.member}"
         self._session = ConsulSessionHolder(client, name, request.clock, "member")
-        key = ConsulLeaderKey(client, self._prefix, name, request.clock)
-        self._lock = LeaderLockWithTakeover("consul", key)
+        self._key = key = ConsulLeaderKey(client, self._prefix, name, request.clock)
+        self._lock = LeaderLockWithTakeover("consul", key, shorten=key.shorten)
+        self._read_timeout = request.read_timeout
+        self._warning_log = MemberWarningLog(logger)
+        self._log_delay_at = request.clock()
         self._reader = ConsulReader(
             client, self._prefix, request.clock, request.read_timeout
         )
@@ -91,7 +101,12 @@ class ConsulDCS(SingleKeyDCS, DCSWithTakeover):
         return self._reader.read(deadline, consistent)
 
     def watch(self, report: Callable[[ClusterView], None]) -> None:
-        self._reader.watch(report)
+        def report_and_expire(view: ClusterView) -> None:
+            report(view)
+            deadline = self._clock() + self._read_timeout.seconds
+            self._key.delete_if_expired(self._reader.watched_keys, deadline)
+
+        self._reader.watch(report_and_expire if self._is_member else report)
 
     def touch_member(
         self, member: MemberName, document: JsonText, ttl: Seconds, deadline: Instant
@@ -130,14 +145,22 @@ class ConsulDCS(SingleKeyDCS, DCSWithTakeover):
             )
         now = self._clock()
         timeout = max(SERVICE_TIMEOUT, SERVICE_TIMEOUT_FACTOR * (now - started_at))
-        self._update_service(member, document, ttl, min(deadline, now + timeout))
-        return KeyResult(True, is_cached=is_cached)
+        warning = None
+        try:
+            self._service.update(member, document, ttl, min(deadline, now + timeout))
+        except DCSUnavailable as error:
+            warning = f"cannot update its service in Consul ({error})"
+        self._warning_log.update(member, warning)
+        return KeyResult(True, is_cached=is_cached, warning=warning)
 
     def acquire_leader(
         self, member: MemberName, ttl: Seconds, deadline: Instant
     ) -> LeaseResult:
         if self._is_member:
-            return self._lock.acquire(member, ttl, deadline)
+            try:
+                return self._lock.acquire(member, ttl, deadline)
+            except LockDelayed:
+                return self._refuse_during_lock_delay(ttl, deadline)
         # `regnalctl` has no lasting session, so it creates a permanent key.
         path = self._prefix + keys.LEADER
         written = self._client.put(path, member, deadline, if_index=0)
@@ -152,7 +175,7 @@ class ConsulDCS(SingleKeyDCS, DCSWithTakeover):
 
     def read_groups(self, deadline: Instant) -> dict[int, ClusterView]:
         prefix = self._key_space.scope_prefix.lstrip("/")
-        found = self._client.read_prefix(prefix, deadline, "consistent").nodes
+        found = self._client.read_cluster(prefix, deadline, "consistent").nodes
         return self._key_space.groups_in(
             {f"/{node.key}": StoredKey(node.value, node.modified) for node in found}
         )
@@ -184,13 +207,17 @@ class ConsulDCS(SingleKeyDCS, DCSWithTakeover):
         deleted = self._client.delete(self._prefix + key, index, deadline)
         return KeyResult(deleted.value)
 
-    def _update_service(
-        self, member: MemberName, document: JsonText, ttl: Seconds, deadline: Instant
-    ) -> None:
-        try:
-            self._service.update(member, document, ttl, deadline)
-        except DCSUnavailable as error:
-            logger.warning("Could not register the service in Consul: %s", error)
+    def _refuse_during_lock_delay(self, ttl: Seconds, deadline: Instant) -> LeaseResult:
+        now = self._clock()
+        if now >= self._log_delay_at:
+            self._log_delay_at = now + ttl
+            logger.warning(
+                "Consul's lock delay blocks the leader key for up to %g s, because the "
+                "last leader's session was invalidated: see docs/stores.md",
+                ttl,
+            )
+        time.sleep(max(0.0, min(LOCK_DELAY_PAUSE, deadline - now)))
+        return LeaseResult(False, None, now)
 
 
 def _index(revision: Revision) -> int:

@@ -73,7 +73,7 @@ class ConsulWatch:
                 asked_at = self._clock()
                 try:
                     deadline = asked_at + self._timeout.seconds
-                    tree = self._client.read_prefix(self._prefix, deadline, "default")
+                    tree = self._client.read_cluster(self._prefix, deadline, "default")
                 except DCSUnavailable:
                     if self._closing.is_set():
                         return
@@ -110,13 +110,14 @@ class ConsulWatch:
                 return None
             self._send_query(stream, index)
             response = self._read_response(stream)
-            found = as_unsigned(stream.headers.get("x-consul-index")) or 0
-            # An index that goes backward indicates a rebuilt Consul cluster.
-            return (
-                ConsulSnapshot(parse_raw_keys(response), found)
-                if found >= index
-                else None
-            )
+            found = as_unsigned(stream.headers.get("x-consul-index"))
+            if not found:
+                raise StreamEnded("the response has no index")
+            # A plain read tells whether missing keys are only hidden by ACLs, and
+            # resets an index that has decreased.
+            if not response or found < index:
+                return None
+            return ConsulSnapshot(parse_raw_keys(response), found)
         finally:
             with self._lock:
                 self._stream = None

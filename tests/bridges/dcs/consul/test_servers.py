@@ -11,8 +11,8 @@ from regnal.bridges.dcs.clock import boottime
 from regnal.bridges.dcs.interface import (
     DCS,
     DCSDenied,
-    DCSUnavailable,
 )
+from regnal.messages.cluster import ClusterView
 from regnal.runtime.open_dcs import open_dcs
 from tests.bridges.dcs.background_watch import BackgroundWatch
 from tests.bridges.dcs.members import BridgeMember, assert_recovers_with
@@ -28,6 +28,8 @@ from tests.waiting import TIMEOUT, wait_for
 pytestmark = [pytest.mark.server, needs_consul]
 
 TTL = 300.0
+ADMIN_TOKEN = "11111111-2222-3333-4444-555555555555"
+ACL = {"enabled": True, "default_policy": "deny", "tokens": {"master": ADMIN_TOKEN}}
 
 
 def deadline_in(seconds: float = TIMEOUT) -> float:
@@ -92,60 +94,102 @@ def test_lock_survives_deregistration_of_the_agent_node(tmp_path: Path) -> None:
         assert local.renew_leader("pg1", TTL, deadline_in()).granted
 
 
-def test_lock_delay_applies_to_a_lock_tied_to_the_agent_node(tmp_path: Path) -> None:
-    """KNOW-08: this applies if the token permits no other node."""
-    rules = 'key_prefix "" {policy = "write"} session "consul0" {policy = "write"}'
-    admin_token = "11111111-2222-3333-4444-555555555555"
-    acl = {"enabled": True, "default_policy": "deny", "tokens": {"master": admin_token}}
-    with ConsulCluster(tmp_path, acl=acl, token=admin_token) as cluster:
+def create_token(server: ConsulServer, rules: str) -> str:
+    policy = {"Name": "regnal", "Rules": rules}
+    consul_request(server, "/acl/policy", "PUT", policy, ADMIN_TOKEN)
+    request = {"Policies": [{"Name": "regnal"}]}
+    return consul_request(server, "/acl/token", "PUT", request, ADMIN_TOKEN)["SecretID"]
+
+
+def test_rejected_service_is_reported_until_it_is_registered(
+    consul: ConsulCluster, caplog: pytest.LogCaptureFixture
+) -> None:
+    (server,) = consul.servers
+    dcs = open_dcs_on(server, "pg1", register_service=True, service_check_interval="10")
+    document = (
+        '{"role":"replica","state":"running",'
+        '"conn_url":"postgres://127.0.0.1:5433/postgres",'
+        f'"api_url":"http://{server.host}"}}'
+    )
+    for _ in range(2):
+        result = dcs.touch_member("pg1", document, TTL, deadline_in())
+        assert result.written
+        assert "missing unit" in result.warning
+    assert caplog.text.count("missing unit") == 1
+    dcs.reconfigure({"host": server.host, "register_service": True})
+    assert dcs.touch_member("pg1", document, TTL, deadline_in()).warning is None
+    assert dcs.touch_member("pg1", "{}", TTL, deadline_in()).warning is None
+    dcs.close()
+
+
+def test_keys_hidden_by_acls_are_not_an_empty_cluster(tmp_path: Path) -> None:
+    with ConsulCluster(tmp_path, acl=ACL, token=ADMIN_TOKEN) as cluster:
         (server,) = cluster.servers
-        policy = {"Name": "regnal", "Rules": rules}
-        consul_request(server, "/acl/policy", "PUT", policy, admin_token)
-        token_request = {"Policies": [{"Name": "regnal"}]}
-        created = consul_request(
-            server, "/acl/token", "PUT", token_request, admin_token
-        )
-        token = created["SecretID"]
+        token = create_token(server, 'key_prefix "other" {policy = "write"}')
+        admin = open_dcs_on(server, "pg1", token=ADMIN_TOKEN)
+        admin.write_config("{}", None, deadline_in())
+        for options in ({"token": token}, {}):
+            dcs = open_dcs_on(server, "pg2", **options)
+            with pytest.raises(DCSDenied):
+                dcs.read(deadline_in())
+            with pytest.raises(DCSDenied):
+                dcs.read_groups(deadline_in())
+
+        def lose_access(view: ClusterView) -> None:
+            assert view.config == "{}"
+            admin.write_history((), deadline_in())
+            admin.reconfigure({"host": server.host, "token": token})
+
+        with pytest.raises(DCSDenied):
+            admin.watch(lose_access)
+
+
+def test_lock_delay_applies_to_a_lock_tied_to_the_agent_node(tmp_path: Path) -> None:
+    """KNOW-08: this applies if the token permits no other node, but not after expiry."""
+    rules = 'key_prefix "" {policy = "write"} session "consul0" {policy = "write"}'
+    with ConsulCluster(tmp_path, acl=ACL, token=ADMIN_TOKEN) as cluster:
+        (server,) = cluster.servers
+        token = create_token(server, rules)
         local, other = (
             open_dcs_on(server, name, token=token) for name in ("pg1", "pg2")
         )
-        assert local.acquire_leader("pg1", 60.0, deadline_in()).granted
+        expiring = other.acquire_leader("pg2", 1.0, deadline_in())
+        wait_for(
+            "the lease to expire",
+            lambda: local.acquire_leader("pg1", 60.0, deadline_in()).holder != "pg2",
+        )
+        assert boottime() >= expiring.asked_at + 1.0
+        assert local.renew_leader("pg1", 60.0, deadline_in()).granted
         local.release_leader("pg1", None, deadline_in())
         assert other.acquire_leader("pg2", 60.0, deadline_in()).granted
         consul_request(
-            server, "/catalog/deregister", "PUT", {"Node": server.name}, admin_token
+            server, "/catalog/deregister", "PUT", {"Node": server.name}, ADMIN_TOKEN
         )
         # The node registers again within a minute; adding a service makes that
         # immediate.
         consul_request(
-            server, "/agent/service/register", "PUT", {"Name": "any"}, admin_token
+            server, "/agent/service/register", "PUT", {"Name": "any"}, ADMIN_TOKEN
         )
         wait_for(
             "the agent to reappear in the catalog",
             lambda: consul_request(
-                server, f"/catalog/node/{server.name}", token=admin_token
+                server, f"/catalog/node/{server.name}", token=ADMIN_TOKEN
             ),
         )
-        with pytest.raises(DCSUnavailable, match="lock delay blocks the key"):
-            local.acquire_leader("pg1", 60.0, deadline_in())
+        assert local.acquire_leader("pg1", 60.0, deadline_in())[:2] == (False, None)
 
 
 @pytest.mark.slow
 def test_reload_applies_a_replaced_token(tmp_path: Path) -> None:
     """DCS-CONSUL-03, DCS-CONSUL-17, SEC-07: Consul rejects an unknown token."""
-    admin_token = "11111111-2222-3333-4444-555555555555"
-    acl = {
-        "enabled": True,
-        "default_policy": "allow",
-        "tokens": {"master": admin_token},
-    }
+    acl = {**ACL, "default_policy": "allow"}
     with ConsulCluster(tmp_path, acl=acl) as cluster:
         (server,) = cluster.servers
         dcs = open_dcs_on(server, "pg1", token="66666666-2222-3333-4444-555555555555")
         with pytest.raises(DCSDenied, match=r"ACL not found: see consul\.token"):
             dcs.connect(deadline_in())
         member = BridgeMember("pg1", dcs)
-        assert_recovers_with(member, {"host": server.host, "token": admin_token})
+        assert_recovers_with(member, {"host": server.host, "token": ADMIN_TOKEN})
         member.view(lambda view: view.leader_name == "pg1")
         member.bridge.stop()
 

@@ -24,6 +24,7 @@ from regnal.bridges.dcs.interface import (
     SyncDraft,
 )
 from regnal.bridges.interface import Clock
+from regnal.messages.cluster import LeaderStatus
 from regnal.runtime.open_dcs import open_dcs
 from tests.bridges.dcs.background_watch import BackgroundWatch
 from tests.bridges.dcs.offset_clock import OffsetClock
@@ -242,10 +243,86 @@ def test_token_without_access_to_the_lease_node_causes_a_lock_delay(
     assert other.acquire_leader("pg2", TTL, deadline_in()).granted
     agent.remove_node()
     agent.state.nodes.add(AGENT_NODE)
-    with pytest.raises(DCSUnavailable, match="lock delay blocks the key"):
-        local.acquire_leader("pg1", TTL, deadline_in())
-    with pytest.raises(DCSUnavailable, match="the ttl cannot exceed 60 s"):
-        local.acquire_leader("pg1", 90.0, deadline_in())
+    assert local.acquire_leader("pg1", TTL, deadline_in())[:2] == (False, None)
+    assert "lock delay blocks the leader key" in caplog.text
+
+
+def test_lease_on_the_agent_node_is_no_longer_than_the_lock_delay(
+    agent: ConsulAgent,
+) -> None:
+    """Covers requirement KNOW-08."""
+    dcs = open_dcs_on(agent)
+    assert dcs.acquire_leader("pg1", 80.0, deadline_in()).shortened_to is None
+    agent.allows_nodes = False
+    assert dcs.renew_leader("pg1", 90.0, deadline_in()).shortened_to == 60.0
+    session = agent.state.sessions[dcs.read(deadline_in()).leader.session]
+    assert session.lock_delay == 60.0
+
+
+def expire_timer(agent: ConsulAgent) -> None:
+    timer = agent.state.entries["service/My Cluster/leader_timer"]
+    agent.state.sessions[timer.session].ends_at = 0.0
+    wait_for("the timer to expire", lambda: timer.session is None)
+
+
+@pytest.mark.parametrize("origin", ["acquisition", "handover", "takeover"])
+def test_expired_lease_on_the_agent_node_has_no_lock_delay(
+    origin: str, agent: ConsulAgent
+) -> None:
+    """Covers requirement DCS-CONSUL-18."""
+    agent.allows_nodes = False
+    first, second, third = (open_dcs_on(agent, f"pg{n}") for n in (1, 2, 3))
+    assert first.acquire_leader("pg1", TTL, deadline_in()).granted
+    if origin == "handover":
+        status = LeaderStatus(optime=1)
+        assert first.hand_over_leader("pg1", "pg2", status, TTL, deadline_in()).granted
+    elif origin == "takeover":
+        sync = first.write_sync(SyncDraft("pg1", ("pg2",), 0), None, deadline_in())
+        assert second.take_over_leader(
+            "pg2", "pg1", sync.revision, TTL, deadline_in()
+        ).granted
+    with BackgroundWatch(third) as watching:
+        watching.until(lambda view: view.leader is not None)
+        assert not third.acquire_leader("pg3", TTL, deadline_in()).granted
+        expire_timer(agent)
+        watching.until(lambda view: view.leader is None)
+        assert "service/My Cluster/leader" not in agent.state.delayed
+
+
+def test_lease_with_an_expired_timer_is_not_renewed(agent: ConsulAgent) -> None:
+    agent.allows_nodes = False
+    dcs = open_dcs_on(agent)
+    assert dcs.acquire_leader("pg1", TTL, deadline_in()).granted
+    expire_timer(agent)
+    assert not dcs.renew_leader("pg1", TTL, deadline_in()).granted
+
+
+def test_missing_or_earlier_timer_does_not_end_a_lease(agent: ConsulAgent) -> None:
+    """Covers requirement KNOW-08."""
+    agent.allows_nodes = False
+    former, leader = open_dcs_on(agent), open_dcs_on(agent, "pg2")
+    assert former.acquire_leader("pg1", TTL, deadline_in()).granted
+    former.release_leader("pg1", None, deadline_in())
+    agent.allows_nodes = True
+    assert leader.acquire_leader("pg2", TTL, deadline_in()).granted
+    agent.allows_nodes = False
+    expire_timer(agent)
+    assert former.acquire_leader("pg1", TTL, deadline_in()).holder == "pg2"
+    del agent.state.entries["service/My Cluster/leader_timer"]
+    assert former.acquire_leader("pg1", TTL, deadline_in()).holder == "pg2"
+
+
+def test_lower_index_is_a_rollback_only_if_the_keys_differ(agent: ConsulAgent) -> None:
+    """The index of a prefix decreases when Consul drops a deleted key's tombstone."""
+    dcs = open_dcs_on(agent)
+    for tombstone in (100, 50):
+        dcs.write_config("{}", None, deadline_in())
+        agent.state.index += tombstone
+        before = dcs.read(deadline_in())
+        agent.state.index -= tombstone
+        assert dcs.read(deadline_in()).may_follow(before)
+        agent.wipe()
+        assert not dcs.read(deadline_in(), consistent=True).may_follow(before)
 
 
 def test_lost_sessions_are_recreated(agent: ConsulAgent) -> None:
@@ -401,7 +478,7 @@ def test_failed_service_registration_does_not_block_the_member_key(
     dcs = open_dcs_on(agent, register_service=True)
     agent.accepts_services = False
     assert dcs.touch_member("pg1", member_document(), TTL, deadline_in()).written
-    assert "Could not register the service in Consul" in caplog.text
+    assert "cannot update its service in Consul" in caplog.text
     agent.accepts_services = True
     dcs.touch_member("pg1", member_document(), TTL, deadline_in())
     assert agent.state.services
