@@ -16,8 +16,9 @@ EXPECTED = (
     "the member key exists as long as its pod",
     "root bypasses permission checks",
     "intentional difference, covered by another test",
-    # The release suite runs these cases on version 18.
+    # The release suite runs these cases on versions 18 and 12.
     "applies from PostgreSQL ",
+    "applies up to PostgreSQL ",
 )
 """The beginnings of the accepted reasons."""
 

@@ -28,6 +28,7 @@ from regnal.bridges.postgres.provision.local_wal_end import (
     find_local_wal_end,
 )
 from regnal.bridges.postgres.provision.record_comparison import compare_records
+from regnal.bridges.postgres.replication.exclusive_backup import exclusive_backup_start
 from regnal.bridges.postgres.replication.lost_commits import (
     find_record_end_after,
     summarize_local_wal,
@@ -422,6 +423,8 @@ def _with_final_end(
     end = find_record_end_after(operation, local_end.timeline, limit, timeout)
     if end is None:
         return local_end
+    if end == limit and _is_backup_cut_off(operation, local_end, upstream):
+        return local_end
     if (
         end == limit
         and local_end.was_primary
@@ -432,6 +435,23 @@ def _with_final_end(
         if found is not None and found.timeline == local_end.timeline:
             end = max(local_end.lsn, min(found.lsn, limit))
     return replace(local_end, lsn=end, is_final=True, checkpoint_end=local_end.lsn)
+
+
+def _is_backup_cut_off(
+    operation: OperationContext, local_end: LocalWalEnd, upstream: UpstreamHistory
+) -> bool:
+    """Return True if the data is labeled as an exclusive backup whose end the upstream cannot
+    send, because the local WAL already reaches the end of the timeline.
+
+    A standby would wait for that record forever. Crash recovery does not.
+    """
+    fork = switch_point(local_end.timeline, upstream)
+    if fork is None or exclusive_backup_start(operation.options.data_dir) is None:
+        return False
+    found = find_wal_end(operation.options, operation.cancel)
+    return (
+        found is not None and found.timeline == local_end.timeline and found.lsn >= fork
+    )
 
 
 def compare(local_end: LocalWalEnd, upstream: UpstreamHistory) -> DivergenceChecked:

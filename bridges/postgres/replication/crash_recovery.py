@@ -19,6 +19,10 @@ from regnal.bridges.postgres.pgdata.missing_tablespaces import (
 )
 from regnal.bridges.postgres.process.output_log import OutputLog
 from regnal.bridges.postgres.process.run import find_binary, run_program
+from regnal.bridges.postgres.replication.exclusive_backup import (
+    RECOVERY_FILES,
+    cancel_interrupted_backup,
+)
 from regnal.bridges.postgres.server.archiving import archive_ready_files
 from regnal.bridges.postgres.server.operation_context import OperationContext
 from regnal.bridges.postgres.server.pgdata_repair import prepare_data_directory
@@ -30,8 +34,6 @@ from regnal.bridges.postgres.server.postmaster import (
 from regnal.messages.base import Seconds
 from regnal.messages.postgres import CrashRecovered, RecoverCrashed
 from regnal.messages.reasons import because
-
-RECOVERY_FILES = ("standby.signal", "recovery.signal", "recovery.conf")
 
 NO_ARCHIVING_SETTINGS = {"archive_mode": "on", "archive_command": "false"}
 """Settings that make archiving fail, so that no WAL is archived, or removed as if it
@@ -72,6 +74,7 @@ def recover(operation: OperationContext, timeout: Seconds | None) -> None:
     options = operation.options
     if not kill_orphans(options.data_dir):
         raise OperationError(because("CHILDREN_LEFT"))
+    cancel_interrupted_backup(options, operation.cancel)
     if is_fresh_backup(options):
         # PostgreSQL refuses single-user recovery of a backup that was never started
         # (P-RWD-12).
