@@ -1,5 +1,6 @@
 """Choose the synchronous standbys, as a pure function of the primary's status."""
 
+from regnal.actors.shared.candidates import STARTING_STATES
 from regnal.actors.sync_standby_manager.stalled_standbys import confirmed_position
 from regnal.messages.application_name import (
     PLACEHOLDER,
@@ -78,12 +79,16 @@ def streaming_standbys(
     me: MemberName,
     silent: frozenset[str] = frozenset(),
     synchronous_commit: str = "on",
+    synchronous: frozenset[str] = frozenset(),
 ) -> tuple[Standby, ...]:
     """Return the members that have a streaming WAL sender.
 
     Connections are skipped if they report no LSN (SYNC-08), use this member's own name
     (P-SYNC-10) or are on another timeline (SYNC-22). `silent` holds the names of
     standbys whose confirmation is overdue.
+
+    A starting server streams before it is consistent, and cannot be promoted until then. It may
+    be chosen only if it is already `synchronous`, because its member key may just be late.
     """
     members = {
         sender_key(member.name): member
@@ -106,6 +111,7 @@ def streaming_standbys(
         if not is_on_current_timeline(sender, status):
             continue
         assert sender.flush_lsn is not None
+        is_starting = member.state in STARTING_STATES
         standby = Standby(
             name=member.name,
             flushed=sender.flush_lsn,
@@ -113,11 +119,12 @@ def streaming_standbys(
             is_reported=sender.sync_state in ("sync", "quorum"),
             is_silent=sender_key(member.name) in silent,
             is_shared=sender_key(member.name) in shared,
-            may_be_chosen=member.tags.may_be_synchronous,
+            may_be_chosen=member.tags.may_be_synchronous
+            and (not is_starting or sender_key(member.name) in synchronous),
             may_lead=member.tags.may_lead,
             sync_priority=member.tags.sync_priority,
             failover_priority=member.tags.failover_priority,
-            is_impaired=member.refuses_clients or member.disk_full,
+            is_impaired=member.refuses_clients or member.disk_full or is_starting,
             is_replay_stalled=member.replay_stalled,
         )
         # Of two connections with the same name, only the lower LSN is certain.

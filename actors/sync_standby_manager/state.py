@@ -529,6 +529,7 @@ class SyncManager(Facts):
             self.member,
             stalled,
             self.settings.synchronous_commit if self.settings else "on",
+            self.synchronous,
         )
         return tuple(standby for standby in found if standby.key not in lost)
 

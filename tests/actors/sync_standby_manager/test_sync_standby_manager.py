@@ -389,3 +389,26 @@ def test_resumed_leader_does_not_claim_the_sync_key(leader, sync, at) -> None:
     harness = leading("pg2", sync=key("pg2"), value="pg2")
     seen = cluster_observed(*MEMBERS, leader=leader, sync=sync)
     assert writes(harness.receive(seen, at=at)) is None
+
+
+@pytest.mark.parametrize("mode", ["on", "quorum"])
+@pytest.mark.parametrize("state", ["starting", "restarting"])
+def test_streaming_member_is_not_chosen_until_it_has_started(
+    mode: str, state: str
+) -> None:
+    """SYNC-01: it streams before it is consistent, and cannot be promoted until then."""
+    harness = leading(sync=key(), settings=configured(synchronous_mode=mode)).receive(
+        cluster_observed("pg1", member("pg2", state=state), sync=key())
+    )
+    for _ in range(3):
+        harness = harness.receive(streams("pg2"))
+        assert changes(harness) == ()
+    assert changes(harness.receive(cluster_observed("pg1", "pg2", sync=key())))
+
+
+def test_starting_member_stays_synchronous_until_another_can_replace_it() -> None:
+    harness = leading("pg2", sync=key("pg2"), value="pg2").receive(
+        cluster_observed("pg1", member("pg2", state="starting"), "pg3", sync=key("pg2"))
+    )
+    assert changes(harness) == ()
+    assert sets(harness.receive(streams("pg2", "pg3", value="pg2"))) == "2 (pg2,pg3)"
