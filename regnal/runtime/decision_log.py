@@ -16,6 +16,7 @@ from collections.abc import Callable
 
 from regnal.actors.election import lease
 from regnal.actors.election.data_directory import refuse_an_unusable_data_directory
+from regnal.actors.election.pause import has_foreign_data
 from regnal.actors.election.race import leave_the_race_to_a_better_one
 from regnal.actors.election.rules import IDLE, LOG_TEXTS
 from regnal.actors.election.state import Election
@@ -186,6 +187,11 @@ class DecisionLogger:
         # JSON line.
         fields = {} if rule in IDLE else {"rule": rule}
         logger.info("%s%s", "PAUSE: " if state.paused else "", text, extra=fields)
+        if is_heartbeat and state.paused and has_foreign_data(state):
+            logger.warning(
+                "system ID has changed while in paused mode: the data directory does not "
+                "have the cluster's system identifier"
+            )
         if rule == "keep_following" and _awaits_lease_expiry(state):
             logger.info(
                 "The leader %s does not respond; waiting for it to return or for its "

@@ -43,7 +43,7 @@ from tests.actors.builders import (
     primary,
     sender,
 )
-from tests.actors.election.views import NEWCOMER
+from tests.actors.election.views import NEWCOMER, STANDBY, with_postgres, with_settings
 from tests.regnal.runtime.logger_driver import LoggerDriver
 
 COMMAND = ReleaseLeader(member="pg1", last_lsn=None, deadline=1.0)
@@ -407,3 +407,16 @@ def test_each_incident_message_is_logged_in_one_line(
     (record,) = caplog.records
     assert record.levelname == level
     assert words in record.getMessage()
+
+
+def test_foreign_data_is_logged_during_a_pause(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    """Covers requirement PAUSE-06."""
+    foreign = with_postgres(STANDBY, system_identifier="1" * 19)
+    decide(
+        make_driver(),
+        "keep_hands_off_in_pause",
+        state=with_settings(foreign, paused=True),
+    )
+    assert "system ID has changed while in paused mode" in caplog.text
