@@ -75,7 +75,13 @@ class Demonstration:
     def _start(self) -> None:
         self._announce("Starting three members with embedded Raft")
         for member in self._cluster.members:
-            self._cluster.start(member)
+            try:
+                self._cluster.start(member)
+            except PermissionError as error:
+                raise DemoFailed(
+                    f"the members' user cannot access {error.filename}: install Regnal and "
+                    "its Python outside home directories, or do not run the demo as root"
+                ) from error
         self._cluster.wait(
             "a primary", START_TIMEOUT, lambda: self._leader() is not None
         )
