@@ -70,7 +70,7 @@ class _LeaderChangeCommand(click.Command):
             extra = super().parse_args(ctx, args)
         except click.NoSuchOption as error:
             if error.option_name in ("--to", "--target", "--member", "--new-leader"):
-                error.possibilities = ["--candidate"]
+                ctx.fail(f"{error.message} Name the new leader with --candidate.")
             raise
         if extra and not ctx.resilient_parsing:
             ctx.fail(
