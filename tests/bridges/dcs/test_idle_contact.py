@@ -31,7 +31,7 @@ def test_idle_watch_reports_responses(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(f"regnal.bridges.dcs.{interval}", 1.0)
-    responded = threading.Event()
+    responded = threading.Semaphore(0)
     with options_for(dcs_name, servers, scope, "ours") as options:
         dcs = open_dcs(
             dcs_name,
@@ -40,7 +40,8 @@ def test_idle_watch_reports_responses(
             scope=scope,
             member="ours",
             ttl=30.0,
-            read_timeout=ReadTimeout(on_response=responded.set),
+            read_timeout=ReadTimeout(on_response=responded.release),
         )
     with closing(dcs), BackgroundWatch(dcs):
-        assert responded.wait(TIMEOUT)
+        for _ in range(2):  # the first may be the initial read
+            assert responded.acquire(timeout=TIMEOUT)

@@ -580,6 +580,7 @@ def test_path_that_cannot_be_examined_is_a_problem(
     option: str, base: dict[str, Any], tmp_path: Path
 ) -> None:
     """A name that is too long fails like a directory that cannot be entered, even for root."""
+    base["postgresql"]["authentication"]["replication"]["password"] = "secret"
     section, name = option.split(".")
     base.setdefault(section, {})[name] = str(tmp_path / ("x" * 300) / "file")
     problems = validation_problems(load_config(base, directory=tmp_path))
