@@ -63,7 +63,10 @@ def commit_barrier(
         have_ended = _wait_for_commits(operation, sessions)
         try:
             # This also stops a commit that gets the lock just before its own signal arrives.
-            disconnect_nodes(options.data_dir)
+            if count := disconnect_nodes(options.data_dir):
+                logger.info(
+                    "Closed %d connection(s) to other servers before the stop.", count
+                )
         except OSError as error:
             if not have_ended:
                 logger.warning(

@@ -270,8 +270,9 @@ def test_worker_stops_while_another_group_hangs(cluster):
                 " 'Citus Maintenance Daemon' AND xact_start < now() - interval '3 s'"
             ),
         )
+        logged = len(primary.log.read_text())
         worker.restart()
-        assert "that delayed the shutdown" in primary.log.read_text()
+        assert "to other servers before the stop" in primary.log.read_text()[logged:]
     finally:
         for member in hung.members:
             hung.kill(member)

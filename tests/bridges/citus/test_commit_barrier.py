@@ -25,7 +25,9 @@ def test_shutdown_is_immediate_only_if_nothing_else_stops_the_commits(
     monkeypatch.setattr(commit_barrier, "TIMEOUT", 0.0)
     monkeypatch.setattr(commit_barrier, "is_in_production", lambda _: True)
     monkeypatch.setattr(commit_barrier, "connect_to_database", lambda *_: session)
-    monkeypatch.setattr(commit_barrier, "disconnect_nodes", Mock(side_effect=error))
+    monkeypatch.setattr(
+        commit_barrier, "disconnect_nodes", Mock(return_value=1, side_effect=error)
+    )
     command = StopPostgres(mode="fast", checkpoint_first=False, timeout=60)
     with commit_barrier.commit_barrier(operation, command) as safe:
         assert (safe.mode, session.close.called) == (mode, False)
