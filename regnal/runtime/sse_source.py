@@ -3,13 +3,12 @@
 import logging
 import sys
 from collections.abc import Callable, Iterator
-from datetime import datetime
 from pathlib import Path
 
 from regnal.bridges.http.event_stream import EventFrame, EventQuery
 from regnal.events.cloudevents import CloudEvent
 from regnal.events.patterns import describe_unknown_patterns
-from regnal.journal.hlc import format_wall_time, wall_clock
+from regnal.journal.hlc import wall_clock
 from regnal.journal.http_source import HEARTBEAT
 from regnal.journal.paths import RecordNumber
 from regnal.journal.public_events import EventReader
@@ -25,13 +24,6 @@ from regnal.messages.identity import IdentityTuple, MemberIdentity
 from regnal.runtime.consumers import matches_patterns
 
 logger = logging.getLogger(__name__)
-
-_ID_BASE = 10**8
-"""An event ID is the record's Unix time in seconds, followed by the last eight digits of its number.
-
-The number alone is reused after the journal, or its end, was lost. The ID must remain an integer
-of at most 18 digits, which a running daemon of an earlier release expects.
-"""
 
 
 class ServedEvents:
@@ -67,18 +59,15 @@ class ServedEvents:
             if query.since is None
             else parse_time_argument(query.since, wall_clock())
         )
-        after, unseen_since = _resume_position(query.after or 0, now)
+        after = query.after or 0
+        if after > now:
+            after = 0  # the client's position is from a lost journal
         if query.after is None and since is None and query.follow:
             after = start = now
         else:
             found = segments_in_window(
                 self._directory, JournalWindow(after=after, since=since)
             )
-            if unseen_since is not None:
-                later = segments_in_window(
-                    self._directory, JournalWindow(since=unseen_since)
-                )
-                found = max(found, later, key=len)
             start = found[0].first - 1 if found else after
         reader = EventReader(self._reporter)
         for item in self._records(start, stop_at_end=not query.follow):
@@ -88,12 +77,8 @@ class ServedEvents:
             events = [
                 event for event in reader.read(item) if _matches_query(event, query)
             ]
-            if not events or (since is not None and item.wall < since):
-                continue
-            if item.n > after or (
-                unseen_since is not None and item.wall >= unseen_since
-            ):
-                yield from _frames(_event_id(item), events)
+            if item.n > after and (since is None or item.wall >= since):
+                yield from _frames(item.n, events)
 
     def _records(
         self, start: RecordNumber, *, stop_at_end: bool
@@ -116,34 +101,15 @@ class ServedEvents:
                 previous = item
 
 
-def _event_id(record: JournalRecord) -> int:
-    second = int(datetime.fromisoformat(record.wall).timestamp())
-    return second * _ID_BASE + record.n % _ID_BASE
-
-
-def _resume_position(
-    event_id: int, head: RecordNumber
-) -> tuple[RecordNumber, str | None]:
-    """Return the last record that the client has seen, and the time from which it has seen none.
-
-    A position beyond `head` is from a lost journal. The IDs of earlier releases have no time.
-    """
-    second, digits = divmod(event_id, _ID_BASE)
-    if second < _ID_BASE:
-        return event_id if event_id <= head else 0, None
-    number = max(0, head - (head - digits) % _ID_BASE)
-    return number, format_wall_time((second + 1) * 1_000_000)
-
-
 def _matches_query(event: CloudEvent, query: EventQuery) -> bool:
     if query.members and event.subject not in query.members:
         return False
     return matches_patterns(event, query.names)
 
 
-def _frames(number: int, events: list[CloudEvent]) -> Iterator[EventFrame]:
+def _frames(number: RecordNumber, events: list[CloudEvent]) -> Iterator[EventFrame]:
     for index, event in enumerate(events, 1):
-        # Only a record's last event carries the ID, so a client that resumes from
+        # Only a record's last event carries its number, so a client that resumes from
         # it misses nothing.
         is_last = index == len(events)
         yield EventFrame(number if is_last else None, event.type, event.json_bytes())

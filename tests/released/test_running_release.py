@@ -5,7 +5,6 @@
 
 import json
 import os
-import re
 import subprocess
 import sys
 import tarfile
@@ -121,9 +120,7 @@ def run_program(site_packages, journal, after_start):
 def test_the_upgrade_does_not_change_a_result(results, name):
     unchanged, upgraded = results
     assert unchanged[name]
-    # An event's ID now has a time before the record number. Both forms resume a stream.
-    result = re.sub(r"'id: \d{10}0*", "'id: ", str(upgraded[name]))
-    assert result == str(unchanged[name])
+    assert upgraded[name] == unchanged[name]
 
 
 def test_the_release_reads_the_current_parameter_rules(results):

@@ -213,28 +213,3 @@ def test_an_unknown_type_is_accepted_and_logged(
     with event_stream(api, "?type=leader.electd&follow=false") as response:
         assert (response.status, response.read()) == (200, b":\n\n")
     assert "did you mean leader.elected?" in caplog.text
-
-
-def test_id_from_a_lost_journal_skips_nothing_in_a_longer_one(
-    live: GrowingJournal, api: RunningApi, tmp_path: Path
-) -> None:
-    live.record_joins("old")
-    with event_stream(api, "?follow=false") as response:
-        last_event_id = next_event(response)["id"]
-    new = GrowingJournal(tmp_path / "new")
-    new.member.time.seconds += 60
-    new.record_joins("pg2", "pg3", "pg4")
-    with serving(events=new.source) as restarted:
-        restarted.publish(primary())
-        with event_stream(restarted, "?follow=false", last_event_id) as response:
-            assert response.read().count(b"event: ") == 3
-
-
-def test_id_of_an_earlier_release_is_a_record_number(
-    live: GrowingJournal, api: RunningApi
-) -> None:
-    live.record_joins("pg2")
-    number = live.member.ledger.head.number
-    live.record_joins("pg3")
-    with event_stream(api, last_event_id=str(number)) as response:
-        assert joined_member(next_event(response)) == "pg3"
