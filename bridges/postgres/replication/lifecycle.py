@@ -36,6 +36,9 @@ from regnal.bridges.postgres.replication.apply_config import (
 )
 from regnal.bridges.postgres.replication.archiver_stop import ArchiverStop
 from regnal.bridges.postgres.replication.crash_recovery import is_fresh_backup
+from regnal.bridges.postgres.replication.exclusive_backup import (
+    cancel_interrupted_backup,
+)
 from regnal.bridges.postgres.replication.foreign_timeline import choose_target_timeline
 from regnal.bridges.postgres.replication.node_connections import NodeConnections
 from regnal.bridges.postgres.replication.synchronous import (
@@ -278,6 +281,8 @@ def _launch(operation: OperationContext, command: StartPostgres) -> PostmasterHa
     reject_missing_tablespaces(operation.options, as_primary=command.role == "primary")
     if not kill_orphans(operation.options.data_dir):
         raise OperationError(because("CHILDREN_LEFT"))
+    if command.upstream is None:  # otherwise the divergence check has decided
+        cancel_interrupted_backup(operation.options, operation.cancel)
     if command.role == "standby":
         _archive_wal_of_former_primary(operation, command)
     else:

@@ -25,6 +25,7 @@ from regnal.messages.postgres import (
     PromotePostgres,
     RecoverCrashed,
     RewindPostgres,
+    StartPostgres,
 )
 from tests.bridges.postgres.recorder import (
     MemberHarness,
@@ -179,3 +180,15 @@ def test_label_is_kept_if_files_were_copied(
     (data / "copy").replace(data / name)
 
     assert keeps_label(primary)
+
+
+def test_crashed_primary_starts_as_a_standby_without_a_leader(
+    primary: MemberHarness,
+) -> None:
+    start_backup(primary)
+    crash(primary)
+
+    start = StartPostgres(role="standby", upstream=None, timeout=60.0)
+    primary.do(start, PostgresStarted)
+
+    assert sql(primary.options, "SELECT a FROM t") == [(42,)]
