@@ -54,11 +54,14 @@ def find_terms(evidence: Evidence) -> tuple[LeadershipTerm, ...]:
     merged: list[LeadershipTerm] = []
     for term in found:
         if merged and _is_same(merged[-1], term):
+            # etcd v2 shows a member that starts later another revision, and it may miss the end.
+            seen = merged[-1].ended
+            is_late = term.ended is None and (seen or 0) > term.started + CATCH_UP_TIME
             merged[-1] = LeadershipTerm(
                 holder=term.holder,
                 revisions=merged[-1].revisions + term.revisions,
                 started=merged[-1].started,
-                ended=term.ended,
+                ended=seen if is_late and term is not found[-1] else term.ended,
                 was_gone=term.was_gone,
             )
         else:
