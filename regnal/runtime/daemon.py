@@ -309,7 +309,8 @@ class Daemon:
             return None
         if not is_alive(existing.api_url, self._client):
             return None
-        return describe_name_conflict(existing, self._settings.scope)
+        conflict = describe_name_conflict(existing, self._settings.scope)
+        return f"Can't start; there is already a node named {existing.name!r} running: {conflict}"
 
     def _emit_daemon_started(self) -> None:
         stamper = self._journal.stamper

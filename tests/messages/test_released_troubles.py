@@ -11,7 +11,7 @@ from regnal.bridges.dcs.member_values import parse_member
     ("sentence", "code"),
     [
         (
-            "clients cannot use PostgreSQL: its disk does not answer; let it go on",
+            "clients cannot use PostgreSQL: its disk does not answer",
             "CLIENTS_WAIT",
         ),
         ("commits wait, since there is no synchronous standby", "COMMITS_WAIT"),

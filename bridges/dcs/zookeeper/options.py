@@ -14,6 +14,7 @@ from regnal.bridges.dcs.zookeeper.settings import (
     ZooKeeperSettings,
     parse_server,
 )
+from regnal.bridges.extras import install_command
 from regnal.bridges.tls_client import create_client_context
 from regnal.bridges.tls_reload import ReloadingContext, TlsSource
 
@@ -129,6 +130,6 @@ def _sasl(credential: str) -> Mapping[str, str]:
     if importlib.util.find_spec("puresasl") is None:
         raise DCSMisconfigured(
             "zookeeper.auth_data.sasl: the Python package puresasl is not installed: "
-            "pip install '.[zookeeper]' in Regnal's source directory"
+            f"{install_command('zookeeper')}"
         )
     return {"mechanism": "DIGEST-MD5", "username": username, "password": password}
