@@ -79,6 +79,7 @@ class ConsulWatch:
                         return
                     raise
                 self._read_duration = self._clock() - asked_at
+            self._timeout.on_response()
             if tree.nodes != reported:
                 reported = tree.nodes
                 report(tree)
