@@ -17,6 +17,7 @@ import consul
 import consul.base
 from urllib3 import HTTPHeaderDict
 
+from regnal.bridges.dcs.consul.election_probe import election_probe
 from regnal.bridges.dcs.consul.settings import Consistency, ConsulSettings
 from regnal.bridges.dcs.http.client import HttpResponse
 from regnal.bridges.dcs.http.retry import (
@@ -336,7 +337,8 @@ class ConsulClient:
             def attempt(server: str, timeout: Seconds) -> HttpResponse:
                 return self._send(method, server + url, body, timeout)
 
-            return self.failover.call(attempt, deadline, lambda: None)
+            probe = election_probe(self.failover.client)
+            return self.failover.call(attempt, deadline, lambda: None, probe)
 
         transport = LibraryTransport(send_request)
         try:

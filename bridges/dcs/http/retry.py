@@ -287,7 +287,7 @@ class FailoverClient:
     ) -> A:
         """Send the request to one server, supervised if there is another to turn to."""
         servers = self.endpoints.in_order()
-        if probe is None or len(servers) < 2:
+        if probe is None or len(servers) * self._servers_per_address < 2:
             return attempt(server, timeout)
         request: SupervisedRequest[A] = SupervisedRequest(server, servers, probe)
         return request.run(attempt, timeout, self._timeouts.late_after)
