@@ -34,8 +34,8 @@ POLL_INTERVAL: Seconds = 0.002
 
 DATABASES = """
 SELECT DISTINCT datname FROM pg_stat_activity
- WHERE application_name = 'Citus Maintenance Daemon' AND current_setting('synchronous_standby_names') <> ''"""
-"""Query for the databases in which a distributed commit can wait for a standby."""
+ WHERE application_name = 'Citus Maintenance Daemon'"""
+"""Query for the databases in which distributed commits can run."""
 
 LOCK = """
 SET lock_timeout = 0; SET deadlock_timeout = '100ms'; SET idle_in_transaction_session_timeout = '10s';
