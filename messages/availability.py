@@ -22,7 +22,7 @@ HANG_DESCRIPTIONS: Mapping[ClientOperation, str] = {
     "statement": "statements get no response",
     "commit": "commits do not complete",
     "disk": "its disk does not respond",
-    "log": "the program that receives its log does not read it",
+    "log": "the program that reads its log has stalled, and must be restarted first",
 }
 """Description of the failure of each operation."""
 

@@ -55,8 +55,8 @@ class ObjectStore:
         """Read an object in order to change it. The body is empty if it does not exist.
 
         The leader restores its labels, without which the watch reports its keys as
-        missing. Other members do not, because one that is configured with other labels
-        would hide the object. The leader object gets them with the next renewal.
+        missing. Other members do so only when they write, because one that is configured with other
+        labels would hide the object. The leader object gets them with the next renewal.
         """
         response = self._client.get(
             self._names.kind, self._names.name_for(part), deadline

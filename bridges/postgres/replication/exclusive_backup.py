@@ -62,7 +62,8 @@ def cancel_interrupted_backup(options: PostgresOptions, cancel: CancelToken) -> 
         ):
             logger.warning(
                 "Keeping %s, because the data may be a restored backup. If the primary "
-                "crashed during pg_start_backup() instead, PostgreSQL may fail to start.",
+                "crashed during pg_start_backup() instead, PostgreSQL may fail to start: fail over, or "
+                "rename the file and restart PostgreSQL.",
                 label,
             )
             return

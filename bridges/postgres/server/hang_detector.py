@@ -31,6 +31,7 @@ from regnal.messages.availability import (
     HANG_DESCRIPTIONS,
     MIN_RECORDED_HANG,
     REPORT_AFTER,
+    ClientOperation,
     ServerKilled,
     ServiceObserved,
 )
@@ -163,7 +164,7 @@ class HangDetector:
             client.pending_step,
         )
         is_blocked = blocked_for >= threshold
-        self._log_slowness(runner.pending_for >= threshold and not is_blocked)
+        self._log_slowness(runner.pending_for >= threshold and not is_blocked, step)
         if not is_blocked and client.is_standby:
             # On a primary, only a commit shows whether a stalled disk matters.
             blocked_for, step = storage.disk_stalled_for, "disk"
@@ -209,8 +210,12 @@ class HangDetector:
             probe.evidence.postmaster_blocked_for, min(backends, storage.wal_idle_for)
         )
 
-    def _log_slowness(self, is_slow: bool) -> None:
-        if is_slow and not self._is_slow:
+    def _log_slowness(self, is_slow: bool, step: ClientOperation) -> None:
+        if is_slow and not self._is_slow and step == "log":
+            logger.warning(
+                "Sessions that log are blocked: restart the program that reads PostgreSQL's log."
+            )
+        elif is_slow and not self._is_slow:
             logger.warning(
                 "PostgreSQL is slow to respond, but there is no evidence that it hangs, so "
                 "it is left running. Check its load, locks, authentication and disks."
