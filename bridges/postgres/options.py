@@ -7,13 +7,11 @@ each change. It is never part of a message.
 from collections.abc import Mapping
 from dataclasses import field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal, Protocol
+from typing import Any, Literal, Protocol
 
+from regnal.bridges.postgres.process.cancellation import CancelToken
 from regnal.messages.frozen import frozen
 from regnal.messages.settings import CitusGroup
-
-if TYPE_CHECKING:
-    from regnal.bridges.postgres.process.run import CancelToken
 
 
 @frozen
@@ -79,7 +77,7 @@ class AfterUpgrade:
 class ReplicaBackups(Protocol):
     """The backups that the replica creation method of `backup.tool` may restore."""
 
-    def tablespace_locations(self, cancel: "CancelToken") -> set[Path]:
+    def tablespace_locations(self, cancel: CancelToken) -> set[Path]:
         """Return the locations of their tablespaces. Raises OperationError and Cancelled."""
         ...
 

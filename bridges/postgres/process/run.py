@@ -7,12 +7,10 @@ through this module.
 
 import contextlib
 import os
-import select
 import shutil
 import signal
 import subprocess
 import sys
-import threading
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
@@ -21,12 +19,12 @@ from typing import IO
 from regnal.bridges.host.pidfd import open_process
 from regnal.bridges.host.spawn import start_session
 from regnal.bridges.postgres.errors import (
-    Cancelled,
     MissingBinary,
     ProgramNotStarted,
     ProgramTimeout,
 )
 from regnal.bridges.postgres.options import PostgresOptions
+from regnal.bridges.postgres.process.cancellation import CancelToken as CancelToken
 from regnal.bridges.postgres.process.versions import bin_dir_of
 from regnal.messages.base import Seconds
 from regnal.messages.frozen import frozen
@@ -64,69 +62,6 @@ class ProgramResult:
     def output(self) -> str:
         """Return standard output and standard error combined, for error reports."""
         return "\n".join(filter(None, (self.stdout.strip(), self.stderr.strip())))
-
-
-class CancelToken:
-    """An irreversible signal that an operation must stop.
-
-    The token can be checked, waited for, or polled together with other file
-    descriptors.
-    """
-
-    def __init__(self) -> None:
-        self._descriptor = os.eventfd(0, os.EFD_CLOEXEC | os.EFD_NONBLOCK)
-        self._lock = threading.Lock()
-        self._open = True
-        self._reason: str | None = None
-
-    def cancel(self, reason: str) -> None:
-        """Cancel the operation. This is thread-safe, and repeated calls keep the first
-        reason.
-        """
-        with self._lock:
-            if self._reason is None:
-                self._reason = reason
-                if self._open:
-                    os.eventfd_write(self._descriptor, 1)
-
-    @property
-    def reason(self) -> str | None:
-        """Return the reason for the cancellation, or None if the token is not canceled."""
-        return self._reason
-
-    def fileno(self) -> int:
-        """Return a file descriptor that becomes permanently readable on cancellation."""
-        return self._descriptor
-
-    def raise_if_cancelled(self) -> None:
-        if self._reason is not None:
-            raise Cancelled(self._reason)
-
-    def wait(self, seconds: Seconds, *descriptors: int) -> list[int]:
-        """Wait until one of `descriptors` is readable, and return the readable ones.
-
-        Return an empty list on timeout. Raises Cancelled.
-        """
-        self.raise_if_cancelled()
-        poll = select.poll()
-        for descriptor in (self._descriptor, *descriptors):
-            poll.register(descriptor, select.POLLIN)
-        ready = [found for found, _ in poll.poll(max(0.0, seconds) * 1000)]
-        self.raise_if_cancelled()
-        return ready
-
-    def close(self) -> None:
-        """Close the file descriptor. No thread may wait on the token afterward."""
-        with self._lock:
-            if self._open:
-                self._open = False
-                os.close(self._descriptor)
-
-    def __enter__(self) -> "CancelToken":
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.close()
 
 
 def run_program(
