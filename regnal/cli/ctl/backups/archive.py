@@ -19,13 +19,19 @@ from regnal.bridges.backups.lineage import (
     switches_of,
 )
 from regnal.bridges.backups.pgbackrest import join_for_postgres
+from regnal.bridges.backups.wal_gaps import DEFAULT_SEGMENT_SIZE
 from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.pgdata.timeline_history import history_name, parse_history
-from regnal.bridges.postgres.pgdata.wal import SEGMENT, wal_directory
+from regnal.bridges.postgres.pgdata.wal import (
+    SEGMENT,
+    segment_name,
+    segment_size,
+    wal_directory,
+)
 from regnal.bridges.postgres.process.placeholders import expand
 from regnal.bridges.postgres.server.archiving import is_fetch_error
 from regnal.cli.ctl.backups.owner import Ownership
-from regnal.messages.base import Seconds, Timeline
+from regnal.messages.base import LSN, Seconds, Timeline
 
 FETCH_TIMEOUT: Seconds = 300.0
 PROBE_TIMEOUT: Seconds = 20.0
@@ -116,6 +122,19 @@ class WalArchive:
                 )
         if timeline > 1:  # PostgreSQL requires the file, even if it is empty.
             self._write(self._folder / history_name(timeline), history_text(switches))
+
+    def describe_break(self, last_read: LSN) -> str:
+        """Name the segment at which replay has stopped, on the followed history."""
+        size = segment_size(wal_directory(self._data)) or DEFAULT_SEGMENT_SIZE
+        start, timeline = (last_read // size + 1) * size, 1
+        for file in self._folder.glob("*.history"):
+            lines = parse_history(file.read_text(errors="replace"))
+            ancestors = (one.timeline for one in lines if one.lsn >= start + size)
+            timeline = next(ancestors, int(file.stem, 16))
+        return (
+            f"The segment {segment_name(timeline, start, size)} is missing or unreadable, or the "
+            "one before it is damaged"
+        )
 
     def reserve_timelines(self, after: Timeline, known: Timeline) -> None:
         """Copy the archived history files above `after` into pg_wal.

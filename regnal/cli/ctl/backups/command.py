@@ -111,10 +111,9 @@ def _verify(local: LocalMember, label: str | None) -> None:
     route = local.choose_route(None)
     started = time.monotonic()
     server = local.side_instance(verification_directory(local.data))
+    wal = route_wal(local, route, uses_local_wal=False)
     # The tool may have expired the WAL that follows an older backup.
-    last_wal = None
-    if label is not None:
-        last_wal = route_wal(local, route, uses_local_wal=False).last_before_gap
+    last_wal = None if label is None else wal.last_before_gap
     if last_wal is not None:
         click.echo(
             f"The WAL after {last_wal} is not in the archive, so the test ends there"
@@ -126,6 +125,7 @@ def _verify(local: LocalMember, label: str | None) -> None:
             None,
             "the end of the archive",
             local.superuser,
+            last_listed=wal.last_listed,
             last_wal=last_wal,
         )
         read_every_row(server, local.superuser)

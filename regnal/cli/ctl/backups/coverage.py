@@ -41,9 +41,12 @@ class Coverage(NamedTuple):
 class RouteWal(NamedTuple):
     description: str
     end: LSN
-    """An LSN that recovery reaches only by reading the last archived segment before any gap,
-    or 0 if none is known.
+    """An LSN that recovery reaches only by reading the last archived segment, or 0 if none is
+    known. It lies beyond any gap, so that a gap is not taken for the end of the archive.
     """
+
+    last_listed: str | None = None
+    """The last archived segment, or None if that is unknown."""
 
     lacks_own_wal: bool = False
     """True if WAL that was written during the backup is missing."""
@@ -71,10 +74,7 @@ def route_wal(
     available = available_segments(archived, local.data) if has_own_wal else archived
     names = segments_along(available, lineage, size)
     gap = gap_after(backup, names, size)
-    positions = (name[8:] for name in set(names).intersection(archived))
-    last = max(
-        (one for one in positions if gap is None or one <= gap.before[8:]), default=None
-    )
+    last = next(reversed(segments_along(archived, lineage, size)), None)
     # After a segment switch, replay is at the start of the next segment without having read it.
     end = 0 if last is None else segment_start(last, size) + 1
     if gap is not None:
@@ -87,10 +87,11 @@ def route_wal(
         return RouteWal(
             text,
             end,
+            last,
             gap.is_within(backup),
             gap.before,
         )
-    return RouteWal(f"all {len(names)} WAL files since then are available", end)
+    return RouteWal(f"all {len(names)} WAL files since then are available", end, last)
 
 
 def assess_coverage(local: LocalMember, backups: Sequence[Backup]) -> Coverage:

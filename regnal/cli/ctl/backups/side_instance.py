@@ -174,13 +174,15 @@ class SideInstance:
         description: str,
         user: str,
         *,
+        last_listed: str | None,
         last_wal: str | None = None,
     ) -> None:
         """Restore a backup, and return when the server has reached the target and
         accepts connections from `user`.
 
         `last_wal` is the segment that replay must reach if there is no target; by default, the
-        primary's current one. `description` names the target in messages. Raise click.ClickException or
+        primary's current one, or else `last_listed`, the last one in the archive.
+        `description` names the target in messages. Raise click.ClickException or
         BackupToolFailed on failure. The files are then kept, but the server is stopped,
         so that its data cannot be mistaken for the requested state. If only a dropped
         database is missing, the server keeps running.
@@ -190,7 +192,8 @@ class SideInstance:
         is_current = route.backup.is_of(read_system_identifier(self.live.data))
         current = self._archive_current_wal() if is_current and not last_wal else None
         is_on_route = current is not None and int(current[:8], 16) == route.timeline
-        self._last_wal = current if is_on_route else last_wal
+        confirmed = current if is_on_route else last_wal
+        self._last_wal = confirmed or last_listed
 
         def attempt(chosen: RecoveryRoute) -> None:
             if chosen is not route:
@@ -222,7 +225,7 @@ class SideInstance:
             self.reject_dropped_databases(
                 user, f"The server is running; `{self.remove_command}` removes it"
             )
-        elif self._last_wal is None:
+        elif confirmed is None:
             click.echo(
                 "WARNING: no primary confirmed where the WAL of this timeline ends. Later "
                 "transactions may be missing"
@@ -542,7 +545,8 @@ class SideInstance:
         ):
             raise click.ClickException(
                 f"PostgreSQL could read the archive only up to {end}, although the WAL continues "
-                f"to {self._last_wal}. Run `{self.remove_command}` if the directory still exists. "
+                f"to {self._last_wal}. {self.archive.describe_break(parse_lsn(end))}. "
+                f"Run `{self.remove_command}` if the directory still exists. "
                 "Then repair the archive and try again, or, if the later WAL has expired or is "
                 f"lost, restore up to that point with `--to {end}`. The log ends with:\n"
                 f"{self._log_tail}"
@@ -640,7 +644,10 @@ class SideInstance:
         folder = self.folder
         if len(bytes(folder)) > MAXIMUM_SOCKET_DIRECTORY:
             raise click.ClickException(
-                f"{folder}: choose a name of at most {MAXIMUM_SOCKET_DIRECTORY} bytes"
+                f"The path {folder} has {len(bytes(folder))} bytes, but the directory of the restored "
+                f"server's Unix socket can have at most {MAXIMUM_SOCKET_DIRECTORY}. Shorten the path "
+                "in --beside or, without that option, in postgresql.data_dir, for example with a "
+                "symbolic link to a parent directory"
             )
         if re.search(r"[,\r\n]", str(folder)):
             raise click.ClickException(

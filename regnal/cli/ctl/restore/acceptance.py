@@ -317,6 +317,7 @@ def _await_cluster(
     if settings.synchronous_mode and settings.is_strict:
         click.echo(f"{log_timestamp()} {STRICT_MODE}")
     missing = host.others.wait_until_rejoined(record, members)
+    host.waits.until_writable()
     state = f"{', '.join(missing)} must still catch up" if missing else "Done"
     click.echo(f"{log_timestamp()} {state}. Make a new backup now")
     if (advice := host.local.advice_after_restore) is not None:

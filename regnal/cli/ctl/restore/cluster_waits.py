@@ -9,6 +9,7 @@ import click
 from regnal.bridges.postgres.process.pid_file import find_postmaster
 from regnal.cli.ctl.dcs_client import is_dcs_outage
 from regnal.cli.ctl.session import ClusterHandle
+from regnal.cli.ctl.settings import ClusterSettings
 from regnal.cli.ctl.times import log_timestamp
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView
@@ -53,6 +54,22 @@ class ClusterWaits:
     def until_primary(self, goal: str) -> MemberName | None:
         """Wait until the leader runs a primary, and return its name."""
         return self._wait(goal, self._describe_startup, LEADER_TIMEOUT).leader_name
+
+    def until_writable(self) -> None:
+        """Wait until the cluster has a primary whose commits do not wait for a missing standby."""
+        self._wait(
+            "commits to be possible", self._describe_blocked_commits, LEADER_TIMEOUT
+        )
+
+    def _describe_blocked_commits(self, view: ClusterView) -> str | None:
+        settings = ClusterSettings.of(view)
+        has_standby = any(
+            one.replication_state == "streaming" and not one.tags.nosync
+            for one in view.members
+        )
+        if settings.synchronous_mode and settings.is_strict and not has_standby:
+            return "synchronous_mode_strict is on, and no eligible standby streams yet"
+        return self._describe_startup(view)
 
     def _describe_running(self, view: ClusterView) -> str | None:
         if find_postmaster(self._data) is not None:

@@ -8,6 +8,7 @@ import click
 
 from regnal.bridges.backups.recovery_target import NamedTarget, RecoveryTarget
 from regnal.cli.ctl.backups.choice import BackupChoice, choice_options
+from regnal.cli.ctl.backups.coverage import route_wal
 from regnal.cli.ctl.backups.local_member import LocalMember
 from regnal.cli.ctl.backups.owner import (
     report_tool_errors,
@@ -252,7 +253,14 @@ def _restore_side_instance(
             click.echo("The size of the backup is unknown, so it may not fit")
         return
     with explaining_failure(lambda: side_restore_state(server)):
-        server.create(local.tool, route, target, description, local.superuser)
+        server.create(
+            local.tool,
+            route,
+            target,
+            description,
+            local.superuser,
+            last_listed=route_wal(local, route, uses_local_wal=False).last_listed,
+        )
     login = server.login_options(local.superuser)
     click.echo(
         f"Restored the data up to {description} in {time.monotonic() - started:.0f} s. Unlogged "

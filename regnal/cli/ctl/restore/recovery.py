@@ -158,7 +158,8 @@ class RestoreRecovery:
                 self.stop()
                 raise click.ClickException(
                     f"Could not fetch the WAL from {format_lsn(progress.lsn)} on from the archive; the "
-                    f"last replayed commit was at {progress.committed}. Repair the archive and rerun "
+                    f"last replayed commit was at {progress.committed}. "
+                    f"{self._instance.archive.describe_break(progress.lsn - 1)}. Repair the archive and rerun "
                     "this command. If that is impossible, restore everything before that point with "
                     f"`--to {format_lsn(progress.lsn - 1)}`"
                 )

@@ -499,7 +499,8 @@ class RestoredServer:
         if progress.lsn < state["end"]:
             self.stop()
             raise click.ClickException(
-                f"Recovery ended at {format_lsn(progress.lsn)}, before the end of the WAL. Repair "
+                f"Recovery ended at {format_lsn(progress.lsn)}, before the end of the WAL. "
+                f"{self._instance.archive.describe_break(progress.lsn - 1)}. Repair "
                 "the archive and rerun this command, which fetches the backup again"
             )
         self._check_missed_target(progress, state)

@@ -352,6 +352,7 @@ class RestoreWorkflow:
         write_record(self._cluster, record.previous, record)
         click.echo(f"{log_timestamp()} Canceled the restore to {record.to}")
         leader = host.waits.until_primary("a leader")
+        host.waits.until_writable()
         click.echo(
             f"{log_timestamp()} {leader} is the leader, with the data that the cluster had "
             f"when it was stopped at {format_start_time(record)}"

@@ -344,3 +344,31 @@ def test_time_of_the_last_commit_survives_a_restart_during_recovery(
         finally:
             ctl("restore", "--undo")
     assert "The last restored transaction was committed at" in output
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_beside", [False, True])
+def test_gap_is_not_taken_for_the_end_of_the_archive(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, is_beside: bool
+) -> None:
+    monkeypatch.setattr(recovery, "WAL_FETCH_TIMEOUT", 8.0)
+    with archived_by("pgbackrest") as server:
+        ctl = replacement_of(server, tmp_path, server.folder / "new")
+        side = str(server.folder / "side")
+        options = ("--beside", side) if is_beside else ("--force",)
+        cancel = ("--remove", side) if is_beside else ("--undo",)
+        for value in (2, 4, 8):
+            server.sql(f"INSERT INTO kept VALUES ({value})")
+            server.archive_all()
+        lost = sorted((server.folder / "repo/archive").rglob("0" * 7 + "1*-*"))[-2]
+        lost.unlink()
+        try:
+            failed = ctl("restore", "--latest", *options)
+            assert failed.exit_code == 1, failed.output
+            assert f"{lost.name[:24]} is missing" in failed.output
+            (lsn,) = re.findall(r"`--to (\S+)`", failed.output)
+            assert ctl("restore", *cancel).exit_code == 0
+            earlier = ctl("restore", "--to", lsn, *options)
+            assert earlier.exit_code == 0, earlier.output
+        finally:
+            ctl("restore", *cancel)
