@@ -51,11 +51,15 @@ def exact_version(options: PostgresOptions, version: int) -> int:
 def binary_version(options: PostgresOptions) -> int:
     """Return the version of the server binary, such as 150018. On failure, return 0."""
     try:
-        binary = find_binary(options, "postgres")
-        return _query_version(binary, binary.stat().st_mtime_ns)
+        return version_of(find_binary(options, "postgres"))
     except (OperationError, OSError) as error:
         logger.warning("Could not determine the PostgreSQL version: %s", error)
         return 0
+
+
+def version_of(binary: Path) -> int:
+    """Return the version that a server binary reports. Raises OperationError and OSError."""
+    return _query_version(binary, binary.stat().st_mtime_ns)
 
 
 def parse_output(text: str) -> int:

@@ -18,6 +18,7 @@ from regnal.bridges.postgres.pgdata.wal import (
 )
 from regnal.bridges.postgres.process.run import (
     CancelToken,
+    ProgramResult,
     find_binary,
     run_program,
 )
@@ -79,7 +80,7 @@ def read_fields(options: PostgresOptions) -> Fields:
     for cached in tuple(_cache):
         if cached.cache_key == cache_key:
             return cached.fields
-    fields = _run_pg_controldata(options)
+    fields = _read_uncached(options)
     if fields and cache_key is not None and cache_key == _cache_key(options):
         _cache.append(_CachedFields(cache_key, fields))
     return fields
@@ -96,16 +97,22 @@ def _cache_key(options: PostgresOptions) -> tuple[Path, bytes] | None:
         return None
 
 
-def _run_pg_controldata(options: PostgresOptions) -> Fields:
+def run_pg_controldata(program: Path, data_dir: Path) -> ProgramResult:
+    """Run the program with English labels and times in UTC. Raises OperationError."""
+    with CancelToken() as cancel:
+        return run_program(
+            [program, data_dir],
+            cancel=cancel,
+            timeout=TIMEOUT,
+            env={"LC_ALL": "C", "TZ": "UTC"},
+        )
+
+
+def _read_uncached(options: PostgresOptions) -> Fields:
     try:
-        program = find_binary(options, "pg_controldata")
-        with CancelToken() as cancel:
-            result = run_program(
-                [program, options.data_dir],
-                cancel=cancel,
-                timeout=TIMEOUT,
-                env={"LC_ALL": "C"},
-            )
+        result = run_pg_controldata(
+            find_binary(options, "pg_controldata"), options.data_dir
+        )
     except OperationError as error:
         logger.warning("Could not run pg_controldata.", extra={"error": str(error)})
         return {}

@@ -13,9 +13,9 @@ import click
 
 from regnal.actors.shared.pitr import parse_restore
 from regnal.actors.shared.upgrade import parse_upgrade
-from regnal.cli.ctl.backups.owner import restore_staging_directory
+from regnal.bridges.postgres.restore.owner import restore_staging_directory
+from regnal.bridges.postgres.restore.pending import read_pending
 from regnal.cli.ctl.invocation import suggested_command
-from regnal.cli.ctl.restore.pending import read_pending
 from regnal.cli.ctl.session import CtlSession
 from regnal.cli.ctl.settings import dynamic_configuration
 from regnal.messages.cluster import ClusterView

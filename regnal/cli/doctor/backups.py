@@ -8,7 +8,7 @@ from pathlib import Path
 from regnal.bridges.backups.detect import detect_repository
 from regnal.bridges.backups.interface import BackupToolFailed
 from regnal.bridges.postgres.pgdata.linked_directories import read_system_identifier
-from regnal.cli.ctl.backups.owner import command_runner, owner_of
+from regnal.bridges.postgres.restore.owner import command_runner, owner_of
 from regnal.cli.doctor.findings import DoctorFinding
 from regnal.configuration.backups import configured_backup_location, local_ssh_address
 from regnal.configuration.tree import Document

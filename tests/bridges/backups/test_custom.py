@@ -8,7 +8,7 @@ import pytest
 
 from regnal.bridges.backups.custom import CustomTool, expand_quoted
 from regnal.bridges.backups.interface import Backup
-from regnal.cli.ctl.backups.owner import command_runner
+from regnal.bridges.postgres.restore.owner import command_runner
 
 
 @pytest.mark.parametrize("value", ["/plain", "a b", "it's", '"$HOME" `id` \\ %p )'])

@@ -6,13 +6,14 @@ from collections.abc import Mapping, Sequence
 import click
 
 from regnal.bridges.backups.interface import Backup
+from regnal.bridges.postgres.restore.owner import verification_directory
+from regnal.bridges.postgres.restore.reading import read_every_row
+from regnal.bridges.postgres.restore.verification_lock import reserve_for_verification
 from regnal.cli.ctl.backups.archiver import archiving_problems
 from regnal.cli.ctl.backups.choice import BackupChoice, choice_options
 from regnal.cli.ctl.backups.coverage import Coverage, assess_coverage, route_wal
 from regnal.cli.ctl.backups.local_member import LocalMember
-from regnal.cli.ctl.backups.owner import report_tool_errors, verification_directory
-from regnal.cli.ctl.backups.reading import read_every_row
-from regnal.cli.ctl.backups.verification_lock import reserve_for_verification
+from regnal.cli.ctl.backups.tool_errors import report_tool_errors
 from regnal.cli.ctl.citus_limits import SIDE_INSTANCE, reject_citus
 from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.member_selection import cluster_argument, group_option

@@ -17,11 +17,14 @@ from regnal.bridges.backups.wal_gaps import (
 )
 from regnal.bridges.host.files import is_directory
 from regnal.bridges.postgres.pgdata.wal import segment_size, wal_directory
+from regnal.bridges.postgres.restore.errors import (
+    RestoreError,
+)
+from regnal.bridges.postgres.restore.route import RecoveryRoute
+from regnal.bridges.postgres.restore.wal import available_segments
 from regnal.cli.ctl.backups.archived_timelines import with_archived_history
 from regnal.cli.ctl.backups.local_member import LocalMember
 from regnal.cli.ctl.restore.plan import usable_backups
-from regnal.cli.ctl.restore.recovery_path import RecoveryRoute
-from regnal.cli.ctl.restore.wal import available_segments
 from regnal.cli.ctl.times import local_time
 from regnal.messages.base import LSN, Bytes
 
@@ -98,10 +101,8 @@ def assess_coverage(local: LocalMember, backups: Sequence[Backup]) -> Coverage:
     """Assess backups of the cluster's database system. Raises BackupToolFailed."""
     try:
         lineage = local.current_lineage(backups[-1])
-    except click.ClickException as error:
-        return Coverage(
-            {}, (f"The period that can be restored is unknown. {error.message}",)
-        )
+    except (click.ClickException, RestoreError) as error:
+        return Coverage({}, (f"The period that can be restored is unknown. {error}",))
     lineage = with_archived_history(lineage, local.tool, backups[0])
     wal = wal_directory(local.data)
     size = segment_size(wal) if is_directory(wal) else None

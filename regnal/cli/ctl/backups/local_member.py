@@ -36,12 +36,20 @@ from regnal.bridges.postgres.pgdata.timeline_history import history_name, parse_
 from regnal.bridges.postgres.pgdata.wal import parse_lsn
 from regnal.bridges.postgres.process.placeholders import expand
 from regnal.bridges.postgres.provision.destinations import configured_wal_location
+from regnal.bridges.postgres.restore.backup_position import WalPosition
+from regnal.bridges.postgres.restore.control_file import read_control_fields
+from regnal.bridges.postgres.restore.live_files import LiveFiles
+from regnal.bridges.postgres.restore.lock_file import lock_directory
+from regnal.bridges.postgres.restore.owner import command_runner, owner_of
+from regnal.bridges.postgres.restore.programs import programs_for
+from regnal.bridges.postgres.restore.route import RecoveryRoute
+from regnal.bridges.postgres.restore.side_instance import SideInstance
+from regnal.bridges.postgres.restore.workspace import work_directory
 from regnal.bridges.postgres.server.roles import has_scram_rule
 from regnal.cli.ctl.backups.archived_timelines import (
     lineage_from_archive,
     with_archived_history,
 )
-from regnal.cli.ctl.backups.backup_position import WalPosition
 from regnal.cli.ctl.backups.choice import (
     NO_CHOICE,
     BackupChoice,
@@ -49,20 +57,14 @@ from regnal.cli.ctl.backups.choice import (
     describe_other_system,
     reject_target_of_former_system,
 )
-from regnal.cli.ctl.backups.control_file import read_control_fields
-from regnal.cli.ctl.backups.live_files import LiveFiles
-from regnal.cli.ctl.backups.lock_file import lock_directory
 from regnal.cli.ctl.backups.member_connections import MemberConnections
 from regnal.cli.ctl.backups.own_timeline import (
     CURRENT_TIMELINE_SQL,
     lineage_without_leader,
 )
-from regnal.cli.ctl.backups.owner import command_runner, owner_of
-from regnal.cli.ctl.backups.programs import programs_for
-from regnal.cli.ctl.backups.side_instance import SideInstance
-from regnal.cli.ctl.backups.workspace import work_directory
+from regnal.cli.ctl.backups.progress import TERMINAL
 from regnal.cli.ctl.restore.plan import abandoned_timeline, find_discarding_restore
-from regnal.cli.ctl.restore.recovery_path import RecoveryRoute, choose_recovery_route
+from regnal.cli.ctl.restore.recovery_path import choose_recovery_route
 from regnal.cli.ctl.restore.state import read_record
 from regnal.cli.ctl.session import CtlSession
 from regnal.configuration.backups import backup_location, local_ssh_address
@@ -164,7 +166,7 @@ class LocalMember:
 
     @contextmanager
     def lock(self, folder: Path) -> Iterator[None]:
-        """Keep other restores out of `folder`. Raises click.ClickException.
+        """Keep other restores out of `folder`. Raises RestoreError.
 
         The backup tool inherits the lock, because it continues to write if this process is
         killed.
@@ -284,7 +286,12 @@ class LocalMember:
         name = self._postgresql.get("config_base_name") or "postgresql"
         live = LiveFiles(self.data, directory / f"{name}.conf")
         return SideInstance(
-            folder.absolute(), self.bin_dir, self._owner, self.archive_current_wal, live
+            folder.absolute(),
+            self.bin_dir,
+            self._owner,
+            self.archive_current_wal,
+            live,
+            TERMINAL,
         )
 
     def choose_route(self, target: RecoveryTarget) -> RecoveryRoute:
@@ -457,7 +464,7 @@ class LocalMember:
 
     @property
     def bin_dir(self) -> Path:
-        """Return the directory of the PostgreSQL programs. Raise click.ClickException
+        """Return the directory of the PostgreSQL programs. Raise RestoreError
         if `pg_ctl` is not found.
         """
         found = self._postgresql.get("bin_dir")

@@ -1,16 +1,15 @@
 """Show the progress of a long step: a bar on a terminal, and an occasional line elsewhere."""
 
-import os
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
-from pathlib import Path
 
 import click
 
-from regnal.bridges.postgres.pgdata.wal import wal_directory
+from regnal.bridges.postgres.restore.progress import STALL_TIME, Reporter
+from regnal.cli.ctl.invocation import suggested_command
 from regnal.messages.base import Bytes, Seconds
 
 BAR_INTERVAL: Seconds = 1.0
@@ -18,9 +17,6 @@ LINE_INTERVAL: Seconds = 30.0
 BAR_WIDTH = 20
 MEASURING_SHARE = 0.1
 """The largest share of the time that is spent on measuring, which can visit many files."""
-
-STALL_TIME = 15.0
-"""Seconds without progress after which no estimate is shown."""
 
 CLEAR_LINE = "\r\x1b[K"
 
@@ -89,33 +85,10 @@ def describe_progress(
     return f"{text}, {'up to' if is_upper_bound else 'about'} {duration} left"
 
 
-def size_of(directories: Iterable[Path]) -> Bytes:
-    """Return the size of the files in the directories, which may be changing. Links inside
-    them are not followed.
-    """
-    total = 0
-    for top in directories:
-        for directory, _, files in os.walk(top):
-            for file in files:
-                with suppress(FileNotFoundError):
-                    total += Path(directory, file).lstat().st_size
-    return total
-
-
-def last_wal_arrival(data: Path) -> float:
-    """Return the time at which a file last arrived in the WAL directory of `data`.
-
-    The directory's own time is useless, because some restore commands create RECOVERYXLOG in
-    every failed attempt.
-    """
-    latest = 0.0
-    for path in wal_directory(data).glob("[0-9A-F]*"):
-        with suppress(FileNotFoundError):
-            latest = max(latest, path.stat().st_ctime)
-    return latest
-
-
 def format_bar(done: Bytes, total: Bytes) -> str:
     if done >= total:
         return ""
     return f"[{'#' * (BAR_WIDTH * done // total):{BAR_WIDTH}}] "
+
+
+TERMINAL = Reporter(click.echo, showing_progress, suggested_command)

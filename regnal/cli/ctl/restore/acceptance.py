@@ -18,11 +18,17 @@ from regnal.bridges.dcs.interface import FailoverDraft
 from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.pgdata.linked_directories import read_system_identifier
 from regnal.bridges.postgres.pgdata.restore_marker import write_restore_marker
+from regnal.bridges.postgres.restore.directories import (
+    external_locations,
+    rename_blocker,
+)
+from regnal.bridges.postgres.restore.errors import (
+    DatabaseDropped,
+)
+from regnal.bridges.postgres.restore.pending import PendingRestore, write_pending
 from regnal.cli.ctl.exclusion import check_restore_may_run
 from regnal.cli.ctl.invocation import suggested_command
-from regnal.cli.ctl.restore.directories import external_locations, rename_blocker
 from regnal.cli.ctl.restore.host import RestoreHost, format_start_time
-from regnal.cli.ctl.restore.pending import PendingRestore, write_pending
 from regnal.cli.ctl.restore.plan import restore_blocker
 from regnal.cli.ctl.restore.preview import STRICT_MODE
 from regnal.cli.ctl.restore.state import RestoreRecord, read_record, write_record
@@ -96,8 +102,8 @@ def _warn_of_dropped_databases(host: RestoreHost) -> None:
     if host.instance.is_running():
         try:
             host.server.reject_dropped_databases(host.local.superuser)
-        except click.ClickException as error:
-            click.echo(f"WARNING: {error.message}")
+        except DatabaseDropped as error:
+            click.echo(f"WARNING: {error}")
         except psycopg2.OperationalError:
             return  # An interrupted --accept can leave the server starting or stopping.
 
@@ -242,7 +248,11 @@ def _install(
 ) -> RestoreRecord:
     """Swap the data. `unused` is a timeline that the archive lacks, or None if none is known."""
     server, directories = host.server, host.directories(record)
-    directories.require_restored_data()
+    if not directories.has_restored_data:
+        raise click.ClickException(
+            f"The restored data are missing from {directories.restored}. Nothing was accepted. "
+            f"Restore again with --to, or run `{suggested_command('restore', '--undo')}`"
+        )
     host.has_acted = True
     if not directories.has_begun:
         _require_recovered(record.to, server.is_fetched)

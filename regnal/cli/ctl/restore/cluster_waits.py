@@ -64,7 +64,7 @@ class ClusterWaits:
     def _describe_blocked_commits(self, view: ClusterView) -> str | None:
         settings = ClusterSettings.of(view)
         has_standby = any(
-            one.replication_state == "streaming" and not one.tags.nosync
+            one.replication_state == "streaming" and one.tags.may_be_synchronous
             for one in view.members
         )
         if settings.synchronous_mode and settings.is_strict and not has_standby:

@@ -7,14 +7,15 @@ from pathlib import Path
 import click
 
 from regnal.bridges.backups.recovery_target import NamedTarget, RecoveryTarget
-from regnal.cli.ctl.backups.choice import BackupChoice, choice_options
-from regnal.cli.ctl.backups.coverage import route_wal
-from regnal.cli.ctl.backups.local_member import LocalMember
-from regnal.cli.ctl.backups.owner import (
-    report_tool_errors,
+from regnal.bridges.postgres.restore.owner import (
     restore_staging_directory,
     verification_directory,
 )
+from regnal.bridges.postgres.restore.route import RecoveryRoute
+from regnal.cli.ctl.backups.choice import BackupChoice, choice_options
+from regnal.cli.ctl.backups.coverage import route_wal
+from regnal.cli.ctl.backups.local_member import LocalMember
+from regnal.cli.ctl.backups.tool_errors import report_tool_errors
 from regnal.cli.ctl.citus_limits import RESTORE, SIDE_INSTANCE, reject_citus
 from regnal.cli.ctl.member_selection import cluster_argument, force_option
 from regnal.cli.ctl.modes import reject_unused
@@ -27,7 +28,6 @@ from regnal.cli.ctl.restore.disaster import (
 from regnal.cli.ctl.restore.failures import explaining_failure, side_restore_state
 from regnal.cli.ctl.restore.host import RestoreHost
 from regnal.cli.ctl.restore.named_targets import reject_future_xid
-from regnal.cli.ctl.restore.recovery_path import RecoveryRoute
 from regnal.cli.ctl.restore.target import parse_recovery_target, target_before_incident
 from regnal.cli.ctl.restore.workflow import RestoreWorkflow
 from regnal.cli.ctl.session import CtlSession, pass_session

@@ -29,14 +29,18 @@ from regnal.bridges.postgres.pgdata.linked_directories import (
 )
 from regnal.bridges.postgres.pgdata.volumes import entries, is_writable, mount_points
 from regnal.bridges.postgres.pgdata.wal import wal_directory
+from regnal.bridges.postgres.restore.route import (
+    RecoveryRoute,
+    older_route,
+    try_backups,
+)
+from regnal.bridges.postgres.restore.server import OTHER_TARGET
+from regnal.bridges.postgres.restore.workspace import make_directory
 from regnal.cli.ctl.backups.coverage import route_wal
-from regnal.cli.ctl.backups.workspace import make_directory
 from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.restore.acceptance import request_leadership
 from regnal.cli.ctl.restore.failures import current_command, explaining_failure
 from regnal.cli.ctl.restore.host import NAME_TIMESTAMP_FORMAT, RestoreHost
-from regnal.cli.ctl.restore.recovery_path import RecoveryRoute, older_route, try_backups
-from regnal.cli.ctl.restore.server import OTHER_TARGET
 from regnal.cli.ctl.restore.state import RestoreRecord, read_record, write_record
 from regnal.cli.ctl.restore.survivors import find_survivor
 from regnal.cli.ctl.settings import ClusterSettings, dynamic_configuration
@@ -161,7 +165,7 @@ def _with_own_wal(host: RestoreHost, route: RecoveryRoute) -> RecoveryRoute:
         click.echo(
             f"WARNING: the WAL of the backup {found.backup.label} is not in the archive"
         )
-        found = older_route(host.local.tool, found)
+        found = older_route(host.local.tool, found, click.echo)
     return found or route
 
 
@@ -380,7 +384,7 @@ def _recover(
             host.instance.abort()
             raise
 
-    try_backups(tool, route, record.to, attempt, OTHER_TARGET)
+    try_backups(tool, route, record.to, attempt, OTHER_TARGET, click.echo)
     if target is not None:
         server.reject_dropped_databases(host.local.superuser, is_final=True)
     committed = server.committed

@@ -9,13 +9,24 @@ import psycopg2
 
 from regnal.bridges.backups.interface import BackupToolFailed
 from regnal.bridges.host.files import path_exists
-from regnal.cli.ctl.backups.side_instance import MARKER_FILE, SideInstance
+from regnal.bridges.postgres.errors import OperationError
+from regnal.bridges.postgres.restore.errors import (
+    RestoreError,
+)
+from regnal.bridges.postgres.restore.side_instance import MARKER_FILE, SideInstance
 from regnal.cli.ctl.interruption import interrupting_on_termination
 from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.restore.host import RestoreHost
 from regnal.cli.ctl.restore.state import read_record
 
-FAILURES = (click.ClickException, BackupToolFailed, OSError, psycopg2.Error)
+FAILURES = (
+    click.ClickException,
+    BackupToolFailed,
+    RestoreError,
+    OperationError,
+    OSError,
+    psycopg2.Error,
+)
 
 
 @contextmanager

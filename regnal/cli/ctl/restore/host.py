@@ -10,17 +10,17 @@ from pathlib import Path
 import click
 
 from regnal.bridges.dcs.member_values import parse_tags
+from regnal.bridges.postgres.restore.directories import RestoreDirectories
+from regnal.bridges.postgres.restore.owner import restore_staging_directory
+from regnal.bridges.postgres.restore.passwords import configured_roles
+from regnal.bridges.postgres.restore.pending import PendingRestore, read_pending
+from regnal.bridges.postgres.restore.server import RestoredServer, RunningCluster
+from regnal.bridges.postgres.restore.workspace import real_directory, work_directory
 from regnal.cli.ctl.backups.choice import NO_CHOICE, BackupChoice
 from regnal.cli.ctl.backups.local_member import LocalMember
-from regnal.cli.ctl.backups.owner import restore_staging_directory
-from regnal.cli.ctl.backups.workspace import real_directory, work_directory
 from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.cli.ctl.restore.cluster_waits import ClusterWaits
-from regnal.cli.ctl.restore.directories import RestoreDirectories
-from regnal.cli.ctl.restore.passwords import configured_roles
-from regnal.cli.ctl.restore.pending import PendingRestore, read_pending
 from regnal.cli.ctl.restore.replicas import OtherMembers
-from regnal.cli.ctl.restore.server import RestoredServer, RunningCluster
 from regnal.cli.ctl.restore.state import RestoreRecord, write_record
 from regnal.cli.ctl.session import ClusterHandle, CtlSession
 from regnal.cli.ctl.times import local_time

@@ -14,10 +14,10 @@ from regnal.bridges.backups.recovery_target import LsnTarget, NamedTarget
 from regnal.bridges.backups.wal_filter import UnsafeWal, without_page_headers
 from regnal.bridges.backups.wal_gaps import first_gap, sort_segments
 from regnal.bridges.postgres.pgdata.wal import parse_lsn, wal_directory
+from regnal.bridges.postgres.restore.route import RecoveryRoute
+from regnal.bridges.postgres.restore.wal import available_segments
 from regnal.cli.ctl.backups.local_member import LocalMember
 from regnal.cli.ctl.backups.own_timeline import CURRENT_TIMELINE_SQL
-from regnal.cli.ctl.restore.recovery_path import RecoveryRoute
-from regnal.cli.ctl.restore.wal import available_segments
 from regnal.messages.base import format_lsn
 
 MAXIMUM_NAME_LENGTH = 63

@@ -4,13 +4,13 @@ from collections.abc import Sequence
 
 import click
 
+from regnal.bridges.postgres.restore.directories import external_locations
+from regnal.bridges.postgres.restore.live_files import ASSUMED_SIZE
+from regnal.bridges.postgres.restore.route import RecoveryRoute
+from regnal.bridges.postgres.restore.space import VolumeNeed
 from regnal.cli.ctl.backups.coverage import route_wal
-from regnal.cli.ctl.backups.live_files import ASSUMED_SIZE
 from regnal.cli.ctl.invocation import suggested_command
-from regnal.cli.ctl.restore.directories import external_locations
 from regnal.cli.ctl.restore.host import RestoreHost
-from regnal.cli.ctl.restore.recovery_path import RecoveryRoute
-from regnal.cli.ctl.restore.space import VolumeNeed
 from regnal.cli.ctl.settings import ClusterSettings
 from regnal.cli.ctl.times import local_time, log_timestamp
 from regnal.messages.cluster import ClusterView

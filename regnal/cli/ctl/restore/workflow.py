@@ -34,31 +34,32 @@ from regnal.bridges.backups.recovery_target import (
     RecoveryTarget,
 )
 from regnal.bridges.host.files import path_exists
+from regnal.bridges.postgres.restore.control_file import read_control_fields
+from regnal.bridges.postgres.restore.directories import rename_blocker
+from regnal.bridges.postgres.restore.live_files import ASSUMED_SIZE
+from regnal.bridges.postgres.restore.pending import PendingRestore, write_pending
+from regnal.bridges.postgres.restore.route import RecoveryRoute, try_backups
+from regnal.bridges.postgres.restore.server import OTHER_TARGET
+from regnal.bridges.postgres.restore.space import VolumeNeed, volume_needs
+from regnal.bridges.postgres.restore.wal import unarchived_size
 from regnal.cli.ctl.backups.choice import NO_CHOICE, BackupChoice
-from regnal.cli.ctl.backups.control_file import read_control_fields
 from regnal.cli.ctl.backups.coverage import route_wal
-from regnal.cli.ctl.backups.live_files import ASSUMED_SIZE
 from regnal.cli.ctl.exclusion import check_restore_may_run
+from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.restore.acceptance import accept_restore
-from regnal.cli.ctl.restore.directories import rename_blocker
 from regnal.cli.ctl.restore.failures import cluster_restore_state, explaining_failure
 from regnal.cli.ctl.restore.host import RestoreHost, format_start_time
 from regnal.cli.ctl.restore.named_targets import (
     reject_future_lsn,
     reject_unknown_target,
 )
-from regnal.cli.ctl.restore.pending import PendingRestore, write_pending
 from regnal.cli.ctl.restore.plan import change_since, restore_blocker
 from regnal.cli.ctl.restore.preview import (
     print_consequences,
     print_inspection_help,
     print_source,
 )
-from regnal.cli.ctl.restore.recovery_path import RecoveryRoute, try_backups
-from regnal.cli.ctl.restore.server import OTHER_TARGET
-from regnal.cli.ctl.restore.space import VolumeNeed, volume_needs
 from regnal.cli.ctl.restore.state import RestoreRecord, read_record, write_record
-from regnal.cli.ctl.restore.wal import unarchived_size
 from regnal.cli.ctl.session import CtlSession
 from regnal.cli.ctl.times import local_time, log_timestamp
 from regnal.messages.cluster import ClusterView
@@ -161,7 +162,7 @@ class RestoreWorkflow:
                 progress, self._server.backup_ended or route.backup.ended.isoformat()
             )
 
-        try_backups(tool, route, description, attempt, OTHER_TARGET)
+        try_backups(tool, route, description, attempt, OTHER_TARGET, click.echo)
         if target is not None:
             self._server.reject_dropped_databases(self._local.superuser)
 
@@ -346,8 +347,13 @@ class RestoreWorkflow:
         host.has_acted = True
         self._server.stop()
         host.directories(record).swap_back()
-        if record.host == host.member:
-            host.directories(record).require_old_data()
+        directories = host.directories(record)
+        if record.host == host.member and directories.has_only_restored_data:
+            raise click.ClickException(
+                f"The old data are in neither {directories.data} nor {directories.kept}, so "
+                f"{directories.restored} is not deleted. Put the old data back, or run "
+                f"`{suggested_command('restore', '--accept')}`"
+            )
         self._server.remove()
         write_record(self._cluster, record.previous, record)
         click.echo(f"{log_timestamp()} Canceled the restore to {record.to}")

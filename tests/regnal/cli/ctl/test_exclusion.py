@@ -5,13 +5,13 @@ from types import SimpleNamespace
 import click
 import pytest
 
+from regnal.bridges.postgres.restore.pending import PendingRestore, write_pending
 from regnal.cli.ctl.exclusion import (
     check_restore_may_run,
     check_roll_may_run,
     check_upgrade_may_run,
     reject_during_local_restore,
 )
-from regnal.cli.ctl.restore.pending import PendingRestore, write_pending
 from tests.actors.builders import view
 from tests.events.upgrades import upgrade_config
 

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from regnal.bridges.backups.barman import BarmanRepository
+from regnal.bridges.postgres.restore.owner import command_runner, owner_of
 from regnal.cli.ctl.backups.archived_timelines import lineage_from_archive
-from regnal.cli.ctl.backups.owner import command_runner, owner_of
 from tests.bridges.postgres.conftest import as_postgres
 from tests.regnal.cli.ctl.backups.archives import archived_by, query_value
 from tests.regnal.cli.ctl.backups.side_instances import ctl_for

@@ -10,13 +10,13 @@ import pytest
 from regnal.bridges.backups.interface import Backup, BackupDetails, BackupToolFailed
 from regnal.bridges.backups.lineage import Lineage, Switches, history_text
 from regnal.bridges.backups.wal_gaps import usable_along
+from regnal.bridges.postgres.restore.route import RecoveryRoute
 from regnal.cli.ctl.backups.archived_timelines import (
     last_timeline,
     lineage_from_archive,
 )
 from regnal.cli.ctl.backups.choice import candidate_backups
 from regnal.cli.ctl.backups.coverage import describe_coverage, route_wal
-from regnal.cli.ctl.restore.recovery_path import RecoveryRoute
 from regnal.cli.ctl.times import local_time
 from tests.bridges.backups.test_wal_gaps import segment_names
 
@@ -119,4 +119,5 @@ def test_recovery_must_read_the_last_archived_segment(
     local.tool.wal_since.return_value = [*segment_names(1, 2, 4), *after_gap]
     local.tool.details.return_value = BackupDetails(1, 2 * SIZE + 100, 1)
     route = RecoveryRoute(backup(1, 2), 1, Lineage(1, (), ""))
-    assert 4 * SIZE < route_wal(local, route).end <= 4 * SIZE + 40
+    last = max((4, *after_gap)) * SIZE
+    assert last < route_wal(local, route).end <= last + 40

@@ -5,15 +5,17 @@ import subprocess
 from pathlib import Path
 from types import SimpleNamespace
 
-import click
 import pytest
 
 from regnal.bridges.backups.barman import BarmanRepository
 from regnal.bridges.backups.pgbackrest import PgBackRestRepository
 from regnal.bridges.postgres.pgdata.wal import SEGMENT
-from regnal.cli.ctl.backups.owner import command_runner, owner_of
-from regnal.cli.ctl.backups.progress import size_of
-from regnal.cli.ctl.backups.space_watch import stopping_tool_if_full
+from regnal.bridges.postgres.restore.errors import (
+    VolumeFull,
+)
+from regnal.bridges.postgres.restore.owner import command_runner, owner_of
+from regnal.bridges.postgres.restore.progress import size_of
+from regnal.bridges.postgres.restore.space_watch import stopping_tool_if_full
 from tests.regnal.cli.ctl.backups.archives import (
     ArchivedServer,
     archived_by,
@@ -146,7 +148,7 @@ def test_only_processes_that_write_to_the_restore_are_killed(tmp_path: Path) -> 
     """The writer is not a descendant of the tool, like the rsync of a remote Barman."""
 
     def refuse() -> None:
-        raise click.ClickException("full")
+        raise VolumeFull("full")
 
     restored = tmp_path / "data.restored"
     restored.mkdir()
@@ -159,7 +161,7 @@ def test_only_processes_that_write_to_the_restore_are_killed(tmp_path: Path) -> 
             reader = subprocess.Popen(["sleep", "600"], stdin=source, stdout=outside)
     try:
         with (
-            pytest.raises(click.ClickException, match="full"),
+            pytest.raises(VolumeFull, match="full"),
             stopping_tool_if_full([restored], refuse),
         ):
             wait_for("the writer to be killed", lambda: writer.poll() is not None)
@@ -174,7 +176,7 @@ def test_writer_of_the_same_path_in_another_mount_namespace_is_spared(
     tmp_path: Path,
 ) -> None:
     def refuse() -> None:
-        raise click.ClickException("full")
+        raise VolumeFull("full")
 
     if subprocess.run(["unshare", "--mount", "true"], check=False).returncode:
         pytest.skip("mount namespaces are not available")
@@ -189,7 +191,7 @@ def test_writer_of_the_same_path_in_another_mount_namespace_is_spared(
     try:
         wait_for("the file in the other namespace", ready.exists)
         with (
-            pytest.raises(click.ClickException, match="full"),
+            pytest.raises(VolumeFull, match="full"),
             stopping_tool_if_full([restored], refuse),
         ):
             wait_for("the writer to be killed", lambda: writer.poll() is not None)

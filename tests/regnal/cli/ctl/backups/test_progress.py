@@ -5,9 +5,10 @@ from pathlib import Path
 
 import pytest
 
+from regnal.bridges.postgres.restore.progress import last_wal_arrival
+from regnal.bridges.postgres.restore.replay_progress import last_restored_lsn
 from regnal.cli.ctl.backups import progress
 from regnal.cli.ctl.backups.progress import describe_progress, showing_progress
-from regnal.cli.ctl.backups.replay_progress import last_restored_lsn
 from tests.waiting import wait_for
 
 MB = 1 << 20
@@ -17,9 +18,9 @@ def test_failed_fetch_is_no_arrival_of_wal(tmp_path: Path) -> None:
     """Barman's restore command creates RECOVERYXLOG even if it has no such segment."""
     (tmp_path / "pg_wal").mkdir()
     (tmp_path / "pg_wal" / "RECOVERYXLOG").touch()
-    assert progress.last_wal_arrival(tmp_path) == 0
+    assert last_wal_arrival(tmp_path) == 0
     (tmp_path / "pg_wal" / "RECOVERYXLOG").rename(tmp_path / "pg_wal" / f"{1:024X}")
-    assert progress.last_wal_arrival(tmp_path) > 0
+    assert last_wal_arrival(tmp_path) > 0
 
 
 @pytest.mark.parametrize(

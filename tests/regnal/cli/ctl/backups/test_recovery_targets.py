@@ -9,9 +9,12 @@ import click
 import psycopg2
 import pytest
 
+from regnal.bridges.postgres.restore.errors import (
+    RestoreError,
+)
+from regnal.bridges.postgres.restore.server import RestoredServer
 from regnal.cli.ctl.backups.local_member import LocalMember
 from regnal.cli.ctl.invocation import Invocation
-from regnal.cli.ctl.restore.server import RestoredServer
 from regnal.cli.ctl.restore.target import parse_recovery_target
 from regnal.cli.ctl.session import CtlSession
 from tests.bridges.postgres.conftest import as_postgres
@@ -223,7 +226,7 @@ def test_time_after_the_archive_needs_the_data_of_the_primary(tmp_path: Path) ->
         target_time = str(archived.sql("SELECT clock_timestamp()"))
         with (
             whole_cluster(archived, tmp_path, target_time) as server,
-            pytest.raises(click.ClickException, match="was not reached"),
+            pytest.raises(RestoreError, match="was not reached"),
         ):
             server.recover(above=1)
 
@@ -239,9 +242,9 @@ def test_dropped_tablespace_needs_a_location(tmp_path: Path) -> None:
         with whole_cluster(archived, tmp_path, target_time) as server:
             server.recover(above=1)
             assert server.unplaced_tablespaces == [oid]
-            with pytest.raises(click.ClickException, match=f"--tablespace {oid}=DIR"):
+            with pytest.raises(RestoreError, match=f"--tablespace {oid}=DIR"):
                 server.place_on_volumes({})
-            with pytest.raises(click.ClickException, match="is not a directory"):
+            with pytest.raises(RestoreError, match="is not a directory"):
                 server.place_on_volumes({oid: location / "typo"})
             server.place_on_volumes({oid: location})
             assert (server.data / "pg_tblspc" / oid).resolve().is_relative_to(location)

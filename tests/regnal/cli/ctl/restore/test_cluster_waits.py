@@ -1,12 +1,15 @@
 """A restore reports only the steps that it performs (BACK-14)."""
 
+from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
+import click
 import pytest
 
 from regnal.bridges.dcs.interface import DCSUnavailable
 from regnal.cli.ctl.invocation import Invocation
+from regnal.cli.ctl.restore import cluster_waits
 from regnal.cli.ctl.restore.cluster_waits import ClusterWaits
 from regnal.cli.ctl.session import CtlSession
 from regnal.messages.base import MemberName
@@ -43,3 +46,24 @@ def test_wait_outlasts_an_outage_of_the_dcs(
     waits = ClusterWaits(session.cluster("demo"), MemberName("n1"), tmp_path)
     assert waits.until_stopped() == set()
     assert not failures
+
+
+@pytest.mark.parametrize("state", ["streaming", None])
+def test_strict_mode_without_a_standby_is_no_success(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, state: str | None
+) -> None:
+    monkeypatch.setattr(cluster_waits, "LEADER_TIMEOUT", -1.0)
+    config = {"synchronous_mode": True, "synchronous_mode_strict": True}
+    dcs = dcs_with(
+        {"n1": None, "n2": None}, config=config, n2={"replication_state": state}
+    )
+    file = Ctl(tmp_path, dcs).file
+    session = CtlSession(Invocation(str(file), None, False), lambda _: dcs)
+    with (
+        nullcontext()
+        if state
+        else pytest.raises(click.ClickException, match="no eligible")
+    ):
+        ClusterWaits(
+            session.cluster("demo"), MemberName("n1"), tmp_path
+        ).until_writable()

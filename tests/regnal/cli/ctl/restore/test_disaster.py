@@ -13,10 +13,11 @@ import pytest
 import yaml
 
 from regnal.bridges.backups.recovery_target import TimeTarget
+from regnal.bridges.postgres.restore import recovery
+from regnal.bridges.postgres.restore.server import RestoredServer
 from regnal.cli.ctl.backups.local_member import LocalMember
 from regnal.cli.ctl.invocation import Invocation
-from regnal.cli.ctl.restore import disaster, recovery
-from regnal.cli.ctl.restore.server import RestoredServer
+from regnal.cli.ctl.restore import disaster
 from regnal.cli.ctl.session import CtlSession
 from tests.bridges.postgres.conftest import as_postgres
 from tests.bridges.postgres.servers import BIN_DIR, SUPERUSER

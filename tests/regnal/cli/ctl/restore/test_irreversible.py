@@ -7,8 +7,8 @@ from pathlib import Path
 import pytest
 
 from regnal.bridges.postgres.pgdata.kept_data import WORKSPACE
-from regnal.cli.ctl.backups.lock_file import lock_directory
-from regnal.cli.ctl.backups.side_instance import MARKER_FILE, VOLUME_LINKS
+from regnal.bridges.postgres.restore.lock_file import lock_directory
+from regnal.bridges.postgres.restore.side_instance import MARKER_FILE, VOLUME_LINKS
 from regnal.cli.ctl.restore.state import read_record
 from tests.bridges.postgres.servers import BIN_DIR
 from tests.regnal.cli.ctl.restore.test_plan import FIRST

@@ -9,10 +9,11 @@ from pathlib import Path
 
 import pytest
 
-from regnal.cli.ctl.backups.live_files import LiveFiles
-from regnal.cli.ctl.backups.owner import owner_of, restore_staging_directory
-from regnal.cli.ctl.backups.side_instance import SideInstance
-from regnal.cli.ctl.restore.server import RestoredServer
+from regnal.bridges.postgres.restore.live_files import LiveFiles
+from regnal.bridges.postgres.restore.owner import owner_of, restore_staging_directory
+from regnal.bridges.postgres.restore.server import RestoredServer
+from regnal.bridges.postgres.restore.side_instance import SideInstance
+from regnal.cli.ctl.backups.progress import TERMINAL
 from tests.bridges.postgres.conftest import as_postgres
 from tests.bridges.postgres.servers import BIN_DIR, initdb
 from tests.servers.scratch import SCRATCH
@@ -39,6 +40,7 @@ def server(kept: Path) -> Iterator[RestoredServer]:
         owner_of(data),
         lambda: None,
         LiveFiles(data),
+        TERMINAL,
     )
     restored = RestoredServer(side_instance, data, BIN_DIR, "postgres")
     yield restored

@@ -7,17 +7,19 @@ from collections.abc import Iterator
 from pathlib import Path
 from types import SimpleNamespace
 
-import click
 import pytest
 import yaml
 
 from regnal.bridges.backups.wal_filter import without_page_headers
 from regnal.bridges.postgres.pgdata.timeline_history import history_name
+from regnal.bridges.postgres.restore.errors import (
+    RestoreError,
+)
+from regnal.bridges.postgres.restore.passwords import configured_roles
 from regnal.bridges.postgres.server.roles import has_password
 from regnal.cli.ctl.invocation import Invocation
 from regnal.cli.ctl.restore.acceptance import check_archive
 from regnal.cli.ctl.restore.host import RestoreHost
-from regnal.cli.ctl.restore.passwords import configured_roles
 from regnal.cli.ctl.session import CtlSession
 from tests.bridges.postgres.conftest import as_postgres
 from tests.bridges.postgres.servers import BIN_DIR
@@ -293,7 +295,7 @@ def test_latest_includes_the_commits_up_to_the_stop(tmp_path: Path) -> None:
             full = SimpleNamespace(total=1000 * MB, free=MB)
             with pytest.MonkeyPatch.context() as patch:
                 patch.setattr(shutil, "disk_usage", lambda _: full)
-                with pytest.raises(click.ClickException, match="Stopped copying"):
+                with pytest.raises(RestoreError, match="Stopped copying"):
                     host.server.catch_up(host.running)
                 free = SimpleNamespace(total=1000 * MB, free=900 * MB)
                 patch.setattr(
@@ -301,7 +303,7 @@ def test_latest_includes_the_commits_up_to_the_stop(tmp_path: Path) -> None:
                     "disk_usage",
                     lambda _: full if host.instance.is_running() else free,
                 )
-                with pytest.raises(click.ClickException, match="Stopped replaying"):
+                with pytest.raises(RestoreError, match="Stopped replaying"):
                     host.server.catch_up(host.running)
             assert not host.instance.is_running()
             host.server.catch_up(host.running)

@@ -8,12 +8,12 @@ import click
 import psycopg2
 import pytest
 
+from regnal.bridges.postgres.restore.owner import restore_staging_directory
+from regnal.bridges.postgres.restore.server import RestoredServer
 from regnal.cli.ctl.backups.choice import BackupChoice
 from regnal.cli.ctl.backups.local_member import LocalMember
-from regnal.cli.ctl.backups.owner import restore_staging_directory
 from regnal.cli.ctl.invocation import Invocation
 from regnal.cli.ctl.restore.recovery_path import choose_recovery_route
-from regnal.cli.ctl.restore.server import RestoredServer
 from regnal.cli.ctl.restore.target import parse_recovery_target
 from regnal.cli.ctl.session import CtlSession
 from tests.bridges.postgres.servers import BIN_DIR

@@ -8,7 +8,7 @@ from contextlib import AbstractContextManager, suppress
 from pathlib import Path
 
 from regnal.bridges.backups.wal_gaps import segment_start
-from regnal.cli.ctl.backups.progress import showing_progress
+from regnal.bridges.postgres.restore.progress import Tracker
 from regnal.messages.base import LSN, Bytes
 
 RESTORED_SEGMENT = re.compile(rb'restored log file "[0-9A-F]{8}([0-9A-F]{16})"')
@@ -16,7 +16,7 @@ LOG_TAIL: Bytes = 1 << 16
 
 
 def showing_replay(
-    log: Path, segment_size: Bytes, span: tuple[LSN, LSN]
+    log: Path, segment_size: Bytes, span: tuple[LSN, LSN], track: Tracker
 ) -> AbstractContextManager[None]:
     """Show the progress through the WAL `span`, whose end is 0 if it is unknown. Recovery
     can reach its target before that end.
@@ -30,7 +30,7 @@ def showing_replay(
             position = max(position, last_restored_lsn(log, segment_size))
         return position - start
 
-    return showing_progress(measure, max(end - start, 0), is_upper_bound=True)
+    return track(measure, max(end - start, 0), is_upper_bound=True)
 
 
 def last_restored_lsn(log: Path, segment_size: Bytes) -> LSN:

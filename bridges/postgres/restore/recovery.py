@@ -15,7 +15,6 @@ from datetime import datetime
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import click
 import psycopg2
 
 from regnal.bridges.backups.recovery_target import write_recovery
@@ -31,15 +30,22 @@ from regnal.bridges.postgres.pgdata.controlled_parameters import (
 from regnal.bridges.postgres.pgdata.recovery_settings import RECOVERY_TARGETS
 from regnal.bridges.postgres.pgdata.wal import parse_lsn
 from regnal.bridges.postgres.process.pid_file import find_postmaster
-from regnal.bridges.postgres.server.roles import RoleDefinition
-from regnal.cli.ctl.backups.control_file import read_control_fields
-from regnal.cli.ctl.backups.side_instance import (
+from regnal.bridges.postgres.restore.control_file import read_control_fields
+from regnal.bridges.postgres.restore.errors import (
+    IncompleteWal,
+    RestoreError,
+)
+from regnal.bridges.postgres.restore.passwords import (
+    has_outdated_password,
+    update_roles,
+)
+from regnal.bridges.postgres.restore.side_instance import (
     POLL_INTERVAL,
     SMALL_MEMORY,
     SideInstance,
 )
-from regnal.cli.ctl.restore.passwords import has_outdated_password, update_roles
-from regnal.cli.ctl.restore.wal import correct_history
+from regnal.bridges.postgres.restore.wal import correct_history
+from regnal.bridges.postgres.server.roles import RoleDefinition
 from regnal.messages.base import LSN, Seconds, Timeline, format_lsn
 from regnal.messages.postgres import ControlData
 
@@ -102,7 +108,7 @@ class RecoveryProgress(NamedTuple):
 class RestoreRecovery:
     """The recovery of one restored data directory.
 
-    Each step can be repeated after an interruption, and raises click.ClickException on
+    Each step can be repeated after an interruption, and raises RestoreError on
     failure.
     """
 
@@ -156,7 +162,7 @@ class RestoreRecovery:
                 since = time.monotonic()
             elif time.monotonic() > since + WAL_FETCH_TIMEOUT:
                 self.stop()
-                raise click.ClickException(
+                raise IncompleteWal(
                     f"Could not fetch the WAL from {format_lsn(progress.lsn)} on from the archive; the "
                     f"last replayed commit was at {progress.committed}. "
                     f"{self._instance.archive.describe_break(progress.lsn - 1)}. Repair the archive and rerun "
@@ -204,7 +210,7 @@ class RestoreRecovery:
         self._instance.stop("fast")
 
     def spare_live_volumes(self, activity: str = "replaying WAL") -> None:
-        """Raise click.ClickException if the cluster is running and its reserve is reached."""
+        """Raise RestoreError if the cluster is running and its reserve is reached."""
         if find_postmaster(self._old) is not None:
             self._instance.refuse_if_full(activity)
 
@@ -228,7 +234,7 @@ class RestoreRecovery:
                 self._start()
                 self._wait_for_connections()
                 return self.query_progress()
-            raise click.ClickException(
+            raise RestoreError(
                 f"Recovery paused at {lsn} without reaching the target. Check "
                 f"{self._instance.log_file}, then rerun this command to resume"
             )
@@ -253,7 +259,7 @@ class RestoreRecovery:
             read_control_fields(self._bin_dir, data), data
         )
         if read_control_data is None:
-            raise click.ClickException(f"pg_controldata finds no PostgreSQL in {data}")
+            raise RestoreError(f"pg_controldata finds no PostgreSQL in {data}")
         return read_control_data
 
     def _is_on_new_timeline(self, above: Timeline) -> bool:
@@ -284,7 +290,7 @@ class RestoreRecovery:
         deadline = time.monotonic() + PROMOTE_TIMEOUT
         while self.query_progress().is_standby:
             if time.monotonic() > deadline:
-                raise click.ClickException(
+                raise RestoreError(
                     f"PostgreSQL in {self._instance.data} did not finish recovery in time. Check "
                     f"{self._instance.log_file}, then rerun this command to resume"
                 )
@@ -307,7 +313,7 @@ class RestoreRecovery:
                 return
             if not may_promote:
                 self.stop()
-                raise click.ClickException(
+                raise RestoreError(
                     "The restored server cannot open for queries, because a transaction with more "
                     "than 64 subtransactions has been open since the backup. Rerun this command "
                     "when that transaction has ended, or choose an older backup or a target time"

@@ -5,11 +5,13 @@ import subprocess
 from contextlib import closing
 from pathlib import Path
 
-import click
 import psycopg2
 
-from regnal.cli.ctl.backups.isolation import REPORT_DAMAGE
-from regnal.cli.ctl.backups.side_instance import PORT, SideInstance
+from regnal.bridges.postgres.restore.errors import (
+    RestoreError,
+)
+from regnal.bridges.postgres.restore.isolation import REPORT_DAMAGE
+from regnal.bridges.postgres.restore.side_instance import PORT, SideInstance
 
 DATABASES = """SELECT datname, quote_ident(datname), datallowconn FROM pg_database
  WHERE datname <> 'template0' AND datconnlimit <> -2"""
@@ -36,7 +38,7 @@ SESSION_OPTIONS = " ".join(
 
 
 def read_every_row(server: SideInstance, user: str) -> None:
-    """Raise click.ClickException if a row cannot be read.
+    """Raise RestoreError if a row cannot be read.
 
     This opens databases that do not allow connections, so the server must be a temporary one.
     """
@@ -47,7 +49,7 @@ def read_every_row(server: SideInstance, user: str) -> None:
         for database in databases:
             _read_what_is_not_dumped(server, user, database)
     except psycopg2.Error as error:
-        raise click.ClickException(
+        raise RestoreError(
             f"The restored backup cannot be read. Take a new backup\n{str(error).strip()}"
         ) from error
     done = subprocess.run(
@@ -64,7 +66,7 @@ def read_every_row(server: SideInstance, user: str) -> None:
         check=False,
     )
     if done.returncode:
-        raise click.ClickException(
+        raise RestoreError(
             "The restored backup cannot be read completely; see the error of pg_dump above. "
             "Take a new backup, unless pg_dump fails in the same way on the cluster"
         )

@@ -6,9 +6,10 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
-import click
-
-from regnal.cli.ctl.backups.workspace import make_directory
+from regnal.bridges.postgres.restore.errors import (
+    RestoreError,
+)
+from regnal.bridges.postgres.restore.workspace import make_directory
 
 
 class Lock(NamedTuple):
@@ -23,16 +24,16 @@ class Lock(NamedTuple):
 def lock_directory(folder: Path, stack: ExitStack, conflict: str) -> Lock:
     """Lock `folder`, which need not exist, until `stack` closes.
 
-    Raises click.ClickException, with the message `conflict` if another process has the lock.
+    Raises RestoreError, with the message `conflict` if another process has the lock.
     """
     file = folder.with_name(f"{folder.name}.lock")
     try:
         make_directory(file.parent)
         return _lock(file, stack)
     except BlockingIOError:
-        raise click.ClickException(conflict) from None
+        raise RestoreError(conflict) from None
     except OSError as error:
-        raise click.ClickException(f"Could not lock {file}: {error}") from error
+        raise RestoreError(f"Could not lock {file}: {error}") from error
 
 
 def _lock(file: Path, stack: ExitStack) -> Lock:

@@ -13,7 +13,7 @@ from regnal.bridges.postgres.pgdata.wal import (
     MIN_SEGMENT_SIZE,
     segment_name,
 )
-from regnal.cli.ctl.restore.wal import (
+from regnal.bridges.postgres.restore.wal import (
     available_segments,
     copy_unarchived_wal,
     correct_history,

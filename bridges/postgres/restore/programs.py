@@ -3,18 +3,19 @@
 import shutil
 from pathlib import Path
 
-import click
-
 from regnal.bridges.postgres.process.versions import data_version, versioned_bin_dir
+from regnal.bridges.postgres.restore.errors import (
+    RestoreError,
+)
 
 
 def programs_for(bin_dir: Path | None, data: Path) -> Path:
     """Return the counterpart of `bin_dir` for the version of `data`, or else `bin_dir`. None
-    stands for PATH. Raises click.ClickException.
+    stands for PATH. Raises RestoreError.
     """
     pg_ctl = shutil.which("pg_ctl", path=versioned_bin_dir(bin_dir, data_version(data)))
     if pg_ctl is None:
-        raise click.ClickException(
+        raise RestoreError(
             "pg_ctl is not found: set postgresql.bin_dir in the configuration"
         )
     return Path(pg_ctl).absolute().parent
@@ -22,6 +23,6 @@ def programs_for(bin_dir: Path | None, data: Path) -> Path:
 
 def program_for(bin_dir: Path, data: Path, name: str) -> Path:
     """Return a program for `data`. Only `pg_ctl` need be linked into `bin_dir`. Raises
-    click.ClickException.
+    RestoreError.
     """
     return (programs_for(bin_dir, data) / "pg_ctl").resolve().with_name(name)

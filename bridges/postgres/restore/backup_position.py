@@ -6,16 +6,17 @@ import re
 from pathlib import Path
 from typing import NamedTuple
 
-import click
-
 from regnal.bridges.backups.lineage import Lineage
 from regnal.bridges.backups.recovery_target import LsnTarget, RecoveryTarget, TimeTarget
 from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.pgdata.control_data import Fields, parse_control_data
 from regnal.bridges.postgres.pgdata.wal import parse_lsn
 from regnal.bridges.postgres.process.versions import data_version
-from regnal.cli.ctl.backups.control_file import checkpoint_time
-from regnal.cli.ctl.restore.recovery_path import UnsuitableBackup
+from regnal.bridges.postgres.restore.control_file import checkpoint_time
+from regnal.bridges.postgres.restore.errors import (
+    RestoreError,
+    UnsuitableBackup,
+)
 from regnal.messages.base import LSN, Timeline
 
 LABEL_START = re.compile(r"START WAL LOCATION: (\S+) \(file ([0-9A-F]{8})")
@@ -37,7 +38,7 @@ def backup_positions(data: Path, fields: Fields) -> list[WalPosition]:
     if control is None:
         version = data_version(data)
         hint = f": the backup is damaged, or PostgreSQL {version} is not installed"
-        raise click.ClickException(
+        raise RestoreError(
             f"pg_controldata finds no PostgreSQL in {data}{hint if version else ''}"
         )
     found = [WalPosition(control.timeline, control.redo_lsn)]
@@ -63,11 +64,11 @@ def reject_unsuitable_backup(
     """Raise UnsuitableBackup if the backup is on another history or after the target.
 
     A tool's catalog may lack this information, or give a time that is too early. Raises
-    click.ClickException if the backup is of another database system than `lineage`.
+    RestoreError if the backup is of another database system than `lineage`.
     """
     system = fields.get("Database system identifier")
     if lineage.system_identifier not in (None, system):
-        raise click.ClickException(
+        raise RestoreError(
             f"The backup is of the database system {system}, but the cluster is "
             f"{lineage.system_identifier}. To restore it nevertheless, give the last timeline "
             "of that system with --timeline"

@@ -5,8 +5,8 @@ import shutil
 from pathlib import Path
 from typing import NamedTuple
 
-from regnal.cli.ctl.backups.progress import size_of
-from regnal.cli.ctl.backups.side_instance import SideInstance
+from regnal.bridges.postgres.restore.progress import size_of
+from regnal.bridges.postgres.restore.side_instance import SideInstance
 from regnal.messages.base import Bytes
 
 

@@ -3,19 +3,16 @@
 import os
 import pwd
 import subprocess
-from collections.abc import Callable, Mapping, Sequence
-from functools import update_wrapper
+from collections.abc import Mapping, Sequence
 from pathlib import Path
-from typing import Any, TypeAlias, TypeVar, cast
-
-import click
+from typing import Any, TypeAlias
 
 from regnal.bridges.backups.interface import BackupToolFailed, ToolRunner, describe_exit
 from regnal.bridges.host.files import path_exists
-from regnal.cli.ctl.backups.workspace import work_directory
-from regnal.messages.masking import masked_text
-
-F = TypeVar("F", bound=Callable[..., Any])
+from regnal.bridges.postgres.restore.errors import (
+    RestoreError,
+)
+from regnal.bridges.postgres.restore.workspace import work_directory
 
 Ownership: TypeAlias = Mapping[str, Any]
 """Keyword arguments that make `subprocess` run a program as the owner of the data
@@ -37,7 +34,7 @@ def owner_of(data: Path) -> Ownership:
     """Return the `subprocess` arguments for running as the owner of `data`. They are
     empty unless the caller is root.
 
-    Raise click.ClickException if the directory cannot be accessed.
+    Raise RestoreError if the directory cannot be accessed.
     """
     if os.geteuid() != 0:
         return {}
@@ -50,7 +47,7 @@ def owner_of(data: Path) -> Ownership:
     try:
         owner = existing.stat()
     except OSError as error:
-        raise click.ClickException(f"postgresql.data_dir: {error}") from error
+        raise RestoreError(f"postgresql.data_dir: {error}") from error
     account = pwd.getpwuid(owner.st_uid)
     return {
         "user": owner.st_uid,
@@ -94,26 +91,3 @@ def command_runner(owner: Ownership, locks: Sequence[int] = ()) -> ToolRunner:
         return result.stdout or ""
 
     return run
-
-
-def report_tool_errors(command: F) -> F:
-    """Decorate a command so that a failure of a backup tool or of a file operation is
-    reported without a traceback, and secrets in error messages are masked.
-    """
-
-    def wrapper(*arguments: Any, **options: Any) -> Any:
-        try:
-            return command(*arguments, **options)
-        except BrokenPipeError:
-            raise  # click handles a closed pipe.
-        except (BackupToolFailed, OSError) as error:
-            raise click.ClickException(masked_text(str(error))) from error
-        except click.UsageError:
-            raise
-        except click.ClickException as error:  # It can quote archive_command.
-            masked = masked_text(error.message)
-            if masked == error.message:
-                raise
-            raise click.ClickException(masked) from None
-
-    return cast(F, update_wrapper(wrapper, command))

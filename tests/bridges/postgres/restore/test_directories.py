@@ -3,13 +3,18 @@
 import itertools
 from pathlib import Path
 
-import click
 import pytest
 
 from regnal.bridges.postgres.pgdata.wal import FIRST_PAGE
-from regnal.cli.ctl.restore import directories as module
-from regnal.cli.ctl.restore.directories import RestoreDirectories, rename_blocker
-from regnal.cli.ctl.restore.wal import (
+from regnal.bridges.postgres.restore import directories as module
+from regnal.bridges.postgres.restore.directories import (
+    RestoreDirectories,
+    rename_blocker,
+)
+from regnal.bridges.postgres.restore.errors import (
+    RestoreError,
+)
+from regnal.bridges.postgres.restore.wal import (
     copy_history_files,
     copy_unarchived_wal,
     unarchived_segments,
@@ -91,7 +96,7 @@ def test_data_directory_of_a_running_server_is_not_renamed(
         pid = 4711
 
     monkeypatch.setattr(module, "find_postmaster", lambda data: Process)
-    with pytest.raises(click.ClickException, match="4711 runs in"):
+    with pytest.raises(RestoreError, match="4711 runs in"):
         directories.swap()
     assert contents(directories.data) == ["old"]
 

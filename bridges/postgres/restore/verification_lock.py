@@ -10,11 +10,12 @@ import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 
-import click
-
 from regnal.bridges.host.files import path_exists
-from regnal.cli.ctl.backups.lock_file import lock_directory
-from regnal.cli.ctl.backups.side_instance import MARKER_FILE, SideInstance
+from regnal.bridges.postgres.restore.errors import (
+    RestoreError,
+)
+from regnal.bridges.postgres.restore.lock_file import lock_directory
+from regnal.bridges.postgres.restore.side_instance import MARKER_FILE, SideInstance
 
 
 @contextmanager
@@ -22,7 +23,7 @@ def reserve_for_verification(server: SideInstance) -> Iterator[None]:
     """Reserve the server's directory, and remove the server afterwards.
 
     The log of a failed verification is kept next to the directory until one succeeds. Raises
-    click.ClickException if another verification or restore uses the directory.
+    RestoreError if another verification or restore uses the directory.
     """
     conflict = (
         f"Another `regnalctl backup --verify` is using {server.folder}. Wait until it has "
@@ -31,11 +32,13 @@ def reserve_for_verification(server: SideInstance) -> Iterator[None]:
     with ExitStack() as stack:
         file, _, was_killed = lock_directory(server.folder, stack, conflict)
         if was_killed and path_exists(server.folder / MARKER_FILE):
-            click.echo(f"Removing {server.folder}, left by an interrupted verification")
+            server.reporter.notify(
+                f"Removing {server.folder}, left by an interrupted verification"
+            )
             server.remove()
         try:
             server.check_usable(0)
-        except click.ClickException:
+        except RestoreError:
             file.unlink()
             raise
         for number in (signal.SIGTERM, signal.SIGHUP):
@@ -45,14 +48,14 @@ def reserve_for_verification(server: SideInstance) -> Iterator[None]:
         kept_log = server.folder.with_name(f"{server.folder.name}.log")
         try:
             yield
-        except click.ClickException as error:
+        except RestoreError as error:
             log = server.log_file
             if not path_exists(log):
                 raise
             kept_log.unlink(missing_ok=True)
             shutil.move(log, kept_log)
-            message = error.message.replace(str(log), str(kept_log))
-            raise click.ClickException(
+            message = str(error).replace(str(log), str(kept_log))
+            raise RestoreError(
                 f"{message}\nThe verification has failed. The server's log is kept in {kept_log}"
             ) from error
         else:

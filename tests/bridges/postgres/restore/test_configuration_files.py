@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from regnal.cli.ctl.restore.configuration_files import copy_configuration
+from regnal.bridges.postgres.restore.configuration_files import copy_configuration
 
 
 @pytest.mark.parametrize(

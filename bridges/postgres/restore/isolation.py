@@ -4,11 +4,10 @@ They are passed on the command line, which overrides postgresql.conf, its includ
 postgresql.auto.conf, and leaves nothing behind in data that are accepted later.
 """
 
-import re
-import subprocess
 from pathlib import Path
 
-from regnal.cli.ctl.backups.side_configuration import MAIN_CONFIGURATION
+from regnal.bridges.postgres.pgdata.binary_version import version_of
+from regnal.bridges.postgres.restore.side_configuration import MAIN_CONFIGURATION
 
 IN_PLACE_TABLESPACES_SINCE = {10: 22, 11: 17, 12: 12, 13: 8, 14: 5}
 """First minor release with `allow_in_place_tablespaces`. Before it, replay of a relocated
@@ -63,16 +62,8 @@ def isolating_settings(folder: Path, data: Path, postgres: Path) -> dict[str, st
         settings["stats_temp_directory"] = "pg_stat_tmp"
     else:
         settings["archive_library"] = ""
-    if major >= 15 or _minor_version(postgres) >= IN_PLACE_TABLESPACES_SINCE.get(
+    if major >= 15 or version_of(postgres) % 100 >= IN_PLACE_TABLESPACES_SINCE.get(
         major, 1000
     ):
         settings["allow_in_place_tablespaces"] = "on"
     return settings
-
-
-def _minor_version(postgres: Path) -> int:
-    result = subprocess.run(
-        [postgres, "-V"], capture_output=True, text=True, check=False
-    )
-    found = re.search(r"\d+\.(\d+)", result.stdout)
-    return int(found[1]) if found else 0

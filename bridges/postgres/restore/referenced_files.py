@@ -11,8 +11,8 @@ from regnal.bridges.postgres.pgdata.conf_syntax import parse_assignments
 from regnal.bridges.postgres.pgdata.config_paths import read_file
 from regnal.bridges.postgres.pgdata.staging import CLUSTER_ENTRY
 from regnal.bridges.postgres.pgdata.volumes import entries
+from regnal.bridges.postgres.restore.side_configuration import INCLUDE
 from regnal.bridges.postgres.server.recovery_files import AUTO_CONF
-from regnal.cli.ctl.backups.side_configuration import INCLUDE
 
 ACCESS_FILES = {"hba_file": "pg_hba.conf", "ident_file": "pg_ident.conf"}
 """The parameters that name the files for client authentication, with their defaults."""

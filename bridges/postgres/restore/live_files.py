@@ -5,16 +5,17 @@ from collections.abc import Iterator
 from functools import partial
 from pathlib import Path
 
-import click
-
 from regnal.bridges.backups.interface import Backup, BackupTool
 from regnal.bridges.host import landlock
 from regnal.bridges.host.files import is_directory, path_exists
 from regnal.bridges.postgres.pgdata.kept_data import kept_directories
 from regnal.bridges.postgres.pgdata.volumes import entries
-from regnal.cli.ctl.backups.progress import size_of
-from regnal.cli.ctl.backups.side_configuration import MAIN_CONFIGURATION
-from regnal.cli.ctl.backups.workspace import workspace_owner
+from regnal.bridges.postgres.restore.errors import (
+    RestoreError,
+)
+from regnal.bridges.postgres.restore.progress import size_of
+from regnal.bridges.postgres.restore.side_configuration import MAIN_CONFIGURATION
+from regnal.bridges.postgres.restore.workspace import workspace_owner
 from regnal.messages.base import Bytes
 
 RESERVE: Bytes = 1 << 30
@@ -36,23 +37,23 @@ class LiveFiles:
         self.configuration = configuration or data / MAIN_CONFIGURATION
 
     def reject_overlap(self, folder: Path) -> None:
-        """Raise click.ClickException if `folder` contains live files or is among them."""
+        """Raise RestoreError if `folder` contains live files or is among them."""
         resolved = folder.resolve()
         for path in self._all_paths():
             is_among = (
                 resolved.is_relative_to(path) and workspace_owner(resolved) is None
             )
             if is_among or path.is_relative_to(resolved):
-                raise click.ClickException(
+                raise RestoreError(
                     f"{folder} overlaps {path}, which belongs to the cluster. Nothing was "
                     "changed. Use a separate directory"
                 )
 
     def reject_unsafe_tool(self, tool: BackupTool) -> None:
-        """Raise click.ClickException if nothing keeps the tool from overwriting live files."""
+        """Raise RestoreError if nothing keeps the tool from overwriting live files."""
         external = list(self._external_paths())
         if external and not tool.can_relocate and not landlock.is_available():
-            raise click.ClickException(
+            raise RestoreError(
                 f"backup.commands.restore could overwrite {external[0]}, and Landlock is not "
                 "available to prevent that. Nothing was changed. Make the command restore "
                 "tablespaces into %t and WAL into %p (see docs/backup-tools.md)"
@@ -61,7 +62,7 @@ class LiveFiles:
     def restore(
         self, tool: BackupTool, backup: Backup, data: Path, tablespaces: Path
     ) -> None:
-        """Run the tool's restore. Raises click.ClickException and BackupToolFailed."""
+        """Run the tool's restore. Raises RestoreError and BackupToolFailed."""
         self.reject_unsafe_tool(tool)
         restore = partial(tool.restore, backup, data, tablespaces)
         if tool.can_relocate or not any(self._external_paths()):
@@ -70,7 +71,7 @@ class LiveFiles:
         try:
             landlock.run_without_writing_to(self._all_paths(), data.parent, restore)
         except OSError as error:
-            raise click.ClickException(
+            raise RestoreError(
                 f"Could not protect the live files with Landlock: {error}"
             ) from error
 

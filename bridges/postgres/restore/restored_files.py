@@ -7,9 +7,10 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 
-import click
-
 from regnal.bridges.host.files import is_directory, is_regular_file, path_exists
+from regnal.bridges.postgres.restore.errors import (
+    RestoreError,
+)
 
 NEVER_WRITTEN = re.compile(
     r"log|pg_log|.*\.(?:crt|key|pem|crl|d)|(?!postgresql\.auto|recovery).*\.conf"
@@ -20,16 +21,16 @@ MAP_LINE = re.compile(r"(\d+) ((?:\\.|[^\\\n])*)", re.DOTALL)
 
 
 def reject_external_links(data: Path, *folders: Path) -> None:
-    """Raise click.ClickException if writing to the copy would change a file outside `folders`."""
+    """Raise RestoreError if writing to the copy would change a file outside `folders`."""
     inside = [folder.resolve() for folder in folders]
     for path in _writable_entries(data):
         if path.is_symlink() and not any(map(path.resolve().is_relative_to, inside)):
-            raise click.ClickException(
+            raise RestoreError(
                 f"{path} leads to {path.resolve()}, which may be in use: nothing is started. "
                 "The tool must also restore tablespaces and WAL into this directory"
             )
         if is_regular_file(path) and path.stat().st_nlink > 1:
-            raise click.ClickException(
+            raise RestoreError(
                 f"{path} is a hard link, so the server would modify the backup: nothing is "
                 "started. The tool must copy the files"
             )
@@ -66,12 +67,10 @@ def apply_tablespace_map(data: Path) -> None:
 def make_self_contained(data: Path, *folders: Path) -> None:
     """Remove or refuse everything that ties the copy to the original server.
 
-    Raises click.ClickException.
+    Raises RestoreError.
     """
     if not path_exists(data / "PG_VERSION"):
-        raise click.ClickException(
-            f"The backup tool restored no data directory to {data}"
-        )
+        raise RestoreError(f"The backup tool restored no data directory to {data}")
     reject_external_links(data, *folders)
     if path_exists(data / "tablespace_map"):
         apply_tablespace_map(data)

@@ -1,12 +1,14 @@
 """Read pg_control of any data directory on this host."""
 
-import os
-import subprocess
 from datetime import UTC, datetime
 from pathlib import Path
 
-from regnal.bridges.postgres.pgdata.control_data import Fields, parse_fields
-from regnal.cli.ctl.backups.programs import program_for
+from regnal.bridges.postgres.pgdata.control_data import (
+    Fields,
+    parse_fields,
+    run_pg_controldata,
+)
+from regnal.bridges.postgres.restore.programs import program_for
 
 WRONG_CHECKSUM = "CRC checksum does not match"
 """The warning of pg_controldata, which then prints arbitrary values and exits with status 0."""
@@ -16,17 +18,12 @@ READ_ATTEMPTS = 3
 
 
 def read_control_fields(bin_dir: Path, data: Path) -> Fields:
-    """Return the output of pg_controldata, which is empty if there is no valid pg_control."""
+    """Return the output of pg_controldata, which is empty if there is no valid pg_control.
+    Raises OperationError if the program cannot be run.
+    """
     for _ in range(READ_ATTEMPTS):
-        result = subprocess.run(
-            [program_for(bin_dir, data, "pg_controldata"), data],
-            env={**os.environ, "LC_ALL": "C", "TZ": "UTC"},
-            capture_output=True,
-            text=True,
-            errors="replace",
-            check=False,
-        )
-        if WRONG_CHECKSUM not in result.stdout + result.stderr:
+        result = run_pg_controldata(program_for(bin_dir, data, "pg_controldata"), data)
+        if WRONG_CHECKSUM not in result.output:
             return parse_fields(result.stdout)
     return {}
 

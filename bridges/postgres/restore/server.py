@@ -12,8 +12,6 @@ from itertools import count
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import click
-
 from regnal.bridges.backups.interface import BackupTool
 from regnal.bridges.backups.lineage import Lineage, local_switches
 from regnal.bridges.backups.recovery_target import (
@@ -32,22 +30,29 @@ from regnal.bridges.postgres.pgdata.divergence_marker import (
 )
 from regnal.bridges.postgres.pgdata.linked_directories import read_system_identifier
 from regnal.bridges.postgres.process.versions import data_version
-from regnal.bridges.postgres.server.roles import RoleDefinition
-from regnal.cli.ctl.backups.backup_position import WalPosition
-from regnal.cli.ctl.backups.control_file import checkpoint_time, read_control_fields
-from regnal.cli.ctl.backups.side_instance import SideInstance
-from regnal.cli.ctl.restore.configuration_files import (
+from regnal.bridges.postgres.restore.backup_position import WalPosition
+from regnal.bridges.postgres.restore.configuration_files import (
     copy_configuration,
     remove_restore_settings,
 )
-from regnal.cli.ctl.restore.recovery import (
+from regnal.bridges.postgres.restore.control_file import (
+    checkpoint_time,
+    read_control_fields,
+)
+from regnal.bridges.postgres.restore.errors import (
+    IncompleteWal,
+    RestoreError,
+    UnsuitableBackup,
+)
+from regnal.bridges.postgres.restore.recovery import (
     ISOLATED_RECOVERY,
     RecoveryProgress,
     RestoreRecovery,
 )
-from regnal.cli.ctl.restore.recovery_path import RecoveryRoute, UnsuitableBackup
-from regnal.cli.ctl.restore.volumes import RestoredVolumes
-from regnal.cli.ctl.restore.wal import (
+from regnal.bridges.postgres.restore.route import RecoveryRoute
+from regnal.bridges.postgres.restore.side_instance import SideInstance
+from regnal.bridges.postgres.restore.volumes import RestoredVolumes
+from regnal.bridges.postgres.restore.wal import (
     copy_history_files,
     copy_unarchived_wal,
     copy_wal_for_replay,
@@ -59,6 +64,7 @@ from regnal.cli.ctl.restore.wal import (
     segments_since,
     stage_unarchived_wal,
 )
+from regnal.bridges.postgres.server.roles import RoleDefinition
 from regnal.messages.base import LSN, Timeline, format_lsn
 
 STATE_FILE = "fetched"
@@ -81,7 +87,7 @@ class RunningCluster(NamedTuple):
 
 
 class RestoredServer:
-    """The restored data directory and its server. Operations raise click.ClickException
+    """The restored data directory and its server. Operations raise RestoreError
     on failure.
     """
 
@@ -136,12 +142,12 @@ class RestoredServer:
         return "follow" in self._state
 
     def reject_manual_promotion(self) -> None:
-        """Raise click.ClickException if data that must still follow the cluster were promoted."""
+        """Raise RestoreError if data that must still follow the cluster were promoted."""
         if (
             self.follows_cluster
             and not self._recovery.read_control_data(self.data).was_standby
         ):
-            raise click.ClickException(
+            raise RestoreError(
                 "The restored server has been promoted, so it cannot receive the cluster's last "
                 "transactions. Discard it with --undo, and restore again"
             )
@@ -339,7 +345,7 @@ class RestoredServer:
             progress = self._recovery.replay(end)
         if progress.lsn < end:
             self.stop()
-            raise click.ClickException(
+            raise IncompleteWal(
                 f"Could not replay the cluster's last WAL: recovery ended at "
                 f"{format_lsn(progress.lsn)}, before {format_lsn(end)}"
             )
@@ -364,7 +370,7 @@ class RestoredServer:
         )
 
     def check_volumes(self, tablespaces: Mapping[str, Path]) -> None:
-        """Raise click.ClickException if `place_on_volumes` would reject these locations."""
+        """Raise RestoreError if `place_on_volumes` would reject these locations."""
         if not self.data.is_symlink():  # Kept data are still on their volumes.
             self._volumes.check(tablespaces)
 
@@ -417,9 +423,9 @@ class RestoredServer:
         return None
 
     def reject_other_version(self, label: str, version: int | None) -> None:
-        """Raise click.ClickException if a backup is known to be of another major version."""
+        """Raise RestoreError if a backup is known to be of another major version."""
         if (mismatch := self._version_mismatch(version)) is not None:
-            raise click.ClickException(
+            raise RestoreError(
                 f"The backup {label} {mismatch}. It cannot be recovered past an upgrade. To "
                 "read its data, use --beside"
             )
@@ -450,7 +456,7 @@ class RestoredServer:
         if self._inherits_unarchived_wal and (
             left := hand_over_unarchived_wal(self._old, self.data)
         ):
-            click.echo(
+            self._instance.reporter.notify(
                 f"WARNING: there is no space for a copy of {left} unarchived WAL files, so they stay "
                 "with the old data, and the archive has a gap. Make a new backup"
             )
@@ -498,7 +504,7 @@ class RestoredServer:
         """Check that a server which never opened as a hot standby has replayed all WAL."""
         if progress.lsn < state["end"]:
             self.stop()
-            raise click.ClickException(
+            raise IncompleteWal(
                 f"Recovery ended at {format_lsn(progress.lsn)}, before the end of the WAL. "
                 f"{self._instance.archive.describe_break(progress.lsn - 1)}. Repair "
                 "the archive and rerun this command, which fetches the backup again"
@@ -511,7 +517,7 @@ class RestoredServer:
         """Decide whether the end of the WAL satisfies a target that PostgreSQL did not find."""
         needs = state["needs"]
         if needs.get("warning"):
-            click.echo(
+            self._instance.reporter.notify(
                 "WARNING: this host does not have the last primary's WAL, so the end of the "
                 f"WAL is unknown. Transactions after {format_lsn(progress.lsn)} may be missing"
             )
@@ -523,7 +529,7 @@ class RestoredServer:
             last = (
                 f" with a commit at {progress.committed}" if progress.committed else ""
             )
-            raise click.ClickException(
+            raise RestoreError(
                 f"The recovery target ({state['to']}) was not reached: the available WAL ends "
                 f"at {format_lsn(progress.lsn)}{last}. {OTHER_TARGET}, with --timeline if "
                 "the cluster has left the timeline of the target"

@@ -2,14 +2,16 @@
 
 from pathlib import Path
 
-import click
 import pytest
 
-from regnal.cli.ctl.backups.restored_files import (
+from regnal.bridges.postgres.restore.errors import (
+    RestoreError,
+)
+from regnal.bridges.postgres.restore.restored_files import (
     make_self_contained,
     reject_external_links,
 )
-from regnal.cli.ctl.backups.side_configuration import side_configuration
+from regnal.bridges.postgres.restore.side_configuration import side_configuration
 
 
 @pytest.fixture
@@ -29,7 +31,7 @@ def test_copy_with_symlink_into_the_running_cluster_is_not_started(
     reject_external_links(data, data.parent)
     (data / name).unlink()
     (data / name).symlink_to(data.parent.parent / "live")
-    with pytest.raises(click.ClickException, match="nothing is started"):
+    with pytest.raises(RestoreError, match="nothing is started"):
         reject_external_links(data, data.parent)
 
 
@@ -59,13 +61,13 @@ def test_writable_path_linking_outside_is_rejected(data: Path, name: str) -> Non
     (data / "server.key").symlink_to(data.parent.parent / "key")
     reject_external_links(data, data.parent)
     (data / name).symlink_to(data.parent.parent / "live")
-    with pytest.raises(click.ClickException, match="nothing is started"):
+    with pytest.raises(RestoreError, match="nothing is started"):
         reject_external_links(data, data.parent)
 
 
 def test_hard_link_to_the_backup_is_rejected(data: Path) -> None:
     (data.parent.parent / "in-backup").hardlink_to(data / "PG_VERSION")
-    with pytest.raises(click.ClickException, match="hard link"):
+    with pytest.raises(RestoreError, match="hard link"):
         reject_external_links(data, data.parent)
 
 
@@ -80,5 +82,5 @@ def test_tablespace_map_cannot_restore_the_original_location(data: Path) -> None
 
     link.unlink()
     (data / "tablespace_map").write_text(line)
-    with pytest.raises(click.ClickException, match="nothing is started"):
+    with pytest.raises(RestoreError, match="nothing is started"):
         make_self_contained(data, data.parent)

@@ -13,8 +13,6 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-import click
-
 from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.pgdata.atomic_write import (
     remove_file,
@@ -33,8 +31,10 @@ from regnal.bridges.postgres.pgdata.staging import replace_link
 from regnal.bridges.postgres.pgdata.volumes import entries, mount_points
 from regnal.bridges.postgres.pgdata.wal import wal_directory
 from regnal.bridges.postgres.process.pid_file import find_postmaster
-from regnal.cli.ctl.backups.workspace import make_directory, workspace_owner
-from regnal.cli.ctl.invocation import suggested_command
+from regnal.bridges.postgres.restore.errors import (
+    RestoreError,
+)
+from regnal.bridges.postgres.restore.workspace import make_directory, workspace_owner
 from regnal.messages.frozen import frozen
 
 OLDEST_VERSION = 12
@@ -56,7 +56,7 @@ class SwapPlan(NamedTuple):
 
 @frozen
 class RestoreDirectories:
-    """The directories of one swap. Methods raise click.ClickException and OSError."""
+    """The directories of one swap. Methods raise RestoreError and OSError."""
 
     data: Path
     """The member's data directory."""
@@ -85,7 +85,7 @@ class RestoreDirectories:
                 # A server was started between the check and the renames.
                 self._move_back(plan)
                 _reject_if_in_use(self.data)
-                raise click.ClickException(f"PostgreSQL was started in {self.data}")
+                raise RestoreError(f"PostgreSQL was started in {self.data}")
             plan = self._save(plan, REDIRECTING)
         if plan.phase == REDIRECTING:
             for link, _, target in plan.redirections:
@@ -119,27 +119,16 @@ class RestoreDirectories:
         _remove_empty_parents([source for source, _ in plan.moves_in])
         remove_file(self._plan_file)
 
-    def require_restored_data(self) -> None:
-        """Raise click.ClickException unless the restored data exists, at its location
-        either before or after the exchange.
-        """
-        if not path_exists(self.restored) and not (
-            self.has_begun and path_exists(self.data)
-        ):
-            raise click.ClickException(
-                f"The restored data are missing from {self.restored}. Nothing was accepted. "
-                f"Restore again with --to, or run `{suggested_command('restore', '--undo')}`"
-            )
+    @property
+    def has_restored_data(self) -> bool:
+        """True if the restored data exist, at their location before or after the swap."""
+        return path_exists(self.restored) or (self.has_begun and path_exists(self.data))
 
-    def require_old_data(self) -> None:
-        """Raise click.ClickException if the restored data are the only copy on this host."""
+    @property
+    def has_only_restored_data(self) -> bool:
+        """True if the restored data are not in place, and nothing else is."""
         is_emptied = self._moves_entries and not entries(self.data)
-        if path_exists(self.restored) and (is_emptied or not path_exists(self.data)):
-            raise click.ClickException(
-                f"The old data are in neither {self.data} nor {self.kept}, so {self.restored} "
-                "is not deleted. Put the old data back, or run "
-                f"`{suggested_command('restore', '--accept')}`"
-            )
+        return path_exists(self.restored) and (is_emptied or not path_exists(self.data))
 
     @property
     def _moves_entries(self) -> bool:
@@ -313,7 +302,7 @@ def _remove_empty_parents(paths: list[Path]) -> None:
 def _reject_if_in_use(data: Path) -> None:
     process = find_postmaster(data)
     if process is not None:
-        raise click.ClickException(
+        raise RestoreError(
             f"PostgreSQL with pid {process.pid} runs in {data}: stop whatever has started it, "
             "then rerun this command"
         )
@@ -334,6 +323,6 @@ def _rename(source: Path, target: Path) -> None:
     try:
         source.rename(target)
     except OSError as error:
-        raise click.ClickException(
+        raise RestoreError(
             f"{source} could not be renamed to {target}: {error.strerror}"
         ) from error

@@ -11,10 +11,12 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-import click
 import psutil
 
 from regnal.bridges.backups.interface import BackupToolFailed
+from regnal.bridges.postgres.restore.errors import (
+    VolumeFull,
+)
 from regnal.messages.base import Seconds
 
 CHECK_INTERVAL: Seconds = 0.1
@@ -27,17 +29,17 @@ EXIT_TIMEOUT: Seconds = 1.0
 def stopping_tool_if_full(
     directories: Sequence[Path], refuse_if_full: Callable[[], None]
 ) -> Iterator[None]:
-    """Kill the tool that the block runs once `refuse_if_full` raises click.ClickException,
+    """Kill the tool that the block runs once `refuse_if_full` raises VolumeFull,
     and raise that exception. `directories` are the restore's own, which the tool fills.
     """
     unrelated = set(psutil.Process().children())
-    finished, refusals = threading.Event(), list[click.ClickException]()
+    finished, refusals = threading.Event(), list[VolumeFull]()
 
     def watch() -> None:
         while not refusals and not finished.wait(CHECK_INTERVAL):
             try:
                 refuse_if_full()
-            except click.ClickException as refusal:
+            except VolumeFull as refusal:
                 refusals.append(refusal)
             except OSError:  # The tool itself reports an unusable directory.
                 continue

@@ -7,9 +7,12 @@ from collections.abc import Iterator, Mapping
 from contextlib import closing
 from typing import Any
 
-import click
 import psycopg2
 
+from regnal.bridges.postgres.restore.errors import (
+    RestoreError,
+)
+from regnal.bridges.postgres.restore.side_instance import SideInstance
 from regnal.bridges.postgres.server.roles import (
     REWIND_FUNCTIONS,
     RoleDefinition,
@@ -18,7 +21,6 @@ from regnal.bridges.postgres.server.roles import (
     quote_identifier,
     role_statement,
 )
-from regnal.cli.ctl.backups.side_instance import SideInstance
 
 ATTRIBUTES = {
     "superuser": ("SUPERUSER", "LOGIN"),
@@ -54,7 +56,7 @@ def update_roles(
     """Create the missing roles, and set the passwords that differ, on a promoted server.
 
     A matching secret is left alone, because a pooler may have a copy of it. The expiry time
-    of a replaced or expired password is removed. Raises click.ClickException.
+    of a replaced or expired password is removed. Raises RestoreError.
     """
     options = f"{no_logging_options(120000)} -c default_transaction_read_only=off"
     session = instance.connect(user, options=options)
@@ -82,12 +84,12 @@ def update_roles(
                 cursor.execute("SET password_encryption = 'scram-sha-256'")
                 cursor.execute("; ".join(statements))
             except psycopg2.Error as error:
-                raise click.ClickException(
+                raise RestoreError(
                     f"Could not set the password of the role {role.name} in the restored "
                     f"data: {error.diag.message_primary}"
                 ) from None  # The full error quotes the password.
             note = ", and its former VALID UNTIL is removed" if expires else ""
-            click.echo(
+            instance.reporter.notify(
                 f"The role {role.name} now has the password that is configured{note}"
             )
 

@@ -8,26 +8,27 @@ from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager
 from pathlib import Path
 
-import click
-
 from regnal.bridges.host.files import is_directory
 from regnal.bridges.postgres.pgdata.staging import replace_link
 from regnal.bridges.postgres.pgdata.volumes import delete, entries, is_real_directory
 from regnal.bridges.postgres.pgdata.wal import wal_directory
-from regnal.cli.ctl.backups.progress import showing_progress, size_of
-from regnal.cli.ctl.backups.side_instance import SideInstance
-from regnal.cli.ctl.backups.workspace import workspace_owner
-from regnal.cli.ctl.restore.directories import (
+from regnal.bridges.postgres.restore.directories import (
     external_locations,
     linked_entries,
     own_entries,
 )
+from regnal.bridges.postgres.restore.errors import (
+    RestoreError,
+)
+from regnal.bridges.postgres.restore.progress import size_of
+from regnal.bridges.postgres.restore.side_instance import SideInstance
+from regnal.bridges.postgres.restore.workspace import workspace_owner
 
 REPLACED = "replaced"
 
 
 class RestoredVolumes:
-    """Methods raise click.ClickException and OSError."""
+    """Methods raise RestoreError and OSError."""
 
     def __init__(
         self,
@@ -75,7 +76,7 @@ class RestoredVolumes:
         data = self._instance.data
         for path in (wal_directory(data), *entries(data / "pg_tblspc")):
             if path.is_symlink() and self._is_in_folder(path):
-                raise click.ClickException(
+                raise RestoreError(
                     f"{path} leads to {path.resolve()}, which would be deleted after the swap"
                 )
 
@@ -99,7 +100,7 @@ class RestoredVolumes:
                 yield path, given.get(path.name)
 
     def check(self, given: Mapping[str, Path]) -> None:
-        """Raise click.ClickException unless every tablespace has a usable location.
+        """Raise RestoreError unless every tablespace has a usable location.
 
         `given` has the locations that the old data lack, by OID or as `pg_wal`.
         """
@@ -109,7 +110,7 @@ class RestoredVolumes:
         }
         oids = {path.name: path for path in entries(data / "pg_tblspc")}
         for oid in given.keys() - {*oids, wal_directory(data).name}:
-            raise click.ClickException(
+            raise RestoreError(
                 f"--tablespace: the restored data have no tablespace with the OID {oid}"
             )
         for oid in given.keys() & oids.keys():
@@ -118,7 +119,7 @@ class RestoredVolumes:
         taken = {workspace_owner(path.resolve()) for path in paths}
         for path, location in self._pending(given):
             if location is None:
-                raise click.ClickException(
+                raise RestoreError(
                     f"The restored data have the tablespace with the OID {path.name}, for which this "
                     f"host has no location. Add --tablespace {path.name}=DIR to the command"
                 )
@@ -141,7 +142,7 @@ class RestoredVolumes:
             else:
                 problem = None
             if problem is not None:
-                raise click.ClickException(
+                raise RestoreError(
                     f"Cannot put {path} into {location}, which {problem}. Give another "
                     "directory with --tablespace"
                 )
@@ -158,12 +159,12 @@ class RestoredVolumes:
         if fetched_to is None:
             return
         if fetched_to != location.resolve():
-            raise click.ClickException(
+            raise RestoreError(
                 f"--tablespace {path.name}: it has already been restored to {fetched_to}. Give "
                 "that directory, or cancel this restore"
             )
         if own_entries(location, data):
-            raise click.ClickException(
+            raise RestoreError(
                 f"Cannot put {path} into {location}, which contains files of another cluster. "
                 "Move them away"
             )
@@ -175,12 +176,14 @@ class RestoredVolumes:
         needed = size + self._instance.live.reserve_on(staged)
         free = shutil.disk_usage(staged).free
         if free < needed:
-            raise click.ClickException(
+            raise RestoreError(
                 f"{location} has {free >> 20} MB free, but {needed >> 20} MB are needed for "
                 f"{path} and a reserve for the cluster"
             )
-        click.echo(f"Moving {path.relative_to(self._instance.data)} to {location} ...")
-        with showing_progress(lambda: size_of([staged]), size):
+        self._instance.reporter.notify(
+            f"Moving {path.relative_to(self._instance.data)} to {location} ..."
+        )
+        with self._instance.reporter.track(lambda: size_of([staged]), size):
             self._instance.run_as_owner(
                 "cp", "-a", "--reflink=auto", f"{source}/.", staged
             )

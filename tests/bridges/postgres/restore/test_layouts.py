@@ -10,8 +10,8 @@ import pytest
 
 from regnal.bridges.postgres.pgdata.kept_data import WORKSPACE
 from regnal.bridges.postgres.pgdata.volumes import entries
-from regnal.cli.ctl.restore import directories as module
-from regnal.cli.ctl.restore.directories import RestoreDirectories
+from regnal.bridges.postgres.restore import directories as module
+from regnal.bridges.postgres.restore.directories import RestoreDirectories
 
 FILES = (
     "global/pg_control",

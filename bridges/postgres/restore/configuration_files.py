@@ -21,8 +21,8 @@ from regnal.bridges.postgres.pgdata.config_paths import read_file
 from regnal.bridges.postgres.pgdata.recovery_settings import ALL_RECOVERY_PARAMETERS
 from regnal.bridges.postgres.pgdata.staging import user_links
 from regnal.bridges.postgres.pgdata.volumes import delete, entries, is_real_directory
+from regnal.bridges.postgres.restore.referenced_files import referenced_entries
 from regnal.bridges.postgres.server.recovery_files import AUTO_CONF
-from regnal.cli.ctl.restore.referenced_files import referenced_entries
 
 CONFIGURATION = re.compile(r".*\.(?:conf|d|crt|key|pem|crl)")
 """Top-level entries of a data directory that configure the server."""

@@ -18,7 +18,6 @@ from functools import partial
 from pathlib import Path
 from typing import Literal
 
-import click
 import psycopg2
 
 from regnal.bridges.backups.interface import BackupTool
@@ -45,36 +44,38 @@ from regnal.bridges.postgres.pgdata.wal import (
 )
 from regnal.bridges.postgres.process.pid_file import find_postmaster, read_pid_file
 from regnal.bridges.postgres.process.processes import inspect_process
-from regnal.cli.ctl.backups.archive import WalArchive
-from regnal.cli.ctl.backups.backup_position import (
+from regnal.bridges.postgres.restore.archive import WalArchive
+from regnal.bridges.postgres.restore.backup_position import (
     backup_positions,
     reject_unsuitable_backup,
 )
-from regnal.cli.ctl.backups.control_file import read_control_fields
-from regnal.cli.ctl.backups.isolation import isolating_settings
-from regnal.cli.ctl.backups.live_files import ASSUMED_SIZE, LiveFiles
-from regnal.cli.ctl.backups.owner import Ownership
-from regnal.cli.ctl.backups.programs import program_for
-from regnal.cli.ctl.backups.progress import (
+from regnal.bridges.postgres.restore.control_file import read_control_fields
+from regnal.bridges.postgres.restore.errors import (
+    DatabaseDropped,
+    IncompleteWal,
+    RestoreError,
+    UnsuitableBackup,
+    VolumeFull,
+)
+from regnal.bridges.postgres.restore.isolation import isolating_settings
+from regnal.bridges.postgres.restore.live_files import ASSUMED_SIZE, LiveFiles
+from regnal.bridges.postgres.restore.owner import Ownership
+from regnal.bridges.postgres.restore.programs import program_for
+from regnal.bridges.postgres.restore.progress import (
     STALL_TIME,
+    Reporter,
     last_wal_arrival,
-    showing_progress,
     size_of,
 )
-from regnal.cli.ctl.backups.replay_progress import showing_replay
-from regnal.cli.ctl.backups.restored_files import make_self_contained
-from regnal.cli.ctl.backups.side_configuration import (
+from regnal.bridges.postgres.restore.replay_progress import showing_replay
+from regnal.bridges.postgres.restore.restored_files import make_self_contained
+from regnal.bridges.postgres.restore.route import RecoveryRoute, try_backups
+from regnal.bridges.postgres.restore.side_configuration import (
     MAIN_CONFIGURATION,
     side_configuration,
 )
-from regnal.cli.ctl.backups.space_watch import stopping_tool_if_full
-from regnal.cli.ctl.backups.workspace import make_directory, workspace_owner
-from regnal.cli.ctl.invocation import suggested_command
-from regnal.cli.ctl.restore.recovery_path import (
-    RecoveryRoute,
-    UnsuitableBackup,
-    try_backups,
-)
+from regnal.bridges.postgres.restore.space_watch import stopping_tool_if_full
+from regnal.bridges.postgres.restore.workspace import make_directory, workspace_owner
 from regnal.messages.base import LSN, Bytes, Seconds, Timeline
 
 MARKER_FILE = "restored-by-regnalctl"
@@ -151,6 +152,7 @@ class SideInstance:
         owner: Ownership,
         archive_current_wal: Callable[[], str | None],
         live: LiveFiles,
+        reporter: Reporter,
     ) -> None:
         """Describe the server in `folder`, without creating it.
 
@@ -165,6 +167,7 @@ class SideInstance:
         self._bin_dir = bin_dir
         self._owner = owner
         self.live = live
+        self.reporter = reporter
 
     def create(
         self,
@@ -182,7 +185,7 @@ class SideInstance:
 
         `last_wal` is the segment that replay must reach if there is no target; by default, the
         primary's current one, or else `last_listed`, the last one in the archive.
-        `description` names the target in messages. Raise click.ClickException or
+        `description` names the target in messages. Raise RestoreError or
         BackupToolFailed on failure. The files are then kept, but the server is stopped,
         so that its data cannot be mistaken for the requested state. If only a dropped
         database is missing, the server keeps running.
@@ -201,7 +204,9 @@ class SideInstance:
                 self.check_free_space(chosen.backup.size)
             self.prepare(chosen.backup.size)
             label = chosen.backup.label
-            click.echo(f"Restoring the backup {label} along {chosen.timeline_text} ...")
+            self.reporter.notify(
+                f"Restoring the backup {label} along {chosen.timeline_text} ..."
+            )
             timeline = self.fetch_backup(tool, chosen, target).timeline
             self.archive.filter_local_wal()
             command = self.archive.restore_command
@@ -210,7 +215,7 @@ class SideInstance:
             if path_exists(auto := self.data / "postgresql.auto.conf"):
                 with auto.open("a") as file:
                     file.write("\narchive_mode = off\n")
-            click.echo("Replaying WAL ...")
+            self.reporter.notify("Replaying WAL ...")
             try:
                 with self.showing_replay(self._last_wal or 0):
                     self.start(**self.replay_settings())
@@ -220,13 +225,15 @@ class SideInstance:
                 self.abort()
                 raise
 
-        try_backups(tool, route, description, attempt, "Check the target")
+        try_backups(
+            tool, route, description, attempt, "Check the target", self.reporter.notify
+        )
         if target is not None:
             self.reject_dropped_databases(
                 user, f"The server is running; `{self.remove_command}` removes it"
             )
         elif confirmed is None:
-            click.echo(
+            self.reporter.notify(
                 "WARNING: no primary confirmed where the WAL of this timeline ends. Later "
                 "transactions may be missing"
             )
@@ -291,7 +298,7 @@ class SideInstance:
         size = int(fields.get("Bytes per WAL segment", DEFAULT_SEGMENT_SIZE))
         start = backup_positions(self.data, fields)[0].lsn
         last = segment_start(end, size) + size if isinstance(end, str) else end
-        return showing_replay(self.log_file, size, (start, last))
+        return showing_replay(self.log_file, size, (start, last), self.reporter.track)
 
     @property
     def archive(self) -> WalArchive:
@@ -325,11 +332,11 @@ class SideInstance:
         """Fetch the backup, isolate it, and return the history that recovery must follow.
 
         The caller must filter pg_wal when it is complete, before starting the server.
-        Raises click.ClickException, BackupToolFailed and UnsuitableBackup.
+        Raises RestoreError, BackupToolFailed and UnsuitableBackup.
         """
         refuse_if_full = partial(self.refuse_if_full, "fetching the backup")
         with (
-            showing_progress(lambda: size_of(self.directories), route.backup.size),
+            self.reporter.track(lambda: size_of(self.directories), route.backup.size),
             nullcontext()
             if is_cluster_stopped
             else stopping_tool_if_full(self.directories, refuse_if_full),
@@ -414,7 +421,7 @@ class SideInstance:
     ) -> None:
         """Wait until the server accepts `user` or has exited, calling `check` at each poll.
 
-        Raises click.ClickException.
+        Raises RestoreError.
         """
         last_change, since = 0.0, time.monotonic()
         ready_since, is_stall_reported = None, False
@@ -427,7 +434,7 @@ class SideInstance:
                 if status is not None and status.phase == "ready":
                     ready_since = ready_since or time.monotonic()
                     if time.monotonic() > ready_since + LOGIN_TIMEOUT:
-                        raise click.ClickException(
+                        raise RestoreError(
                             f"The server in {self.folder} is ready, but {user} cannot log in. "
                             "The role must have existed at the recovery target. If it did, check "
                             f"the PG* environment variables: {str(error).strip()}"
@@ -438,12 +445,12 @@ class SideInstance:
                 elif time.monotonic() > since + timeout:
                     raise self._no_progress_error() from error
                 elif time.monotonic() > since + STALL_TIME and not is_stall_reported:
-                    click.echo(
+                    self.reporter.notify(
                         f"Recovery has fetched no WAL for {STALL_TIME:g} s, and fails after "
                         f"{timeout:g} s without any. {self.log_file} ends with:"
                     )
                     for line in self._log_tail.splitlines()[-STALL_LOG_LINES:]:
-                        click.echo(f"  {line}")
+                        self.reporter.notify(f"  {line}")
                     is_stall_reported = True
                 time.sleep(POLL_INTERVAL)
             else:
@@ -452,7 +459,7 @@ class SideInstance:
     def reject_dropped_databases(
         self, user: str, remedy: str, *, is_final: bool = False
     ) -> None:
-        """Raise click.ClickException, which ends with `remedy`, if a database is partly dropped.
+        """Raise DatabaseDropped, which ends with `remedy`, if a database is partly dropped.
 
         Recovery stops only at a commit, and DROP DATABASE acts before it commits. An invalid
         database may also remain from an interrupted drop before the target. It therefore only
@@ -464,7 +471,7 @@ class SideInstance:
             ((names, is_empty),) = cursor.fetchall()
             cursor.execute(DROPPED_TABLESPACES_SQL)
             for (name,) in cursor.fetchall():
-                click.echo(
+                self.reporter.notify(
                     f"WARNING: the empty tablespace {name} has no directory, because recovery "
                     "replayed the beginning of a DROP TABLESPACE. Drop it after the restore; "
                     "backups and dumps can fail until then"
@@ -488,23 +495,23 @@ class SideInstance:
             "which pg_waldump shows"
         )
         if is_empty or not is_final:
-            raise click.ClickException(f"{text}. {remedy}")
-        click.echo(f"WARNING: {text}")
+            raise DatabaseDropped(f"{text}. {remedy}")
+        self.reporter.notify(f"WARNING: {text}")
 
     def raise_if_exited(self) -> None:
-        """Raise UnsuitableBackup or click.ClickException if the server has exited."""
+        """Raise UnsuitableBackup or RestoreError if the server has exited."""
         if self.is_running():
             return
         if BEFORE_CONSISTENCY in self._log:
             raise UnsuitableBackup("it ends after the recovery target")
-        raise click.ClickException(self.describe_exit())
+        raise RestoreError(self.describe_exit())
 
     def refuse_if_full(self, activity: str = "replaying WAL") -> None:
-        """Raise click.ClickException if the restore is about to fill a volume of the cluster."""
+        """Raise VolumeFull if the restore is about to fill a volume of the cluster."""
         for directory in filter(path_exists, self.directories):
             reserve = self.live.reserve_on(directory)
             if shutil.disk_usage(directory).free < reserve:
-                raise click.ClickException(
+                raise VolumeFull(
                     f"Stopped {activity} in {directory}: less than {reserve >> 20} MB are "
                     "free on this volume, which the cluster also uses. If the directory still "
                     f"exists, run `{self.remove_command}`. Then restore on another volume or host"
@@ -524,14 +531,14 @@ class SideInstance:
         if target is not None:
             last = LAST_TRANSACTION.findall(self._log)
             until = f": its last transaction committed at {last[-1]}" if last else ""
-            raise click.ClickException(
-                f"The archive does not reach that far{until}. `{suggested_command('backup')}` shows "
+            raise RestoreError(
+                f"The archive does not reach that far{until}. `{self.reporter.command('backup')}` shows "
                 "whether it has a gap. To restore what it has up to there, run "
                 f"`{self.remove_command}`, then use --latest --timeline {timeline}"
             )
 
     def _check_replay_complete(self) -> None:
-        """Raise click.ClickException if replay stopped before the last archived
+        """Raise IncompleteWal if replay stopped before the last archived
         segment. PostgreSQL cannot distinguish an unreachable archive from the end of
         the WAL.
         """
@@ -543,7 +550,7 @@ class SideInstance:
             size is None
             or segment_name(0, parse_lsn(end), size)[8:] < self._last_wal[8:]
         ):
-            raise click.ClickException(
+            raise IncompleteWal(
                 f"PostgreSQL could read the archive only up to {end}, although the WAL continues "
                 f"to {self._last_wal}. {self.archive.describe_break(parse_lsn(end))}. "
                 f"Run `{self.remove_command}` if the directory still exists. "
@@ -554,7 +561,7 @@ class SideInstance:
 
     @property
     def remove_command(self) -> str:
-        return suggested_command("restore", "--remove", str(self.folder))
+        return self.reporter.command("restore", "--remove", str(self.folder))
 
     def login_options(self, user: str) -> str:
         """Return the options for psql, quoted for a shell."""
@@ -592,8 +599,8 @@ class SideInstance:
         ]
         return "\n".join(lines[-20:])
 
-    def _no_progress_error(self) -> click.ClickException:
-        return click.ClickException(
+    def _no_progress_error(self) -> RestoreError:
+        return RestoreError(
             f"Recovery in {self.data} is not making progress. The log "
             f"ends with:\n{self._log_tail}"
         )
@@ -602,27 +609,27 @@ class SideInstance:
         self.stop("immediate")
 
     def stop(self, mode: Literal["fast", "immediate"]) -> None:
-        """Stop the server if it is running. Raises click.ClickException."""
+        """Stop the server if it is running. Raises RestoreError."""
         if not self.is_running():
             return
         try:
             self.run_pg_ctl("stop", "-m", mode, "-t", STOP_TIMEOUT)
-        except click.ClickException:
+        except RestoreError:
             # pg_ctl also fails if the server has just exited, as after an error in recovery.
             if self.is_running():
                 raise
 
     def check_removable(self) -> None:
-        """Raise click.ClickException unless `regnalctl restore` created the directory."""
+        """Raise RestoreError unless `regnalctl restore` created the directory."""
         if not path_exists(self.folder / MARKER_FILE):
-            raise click.ClickException(
+            raise RestoreError(
                 f"{self.folder} was not created by `regnalctl restore`. Nothing was removed"
             )
         for directory in self.directories:
             self.live.reject_overlap(directory)
 
     def remove(self) -> None:
-        """Stop the server and delete its directory. Raise click.ClickException if
+        """Stop the server and delete its directory. Raise RestoreError if
         `regnalctl restore` did not create the directory.
         """
         self.check_removable()
@@ -640,51 +647,51 @@ class SideInstance:
             folder.rmdir()
 
     def check_location(self, tool: BackupTool | None = None) -> None:
-        """Raise click.ClickException if no restored server can run safely in the directory."""
+        """Raise RestoreError if no restored server can run safely in the directory."""
         folder = self.folder
         if len(bytes(folder)) > MAXIMUM_SOCKET_DIRECTORY:
-            raise click.ClickException(
+            raise RestoreError(
                 f"The path {folder} has {len(bytes(folder))} bytes, but the directory of the restored "
                 f"server's Unix socket can have at most {MAXIMUM_SOCKET_DIRECTORY}. Shorten the path "
                 "in --beside or, without that option, in postgresql.data_dir, for example with a "
                 "symbolic link to a parent directory"
             )
         if re.search(r"[,\r\n]", str(folder)):
-            raise click.ClickException(
+            raise RestoreError(
                 f"{folder}: PostgreSQL clients cannot use a socket directory that contains a "
                 "comma or a line break. Choose another name"
             )
         self.live.reject_overlap(folder)
         parent = self._nearest_existing
         if not is_directory(parent) or not os.access(parent, os.W_OK | os.X_OK):
-            raise click.ClickException(
+            raise RestoreError(
                 f"Cannot restore into {folder}: {parent} is not a writable directory"
             )
         if tool is not None:
             self.live.reject_unsafe_tool(tool)
 
     def check_usable(self, size: int, tool: BackupTool | None = None) -> None:
-        """Raise click.ClickException if the directory cannot take a backup of `size` bytes."""
+        """Raise RestoreError if the directory cannot take a backup of `size` bytes."""
         self.check_location(tool)
         folder, parent = self.folder, self._nearest_existing
         if path_exists(folder / MARKER_FILE):
-            raise click.ClickException(
+            raise RestoreError(
                 f"{folder} is not empty: it contains another restore. If that is no longer "
                 f"needed, run `{self.remove_command}`"
             )
         if path_exists(folder) and any(folder.iterdir()):
-            raise click.ClickException(
+            raise RestoreError(
                 f"{folder} is not empty: choose another folder, or a new one in it"
             )
         free = shutil.disk_usage(parent).free
         if free < size:
-            raise click.ClickException(
+            raise RestoreError(
                 f"{parent} has {free >> 20} MB free, but the backup needs "
                 f"{size >> 20} MB: choose another directory"
             )
 
     def check_free_space(self, size: Bytes) -> None:
-        """Raise click.ClickException if a backup of `size` bytes could fill a volume of the
+        """Raise RestoreError if a backup of `size` bytes could fill a volume of the
         running cluster. If `size` is 0, the size of the live data is assumed.
         """
         parent = self._nearest_existing
@@ -694,7 +701,7 @@ class SideInstance:
         needed, free = size or self.live.size(), shutil.disk_usage(parent).free
         if free < needed + reserve:
             basis = "" if size else f" ({ASSUMED_SIZE})"
-            raise click.ClickException(
+            raise RestoreError(
                 f"{parent} has room for {free >> 20} MB. The restore needs about "
                 f"{needed >> 20} MB{basis}, and {reserve >> 20} MB must stay free for the cluster, "
                 "which uses the same volume. Restore on another volume or host"
@@ -755,6 +762,6 @@ class SideInstance:
             **self._owner,
         )
         if result.returncode:
-            raise click.ClickException(
+            raise RestoreError(
                 f"{Path(argv[0]).name} {argv[1]}: {result.stdout.strip()}"
             )

@@ -8,8 +8,6 @@ from dataclasses import replace
 from itertools import count
 from pathlib import Path
 
-import click
-
 from regnal.bridges.backups import wal_filter
 from regnal.bridges.backups.lineage import (
     Lineage,
@@ -29,8 +27,11 @@ from regnal.bridges.postgres.pgdata.wal import (
     wal_directory,
 )
 from regnal.bridges.postgres.process.placeholders import expand
+from regnal.bridges.postgres.restore.errors import (
+    RestoreError,
+)
+from regnal.bridges.postgres.restore.owner import Ownership
 from regnal.bridges.postgres.server.archiving import is_fetch_error
-from regnal.cli.ctl.backups.owner import Ownership
 from regnal.messages.base import LSN, Seconds, Timeline
 
 FETCH_TIMEOUT: Seconds = 300.0
@@ -40,7 +41,7 @@ PROBE_TIMEOUT: Seconds = 20.0
 
 class WalArchive:
     """Access to the WAL archive for one restored data directory. Methods raise
-    click.ClickException on failure.
+    RestoreError on failure.
     """
 
     def __init__(self, folder: Path, data: Path, owner: Ownership) -> None:
@@ -66,7 +67,7 @@ class WalArchive:
                 try:
                     wal_filter.relocate_tablespaces(file, self._folder)
                 except wal_filter.UnsafeWal as error:
-                    raise click.ClickException(
+                    raise RestoreError(
                         f"Refusing to replay {file}: {error}. Restore from a backup taken "
                         "after this segment, or use the backup tool itself on a host without live data"
                     ) from error
@@ -80,7 +81,7 @@ class WalArchive:
         try:
             wal_filter.revert_relocations(wal_directory(self._data), self._folder)
         except wal_filter.UnsafeWal as error:
-            raise click.ClickException(
+            raise RestoreError(
                 f"Could not revert the edits of the WAL in {self._data}: {error}"
             ) from error
 
@@ -99,7 +100,7 @@ class WalArchive:
             return replace(lineage, switches=switches_of(parse_history(text)))
         if timeline == since and self.has_timeline(timeline, self._command) is False:
             return replace(lineage, switches=local_switches(self._data, timeline) or ())
-        raise click.ClickException(
+        raise RestoreError(
             f"Could not read the history of timeline {timeline} from the cluster "
             "or from the archive. Check the archive, or choose another --timeline"
         )
@@ -115,7 +116,7 @@ class WalArchive:
                 text is not None
                 and switches_of(parse_history(text)) != switches[:depth]
             ):
-                raise click.ClickException(
+                raise RestoreError(
                     f"Timeline {one} in the archive is not the cluster's timeline {one}: "
                     "another server has archived WAL under the same number. Remove that "
                     "server's files from the archive, or choose an earlier --timeline"
@@ -176,7 +177,7 @@ class WalArchive:
         try:
             return self._fetch(self._command, name, FETCH_TIMEOUT)[1]
         except subprocess.TimeoutExpired as error:
-            raise click.ClickException(
+            raise RestoreError(
                 f"restore_command did not return {name} within {FETCH_TIMEOUT:.0f} s. "
                 "Check the archive, then rerun this command"
             ) from error

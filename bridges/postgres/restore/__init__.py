@@ -1,0 +1,1 @@
+"""The files and servers of a restore. `regnalctl restore` and `backup --verify` drive them."""
