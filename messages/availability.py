@@ -161,8 +161,8 @@ class ReloadChecked(Observation):
 
 
 class UpstreamLoginChecked(Observation):
-    """The upstream of a standby that does not stream refuses replication logins, is unreachable
-    or lacks the WAL, or that problem has ended.
+    """The upstream of a standby that does not stream refuses replication logins, is unreachable,
+    lacks the WAL or has another database system, or that problem has ended.
     """
 
     kind: Literal["upstream_login_checked"] = "upstream_login_checked"
@@ -173,7 +173,10 @@ class UpstreamLoginChecked(Observation):
     """The upstream's message, or None if the refusal has ended."""
 
     code: Literal[
-        "REPLICATION_REFUSED", "UPSTREAM_UNREACHABLE", "UPSTREAM_LACKS_WAL"
+        "REPLICATION_REFUSED",
+        "UPSTREAM_UNREACHABLE",
+        "UPSTREAM_LACKS_WAL",
+        "UPSTREAM_OTHER_SYSTEM",
     ] = "REPLICATION_REFUSED"
     """The reason code. Journals that lack it recorded only refused logins."""
 

@@ -260,6 +260,10 @@ SENTENCES = {
         "not streaming, because {upstream} no longer has the WAL that this member needs: "
         "{error}; unless restore_command can fetch it, reinitialize this member"
     ),
+    "UPSTREAM_OTHER_SYSTEM": (
+        "no longer follows {upstream}, which has another database system ({error}); after a "
+        "major version upgrade of its source, a standby cluster must be rebuilt"
+    ),
     "DCS_REJECTION": "{error}",
     "CLIENTS_WAIT": (
         "clients cannot use PostgreSQL: {step}; look for a suspended process or a hung "

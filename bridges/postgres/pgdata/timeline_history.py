@@ -53,6 +53,14 @@ def find_fork(timeline: Timeline, lines: tuple[HistoryLine, ...]) -> LSN | None:
     return min(line.lsn for line in lines if line.timeline >= timeline)
 
 
+def find_upgrade(
+    timeline: Timeline, lines: tuple[HistoryLine, ...]
+) -> HistoryLine | None:
+    """Return the first major version upgrade that ended `timeline` or a later one, or None."""
+    later = (line for line in lines if line.timeline >= timeline)
+    return next((one for one in later if one.reason.startswith(UPGRADE_REASON)), None)
+
+
 def parse_history(text: str) -> tuple[HistoryLine, ...]:
     """Parse a timeline history file, skipping comments and malformed lines."""
     lines = []

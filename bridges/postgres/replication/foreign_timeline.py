@@ -7,16 +7,20 @@ then skips its own WAL after the fork, including acknowledged commits, or fails 
 Such a standby is started with a fixed target timeline. It keeps `restore_command`, so that a
 promotion chooses a timeline ID that the archive does not have. The target can only be changed
 by a restart, which is therefore needed to follow a later promotion.
+
+A standby cluster's archive may be the only source of the remote cluster's timelines, so it avoids
+only those of a newer major version (UPG-13).
 """
 
 import logging
 
 from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.options import PostgresOptions
+from regnal.bridges.postgres.pgdata.linked_directories import read_system_identifier
 from regnal.bridges.postgres.pgdata.recovery_settings import TARGET_TIMELINE
 from regnal.bridges.postgres.pgdata.timeline_history import (
-    UPGRADE_REASON,
     find_fork,
+    find_upgrade,
     history_name,
     parse_history,
     read_history,
@@ -32,7 +36,10 @@ from regnal.bridges.postgres.replication.timeline_switch import (
 from regnal.bridges.postgres.replication.upstream_history import UpstreamHistory
 from regnal.bridges.postgres.server.archiving import restore_command
 from regnal.bridges.postgres.server.operation_context import OperationContext
-from regnal.bridges.postgres.server.restore_command_watch import HISTORY_FILE_TIMEOUT
+from regnal.bridges.postgres.server.restore_command_watch import (
+    HISTORY_FILE_TIMEOUT,
+    ArchiveHangs,
+)
 from regnal.messages.base import Seconds, Timeline
 from regnal.messages.cluster import HistoryLine
 from regnal.messages.postgres import Upstream
@@ -40,6 +47,7 @@ from regnal.messages.postgres import Upstream
 QUERY_TIMEOUT: Seconds = 5.0
 
 TEST_ADVICE = "If a test has created that timeline, disable archiving in such tests"
+NEWER_VERSION = "it belongs to a newer version of PostgreSQL"
 
 logger = logging.getLogger(__name__)
 
@@ -55,6 +63,8 @@ def choose_target_timeline(
     if not _follows_latest(options):
         return None
     own = _last_local_timeline(options, local_end)
+    if options.remote is not None:
+        return _last_timeline_before_upgrade(operation, own)
     latest, lines = _find_latest_timeline(operation, own)
     if latest == own:
         return None
@@ -67,10 +77,8 @@ def choose_target_timeline(
             file = wal_directory(options.data_dir) / history_name(history.timeline)
             target = max(own, history.timeline) if path_exists(file) else own
             return _report(target, latest, f"the upstream is not on it. {TEST_ADVICE}")
-    if any(
-        one.timeline >= own and one.reason.startswith(UPGRADE_REASON) for one in lines
-    ):
-        return _report(own, latest, "it belongs to a newer version of PostgreSQL")
+    if find_upgrade(own, lines):
+        return _report(own, latest, NEWER_VERSION)
     fork = find_fork(own, lines)
     if fork is None or may_have_wal_after(operation, local_end, own, fork):
         return _report(own, latest, f"it does not contain all local WAL. {TEST_ADVICE}")
@@ -94,15 +102,28 @@ def is_limited_to_older_timeline(
     )
     target = setting or operation.server.recovery_conf.get(TARGET_TIMELINE, "")
     history = find_upstream_history(operation, upstream) if target.isdigit() else None
-    return history is not None and history.timeline > int(target)
+    if history is None or history.timeline <= int(target):
+        return False
+    return history.system_identifier == read_system_identifier(
+        operation.options.data_dir
+    )
 
 
 def _follows_latest(options: PostgresOptions) -> bool:
-    """Return False if the administrator has set a target timeline, or in a standby cluster,
-    whose archive may be the only source of the remote cluster's timelines.
-    """
-    configured = options.recovery_conf.get(TARGET_TIMELINE, "latest")
-    return configured == "latest" and options.remote is None
+    """Return False if the administrator has set a target timeline."""
+    return bool(options.recovery_conf.get(TARGET_TIMELINE, "latest") == "latest")
+
+
+def _last_timeline_before_upgrade(
+    operation: OperationContext, own: Timeline
+) -> Timeline | None:
+    """Return None unless the remote cluster is known to have been upgraded. Raises Cancelled."""
+    try:
+        latest, lines = _find_latest_timeline(operation, own)
+    except ArchiveHangs:
+        return None  # a standby cluster never gives up its archive
+    upgrade = find_upgrade(own, lines)
+    return _report(upgrade.timeline, latest, NEWER_VERSION) if upgrade else None
 
 
 def _last_local_timeline(options: PostgresOptions, local_end: LocalWalEnd) -> Timeline:

@@ -9,9 +9,11 @@ another program, such as a cleaner of /tmp, has damaged it.
 import logging
 import time
 from collections.abc import Callable
+from contextlib import closing
 
 from regnal.bridges.interface import Emitter
 from regnal.bridges.postgres.errors import OperationError
+from regnal.bridges.postgres.pgdata.timeline_history import find_upgrade, read_history
 from regnal.bridges.postgres.provision.record_comparison import UNDEFINED_FILE
 from regnal.bridges.postgres.replication.apply_config import followed_upstream
 from regnal.bridges.postgres.replication.remote_connections import (
@@ -82,7 +84,7 @@ class UpstreamLoginCheck(PeriodicCheck):
             self._repair_passfile()
         if not _has_upstream(status) or status.replication_state == "streaming":
             self._due_at = self._unreachable = self._position = None
-            self._report(None)
+            self._report(self._find_upgrade_in_archive(status))
         elif self._due_at is None:
             self._due_at = time.monotonic() + FIRST_CHECK_AFTER
         elif time.monotonic() >= self._due_at:
@@ -140,19 +142,57 @@ class UpstreamLoginCheck(PeriodicCheck):
             return UpstreamLoginChecked(
                 upstream=name, error=error, code="UPSTREAM_UNREACHABLE"
             )
-        return self._find_missing_wal(remote, name)
+        with closing(remote):
+            return self._find_other_system(remote, name) or self._find_missing_wal(
+                remote, name
+            )
+
+    def _find_other_system(
+        self, remote: PostgresSession, name: str
+    ) -> UpstreamLoginChecked | None:
+        try:
+            rows = remote.query(
+                "IDENTIFY_SYSTEM", timeout=WAL_TIMEOUT, cancel=self._cancel
+            )
+        except (SessionFailed, StatementFailed):
+            return None
+        own, other = self._last_status().system_identifier, str(rows[0][0])
+        if own in (None, other):
+            return None
+        return UpstreamLoginChecked(
+            upstream=name,
+            error=f"identifier {other} instead of {own}",
+            code="UPSTREAM_OTHER_SYSTEM",
+        )
+
+    def _find_upgrade_in_archive(
+        self, status: PostgresStatus
+    ) -> UpstreamLoginChecked | None:
+        """Return a report if a standby cluster that has only an archive has fetched the history
+        file of a newer major version.
+        """
+        options, timeline = self._server.options, status.timeline
+        if options.remote is None or _has_upstream(status):
+            return None
+        if not status.is_standby or not timeline:
+            return None
+        upgrade = None
+        while lines := read_history(options, timeline := timeline + 1):
+            upgrade = find_upgrade(status.timeline, lines)
+        if upgrade is None:
+            return None
+        return UpstreamLoginChecked(
+            upstream="the archive", error=upgrade.reason, code="UPSTREAM_OTHER_SYSTEM"
+        )
 
     def _find_missing_wal(
         self, remote: PostgresSession, name: str
     ) -> UpstreamLoginChecked | None:
-        """Return a report if the upstream has removed the WAL at which this standby is stuck.
-        Close `remote`.
-        """
+        """Return a report if the upstream has removed the WAL at which this standby is stuck."""
         status = self._last_status()
         previous, self._position = self._position, status.position
         if status.position != previous:
-            remote.close()  # The standby may be catching up from the archive.
-            return None
+            return None  # The standby may be catching up from the archive.
         timeline = f" TIMELINE {status.timeline}" if status.timeline else ""
         try:
             remote.receive_wal(

@@ -5,6 +5,8 @@ from pathlib import Path
 
 import pytest
 
+from regnal.bridges.postgres.options import RemoteSource
+from regnal.messages.availability import UpstreamLoginChecked
 from regnal.messages.postgres import (
     FollowUpstream,
     PostgresPromoted,
@@ -203,3 +205,26 @@ def test_old_data_do_not_continue_the_timeline_of_an_undone_upgrade(
     promoted = member.do(PROMOTE, PostgresPromoted)
 
     assert (promoted.timeline, [line.timeline for line in promoted.history]) == (3, [1])
+
+
+def test_standby_cluster_stays_on_the_old_version_of_its_upgraded_source(
+    primary: MemberHarness, new_member: MemberFactory, archive: Path
+) -> None:
+    """UPG-13. It has replayed WAL that pg_upgrade archived after the fork."""
+    command = f"cp {archive}/%f %p"
+    member = new_member.copy(
+        primary,
+        "pg2",
+        remote=RemoteSource(restore_command=command),
+        recovery_conf={"restore_command": command},
+    )
+    (archive / "00000002.history").write_text("1\t0/28\tupgrade to PostgreSQL 18\n")
+
+    member.do(START_DETACHED, PostgresStarted)
+    member.observe_until(lambda status: status.is_standby, "ran as a standby")
+    report, _ = member.emitter.wait_for(
+        UpstreamLoginChecked, lambda _: True, "the report"
+    )
+
+    assert report.code == "UPSTREAM_OTHER_SYSTEM"
+    assert member.do(PROMOTE, PostgresPromoted).timeline == 3
