@@ -17,12 +17,15 @@ def merge_history(
     """Return the new timeline's history, keeping the stored time and leader of earlier
     switches.
 
-    `timeline` is the one that `leader` has just started, at the time `at`.
+    `timeline` is the one that `leader` has just started, at the time `at`. Its parent need not
+    have the preceding ID. The undo of an upgrade can leave that parent at the same LSN as the
+    upgrade did, so only the reason tells the two apart.
     """
     known = {(line.timeline, line.lsn): line for line in stored or ()}
+    parent = max((one.timeline for one in lines if one.timeline < timeline), default=0)
     return tuple(
         _add_time_and_leader(
-            line, known.get((line.timeline, line.lsn)), timeline, leader, at
+            line, known.get((line.timeline, line.lsn)), parent, leader, at
         )
         for line in lines
     )
@@ -36,12 +39,17 @@ def truncate_history(lines: History, limit: int) -> History:
 def _add_time_and_leader(
     line: HistoryLine,
     stored: HistoryLine | None,
-    timeline: Timeline,
+    parent: Timeline,
     leader: MemberName,
     at: WallTime,
 ) -> HistoryLine:
-    if stored is not None and stored.at is not None:
+    is_last = line.timeline == parent
+    if (
+        stored
+        and stored.at is not None
+        and (not is_last or stored.reason == line.reason)
+    ):
         return line.model_copy(update={"at": stored.at, "leader": stored.leader})
-    if line.timeline == timeline - 1:
+    if is_last:
         return line.model_copy(update={"at": at, "leader": leader})
     return line
