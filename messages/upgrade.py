@@ -39,6 +39,10 @@ UpgradeTask: TypeAlias = Literal[
     "passwords", "archive", "statistics", "extensions", "backup", "packages"
 ]
 
+CommitState: TypeAlias = Literal[
+    "blocked", "synchronous", "asynchronous", "unreplicated"
+]
+
 
 class UpgradeTaskResult(Value):
     task: UpgradeTask
@@ -95,6 +99,11 @@ class UpgradeRecord(Value):
     error: str | None = None
     results: tuple[UpgradeTaskResult, ...] = ()
 
+    missing_slots: tuple[str, ...] = ()
+    """The permanent logical slots that no primary has had since the commit or the undo. The
+    daemons do not create them, because their consumers would continue with a gap (UPG-12).
+    """
+
     @property
     def is_active(self) -> bool:
         """Return True while the upgrade needs `--finish`, `--undo` or more time."""
@@ -131,6 +140,15 @@ class UpgradeRecord(Value):
             tasks = ("passwords", "archive", "backup")
         ended = [result.task for result in self.results]
         return tuple(task for task in tasks if task not in ended)
+
+    @property
+    def failed_tasks(self) -> tuple[UpgradeTask, ...]:
+        return tuple(one.task for one in self.results if one.status == "failed")
+
+    @property
+    def retry_options(self) -> tuple[str, ...]:
+        """Return the options of `regnalctl upgrade` that retry the failed tasks."""
+        return ("--to", str(self.new_version)) if self.uses_new_version else ("--undo",)
 
     def standby_wait_of(self, member: MemberName) -> Seconds:
         """Return `standby_wait` if it applies to this member at this step, and otherwise 0."""
@@ -172,6 +190,9 @@ class UpgradeCheck(Value):
 
     drops_unknown_slots: bool = False
     """The member's `postgresql.use_slots`."""
+
+    commits: CommitState | None = None
+    """What happens to a commit now, or None if the server is not known to be a primary."""
 
 
 class PrepareUpgrade(Command):

@@ -232,6 +232,7 @@ def next_wakeup_time(state: Election, now: Instant) -> Instant | None:
         state.race.may_try_at,
         state.failed.retry_at,
         state.upgrade.retry_at,
+        state.upgrade.task_retry_at,
         state.race.stand_back_until,
         state.race.poll_at,
         state.race.detach_by,

@@ -244,6 +244,8 @@ UPGRADE_RULES: tuple[Rule[Election], ...] = (
     upgrade_record.repair_the_upgrade_record,
     upgrade_record.change_the_system_identifier,
     upgrade_record.commit_the_undo,
+    upgrade_record.record_the_missing_slots,
+    upgrade_record.retry_a_failed_upgrade_task,
     upgrade_record.record_the_result_of_an_upgrade_task,
     upgrade_record.run_the_next_upgrade_task,
     upgrade_record.discard_the_upgrade_bundle,

@@ -517,6 +517,10 @@ class UpgradeState:
     result: UpgradeTaskResult | None = None
     """The result of a task that the record does not contain yet."""
 
+    task_failed_at: Instant | None = None
+    """Time of the current task's first failure, or None if it has not failed."""
+
+    task_retry_at: Instant = 0.0
     is_bundle_discarded: bool = False
     retry_at: Instant = 0.0
     """Time until which no further DCS write is sent, unless a snapshot shows a change."""

@@ -82,6 +82,8 @@ def _with_record(upgrade: UpgradeState, record: UpgradeRecord | None) -> Upgrade
         return upgrade
     if record is None or known is None or record.began != known.began:
         return UpgradeState(record=record, running_task=upgrade.running_task)
+    if pending[:1] != known.pending_tasks[:1]:
+        upgrade = replace(upgrade, task_failed_at=None, task_retry_at=0.0)
     return replace(upgrade, record=record)
 
 

@@ -15,6 +15,7 @@ from regnal.actors.shared.upgrade import (
     applies_to,
     has_lost_record,
     serialize_upgrade,
+    stops_the_leader,
 )
 from regnal.messages.base import Instant, Message, Seconds
 from regnal.messages.dcs_commands import ConfirmInitialize, WriteConfig, WriteFailover
@@ -24,6 +25,10 @@ from regnal.messages.upgrade import DiscardUpgradeBundle, RunUpgradeTask, Upgrad
 
 WRITE_RETRY_DELAY: Seconds = 1.0
 """Time after which a write is repeated if no snapshot shows its effect."""
+
+TASK_RETRY_DELAY: Seconds = 1.0
+TASK_RETRY_PERIOD: Seconds = 60.0
+"""Time after a task's first failure from which a further failure is final."""
 
 
 @logged_as("committing the upgrade")
@@ -43,6 +48,7 @@ def commit_the_upgrade(state: Election, now: Instant) -> RuleResult[Election] | 
         timeline=staged.timeline,
         end_lsn=staged.end_lsn,
         stopped_at=staged.stopped_at,
+        missing_slots=_logical_slots(state),
     )
     return _write_record(state, committed, now)
 
@@ -177,7 +183,9 @@ def commit_the_undo(state: Election, now: Instant) -> RuleResult[Election] | Non
     record = _record_of_leader(state)
     if record is None or record.step != "undoing":
         return None
-    undone = record.changed(step="undone", results=())
+    undone = record.changed(
+        step="undone", results=(), missing_slots=_logical_slots(state)
+    )
     return _write_record(state, undone, now) or RuleResult(state)
 
 
@@ -191,11 +199,31 @@ def run_the_next_upgrade_task(
         return None
     if upgrade.running_task is not None or upgrade.result is not None:
         return None
+    if now < upgrade.task_retry_at:
+        return None
     task = record.pending_tasks[0]
     return RuleResult(
         replace(state, upgrade=replace(upgrade, running_task=task)),
         emitted=(RunUpgradeTask(task=task),),
     )
+
+
+@logged_as("scheduling another attempt at a failed upgrade task")
+def retry_a_failed_upgrade_task(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Repeat a failed task at growing intervals, in case the cause is temporary (UPG-09)."""
+    upgrade = state.upgrade
+    if upgrade.result is None or upgrade.result.status != "failed":
+        return None
+    since = now if upgrade.task_failed_at is None else upgrade.task_failed_at
+    if now - since >= TASK_RETRY_PERIOD:
+        return None
+    retry_at = now + max(TASK_RETRY_DELAY, now - since)
+    upgrade = replace(
+        upgrade, result=None, task_failed_at=since, task_retry_at=retry_at
+    )
+    return RuleResult(replace(state, upgrade=upgrade))
 
 
 @logged_as("recording the result of an upgrade task")
@@ -207,6 +235,34 @@ def record_the_result_of_an_upgrade_task(
     if record is None or result is None:
         return None
     return _write_record(state, record.changed(results=(*record.results, result)), now)
+
+
+@logged_as("recording which logical slots are still missing after the upgrade")
+def record_the_missing_slots(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Remove a logical slot from the record once it exists or is no longer permanent (UPG-12)."""
+    record, postgres = state.upgrade.record, state.postgres
+    if record is None or not record.missing_slots or stops_the_leader(record):
+        return None
+    if postgres is None or postgres.system_identifier == record.obsolete_system:
+        return None
+    if state.phase != "primary" or not state.has_lease:
+        return None
+    absent = set(_logical_slots(state)) - {slot.name for slot in postgres.slots}
+    missing = tuple(name for name in record.missing_slots if name in absent)
+    if missing == record.missing_slots:
+        return None
+    return _write_record(state, record.changed(missing_slots=missing), now)
+
+
+def _logical_slots(state: Election) -> tuple[str, ...]:
+    slots = state.settings.slots if state.settings else ()
+    return tuple(
+        one.name
+        for one in slots
+        if one.type == "logical" and one.cluster_type != "standby"
+    )
 
 
 @logged_as("deleting the upgraded catalogs that were kept for the standbys")

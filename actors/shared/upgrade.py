@@ -151,7 +151,7 @@ def explain_obsolete_data(
 
 
 def describe_upgrade(cluster: ClusterView) -> str | None:
-    """Return the progress of an upgrade that has not ended, or None if there is none."""
+    """Return the progress of an upgrade and the work that it has left, or None if there is none."""
     record = parse_upgrade(cluster.config)
     if record is None:
         return None
@@ -159,7 +159,7 @@ def describe_upgrade(cluster: ClusterView) -> str | None:
     if record.step == "switching":
         return f"{versions}, being performed by {record.leader}"
     if not applies_to(record, cluster):
-        return None
+        return describe_missing_slots(record)
     if record.step == "undoing":
         return f"{versions}, being undone on {record.held} (--finish cancels that)"
     state = "undone" if record.step == "undone" else "committed"
@@ -169,16 +169,29 @@ def describe_upgrade(cluster: ClusterView) -> str | None:
             "another upgraded member, restore a backup of the new version, or run "
             "`regnalctl upgrade --undo`"
         )
-    failed = [one.task for one in record.results if one.status == "failed"]
-    if failed and record.is_active:
-        state += f"; failed tasks: {', '.join(failed)}"
-    if record.pending_tasks:
-        return (
-            f"{versions}, {state}; remaining tasks: {', '.join(record.pending_tasks)}"
+    remaining = []
+    if record.failed_tasks:
+        remaining.append(
+            f"failed tasks: {', '.join(record.failed_tasks)} (retry with "
+            f"`regnalctl upgrade {' '.join(record.retry_options)}`)"
         )
-    if record.is_active:
-        return f"{versions}, {state}; run `regnalctl upgrade --finish` to end it"
-    return None
+    if record.pending_tasks:
+        remaining.append(f"remaining tasks: {', '.join(record.pending_tasks)}")
+    else:
+        if slots := describe_missing_slots(record):
+            remaining.append(slots)
+        if record.is_active:
+            remaining.append("run `regnalctl upgrade --finish` to end it")
+    return f"{versions}, {state}; {'; '.join(remaining)}" if remaining else None
+
+
+def describe_missing_slots(record: UpgradeRecord) -> str | None:
+    if not record.missing_slots:
+        return None
+    return (
+        f"lost logical slots: {', '.join(record.missing_slots)} (create each on the primary as "
+        "you resynchronize its consumer, or remove it from `slots`)"
+    )
 
 
 def has_lost_upgrade(past: ClusterView, cluster: ClusterView) -> bool:

@@ -149,6 +149,7 @@ def _desired_permanent_slots(manager: SlotManager) -> list[DesiredSlot]:
     is_replica = not manager.is_leader
     if is_replica and not (manager.can_advance_slots and _may_lead(manager)):
         return []
+    lost = manager.upgrade.missing_slots if manager.upgrade else ()
     desired_slots = []
     for slot in permanent_slots(manager):
         logical = slot.type == "logical"
@@ -163,7 +164,8 @@ def _desired_permanent_slots(manager: SlotManager) -> list[DesiredSlot]:
                 plugin=slot.plugin,
                 is_used_here=is_used_here,
                 position=position,
-                may_be_created=not is_replica or is_used_here or position is not None,
+                may_be_created=slot.name not in lost
+                and (not is_replica or is_used_here or position is not None),
                 by_copy=is_replica and logical,
             )
         )

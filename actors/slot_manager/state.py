@@ -8,6 +8,7 @@ from regnal.messages.cluster import LeaderStatus, MemberView, SlotPosition
 from regnal.messages.frozen import frozen, replace
 from regnal.messages.postgres import SlotView
 from regnal.messages.slots import LogicalSlotsCompared, SlotNameClash, SlotReadiness
+from regnal.messages.upgrade import UpgradeRecord
 
 PERIODIC_WORK_FRACTION = 0.9
 """Fraction of `loop_wait` after which an observation triggers the periodic work."""
@@ -116,6 +117,9 @@ class SlotManager(Facts):
     last_retained: tuple[str, ...] = ()
     """`retain_slots` as last seen in the `status` key, or the slots of the members known
     before a restart. Stands in for the key if the DCS has lost it."""
+
+    upgrade: UpgradeRecord | None = None
+    """The record in the DCS, or a later one that the DCS has lost (UPG-08)."""
 
     applied_config: JsonText | None = None
     """The dynamic configuration that `settings` was built from; None if there was none."""

@@ -3,6 +3,7 @@
 from regnal.actors.shared.last_dcs_state import with_vanished_members
 from regnal.actors.shared.lease import LEASE_OWNERSHIP_MESSAGES
 from regnal.actors.shared.slot_names import slot_name
+from regnal.actors.shared.upgrade import has_lost_record, parse_upgrade
 from regnal.actors.slot_manager.desired import retained_names
 from regnal.actors.slot_manager.logical_sync import apply_comparison
 from regnal.actors.slot_manager.state import (
@@ -61,7 +62,10 @@ def update(
                 synchronized=manager.synchronized if same else None,
             )
         case ClusterObserved() if manager.cluster is not None:
-            return _apply_snapshot(before, manager, manager.cluster, now)
+            view = manager.cluster
+            if not has_lost_record(manager.upgrade, view):
+                manager = replace(manager, upgrade=parse_upgrade(view.config))
+            return _apply_snapshot(before, manager, view, now)
         case ClusterRecalled(view=saved):
             names = {slot_name(member.name) for member in saved.members}
             return replace(

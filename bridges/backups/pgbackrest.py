@@ -6,7 +6,7 @@ import json
 import re
 import shlex
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
@@ -21,10 +21,12 @@ from regnal.bridges.backups.interface import (
     parsing_output_of,
 )
 from regnal.bridges.backups.wal_gaps import sort_segments
+from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.options import AfterUpgrade
 from regnal.bridges.postgres.pgdata.wal import parse_lsn
 from regnal.messages.base import Timeline
 from regnal.messages.frozen import frozen
+from regnal.messages.reasons import because
 
 ARCHIVED = re.compile(
     r"(?:^|/)([0-9A-F]{24})-([0-9a-f]{40})(?:\.(?:gz|bz2|lz4|zst|xz))?$", re.MULTILINE
@@ -125,7 +127,7 @@ class PgBackRestRepository:
             ),
             archive=(*argv, "stanza-upgrade"),
             # The retention policy would expire the only backups of the old version.
-            backup=(*argv, "--type=full", "--no-expire-auto", "backup"),
+            backup=_FullBackups(self, (*argv, "--type=full", "--no-expire-auto")),
         )
 
     def tool(
@@ -135,6 +137,31 @@ class PgBackRestRepository:
 
     def _command_for_server(self, data: Path) -> str:
         return join_for_postgres([*self.argv, ON_THIS_HOST, f"--pg1-path={data}"])
+
+
+@frozen
+class _FullBackups:
+    """Implements `postgres.options.FullBackups`."""
+
+    repository: PgBackRestRepository
+    argv: tuple[str, ...]
+
+    def missing(
+        self, run: Callable[[Sequence[str]], str], system: str, timeline: Timeline
+    ) -> list[tuple[str, ...]]:
+        tool = PgBackRest(self.repository, lambda argv, show_output=False: run(argv))
+        try:
+            current = {
+                one.repository
+                for one in tool.backups()
+                if one.is_of(system) and one.timeline == timeline
+            }
+            missing = [one for one in tool.repositories() if one not in current]
+        except BackupToolFailed as error:
+            raise OperationError(
+                because("PROGRAM_SAID", program=self.repository.name, error=str(error))
+            ) from error
+        return [(*self.argv, *_repository_option(one), "backup") for one in missing]
 
 
 class PgBackRest:
@@ -161,6 +188,12 @@ class PgBackRest:
         stanza = self._read_stanza()
         found = [_parse_backup(stanza, one) for one in stanza["backup"]]
         return tuple(sorted(found, key=lambda one: one.ended))
+
+    @parsing_output_of("pgBackRest")
+    def repositories(self) -> list[int | None]:
+        """Return the numbers of all repositories, or `[None]` if this release has no numbers."""
+        stanza = self._stanza or self._read_stanza()
+        return [one["key"] for one in stanza.get("repo", ())] or [None]
 
     def warnings(self) -> tuple[str, ...]:
         return self._warnings

@@ -4,12 +4,13 @@ The runtime builds it from the effective configuration and replaces it as a whol
 each change. It is never part of a message.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import field, replace
 from pathlib import Path
 from typing import Any, Literal, Protocol
 
 from regnal.bridges.postgres.process.cancellation import CancelToken
+from regnal.messages.base import Timeline
 from regnal.messages.frozen import frozen
 from regnal.messages.settings import CitusGroup
 
@@ -55,6 +56,16 @@ class RoleSettings:
     pg_ident: tuple[str, ...] | None
 
 
+class FullBackups(Protocol):
+    def missing(
+        self, run: Callable[[Sequence[str]], str], system: str, timeline: Timeline
+    ) -> list[tuple[str, ...]]:
+        """Return a backup command for each repository that has no backup of this database
+        system and timeline. `run` returns a program's output. Raises OperationError.
+        """
+        ...
+
+
 @frozen
 class AfterUpgrade:
     """What the backup tool needs after a major version upgrade or its undo."""
@@ -67,8 +78,8 @@ class AfterUpgrade:
     archive: tuple[str, ...] = ()
     """The command that prepares the archive for the new database system, if there is one."""
 
-    backup: tuple[str, ...] = ()
-    """The command that takes a full backup, if this host can do that."""
+    backup: FullBackups | None = None
+    """The way to take full backups, or None if this host has none."""
 
     advice: str = "the system identifier has changed; check that the WAL archive accepts the new files"
     """What the administrator must do if there is no `archive` command."""

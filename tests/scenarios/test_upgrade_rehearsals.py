@@ -150,6 +150,7 @@ def test_read_only_database_is_part_of_the_rehearsal(site, undo):
         session.commit()
     output = rejection(site)
     assert "nothing was changed" in output
+    assert "the rehearsal on a copy of the schema failed" in output
     assert "public.handlers.handler" in output
 
 

@@ -33,7 +33,7 @@ from regnal.bridges.postgres.upgrade.leader_checks import (
     estimate_statistics,
     read_slots,
 )
-from regnal.bridges.postgres.upgrade.programs import Programs
+from regnal.bridges.postgres.upgrade.programs import Programs, step_error
 from regnal.bridges.postgres.upgrade.rehearsal import (
     find_missing_software,
     rehearse,
@@ -42,6 +42,7 @@ from regnal.bridges.postgres.upgrade.rehearsal import (
 from regnal.bridges.postgres.upgrade.source import (
     LocalQueries,
     SourceCluster,
+    read_commit_state,
     read_source,
 )
 from regnal.bridges.postgres.upgrade.standby_checks import (
@@ -97,10 +98,11 @@ def check_member(
     problems: list[str] = []
     notes: list[str] = []
     slots: tuple[SlotView, ...] = ()
-    awaited = ""
+    awaited, commits = "", None
     source, seconds, why_clone, names = None, None, None, ""
     try:
         source = read_source(queries)
+        commits = read_commit_state(queries)
         problems += _check_programs(options, source, version)
         if not problems:
             problems += _check_layout(options, version)
@@ -138,7 +140,8 @@ def check_member(
             with _temporary_workspace(workspace):
                 problems += find_missing_software(programs, queries, source, version)
                 if not problems and leader_url is None:
-                    seconds, errors = rehearse(programs, queries, source, version)
+                    with _as_rehearsal():
+                        seconds, errors = rehearse(programs, queries, source, version)
                     seconds += estimate_large_objects(queries, notes)
                     seconds += estimate_statistics(queries, version, notes)
                     notes += (
@@ -157,6 +160,7 @@ def check_member(
         own_standby_slots=awaited,
         slots=slots,
         drops_unknown_slots=options.use_slots,
+        commits=commits,
     )
 
 
@@ -173,6 +177,15 @@ def _check_undo(
     except (OperationError, OSError) as error:
         return [str(error)]
     return []
+
+
+@contextlib.contextmanager
+def _as_rehearsal() -> Iterator[None]:
+    """Keep an error from being mistaken for a failure on the real data."""
+    try:
+        yield
+    except (OperationError, SessionFailed, StatementFailed, OSError) as error:
+        raise step_error("the rehearsal on a copy of the schema", str(error)) from error
 
 
 @contextlib.contextmanager

@@ -96,8 +96,8 @@ def check_leader(
     ):
         if source.version < SLOTS_SURVIVE_SINCE:
             notes.append(
-                f"the logical slot {name} will be lost; its consumer misses the changes "
-                "that it has not read, and must be resynchronized"
+                f"the logical slot {name} will be lost, and is not created again even if it is "
+                "permanent; create it as you resynchronize its consumer"
             )
         elif not is_active:
             problems.append(

@@ -6,9 +6,11 @@ from typing import Any
 
 from regnal.bridges.postgres.process.run import CancelToken
 from regnal.bridges.postgres.server.connections import CONNECT_TIMEOUT, Row
+from regnal.bridges.postgres.server.replication_view import REQUIRED_STANDBY_COUNT
 from regnal.bridges.postgres.server.shared_state import APPLICATION_NAME, LocalServer
 from regnal.messages.base import Seconds
 from regnal.messages.frozen import frozen
+from regnal.messages.upgrade import CommitState
 
 QUERY_TIMEOUT: Seconds = 60.0
 
@@ -35,6 +37,11 @@ INHERITED_SETTINGS = (
 """Parameters on which it depends whether the new version can restore the schema, and those
 that a standby must set at least as high as pg_control records.
 """
+
+SENDERS = """
+SELECT count(*) FILTER (WHERE slot_type IS DISTINCT FROM 'logical'),
+       count(*) FILTER (WHERE sync_state IN ('sync', 'quorum'))
+  FROM pg_stat_replication LEFT JOIN pg_replication_slots ON active_pid = pid WHERE state = 'streaming'"""
 
 LOCALE_PROVIDERS = {"i": "icu", "b": "builtin"}
 
@@ -146,3 +153,16 @@ def read_source(queries: LocalQueries) -> SourceCluster:
         segment_size=segment_size,
         settings=settings | {row[0]: row[1] for row in preloaded},
     )
+
+
+def read_commit_state(queries: LocalQueries) -> CommitState | None:
+    """Return None on a standby. Raises SessionFailed, StatementFailed and Cancelled."""
+    ((is_standby, required),) = queries.rows(
+        f"SELECT pg_is_in_recovery(), {REQUIRED_STANDBY_COUNT}"
+    )
+    if is_standby:
+        return None
+    ((streaming, synchronous),) = queries.rows(SENDERS)
+    if required:
+        return "synchronous" if synchronous >= required else "blocked"
+    return "asynchronous" if streaming else "unreplicated"

@@ -112,7 +112,7 @@ class UpgradeTasks:
     def _begin_archive(self) -> Result:
         steps = self._server.options.after_upgrade
         if steps.archive:
-            return self._run(steps.archive)
+            return self._run_all([steps.archive])
         queries = LocalQueries(self._server, self._cancel)
         is_off = queries.values("SELECT current_setting('archive_mode')") == ["off"]
         if is_off and steps == AfterUpgrade():
@@ -122,7 +122,13 @@ class UpgradeTasks:
     def _take_backup(self) -> Result:
         steps = self._server.options.after_upgrade
         if steps.backup:
-            return self._run(steps.backup)
+            ((system, segment),) = LocalQueries(self._server, self._cancel).rows(
+                "SELECT system_identifier::text, pg_walfile_name(pg_current_wal_lsn())"
+                " FROM pg_control_system()"
+            )
+            if missing := steps.backup.missing(self._run, system, int(segment[:8], 16)):
+                return self._run_all(missing)
+            return "done", "every repository has a backup of the current timeline"
         return (
             "manual",
             "take a new base backup now, because the recovery of any earlier one can end at this point",
@@ -144,11 +150,23 @@ class UpgradeTasks:
                 )
         return "manual", advice
 
-    def _run(self, argv: Sequence[str]) -> Result:
+    def _run_all(self, commands: Sequence[Sequence[str]]) -> Result:
+        """Run every command, even if an earlier one fails."""
+        errors = []
+        for argv in commands:
+            try:
+                self._run(argv)
+            except OperationError as error:
+                errors.append(str(error))
+        if errors:
+            return "failed", "; ".join(errors)
+        return "done", "ran " + " and ".join(f"`{shlex.join(one)}`" for one in commands)
+
+    def _run(self, argv: Sequence[str]) -> str:
         result = run_program(argv, cancel=self._cancel, timeout=TASK_TIMEOUT)
         if result.exit_status:
             raise step_error(f"`{shlex.join(argv)}`", result.output[-500:])
-        return "done", f"ran `{shlex.join(argv)}`"
+        return result.stdout
 
     def _yield_to_first_commits(self) -> None:
         """Wait briefly for a synchronous standby. It would have to receive the WAL of the

@@ -7,13 +7,14 @@ from typing import Any
 import pytest
 
 from regnal.actors.dcs_cache import DCS_CACHE
+from regnal.actors.dcs_watcher.history_lines import merge_history
 from regnal.actors.election import upgrade, upgrade_record
 from regnal.actors.election.state import Election
 from regnal.actors.election.substates import UpgradeState
 from regnal.actors.shared.upgrade import parse_upgrade, serialize_upgrade
 from regnal.actors.step import Step
 from regnal.messages.base import Message
-from regnal.messages.cluster import ClusterObserved, FailoverRequest
+from regnal.messages.cluster import ClusterObserved, FailoverRequest, HistoryLine
 from regnal.messages.dcs_cache import ClusterRecalled
 from regnal.messages.dcs_commands import ConfirmInitialize, WriteConfig, WriteFailover
 from regnal.messages.lease import ReleaseLeader
@@ -35,7 +36,7 @@ from regnal.messages.upgrade import (
     UpgradeTaskEnded,
     UpgradeTaskResult,
 )
-from tests.actors.builders import SYSTEM, configured, member, start_actor
+from tests.actors.builders import SYSTEM, configured, member, slot, start_actor
 from tests.actors.election.views import (
     CHOSEN,
     CRASHED,
@@ -54,6 +55,7 @@ from tests.actors.election.views import (
     with_request,
     with_settings,
 )
+from tests.actors.slot_manager.scenarios import CDC
 
 NEW_SYSTEM = "7400000000000000002"
 SWITCHING = UpgradeRecord(
@@ -79,6 +81,8 @@ HOLDING_PG1 = BY_PG2.changed(held="pg1")
 UNDOING = HOLDING_PG1.changed(step="undoing")
 UNDONE = UNDOING.changed(step="undone")
 ARCHIVED = UpgradeTaskResult(task="archive", status="done", detail="")
+LOCKED = UpgradeTaskResult(task="archive", status="failed", detail="locked")
+LOST_SLOT = UPGRADED.changed(missing_slots=("cdc",))
 
 
 def config_of(record: UpgradeRecord | None) -> str:
@@ -231,6 +235,16 @@ FIRING_CASES = {
         during(NEW_LEADER, UPGRADED),
         (RunUpgradeTask(task="archive"),),
     ),
+    "task failed": RuleCase(
+        upgrade_record.retry_a_failed_upgrade_task,
+        during(NEW_LEADER, UPGRADED, running_task="archive"),
+        when=UpgradeTaskEnded(result=LOCKED),
+    ),
+    "lost slot is no longer permanent": RuleCase(
+        upgrade_record.record_the_missing_slots,
+        during(NEW_LEADER, LOST_SLOT),
+        (WriteConfig,),
+    ),
     "task ended": RuleCase(
         upgrade_record.record_the_result_of_an_upgrade_task,
         during(NEW_LEADER, UPGRADED, running_task="archive"),
@@ -290,6 +304,17 @@ NON_FIRING_CASES = {
         upgrade_record.change_the_system_identifier, during(NEW_LEADER, UPGRADED)
     ),
     "not elected": RuleCase(upgrade_record.commit_the_undo, during(RACER, UNDOING)),
+    "task has failed for too long": RuleCase(
+        upgrade_record.retry_a_failed_upgrade_task,
+        during(
+            NEW_LEADER, UPGRADED, task_failed_at=NOW - upgrade_record.TASK_RETRY_PERIOD
+        ),
+        when=UpgradeTaskEnded(result=LOCKED),
+    ),
+    "slot is still missing": RuleCase(
+        upgrade_record.record_the_missing_slots,
+        during(with_settings(NEW_LEADER, slots=(CDC,)), LOST_SLOT),
+    ),
     "task runs": RuleCase(
         upgrade_record.run_the_next_upgrade_task,
         during(NEW_LEADER, UPGRADED, running_task="archive"),
@@ -499,3 +524,32 @@ def test_member_with_old_data_is_no_candidate_after_the_commit() -> None:
     """With `primary_start_timeout: 0`, the upgraded leader would give up its lease for it."""
     assert during(NEW_LEADER, FAILED).has_candidates
     assert not during(NEW_LEADER, UPGRADED).has_candidates
+
+
+def test_failed_task_is_repeated_after_a_delay() -> None:
+    """UPG-09."""
+    failed = decide(during(NEW_LEADER, UPGRADED), UpgradeTaskEnded(result=LOCKED))
+    assert commands(failed) == commands(decide(failed.state)) == []
+    later = decide(failed.state, at=NOW + upgrade_record.TASK_RETRY_DELAY)
+    assert RunUpgradeTask(task="archive") in later.emitted
+
+
+def test_logical_slot_is_missing_from_the_commit_until_the_primary_has_it() -> None:
+    """UPG-12."""
+    committed = written(decide(with_settings(READY, slots=(CDC,))))
+    assert committed is not None
+    assert committed.missing_slots == ("cdc",)
+    leader = during(with_settings(NEW_LEADER, slots=(CDC,)), committed)
+    step = decide(with_postgres(leader, slots=(slot("cdc", type="logical"),)))
+    assert written(step) == committed.changed(missing_slots=())
+
+
+@pytest.mark.parametrize("lsn", [1100, 1200])
+def test_history_has_the_time_and_the_leader_of_the_undo(lsn: int) -> None:
+    """UPG-07."""
+    upgraded = HistoryLine(
+        timeline=1, lsn=1100, reason="upgrade", at="then", leader="pg1"
+    )
+    undone = HistoryLine(timeline=1, lsn=lsn, reason="no recovery target specified")
+    (line,) = merge_history((undone,), (upgraded,), timeline=3, leader="pg3", at="now")
+    assert (line.at, line.leader) == ("now", "pg3")

@@ -28,6 +28,7 @@ from tests.actors.builders import (
     start_actor,
     tags,
 )
+from tests.actors.election.test_upgrade import SWITCHING, UPGRADED, config_of
 from tests.actors.slot_manager.scenarios import (
     CDC,
     advanced,
@@ -196,3 +197,16 @@ def test_slots_with_the_failover_flag_are_postgresqls_own() -> None:
         primary(slots=(local_slot, left), server_version=170002),
     )
     assert dropped(harness) == []
+
+
+def test_logical_slot_that_an_upgrade_has_lost_is_not_created() -> None:
+    """UPG-12, also after a DCS rollback."""
+    lost = UPGRADED.changed(missing_slots=("cdc",))
+    harness = leader().receive(
+        cluster_observed("pg1", config=config_of(lost)),
+        configured(slots=(CDC,)),
+        cluster_observed("pg1", config=config_of(SWITCHING)),
+    )
+    assert created(harness) == []
+    released = config_of(lost.changed(missing_slots=()))
+    assert created(harness.receive(cluster_observed("pg1", config=released))) == ["cdc"]

@@ -3,6 +3,7 @@
 import json
 from collections.abc import Mapping, Sequence
 from contextlib import nullcontext
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -225,3 +226,24 @@ def test_missing_staging_directory_is_found_before_the_restore(
     tool = barman_with(catalog, **config)
     with pytest.raises(BackupToolFailed, match=missing) if missing else nullcontext():
         tool.check_restorable(*tool.backups())
+
+
+def test_every_repository_gets_one_backup_after_an_upgrade() -> None:
+    """UPG-09. The backup in the second repository predates an undo."""
+    (stanza,) = stanza_with(*[("none", 0, "ok")] * 3)
+    stanza["db"] = [{"id": 1, "repo-key": key, "system-id": 7} for key in (1, 2)]
+    stanza["backup"] = [
+        {
+            "label": "F",
+            "type": "full",
+            "timestamp": {"stop": 0},
+            "info": {"size": 0},
+            "database": {"id": 1, "repo-key": key},
+            "archive": dict.fromkeys(("start", "stop"), f"{timeline:08X}{1:016X}"),
+        }
+        for key, timeline in ((1, 3), (2, 1))
+    ]
+    backups = PGBACKREST.after_upgrade(Path("data")).backup
+    assert backups is not None
+    commands = backups.missing(fake_runner([stanza]), "7", 3)
+    assert [argv[-2] for argv in commands] == ["--repo=2", "--repo=3"]

@@ -11,7 +11,7 @@ from regnal.actors.shared.standby_clusters import defines_standby_cluster
 from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.cli.ctl.session import ClusterHandle, CtlSession
 from regnal.cli.ctl.settings import ClusterSettings
-from regnal.cli.ctl.times import log_timestamp
+from regnal.cli.ctl.upgrade.progress import REPORT_INTERVAL, report
 from regnal.cli.ctl.upgrade.slots import (
     blocked_logical_slots,
     lost_physical_slots,
@@ -47,6 +47,11 @@ added, because both depend on the size of the catalogs.
 
 USUAL_HOLD: Seconds = 9.0
 """The default of `pooler.resume_after`, which PgBouncer's timeouts are expected to exceed."""
+
+REBUILD = (
+    "stop its daemons, run `regnalctl remove` for it, move its data directories away, point "
+    "postgresql.bin_dir to the new version, and start the daemons"
+)
 
 _UNSUPPORTED = (HTTPStatus.NOT_FOUND, HTTPStatus.NOT_IMPLEMENTED)
 
@@ -91,16 +96,8 @@ def make_plan(
     """Run all checks. Raise click.ClickException with the problems, if there are any."""
     leader = view.leader_member
     assert leader is not None
-    click.echo(
-        f"{log_timestamp()} Checking all members, and rehearsing pg_upgrade on a copy of "
-        "the schema"
-    )
-    # Unlike ThreadPoolExecutor, this pool does not wait for its requests after Ctrl-C.
-    with ThreadPool(MAX_PARALLEL_CHECKS) as pool:
-        results = pool.map(
-            lambda one: check_member(session, one, version), view.members
-        )
-        checks = dict(zip((one.name for one in view.members), results, strict=True))
+    report("Checking all members, and rehearsing pg_upgrade on a copy of the schema")
+    checks = _check_members(session, view, version)
     _reject(_by_text({name: check.problems for name, check in checks.items()}))
     rehearsal = checks[leader.name]
     if rehearsal.version is None or rehearsal.seconds is None:
@@ -145,6 +142,32 @@ def make_plan(
     )
 
 
+def _check_members(
+    session: CtlSession, view: ClusterView, version: int
+) -> dict[MemberName, UpgradeCheck]:
+    """Check all members at the same time, and report the progress."""
+    # Unlike ThreadPoolExecutor, this pool does not wait for its requests after Ctrl-C.
+    with ThreadPool(MAX_PARALLEL_CHECKS) as pool:
+        checks = {
+            one.name: pool.apply_async(check_member, (session, one, version))
+            for one in view.members
+        }
+        # The leader takes longest.
+        for name in sorted(checks, key=lambda one: one == view.leader_name):
+            work = "checks and the rehearsal" if name == view.leader_name else "checks"
+            checks[name].wait(REPORT_INTERVAL)
+            while not checks[name].ready():
+                report(f"Waiting for the {work} on {name}")
+                checks[name].wait(REPORT_INTERVAL)
+            has_problems = checks[name].get().problems
+            report(
+                f"{name} has problems"
+                if has_problems
+                else f"{name} has passed the {work}"
+            )
+        return {name: check.get() for name, check in checks.items()}
+
+
 def read_fit_cluster(cluster: ClusterHandle) -> ClusterView:
     """Return a snapshot in which the cluster has a primary and healthy standbys. Raise
     click.ClickException if there is none within `SETTLE_TIMEOUT`.
@@ -161,7 +184,7 @@ def _find_cluster_problems(view: ClusterView) -> list[str]:
     problems = []
     if defines_standby_cluster(view.config):
         problems.append(
-            "this is a standby cluster; upgrade its source, then create it again"
+            f"this is a standby cluster; upgrade its source, then rebuild this cluster: {REBUILD}"
         )
     elif view.leader_member is None or view.leader_member.role != "primary":
         problems.append("the cluster has no primary")
@@ -277,7 +300,11 @@ def print_plan(plan: UpgradePlan) -> None:
             "  No standby is held back, so the upgrade cannot be undone once the new version runs. "
             "If that fails to start, --undo needs a standby that may be promoted."
         )
-    lines.append("  Connections that do not go through `regnal pooler` are closed.")
+    lines += (
+        "  Afterward, the leader runs ANALYZE, and ALTER EXTENSION UPDATE for outdated extensions.",
+        f"  Any standby cluster stops following, and must be rebuilt: {REBUILD}.",
+        "  Connections that do not go through `regnal pooler` are closed.",
+    )
     if pause > USUAL_HOLD:
         lines.append(
             "  Make sure that PgBouncer's query_wait_timeout, query_timeout and "
@@ -286,11 +313,16 @@ def print_plan(plan: UpgradePlan) -> None:
     click.echo("\n".join([*lines, *(f"Warning: {note}" for note in plan.notes)]))
 
 
-def check_member(session: CtlSession, member: MemberView, version: int) -> UpgradeCheck:
+def check_member(
+    session: CtlSession,
+    member: MemberView,
+    version: int,
+    timeout: Seconds = CHECK_TIMEOUT,
+) -> UpgradeCheck:
     """Ask a member whether it can run `version`. A failure to ask counts as a problem."""
     try:
         response = CtlMemberClient(session).request(
-            member, "POST", "upgrade", {"version": version}, timeout=CHECK_TIMEOUT
+            member, "POST", "upgrade", {"version": version}, timeout=timeout
         )
         if response.status == HTTPStatus.OK:
             return UpgradeCheck.model_validate_json(response.text)

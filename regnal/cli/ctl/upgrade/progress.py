@@ -11,10 +11,11 @@ from regnal.cli.ctl.session import ClusterHandle
 from regnal.cli.ctl.settings import ClusterSettings
 from regnal.cli.ctl.times import log_timestamp
 from regnal.messages.base import Seconds
-from regnal.messages.cluster import ClusterView
-from regnal.messages.upgrade import UpgradeRecord
+from regnal.messages.cluster import ClusterView, MemberView
+from regnal.messages.upgrade import UpgradeCheck, UpgradeRecord
 
-_COMMIT_PROBLEMS = ("COMMITS_WAIT", "UPGRADE_COMMITS_WAIT", "UPGRADE_COMMITS_ALONE")
+_COMMIT_WAITS = ("COMMITS_WAIT", "UPGRADE_COMMITS_WAIT")
+_COMMIT_PROBLEMS = (*_COMMIT_WAITS, "UPGRADE_COMMITS_ALONE")
 
 POLL_INTERVAL: Seconds = 0.25
 REPORT_INTERVAL: Seconds = 15.0
@@ -205,6 +206,42 @@ class UpgradeProgress:
             )
 
         return self._wait("the final tasks", find_blocker, LONG_TIMEOUT)
+
+    def until_writable(self, ask: Callable[[MemberView, int], UpgradeCheck]) -> None:
+        """Wait until the primary itself shows that it runs the expected version and that its
+        commits complete. Warn if they have less protection than the cluster should give them.
+        """
+        version = self._record.version
+
+        def find_blocker(view: ClusterView, record: UpgradeRecord) -> str | None:
+            if record.version != version:
+                raise click.ClickException(
+                    f"The upgrade is now at the step `{record.step}`"
+                )
+            leader = view.leader_member
+            if leader is None or leader.role != "primary" or not leader.is_running:
+                return _describe_missing_primary(view, record)
+            if leader.refuses_clients or leader.problem in (
+                *_COMMIT_WAITS,
+                "CLIENTS_WAIT",
+            ):
+                return f"{leader.name}: {leader.trouble}"
+            check = ask(leader, version)
+            if check.version != version:
+                return f"{leader.name}: {'; '.join(check.problems)}"
+            if check.commits == "blocked":
+                return f"{leader.name}: commits are blocked, because a synchronous standby is missing"
+            if check.commits == "unreplicated":
+                report(
+                    f"Warning: writes are not replicated, because no standby streams from {leader.name}"
+                )
+            elif check.commits == "asynchronous" and view.sync and view.sync.leader:
+                report(
+                    "Warning: writes are not replicated synchronously, because no standby is synchronous"
+                )
+            return None
+
+        self._wait("writes", find_blocker, self._record.standby_wait + FAILURE_TIMEOUT)
 
     def _wait(
         self, goal: str, find_blocker: FindBlocker, timeout: Seconds

@@ -4,10 +4,16 @@ import getpass
 import socket
 from contextlib import ExitStack, suppress
 from datetime import UTC, datetime
+from functools import partial
 
 import click
 
-from regnal.actors.shared.upgrade import applies_to, is_held_back, parse_upgrade
+from regnal.actors.shared.upgrade import (
+    applies_to,
+    describe_missing_slots,
+    is_held_back,
+    parse_upgrade,
+)
 from regnal.bridges.http.status_document import parse_status
 from regnal.cli.ctl.exclusion import check_upgrade_may_run, reject_during_local_restore
 from regnal.cli.ctl.invocation import suggested_command
@@ -40,6 +46,8 @@ from regnal.messages.upgrade import UpgradeRecord
 
 DRAIN_TIMEOUT: Seconds = 10.0
 """Time allowed for the poolers' readers to leave each standby."""
+
+STATUS_TIMEOUT: Seconds = 15.0
 
 UNCHANGED = "Nothing was changed"
 
@@ -99,10 +107,13 @@ class UpgradeWorkflow:
     def finish(self) -> None:
         view = self.cluster.read()
         record = _committed_record(view)
-        if not record.is_active:
-            click.echo(
-                f"The upgrade to PostgreSQL {record.new_version} is {record.step}"
+        if record.step == "undone":
+            raise click.ClickException(
+                f"The upgrade to PostgreSQL {record.new_version} is undone, so it cannot be finished"
             )
+        if record.step == "finished":
+            click.echo(f"The upgrade to PostgreSQL {record.new_version} is finished")
+            self.upgrade(record.new_version, None, may_hold=True)
             return
         _reject_pause(view)
         if record.step == "undoing":
@@ -142,8 +153,8 @@ class UpgradeWorkflow:
         record = _committed_record(view)
         if record.step == "finished":
             raise click.ClickException(
-                "The upgrade is finished, and can no longer be undone. To return to PostgreSQL "
-                f"{record.old_version}, restore a backup"
+                "The upgrade is finished, and can no longer be undone. To read a backup of "
+                f"PostgreSQL {record.old_version}, restore it with --beside"
             )
         if record.step == "upgraded":
             held = self._print_undo_plan(view, record)
@@ -173,7 +184,7 @@ class UpgradeWorkflow:
         progress.until_standbys_follow()
         # Until the undo has taken effect, the record has the results of the upgrade.
         earlier = record if record.step == "undone" else None
-        _reject_failed_tasks(progress.until_tasks_end(earlier))
+        _reject_failed_tasks(self._wait_for_completion(progress, earlier))
         click.echo(f"The cluster runs PostgreSQL {record.old_version} again")
 
     def _start(
@@ -197,6 +208,7 @@ class UpgradeWorkflow:
             expected=plan.seconds,
             standby_wait=plan.standby_wait,
             timeline=max(view.timeline, previous.timeline if previous else 0),
+            missing_slots=previous.missing_slots if previous else (),
         )
         start_record(self.cluster, record, previous)
         report(
@@ -223,10 +235,14 @@ class UpgradeWorkflow:
     def _wait_for_tasks(
         self, record: UpgradeRecord, earlier: UpgradeRecord | None = None
     ) -> None:
-        record = UpgradeProgress(self.cluster, record).until_tasks_end(earlier)
+        record = self._wait_for_completion(
+            UpgradeProgress(self.cluster, record), earlier
+        )
+        if not record.uses_new_version:
+            raise click.ClickException("The upgrade was undone")
         click.echo(f"The cluster runs PostgreSQL {record.version}")
         view = self.cluster.read()
-        if _has_logical_slots(view):
+        if _has_logical_slots(view, record):
             click.echo(
                 "The standbys copy the logical slots again. Avoid a switchover until "
                 f"`{suggested_command('list')}` no longer says that a slot would not survive"
@@ -245,11 +261,24 @@ class UpgradeWorkflow:
                 _warn_of_missing_wal(record.held, position, record)
         _reject_failed_tasks(record)
 
+    def _wait_for_completion(
+        self, progress: UpgradeProgress, earlier: UpgradeRecord | None
+    ) -> UpgradeRecord:
+        record = progress.until_tasks_end(earlier)
+        progress.until_writable(
+            partial(check_member, self.session, timeout=STATUS_TIMEOUT)
+        )
+        if slots := describe_missing_slots(record):
+            click.echo(f"Warning: {slots}")
+        return record
+
     def _cancel(self, record: UpgradeRecord) -> None:
         click.echo("The upgrade is not committed yet. Canceling it loses no data.")
         if not self.dry_run:
             change_record(self.cluster, record, step="failed", error="it was canceled")
-            UpgradeProgress(self.cluster, record).until_primary()
+            progress = UpgradeProgress(self.cluster, record)
+            progress.until_primary()
+            self._wait_for_completion(progress, None)
             click.echo("The upgrade was canceled")
 
     def _retry_failed_tasks(self, record: UpgradeRecord) -> None:
@@ -379,10 +408,11 @@ def _reject_pause(view: ClusterView) -> None:
         raise click.ClickException("The cluster is paused: resume it first")
 
 
-def _has_logical_slots(view: ClusterView) -> bool:
+def _has_logical_slots(view: ClusterView, record: UpgradeRecord) -> bool:
     slots = (dynamic_configuration(view) or {}).get("slots")
     return isinstance(slots, dict) and any(
-        isinstance(slot, dict) and "plugin" in slot for slot in slots.values()
+        isinstance(slot, dict) and "plugin" in slot and name not in record.missing_slots
+        for name, slot in slots.items()
     )
 
 
@@ -409,14 +439,11 @@ def _membership(view: ClusterView) -> tuple[str | None, ...]:
 
 
 def _reject_failed_tasks(record: UpgradeRecord) -> None:
-    failed = [result.task for result in record.results if result.status == "failed"]
-    retry = (
-        ("--to", str(record.new_version)) if record.uses_new_version else ("--undo",)
-    )
-    if failed:
+    if record.failed_tasks:
         raise click.ClickException(
-            f"The cluster is running, but these tasks failed: {', '.join(failed)}. Perform them by "
-            f"hand, or remove the cause and run `{suggested_command('upgrade', *retry)}`"
+            f"The cluster is running, but these tasks failed: {', '.join(record.failed_tasks)}. "
+            "Remove the cause or perform them by hand, and then run "
+            f"`{suggested_command('upgrade', *record.retry_options)}`"
         )
 
 

@@ -12,7 +12,7 @@ from regnal.cli.ctl.upgrade import plan
 from regnal.cli.ctl.upgrade.workflow import UpgradeWorkflow
 from regnal.messages.cluster import ClusterView, SyncState
 from regnal.messages.frozen import replace
-from regnal.messages.upgrade import UpgradeRecord
+from regnal.messages.upgrade import UpgradeRecord, UpgradeTaskResult
 from tests.actors.builders import member, view
 
 PLAN = plan.UpgradePlan(
@@ -114,3 +114,23 @@ def test_list_says_how_to_get_a_leader_after_the_commit(leader) -> None:
     config = json.dumps({"upgrade": record})
     text = describe_upgrade(view("pg2", leader=leader, config=config, initialize="2"))
     assert ("so start pg1" in text) == (leader is None)
+
+
+@pytest.mark.parametrize(
+    ("step", "retry"), [("finished", "--to 18"), ("undone", "--undo")]
+)
+def test_list_shows_the_work_that_an_ended_upgrade_has_left(step, retry) -> None:
+    """UPG-09, UPG-12."""
+    record = UPGRADED.changed(step=step, missing_slots=("feed",))
+    results = tuple(
+        UpgradeTaskResult(
+            task=task, status="failed" if task == "backup" else "done", detail=""
+        )
+        for task in record.pending_tasks
+    )
+    config = json.dumps(
+        {"upgrade": record.changed(results=results).model_dump(mode="json")}
+    )
+    text = describe_upgrade(view("pg1", config=config, initialize=record.system))
+    assert f"failed tasks: backup (retry with `regnalctl upgrade {retry}`)" in text
+    assert "lost logical slots: feed" in text

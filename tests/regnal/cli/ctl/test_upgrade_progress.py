@@ -11,9 +11,11 @@ from regnal.cli.ctl.invocation import Invocation
 from regnal.cli.ctl.session import CtlSession
 from regnal.cli.ctl.upgrade import progress
 from regnal.messages.reasons import because
+from regnal.messages.upgrade import UpgradeCheck
 from tests.actors.builders import member, view
 from tests.regnal.cli.ctl.runs import CONFIG, Ctl, dcs_with
 from tests.regnal.cli.ctl.test_upgrade_plan import UPGRADED
+from tests.regnal.cli.ctl.test_upgrade_plan import cluster as synchronous_cluster
 
 
 def test_wait_ends_if_the_held_member_has_no_key(
@@ -81,3 +83,32 @@ def test_wait_fails_if_commits_stay_blocked_after_a_standby_has_vanished(
     ):
         progress.UpgradeProgress(cluster, UPGRADED).until_standbys_follow()
     assert "the daemon of pg3 is not running" in capsys.readouterr().out
+
+
+@pytest.mark.parametrize(
+    ("commits", "warning"),
+    [
+        ("synchronous", ""),
+        ("asynchronous", "writes are not replicated synchronously"),
+        ("unreplicated", "writes are not replicated"),
+    ],
+)
+def test_wait_ends_when_the_primary_shows_that_commits_complete(
+    commits, warning, capsys, monkeypatch
+) -> None:
+    """UPG-14. The leader's key reports no problem."""
+    monkeypatch.setattr(progress, "POLL_INTERVAL", 0.0)
+    given = synchronous_cluster(upgrade=UPGRADED.model_dump(mode="json"))
+    ask = Mock(
+        side_effect=[
+            UpgradeCheck(
+                version=version, problems=(), notes=(), seconds=None, commits=state
+            )
+            for version, state in ((None, None), (18, "blocked"), (18, commits))
+        ]
+    )
+    progress.UpgradeProgress(Mock(read=lambda: given), UPGRADED).until_writable(ask)
+    assert ask.call_count == 3
+    assert (
+        capsys.readouterr().out.partition("Warning: ")[2].partition(",")[0] == warning
+    )
