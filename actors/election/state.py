@@ -23,7 +23,7 @@ from regnal.actors.facts import Facts
 from regnal.actors.foreign.state import ForeignState
 from regnal.actors.shared.candidates import running_primary
 from regnal.actors.shared.lease_margins import step_down_margin
-from regnal.actors.shared.pitr import Restore, parse_restore
+from regnal.actors.shared.pitr import parse_restore
 from regnal.actors.shared.standby_clusters import defines_standby_cluster
 from regnal.actors.shared.upgrade import explain_obsolete_data, runs_upgraded_data
 from regnal.actors.shared.upstreams import source_to_clone
@@ -33,6 +33,7 @@ from regnal.messages.frozen import frozen
 from regnal.messages.operations import Phase
 from regnal.messages.postgres import ControlData, Upstream
 from regnal.messages.reasons import Reason
+from regnal.messages.restore import RestoreRecord
 from regnal.messages.term_record import Term
 
 PROMOTION_RESERVE = 2.0
@@ -275,7 +276,7 @@ class Election(Facts):
         return defines_standby_cluster(config)
 
     @property
-    def restore(self) -> Restore | None:
+    def restore(self) -> RestoreRecord | None:
         """Return the cluster's most recent point-in-time recovery, or None if there was
         none.
 

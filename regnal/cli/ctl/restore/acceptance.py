@@ -31,11 +31,12 @@ from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.restore.host import RestoreHost, format_start_time
 from regnal.cli.ctl.restore.plan import restore_blocker
 from regnal.cli.ctl.restore.preview import STRICT_MODE
-from regnal.cli.ctl.restore.state import RestoreRecord, read_record, write_record
+from regnal.cli.ctl.restore.state import read_record, write_record
 from regnal.cli.ctl.settings import ClusterSettings
 from regnal.cli.ctl.times import log_timestamp
 from regnal.messages.base import Seconds, Timeline
 from regnal.messages.cluster import ClusterView, LeaderStatus, MemberView
+from regnal.messages.restore import RestoreRecord
 
 CHECKPOINT_SQL = "SET statement_timeout = '5min'; CHECKPOINT"
 SHORT_ROUND: Seconds = 5.0

@@ -41,7 +41,7 @@ from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.restore.acceptance import request_leadership
 from regnal.cli.ctl.restore.failures import current_command, explaining_failure
 from regnal.cli.ctl.restore.host import NAME_TIMESTAMP_FORMAT, RestoreHost
-from regnal.cli.ctl.restore.state import RestoreRecord, read_record, write_record
+from regnal.cli.ctl.restore.state import read_record, write_record
 from regnal.cli.ctl.restore.survivors import find_survivor
 from regnal.cli.ctl.settings import ClusterSettings, dynamic_configuration
 from regnal.cli.ctl.times import local_time, log_timestamp
@@ -49,6 +49,7 @@ from regnal.configuration.dynamic import check_dynamic
 from regnal.configuration.dynamic_cache_file import FILE_NAME, read_cache_file
 from regnal.configuration.problems import ConfigurationError
 from regnal.messages.cluster import ClusterView
+from regnal.messages.restore import RestoreRecord
 
 NOT_RESTORED = "pause", "roll", "standby_cluster", RESTORE_KEY, UPGRADE_KEY
 """Entries of a backed-up configuration that describe a state of the lost cluster."""

@@ -21,12 +21,13 @@ from regnal.cli.ctl.backups.local_member import LocalMember
 from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.cli.ctl.restore.cluster_waits import ClusterWaits
 from regnal.cli.ctl.restore.replicas import OtherMembers
-from regnal.cli.ctl.restore.state import RestoreRecord, write_record
+from regnal.cli.ctl.restore.state import write_record
 from regnal.cli.ctl.session import ClusterHandle, CtlSession
 from regnal.cli.ctl.times import local_time
 from regnal.cli.rest_client import MemberUnreachable
 from regnal.messages.base import Timeline
 from regnal.messages.cluster import ClusterView
+from regnal.messages.restore import RestoreRecord
 
 NAME_TIMESTAMP_FORMAT = "%Y%m%dT%H%M%S"
 

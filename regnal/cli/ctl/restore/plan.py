@@ -9,10 +9,11 @@ import click
 
 from regnal.bridges.backups.interface import Backup
 from regnal.bridges.backups.recovery_target import RecoveryTarget, TimeTarget
-from regnal.cli.ctl.restore.state import RestoreRecord, parse_optional_time, read_record
+from regnal.cli.ctl.restore.state import parse_optional_time, read_record
 from regnal.cli.ctl.settings import ClusterSettings
 from regnal.messages.base import MemberName, Timeline
 from regnal.messages.cluster import ClusterView
+from regnal.messages.restore import RestoreRecord
 
 
 def restore_blocker(view: ClusterView, member: MemberName) -> str | None:

@@ -13,7 +13,7 @@ from regnal.cli.ctl.restore.plan import (
     find_discarding_restore,
     usable_backups,
 )
-from regnal.cli.ctl.restore.state import RestoreRecord
+from regnal.messages.restore import RestoreRecord
 
 
 def choose_recovery_route(

@@ -11,13 +11,13 @@ from typing import Any
 import click
 
 from regnal.cli.ctl.rest import CtlMemberClient
-from regnal.cli.ctl.restore.state import RestoreRecord
 from regnal.cli.ctl.session import ClusterHandle, CtlSession
 from regnal.cli.ctl.settings import dynamic_configuration
 from regnal.cli.ctl.times import log_timestamp
 from regnal.cli.rest_client import MemberUnreachable
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView, MemberView
+from regnal.messages.restore import RestoreRecord
 
 POLL_INTERVAL: Seconds = 1.0
 REJOIN_TIMEOUT: Seconds = 300.0

@@ -59,10 +59,11 @@ from regnal.cli.ctl.restore.preview import (
     print_inspection_help,
     print_source,
 )
-from regnal.cli.ctl.restore.state import RestoreRecord, read_record, write_record
+from regnal.cli.ctl.restore.state import read_record, write_record
 from regnal.cli.ctl.session import CtlSession
 from regnal.cli.ctl.times import local_time, log_timestamp
 from regnal.messages.cluster import ClusterView
+from regnal.messages.restore import RestoreRecord
 
 Progress = RestoreRecord | PendingRestore
 """The record of a restore that has stopped the cluster, or of one that has not."""

@@ -119,5 +119,5 @@ def test_recovery_must_read_the_last_archived_segment(
     local.tool.wal_since.return_value = [*segment_names(1, 2, 4), *after_gap]
     local.tool.details.return_value = BackupDetails(1, 2 * SIZE + 100, 1)
     route = RecoveryRoute(backup(1, 2), 1, Lineage(1, (), ""))
-    last = max((4, *after_gap)) * SIZE
+    last = (7 if after_gap else 4) * SIZE
     assert last < route_wal(local, route).end <= last + 40

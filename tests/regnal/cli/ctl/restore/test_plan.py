@@ -20,8 +20,8 @@ from regnal.cli.ctl.restore.plan import (
     restore_blocker,
     usable_backups,
 )
-from regnal.cli.ctl.restore.state import RestoreRecord
 from regnal.messages.cluster import FailoverRequest, Tags
+from regnal.messages.restore import RestoreRecord
 from tests.actors.builders import member, view
 
 NIGHT = datetime(2026, 12, 24, 2, 0, tzinfo=UTC)

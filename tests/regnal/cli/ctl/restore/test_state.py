@@ -9,13 +9,9 @@ import pytest
 
 from regnal.actors.shared.pitr import parse_restore
 from regnal.cli.ctl.dcs_client import ClusterDCSClient
-from regnal.cli.ctl.restore.state import (
-    RETAINED_RESTORES,
-    RestoreRecord,
-    read_record,
-    write_record,
-)
+from regnal.cli.ctl.restore.state import read_record, write_record
 from regnal.cli.ctl.session import ClusterHandle
+from regnal.messages.restore import RETAINED_RESTORES, RestoreRecord
 from regnal.runtime.client_options import DCSOptions
 from tests.regnal.cli.ctl.restore.test_plan import FIRST, SECOND
 from tests.regnal.cli.ctl.runs import Ctl, dcs_with
@@ -41,7 +37,7 @@ def test_members_read_the_record_written_by_the_command(cluster: ClusterHandle) 
     assert restore is not None
     assert (restore.host, restore.is_accepted) == ("pg1", False)
     write_record(cluster, SECOND, STARTED)
-    assert parse_restore(cluster.read().config) == ("pg1", True, 4, None, None, None)
+    assert parse_restore(cluster.read().config) == SECOND
     assert read_record(cluster.read()) == SECOND
     write_record(cluster, None, SECOND)
     assert read_record(cluster.read()) is None
@@ -106,3 +102,12 @@ def test_invalid_arguments_are_rejected(
     result = Ctl(tmp_path, dcs)("restore", *arguments)
     assert result.exit_code != 0
     assert reason in result.output
+
+
+@pytest.mark.parametrize(
+    "value", [{}, {"step": 1, "host": [], "timeline": "x", "previous": "y"}]
+)
+def test_malformed_record_stops_the_daemons(value: object) -> None:
+    restore = parse_restore(json.dumps({"restore": value}))
+    assert restore is not None
+    assert (restore.is_accepted, restore.host, restore.timeline) == (False, None, 0)
