@@ -338,7 +338,8 @@ def _keep_responsive_parts(
             )
             since = whole.until if is_final else max(since, ended)
     # A primary that is stopped as soon as it runs has served no client either.
-    if whole.until - since > (CLOCK_ERROR if whole.end_evidence == "observed" else 0):
+    is_stopped = evidence.state(member, "postgres", whole.until) == "stopping"
+    if whole.until - since > (CLOCK_ERROR if is_stopped else 0):
         yield replace(whole, since=since)
 
 

@@ -60,6 +60,8 @@ def may_have_begun_earlier(context: OutageContext) -> bool:
             ) or _may_have_hung_before_streams(context)
         case "silent":
             # A member publishes a hang late if it has stalled or lacks the DCS.
+            if context.run is None and context.outage.successor == context.member:
+                return context.has_another_lost_dcs(context.writes_ended, context.end)
             return context.run is None or context.stall is not None
         case "last_sign" if is_dated_by_announcement(context):
             return _may_be_announced_late(context)
