@@ -210,7 +210,6 @@ def backup_monitoring_options(effective: HasConfiguration) -> MonitoredBackups |
 
 def journal_options(effective: HasConfiguration) -> JournalSection:
     section = effective.document["journal"]
-    data_dir = absolute_path(effective.document["postgresql"]["data_dir"])
     limits: dict[str, Any] = {
         field_name: section[name]
         for name, field_name in _JOURNAL_FIELDS.items()
@@ -218,21 +217,21 @@ def journal_options(effective: HasConfiguration) -> JournalSection:
     }
     if "retention_days" in section:
         limits["keep_age"] = section["retention_days"] * DAY
-    if section.get("dir"):
-        directory = absolute_path(section["dir"])
-    else:
-        group = configured_group(effective.document)
-        cluster = cluster_name(effective.document["scope"], group)
-        owner_name = f"{cluster}-{effective.document['name']}"
-        name = f"regnal-{owner_name.replace('/', '-')}.journal"
-        directory = usable_directory(
-            data_dir, name, _fallback_directories(effective, data_dir)
-        )
     return JournalSection(
-        directory=directory,
+        directory=journal_directory(effective.document),
         options=JournalOptions(**limits),
         fsync=section["fsync"],
     )
+
+
+def journal_directory(document: Document) -> Path:
+    if configured := (document.get("journal") or {}).get("dir"):
+        return absolute_path(configured)
+    data_dir = absolute_path(document["postgresql"]["data_dir"])
+    cluster = cluster_name(document["scope"], configured_group(document))
+    owner_name = f"{cluster}-{document['name']}"
+    name = f"regnal-{owner_name.replace('/', '-')}.journal"
+    return usable_directory(data_dir, name, _fallback_directories(document, data_dir))
 
 
 def observer_journal_directories(effective: HasConfiguration) -> tuple[Path, ...]:
@@ -244,9 +243,7 @@ def observer_journal_directories(effective: HasConfiguration) -> tuple[Path, ...
     return sibling, OBSERVER_STATE_DIRECTORY
 
 
-def _fallback_directories(
-    effective: HasConfiguration, data_dir: Path
-) -> tuple[Path, ...]:
+def _fallback_directories(document: Document, data_dir: Path) -> tuple[Path, ...]:
     """Return fallback locations for the journal: the home of the data directory's
     owner, and the directory of the password file.
     """
@@ -255,7 +252,7 @@ def _fallback_directories(
     except OSError:
         return ()  # no data directory, so no history
     homes = [Path(user.pw_dir) for user in pwd.getpwall() if user.pw_uid == owner]
-    pgpass = effective.document["postgresql"].get("pgpass")
+    pgpass = document["postgresql"].get("pgpass")
     return (*homes, *([absolute_path(pgpass).parent] if pgpass else ()))
 
 

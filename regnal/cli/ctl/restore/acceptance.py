@@ -4,7 +4,7 @@ Everything whose duration depends on the size of the data is done before the clu
 """
 
 import time
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -13,6 +13,9 @@ from pathlib import Path
 import click
 import psycopg2
 
+from regnal.actors.shared.restore_steps import (
+    Action,
+)
 from regnal.bridges.backups.interface import BackupToolFailed
 from regnal.bridges.dcs.interface import FailoverDraft
 from regnal.bridges.host.files import path_exists
@@ -31,7 +34,8 @@ from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.restore.host import RestoreHost, format_start_time
 from regnal.cli.ctl.restore.plan import restore_blocker
 from regnal.cli.ctl.restore.preview import STRICT_MODE
-from regnal.cli.ctl.restore.state import read_record, write_record
+from regnal.cli.ctl.restore.state import read_record
+from regnal.cli.ctl.restore.steps import describe_unrecovered, run_steps
 from regnal.cli.ctl.settings import ClusterSettings
 from regnal.cli.ctl.times import log_timestamp
 from regnal.messages.base import Seconds, Timeline
@@ -54,7 +58,8 @@ def accept_restore(
     `tablespaces` has the locations of the tablespaces that the cluster no longer has, by OID.
     """
     view = host.cluster.read()
-    record, pending = read_record(view), host.pending
+    record, pending = host.read_record(view), host.pending
+    actions: dict[Action, Callable[[], object]] = {}
     if record is not None and not record.is_accepted:
         host.require_local_restore(record)
         _reject_blocker(restore_blocker(view, host.member))
@@ -70,7 +75,7 @@ def accept_restore(
         if is_checkable and record.step == "looking":
             host.server.refresh_passwords()
         unused = check_archive(host, record.above) if is_checkable else None
-        record = _install(host, record, tablespaces, unused)
+        to = record.to
     elif pending is not None:
         _check_pending(host, view, pending)
         _warn_of_dropped_databases(host)
@@ -81,7 +86,8 @@ def accept_restore(
         click.echo(f"Accepting the restore to {pending.to}")
         _prepare_swap(host, tablespaces)
         unused = check_archive(host, pending.above)
-        record = _install(host, _stop_cluster(host, pending), tablespaces, unused)
+        to = pending.to
+        actions[Action.STOP_CLUSTER] = lambda: _stop_cluster(host, pending)
     elif record is None:
         raise click.ClickException(
             "Nothing was restored on this host: start with --to MOMENT, or run this command on "
@@ -95,7 +101,15 @@ def accept_restore(
         )
         if dry_run:
             return
-    _await_cluster(host, record, view.members)
+        to, unused = record.to, None
+    actions |= {
+        Action.PROMOTE: lambda: _promote(host, host.current, tablespaces),
+        Action.SWAP: lambda: host.directories(host.current).swap(),
+        Action.ACCEPT: lambda: _accept(host, host.current, unused),
+        Action.FINISH: lambda: _finish(host, host.current),
+    }
+    run_steps(host, "accept", to, actions)
+    _await_cluster(host, host.current, view.members)
 
 
 def _warn_of_dropped_databases(host: RestoreHost) -> None:
@@ -156,10 +170,7 @@ def _reject_used_timeline(
 
 def _require_recovered(description: str, is_recovered: bool) -> None:
     if not is_recovered:
-        raise click.ClickException(
-            f"The data are not restored yet, to {description}: rerun the command that "
-            "started the restore, or use --undo"
-        )
+        raise click.ClickException(describe_unrecovered(description))
 
 
 def _reject_blocker(blocker: str | None) -> None:
@@ -215,7 +226,7 @@ def check_archive(host: RestoreHost, above: Timeline) -> Timeline | None:
     return timeline + 1
 
 
-def _stop_cluster(host: RestoreHost, pending: PendingRestore) -> RestoreRecord:
+def _stop_cluster(host: RestoreHost, pending: PendingRestore) -> None:
     """Write the record that makes the daemons stop."""
     view = host.cluster.read()
     _check_pending(host, view, pending)
@@ -227,8 +238,7 @@ def _stop_cluster(host: RestoreHost, pending: PendingRestore) -> RestoreRecord:
         step="looking",
         reached=pending.reached,
     )
-    write_record(host.cluster, record, found)
-    return record
+    host.write_record(record, found)
 
 
 def _checkpoint_all(host: RestoreHost) -> None:
@@ -241,53 +251,55 @@ def _checkpoint_all(host: RestoreHost) -> None:
             pool.submit(host.local.query, member, CHECKPOINT_SQL)
 
 
-def _install(
-    host: RestoreHost,
-    record: RestoreRecord,
-    tablespaces: Mapping[str, Path],
-    unused: Timeline | None,
-) -> RestoreRecord:
-    """Swap the data. `unused` is a timeline that the archive lacks, or None if none is known."""
-    server, directories = host.server, host.directories(record)
-    if not directories.has_restored_data:
+def _promote(
+    host: RestoreHost, record: RestoreRecord, tablespaces: Mapping[str, Path]
+) -> None:
+    server = host.server
+    leaders = host.waits.until_stopped()
+    for other in leaders - {host.member}:
         raise click.ClickException(
-            f"The restored data are missing from {directories.restored}. Nothing was accepted. "
-            f"Restore again with --to, or run `{suggested_command('restore', '--undo')}`"
+            f"{other} became the leader while the cluster was stopping, and has the newest "
+            f"data. Run `{suggested_command('restore', '--undo')}`, and restore again on the "
+            "leader's host"
         )
-    host.has_acted = True
-    if not directories.has_begun:
-        _require_recovered(record.to, server.is_fetched)
-        leaders = host.waits.until_stopped()
-        for other in leaders - {host.member}:
-            raise click.ClickException(
-                f"{other} became the leader while the cluster was stopping, and has the newest "
-                f"data. Run `{suggested_command('restore', '--undo')}`, and restore again on the "
-                "leader's host"
-            )
-        if record.step == "looking":
-            _reject_used_timeline(host, host.cluster.read(), record.above)
-        click.echo(f"{log_timestamp()} Replacing the data directory")
-        server.catch_up(None)
-        server.promote(record.above)
-        server.place_on_volumes(tablespaces)
-        committed = server.committed
-        # Record the new timeline first. If this host is lost now, a restore on
-        # another host must choose a higher one.
-        record = host.update_record(
-            record,
-            step="accepting",
-            stopped=datetime.now(UTC).isoformat(),
-            **_identify_systems(host),
-            timeline=server.prepare_for_swap(),
-            reached=committed.isoformat() if committed else record.reached,
-            backup_ended=server.backup_ended,
-        )
-    directories.swap()
+    if record.step == "looking":
+        _reject_used_timeline(host, host.cluster.read(), record.above)
+    click.echo(f"{log_timestamp()} Replacing the data directory")
+    server.catch_up(None)
+    server.promote(record.above)
+    server.place_on_volumes(tablespaces)
+    committed = server.committed
+    # Record the new timeline first. If this host is lost now, a restore on
+    # another host must choose a higher one.
+    host.update_record(
+        record,
+        step="accepting",
+        stopped=datetime.now(UTC).isoformat(),
+        **_identify_systems(host),
+        timeline=server.prepare_for_swap(),
+        reached=committed.isoformat() if committed else record.reached,
+        backup_ended=server.backup_ended,
+    )
+
+
+def _accept(host: RestoreHost, record: RestoreRecord, unused: Timeline | None) -> None:
+    """`unused` is a timeline that the archive lacks, or None if none is known."""
     if unused == record.timeline + 1:
         write_restore_marker(host.local.data)
-    write_pending(server.folder, None)
+    write_pending(host.server.folder, None)
     request_leadership(host)
-    return host.update_record(record, step="accepted")
+    host.update_record(record, step="accepted")
+
+
+def _finish(host: RestoreHost, record: RestoreRecord) -> None:
+    if record.system is not None and record.replaced is not None:
+        # The key changes only now, so that canceling a restore never has to change it back.
+        host.cluster.dcs.replace_initialize(record.system, record.replaced)
+    if record.host == host.member and path_exists(host.server.folder):
+        host.server.clear_divergence_marker()
+        host.refresh_daemon()
+        host.directories(record).finish()
+        host.server.remove()
 
 
 def _identify_systems(host: RestoreHost) -> dict[str, str | None]:
@@ -311,15 +323,6 @@ def _await_cluster(
     host: RestoreHost, record: RestoreRecord, members: Iterable[MemberView]
 ) -> None:
     """`members` are those that the cluster had when the command began."""
-    host.has_acted = True
-    if record.system is not None and record.replaced is not None:
-        # The key changes only now, so that canceling a restore never has to change it back.
-        host.cluster.dcs.replace_initialize(record.system, record.replaced)
-    if record.host == host.member and path_exists(host.server.folder):
-        host.server.clear_divergence_marker()
-        host.refresh_daemon()
-        host.directories(record).finish()
-        host.server.remove()
     leader = host.waits.until_primary("a primary with the accepted data")
     click.echo(
         f"{log_timestamp()} {leader} is the leader, with the data restored to {record.to}"

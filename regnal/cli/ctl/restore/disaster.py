@@ -6,12 +6,10 @@ meanwhile, and afterward keeps a lost member that returns from becoming the lead
 interruption, rerunning the command resumes the recovery.
 """
 
-import getpass
 import json
 import shlex
 import shutil
-import socket
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from datetime import UTC, datetime
 from pathlib import Path
@@ -19,6 +17,10 @@ from pathlib import Path
 import click
 
 from regnal.actors.shared.pitr import RESTORE_KEY
+from regnal.actors.shared.restore_steps import (
+    Action,
+    next_step,
+)
 from regnal.actors.shared.upgrade import UPGRADE_KEY
 from regnal.bridges.backups.interface import Backup
 from regnal.bridges.backups.recovery_target import RecoveryTarget
@@ -41,7 +43,8 @@ from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.restore.acceptance import request_leadership
 from regnal.cli.ctl.restore.failures import current_command, explaining_failure
 from regnal.cli.ctl.restore.host import NAME_TIMESTAMP_FORMAT, RestoreHost
-from regnal.cli.ctl.restore.state import read_record, write_record
+from regnal.cli.ctl.restore.state import read_record
+from regnal.cli.ctl.restore.steps import cancel_restore, run_steps
 from regnal.cli.ctl.restore.survivors import find_survivor
 from regnal.cli.ctl.settings import ClusterSettings, dynamic_configuration
 from regnal.cli.ctl.times import local_time, log_timestamp
@@ -82,10 +85,7 @@ def cancel_recovery(host: RestoreHost, record: RestoreRecord, *, dry_run: bool) 
         )
         return
     with host.local.lock(host.server.folder):
-        host.server.stop()
-        host.directories(record).swap_back()
-        host.server.remove()
-        write_record(host.cluster, record.previous, record)
+        cancel_restore(host, record.to)
     click.echo(
         f"{log_timestamp()} Canceled the restore to {record.to}. This host has no data. If the "
         "DCS has no cluster either, a daemon creates an empty one"
@@ -112,13 +112,13 @@ def recover_from_disaster(
     ):
         view = host.cluster.read()
         _check_possible(host, view)
-        record = read_record(view)
-        is_swapping = (
-            record is not None
-            and not record.is_accepted
-            and host.directories(record).has_begun
-        )
-        if record is None or not is_swapping:
+        record = host.read_record(view)
+        actions: dict[Action, Callable[[], object]] = {
+            Action.SWAP: lambda: _swap(host, host.current),
+            Action.ACCEPT: lambda: _accept(host, host.current),
+            Action.FINISH: lambda: _finish(host, host.current),
+        }
+        if next_step("rebuild", record, host.observe_files(), ()) == Action.RECOVER:
             wal = _check_directories(host)
             host.server.check_location(host.local.tool)
             route = _with_own_wal(host, host.local.choose_route(target))
@@ -131,29 +131,37 @@ def recover_from_disaster(
                 return
             if not force and not click.confirm("Begin?"):
                 raise click.ClickException("Nothing was changed")
-            record = _recover(
-                host, _begin(host, route, description), route, target, tablespaces
-            )
-            locations = {
-                oid: location
-                for oid, location in tablespaces.items()
-                # Recovery may have dropped a tablespace of the backup.
-                if oid not in backed_up
-                or path_exists(host.server.data / "pg_tblspc" / oid)
-            }
-            host.server.place_on_volumes(locations | _create_wal_location(host, wal))
-            # A recovery can take hours, during which a lost member may return.
-            _reject_growing_archive(host, route.backup, archived)
-            _check_possible(host, host.cluster.read())
-            record = host.update_record(
-                record, step="accepting", timeline=host.server.prepare_for_swap()
-            )
+
+            def recover() -> None:
+                record = _recover(
+                    host, _begin(host, route, description), route, target, tablespaces
+                )
+                locations = {
+                    oid: location
+                    for oid, location in tablespaces.items()
+                    # Recovery may have dropped a tablespace of the backup.
+                    if oid not in backed_up
+                    or path_exists(host.server.data / "pg_tblspc" / oid)
+                }
+                host.server.place_on_volumes(
+                    locations | _create_wal_location(host, wal)
+                )
+                # A recovery can take hours, during which a lost member may return.
+                _reject_growing_archive(host, route.backup, archived)
+                _check_possible(host, host.cluster.read())
+                host.update_record(
+                    record, step="accepting", timeline=host.server.prepare_for_swap()
+                )
+
+            actions[Action.RECOVER] = recover
         elif dry_run:
             click.echo(
-                f"Would finish installing the data that were restored to {record.to}"
+                f"Would finish installing the data that were restored to {host.current.to}"
             )
             return
-        _install(host, record)
+        else:
+            description = host.current.to
+        run_steps(host, "rebuild", description, actions)
     _await_leader(host)
 
 
@@ -335,7 +343,7 @@ def _begin(host: RestoreHost, route: RecoveryRoute, description: str) -> Restore
     timeline = route.timeline or 1
     record = RestoreRecord(
         host=host.member,
-        by=f"{getpass.getuser()}@{socket.gethostname()}",
+        by=host.operator,
         began=now.isoformat(),
         to=description,
         kept=f"{host.local.data.name}.before-{now.strftime(NAME_TIMESTAMP_FORMAT)}",
@@ -345,14 +353,13 @@ def _begin(host: RestoreHost, route: RecoveryRoute, description: str) -> Restore
         from_scratch=True,
         previous=found if found is None or found.is_accepted else found.previous,
     )
-    host.has_acted = True
     if found is None or not found.from_scratch or found.is_accepted:
         host.server.discard()
     if view.config is None:
         host.cluster.dcs.write_config(
             json.dumps(host.local.initial_configuration), "absent"
         )
-    write_record(host.cluster, record, found)
+    host.write_record(record, found)
     make_directory(host.local.data)
     return record
 
@@ -368,6 +375,7 @@ def _recover(
 
     def attempt(chosen: RecoveryRoute) -> None:
         end = route_wal(host.local, chosen).end
+        host.begin_recovery(record.to, chosen, end)
         if chosen is not route or not server.can_resume(record.to, chosen, end):
             backed_up = tool.tablespaces(chosen.backup)
             locations = {
@@ -398,14 +406,22 @@ def _recover(
     return host.update_record(record, reached=reached, backup_ended=server.backup_ended)
 
 
-def _install(host: RestoreHost, record: RestoreRecord) -> None:
-    view, directories = host.cluster.read(), host.directories(record)
-    host.has_acted = True
+def _read_without_leader(host: RestoreHost) -> ClusterView:
+    view = host.cluster.read()
     if view.leader_name is not None:
         raise click.ClickException(
             f"{view.leader_name} has become the leader meanwhile"
         )
-    directories.swap()
+    return view
+
+
+def _swap(host: RestoreHost, record: RestoreRecord) -> None:
+    _read_without_leader(host)
+    host.directories(record).swap()
+
+
+def _accept(host: RestoreHost, record: RestoreRecord) -> None:
+    view = _read_without_leader(host)
     system = read_system_identifier(host.local.data)
     assert system is not None, "the restored server has run"
     if not view.initialize:
@@ -419,7 +435,10 @@ def _install(host: RestoreHost, record: RestoreRecord) -> None:
     request_leadership(host)
     host.server.clear_divergence_marker()
     host.update_record(record, step="accepted")
-    directories.finish()
+
+
+def _finish(host: RestoreHost, record: RestoreRecord) -> None:
+    host.directories(record).finish()
     host.server.remove()
     with suppress(OSError):
         host.kept(record).rmdir()

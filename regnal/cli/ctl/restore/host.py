@@ -1,19 +1,27 @@
 """The member on whose host a restore of the whole cluster runs, and what the steps share."""
 
 import getpass
+import os
 import socket
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
+from functools import cached_property
 from pathlib import Path
 
 import click
 
+from regnal.actors.shared.restore_steps import (
+    Action,
+    RestoreFiles,
+)
 from regnal.bridges.dcs.member_values import parse_tags
+from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.restore.directories import RestoreDirectories
-from regnal.bridges.postgres.restore.owner import restore_staging_directory
+from regnal.bridges.postgres.restore.owner import owner_of, restore_staging_directory
 from regnal.bridges.postgres.restore.passwords import configured_roles
 from regnal.bridges.postgres.restore.pending import PendingRestore, read_pending
+from regnal.bridges.postgres.restore.route import RecoveryRoute
 from regnal.bridges.postgres.restore.server import RestoredServer, RunningCluster
 from regnal.bridges.postgres.restore.workspace import real_directory, work_directory
 from regnal.cli.ctl.backups.choice import NO_CHOICE, BackupChoice
@@ -21,13 +29,15 @@ from regnal.cli.ctl.backups.local_member import LocalMember
 from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.cli.ctl.restore.cluster_waits import ClusterWaits
 from regnal.cli.ctl.restore.replicas import OtherMembers
-from regnal.cli.ctl.restore.state import write_record
+from regnal.cli.ctl.restore.state import read_record, write_record
 from regnal.cli.ctl.session import ClusterHandle, CtlSession
 from regnal.cli.ctl.times import local_time
 from regnal.cli.rest_client import MemberUnreachable
-from regnal.messages.base import Timeline
+from regnal.journal.restores import JournaledStep, append_step
+from regnal.messages.base import LSN, Timeline
 from regnal.messages.cluster import ClusterView
-from regnal.messages.restore import RestoreRecord
+from regnal.messages.restore import RestoreRecord, serialize_record
+from regnal.runtime.options import journal_directory
 
 NAME_TIMESTAMP_FORMAT = "%Y%m%dT%H%M%S"
 
@@ -57,6 +67,86 @@ class RestoreHost:
         self.client = CtlMemberClient(session)
         self.has_acted = False
         """True once this command may have changed something."""
+        self.record = local.restore_record
+        """The record as this command last read or wrote it, or None if there is none."""
+        self._document = session.document
+
+    @property
+    def operator(self) -> str:
+        return f"{getpass.getuser()}@{socket.gethostname()}"
+
+    @property
+    def current(self) -> RestoreRecord:
+        """The record, for a step that `next_step` chooses only if there is one."""
+        assert self.record is not None
+        return self.record
+
+    def read_record(self, view: ClusterView) -> RestoreRecord | None:
+        self.record = read_record(view)
+        return self.record
+
+    def write_record(
+        self, record: RestoreRecord | None, before: RestoreRecord | None
+    ) -> None:
+        write_record(self.cluster, record, before)
+        self.record = record
+
+    def observe_files(self) -> RestoreFiles:
+        files = RestoreFiles(self.pending is not None, self.server.is_fetched)
+        if self.record is None or self.record.is_accepted:
+            return files
+        directories, is_own = (
+            self.directories(self.record),
+            self.record.host == self.member,
+        )
+        return files._replace(
+            has_swap_begun=directories.has_begun,
+            has_restored_data=directories.has_restored_data,
+            has_only_restored_data=is_own and directories.has_only_restored_data,
+        )
+
+    def begin_step(
+        self, action: Action, to: str, files: RestoreFiles, **facts: object
+    ) -> None:
+        """Journal a step before it takes effect. An unusable journal only causes a warning,
+        because it must not keep the cluster down.
+        """
+        self.has_acted = True
+        record = serialize_record(self.record and replace(self.record, previous=None))
+        step = JournaledStep(
+            at=datetime.now(UTC),
+            by=self.operator,
+            action=action,
+            to=to,
+            evidence={"record": record, **files._asdict(), **facts},
+        )
+        try:
+            # During a swap, the missing data directory can hide where the daemon's journal is.
+            if not path_exists(self._journal) and not files.has_swap_begun:
+                owner = owner_of(self.local.data)
+                self._journal.mkdir(mode=0o700)
+                os.chown(self._journal, owner.get("user", -1), owner.get("group", -1))
+            append_step(self._journal, step)
+        except OSError as error:
+            click.echo(
+                f"WARNING: could not journal the step {action}: {error}", err=True
+            )
+
+    def begin_recovery(self, to: str, route: RecoveryRoute, archive_end: LSN) -> None:
+        """Journal an attempt to recover from a backup."""
+        self.begin_step(
+            Action.RECOVER,
+            to,
+            self.observe_files(),
+            source=route.backup.label,
+            timeline=route.timeline,
+            archive_end=archive_end,
+        )
+
+    @cached_property
+    def _journal(self) -> Path:
+        identity = {"scope": self.local.own_scope, "name": self.member}
+        return journal_directory({**self._document, **identity})
 
     @property
     def pending(self) -> PendingRestore | None:
@@ -89,7 +179,7 @@ class RestoreHost:
         now = datetime.now(UTC)
         fresh = RestoreRecord(
             host=self.member,
-            by=f"{getpass.getuser()}@{socket.gethostname()}",
+            by=self.operator,
             began=now.isoformat(),
             to=description,
             kept=f"{self.local.data.name}.before-{now.strftime(NAME_TIMESTAMP_FORMAT)}",
@@ -110,7 +200,7 @@ class RestoreHost:
 
     def update_record(self, record: RestoreRecord, **changes: object) -> RestoreRecord:
         changed = replace(record, **changes)  # type: ignore[arg-type]
-        write_record(self.cluster, changed, record)
+        self.write_record(changed, record)
         return changed
 
     def refresh_daemon(self) -> None:

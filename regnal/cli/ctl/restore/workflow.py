@@ -27,6 +27,9 @@ from pathlib import Path
 import click
 
 from regnal.actors.shared.pitr import parse_restore
+from regnal.actors.shared.restore_steps import (
+    Action,
+)
 from regnal.bridges.backups.custom import CustomTool
 from regnal.bridges.backups.recovery_target import (
     LsnTarget,
@@ -45,7 +48,6 @@ from regnal.bridges.postgres.restore.wal import unarchived_size
 from regnal.cli.ctl.backups.choice import NO_CHOICE, BackupChoice
 from regnal.cli.ctl.backups.coverage import route_wal
 from regnal.cli.ctl.exclusion import check_restore_may_run
-from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.restore.acceptance import accept_restore
 from regnal.cli.ctl.restore.failures import cluster_restore_state, explaining_failure
 from regnal.cli.ctl.restore.host import RestoreHost, format_start_time
@@ -60,6 +62,7 @@ from regnal.cli.ctl.restore.preview import (
     print_source,
 )
 from regnal.cli.ctl.restore.state import read_record, write_record
+from regnal.cli.ctl.restore.steps import cancel_restore
 from regnal.cli.ctl.session import CtlSession
 from regnal.cli.ctl.times import local_time, log_timestamp
 from regnal.messages.cluster import ClusterView
@@ -148,6 +151,7 @@ class RestoreWorkflow:
         def attempt(chosen: RecoveryRoute) -> None:
             nonlocal progress
             end = route_wal(self._local, chosen).end
+            host.begin_recovery(description, chosen, end)
             if chosen is not route or not self._server.can_resume(
                 description, chosen, end
             ):
@@ -188,7 +192,7 @@ class RestoreWorkflow:
     ) -> None:
         """Cancel the restore in progress, or else begin to revert the last accepted one."""
         view, pending = self._cluster.read(), self._host.pending
-        record, seen = read_record(view), parse_restore(view.config)
+        record, seen = self._host.read_record(view), parse_restore(view.config)
         if record is None and seen is not None:
             if dry_run:
                 click.echo(
@@ -273,7 +277,7 @@ class RestoreWorkflow:
         self, view: ClusterView, description: str, *, is_stopping: bool
     ) -> Progress:
         """Stop the cluster if requested, and discard restored data that cannot be resumed."""
-        host, found = self._host, read_record(view)
+        host, found = self._host, self._host.read_record(view)
         host.has_acted = True
         if not is_stopping:
             progress = PendingRestore(description, host.highest_timeline(view))
@@ -283,12 +287,15 @@ class RestoreWorkflow:
             return progress
         self._server.stop()
         if found is not None and not found.is_accepted and found.host == host.member:
-            host.directories(found).swap_back()
+            if (files := host.observe_files()).has_swap_begun:
+                host.begin_step(Action.SWAP_BACK, found.to, files)
+                host.directories(found).swap_back()
         else:
             # An abandoned restore may have left older data for the same target.
             self._server.discard()
         record = host.initial_record(view, found, description)
-        write_record(self._cluster, record, found)
+        host.begin_step(Action.STOP_CLUSTER, description, host.observe_files())
+        host.write_record(record, found)
         host.waits.until_stopped()
         return record
 
@@ -327,9 +334,7 @@ class RestoreWorkflow:
                 f"Would cancel the restore to {pending.to}, and delete {self._server.folder}"
             )
             return
-        self._host.has_acted = True
-        self._server.discard()
-        self._server.remove()
+        cancel_restore(self._host, pending.to)
         click.echo(
             f"{log_timestamp()} Canceled the restore to {pending.to}. The cluster was not changed"
         )
@@ -345,18 +350,7 @@ class RestoreWorkflow:
                 "exists, and restart the cluster with the data that it had before"
             )
             return
-        host.has_acted = True
-        self._server.stop()
-        host.directories(record).swap_back()
-        directories = host.directories(record)
-        if record.host == host.member and directories.has_only_restored_data:
-            raise click.ClickException(
-                f"The old data are in neither {directories.data} nor {directories.kept}, so "
-                f"{directories.restored} is not deleted. Put the old data back, or run "
-                f"`{suggested_command('restore', '--accept')}`"
-            )
-        self._server.remove()
-        write_record(self._cluster, record.previous, record)
+        cancel_restore(host, record.to)
         click.echo(f"{log_timestamp()} Canceled the restore to {record.to}")
         leader = host.waits.until_primary("a leader")
         host.waits.until_writable()
@@ -412,6 +406,9 @@ class RestoreWorkflow:
         with suppress(click.ClickException):  # The kept data do not need the archive.
             tool = self._local.tool
         progress = self._begin(view, description, is_stopping=is_stopping)
+        self._host.begin_step(
+            Action.RECOVER, description, self._host.observe_files(), source=record.kept
+        )
         progress = self._prepare(progress, is_distributed=False)
         self._server.use_kept_data(self._host.kept(record), description, tool)
         self._recover(progress, record.began)

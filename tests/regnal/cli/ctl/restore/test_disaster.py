@@ -332,7 +332,7 @@ def test_time_of_the_last_commit_survives_a_restart_during_recovery(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The raised setting makes the server restart from a checkpoint after that commit."""
-    monkeypatch.setattr(disaster, "_install", Mock(side_effect=click.Abort))
+    monkeypatch.setattr(disaster, "_swap", Mock(side_effect=click.Abort))
     with archived_by("pgbackrest") as server:
         ctl = replacement_of(server, tmp_path, server.folder / "new")
         server.sql("INSERT INTO kept VALUES (2)")
