@@ -17,6 +17,7 @@ from regnal.messages.base import LSN, JsonText, MemberName, Seconds, Timeline, V
 from regnal.messages.cluster import FailoverRequest
 from regnal.messages.reasons import Reason
 from regnal.messages.registry import MESSAGE_TYPES
+from regnal.messages.restore import RestoreRecord, parse_record
 from regnal.messages.upgrade import UpgradeRecord
 from regnal.replay.evidence.sanitize import parse_valid_fields
 
@@ -73,6 +74,16 @@ class RestartBegun(RecordedFacts):
 
 class RestoreBegun(RecordedFacts):
     """A member's decision to stop for a point-in-time recovery."""
+
+
+class RestoreRecorded(RecordedFacts):
+    """A member's first sight of a step of a point-in-time recovery."""
+
+    stored: dict[str, Any]
+
+    @property
+    def record(self) -> RestoreRecord:
+        return parse_record(self.stored) or RestoreRecord()
 
 
 class KeyRetakeBegun(RecordedFacts):
@@ -132,6 +143,7 @@ FACT_TYPES: Mapping[str, type[Value]] = {
     "backend_crashed": BackendCrashed,
     "slow_renewal": SlowRenewal,
     "prompt_renewal": PromptRenewal,
+    "restore_recorded": RestoreRecorded,
     "upgrade_recorded": UpgradeRecord,
 }
 """The class of each step (`actor/rule`) and derived event that the analysis uses."""

@@ -8,6 +8,7 @@ This module decides when a state variable is updated and how its states are name
 from typing import Any, cast, get_args
 
 from regnal.actors.facts import Facts, update_facts_from_journal
+from regnal.actors.shared.pitr import parse_restore
 from regnal.actors.shared.upgrade import parse_upgrade, serialize_upgrade
 from regnal.messages.cluster import (
     ClusterObserved,
@@ -25,6 +26,7 @@ from regnal.messages.lease import (
 )
 from regnal.messages.operations import Phase, PhaseChanged
 from regnal.messages.postgres import PostmasterExited
+from regnal.messages.restore import RestoreRecord, serialize_record
 from regnal.messages.settings import ConfigurationApplied
 from regnal.replay.evidence.decoding import RecordedSettings
 from regnal.replay.evidence.member_history import (
@@ -63,6 +65,9 @@ class FactTracker:
         self._upgrade_step: tuple[str, str] | None = None
         """The start and the step of the last upgrade record, or None if there was none."""
 
+        self._restore: RestoreRecord | None = None
+        """The last record of a restore, or None if there was none."""
+
         self._snapshot_keys: tuple[ClusterView, ScannedRecord, BootTime] | None = None
         """The DCS keys in the snapshot at which reading began, until the next message."""
 
@@ -83,6 +88,7 @@ class FactTracker:
             case ClusterObserved(view=view):
                 self._record_keys(view, entry, when)
                 self._record_upgrade(view, entry, when)
+                self._record_restore(view, entry, when)
             case ConfigurationApplied():
                 self._record_settings(entry.data, entry, when)
 
@@ -155,6 +161,16 @@ class FactTracker:
         self._upgrade_step = record.began, record.step
         event = entry.to_event(when, "upgrade_recorded", serialize_upgrade(record))
         self.history.events.append(event)
+
+    def _record_restore(
+        self, view: ClusterView, entry: ScannedRecord, when: BootTime
+    ) -> None:
+        """Record each step of a restore as an event."""
+        record = parse_restore(view.config)
+        if record is not None and record.is_complete and record != self._restore:
+            self._restore = record
+            data = {"stored": serialize_record(record)}
+            self.history.events.append(entry.to_event(when, "restore_recorded", data))
 
     def _record_settings(
         self, data: dict[str, Any], entry: ScannedRecord, when: BootTime

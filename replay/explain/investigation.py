@@ -31,6 +31,7 @@ from regnal.replay.explain.minor_report import build_minor_report
 from regnal.replay.explain.outage_report import build_outage_report
 from regnal.replay.explain.report import IncidentTold, Story, Trouble
 from regnal.replay.explain.report_builder import build_list_entry
+from regnal.replay.explain.restores import describe_last_restore, note_restore_steps
 from regnal.replay.explain.silent_leader import warn_of_silent_leader
 from regnal.replay.explain.two_primaries import warn_of_two_primaries
 from regnal.replay.explain.verdict import (
@@ -168,9 +169,14 @@ class Investigation:
         if not self.incidents:
             raise NoSuchIncident(
                 f"there is no incident in these journals for that time{self._describe_gaps()}"
+                + describe_last_restore(self.evidence)
             )
         if selector.partition("~")[0] == LATEST:
-            return select_latest(self.find_notable(), selector, self._describe_gaps())
+            return select_latest(
+                self.find_notable(),
+                selector,
+                self._describe_gaps() + describe_last_restore(self.evidence),
+            )
         if selector.isdecimal() and 0 < int(selector) <= len(self.incidents):
             return self.incidents[int(selector) - 1]
         for incident in self.incidents:
@@ -223,6 +229,7 @@ class Investigation:
             problems=(
                 *self._list_report_warnings(incident, records.is_truncated),
                 *self._note_later_changes(incident),
+                *note_restore_steps(self._directories, since, until),
             ),
             aliases=self._find_aliases(incident),
         )

@@ -43,6 +43,7 @@ from regnal.replay.explain.outage_context import (
     OutageContext,
     find_full_disk,
 )
+from regnal.replay.explain.restores import find_restore_request
 from regnal.replay.explain.stall_diagnosis import diagnose
 from regnal.replay.explain.symptoms import Symptom
 from regnal.replay.explain.upgrades import find_upgrade_request
@@ -108,8 +109,8 @@ def _find_requests(context: OutageContext) -> Iterator[Symptom]:
     if stop := context.shutdown_request:
         facts = {"signal": stop.content.signal}
         yield symptoms.DaemonStop(facts=facts, shown_by=(stop,))
-    if restore := context.restore_step:
-        yield symptoms.RestoreRequest(shown_by=(restore,))
+    if restore := find_restore_request(context):
+        yield restore
     if (restart := context.restart_step) and context.outage.successor == context.member:
         yield symptoms.RestartRequest(facts=dict(restart.data), shown_by=(restart,))
 

@@ -252,6 +252,11 @@ UPGRADE_TEXTS: Mapping[str, str] = {
 """Descriptions of an upgrade record, keyed by its step."""
 
 
+def _describe_restore(data: Data) -> str:
+    stored = data["stored"]
+    return f"the restore to {stored['to']} is at the step {stored.get('step')}"
+
+
 def _describe_upgrade(data: Data) -> str:
     return (
         f"the upgrade to PostgreSQL {data['new_version']} {UPGRADE_TEXTS[data['step']]}"
@@ -283,6 +288,7 @@ FORMATTERS: Mapping[str, Callable[[Data], str]] = {
     "cluster_observed": _describe_cluster,
     "peers_probed": _describe_probes,
     "daemons_asked": _describe_daemons,
+    "restore_recorded": _describe_restore,
     "upgrade_recorded": _describe_upgrade,
     "switchover_requested": _describe_request,
     "upstream_login_checked": _describe_upstream_check,

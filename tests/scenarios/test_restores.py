@@ -11,6 +11,7 @@ import pytest
 
 from regnal.bridges.postgres.pgdata.recovery_settings import RELOADABLE_ARCHIVE_SINCE
 from regnal.demo.cluster import SCOPE, Amend
+from regnal.journal.restores import read_steps
 from tests.scenarios.conftest import only_with
 from tests.scenarios.restores import (
     DroppedTable,
@@ -71,7 +72,11 @@ def test_a_dropped_table_is_back_on_all_members(cluster: ScenarioCluster) -> Non
     cluster.wait_until_healthy()
     for member in cluster.members:
         dropped.assert_undone(cluster, member)
-    assert len(preserved_directories(leader)) == 1
+    (kept,) = preserved_directories(leader)
+    report = " ".join(cluster.ctl("explain").split())
+    assert f"set aside as {kept.name}" in report, report
+    steps = [one.action for one in read_steps(leader.journal)]
+    assert steps == ["stop_cluster", "recover", "promote", "swap", "accept", "finish"]
 
 
 @synchronous_with_pgbackrest

@@ -1,0 +1,52 @@
+"""A report says who restored what, and never takes a canceled restore for an accepted one."""
+
+from datetime import UTC, datetime
+from pathlib import Path
+
+import pytest
+
+from regnal.journal.restores import RESTORES_FILE, JournaledStep, append_step
+from regnal.replay.explain.outage_context import OutageContext
+from regnal.replay.explain.restores import find_restore_request, note_restore_steps
+from tests.replay.explain.test_cause_rules import three_members
+
+RECORD = {
+    "host": "pg1",
+    "by": "ann@db1",
+    "began": "2",
+    "to": "name:x",
+    "kept": "main.before",
+}
+
+
+@pytest.mark.parametrize(
+    ("began", "text"),
+    [("2", "set aside as main.before"), ("1", "not show as accepted")],
+)
+def test_outcome_is_that_of_the_restore_that_stopped_the_cluster(
+    began: str, text: str
+) -> None:
+    """Canceling puts the record of the previous restore back."""
+    scenario = three_members().mark("pg1", 49.9, "restore_recorded", stored=RECORD)
+    scenario.mark("pg1", 50.0, "election/stop_for_a_restore")
+    scenario.lane("pg1", "postgres", 50.1, "stopping")
+    scenario.mark(
+        "pg1",
+        80.0,
+        "restore_recorded",
+        stored=RECORD | {"step": "accepted", "began": began},
+    )
+    scenario.leads("pg1", 90.0)
+    request = find_restore_request(OutageContext(scenario.evidence(), scenario.gap()))
+    assert request is not None
+    assert all(part in request.detail for part in ("ann@db1", "name:x", text))
+
+
+def test_torn_line_hides_no_later_step(tmp_path: Path) -> None:
+    (tmp_path / RESTORES_FILE).write_text('{"at": "20')
+    at = datetime.fromtimestamp(60, UTC)
+    append_step(
+        tmp_path, JournaledStep(at=at, by="ann@db1", action="swap", to="x", evidence={})
+    )
+    (note,) = note_restore_steps({"pg1": tmp_path}, 0, 100)
+    assert "swap at 00:01:00" in note.text
