@@ -227,7 +227,7 @@ class RestoreHost:
         """Raise click.ClickException if another member is running the restore and is
         still in the DCS. A restore on a failed host can be taken over.
         """
-        if view.member(record.host) is not None:
+        if any(one.name == record.host for one in view.members):
             self.require_local_restore(record)
 
 
