@@ -41,6 +41,14 @@ def is_patronictl() -> bool:
     return context is not None and context.find_root().info_name == "patronictl"
 
 
+def failures() -> set[str]:
+    """Return the command's failures so far. Any entry makes it exit with status 1, unless
+    the program was called as `patronictl`.
+    """
+    found: set[str] = click.get_current_context().meta.setdefault(REJECTED_KEY, set())
+    return found
+
+
 def suggested_command(*arguments: str) -> str:
     """Return a regnalctl command for the user to run next, quoted for a shell.
 

@@ -7,7 +7,7 @@ import click
 
 from regnal.cli.ctl.completion import complete_members, complete_scope
 from regnal.cli.ctl.groups import GroupMember, Groups
-from regnal.cli.ctl.invocation import print_hint
+from regnal.cli.ctl.invocation import failures, print_hint
 from regnal.cli.ctl.settings import ClusterSettings
 from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView, MemberView
@@ -82,8 +82,8 @@ def select_members(
 ) -> list[GroupMember]:
     """Return the members that have the role, restricted to `names` if any are given.
 
-    A name that does not match is skipped with a warning. Raise ClickException if no
-    member remains.
+    A name that does not match is skipped with a warning, and is a failure if no member
+    has it. Raise ClickException if no member remains.
     """
     scope, members = groups.scope, group_members_with_role(groups, role)
     if not members:
@@ -91,9 +91,11 @@ def select_members(
     if not names:
         return members
     found = [one for one in members if one.member.name in names]
+    known = [one.member.name for one in groups.members]
+    unknown = [name for name in names if name not in known]
+    failures().update(unknown)
     if not found:
-        known = [one.member.name for one in groups.members]
-        if unknown := [name for name in names if name not in known]:
+        if unknown:
             print_hint(
                 f"Hint: {scope} has no member named {', '.join(unknown)}. "
                 f"Its members are {', '.join(dict.fromkeys(known))}."

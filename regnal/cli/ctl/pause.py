@@ -1,6 +1,5 @@
 """`pause` and `resume`: disable and re-enable automatic failover."""
 
-import threading
 import time
 from typing import Literal
 
@@ -12,13 +11,14 @@ from regnal.cli.ctl.rest import CtlMemberClient, report_rejection
 from regnal.cli.ctl.session import ClusterHandle, CtlSession, pass_session
 from regnal.cli.ctl.settings import ClusterSettings
 from regnal.cli.rest_client import MemberUnreachable, RestResponse
-from regnal.messages.base import Seconds
+from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView, MemberView
 
 Verb = Literal["pause", "resume"]
 
 POLL_INTERVAL: Seconds = 0.3
-WAIT_MARGIN: Seconds = 1.0
+WAIT_MARGIN: Seconds = 5.0
+"""Time for a member to publish the change, after up to `loop_wait` to notice it."""
 
 
 @click.command("pause")
@@ -78,7 +78,13 @@ def _toggle(
         click.echo(
             f"'{verb}' request sent, waiting until it is recognized by all nodes"
         )
-        _wait(cluster, view, should_pause)
+        timeout = ClusterSettings.of(view).loop_wait + WAIT_MARGIN
+        if pending := _wait(cluster, view, should_pause, timeout):
+            report_rejection(
+                f"Failed: '{verb}' is stored in the DCS, but was not confirmed by "
+                f"{', '.join(pending)} within {timeout:g} s"
+            )
+            return
     click.echo(f"Success: cluster management is {verb}d")
     if group is None and cluster.group is not None:
         print_hint(
@@ -108,19 +114,21 @@ def leader_first(view: ClusterView) -> list[MemberView]:
     return sorted(view.members, key=lambda one: one.name != view.leader_name)
 
 
-def _wait(cluster: ClusterHandle, view: ClusterView, should_pause: bool) -> None:
-    """Wait until every member's key shows the requested pause state. After slightly
-    more than `loop_wait`, warn about the remaining members and return.
+def _wait(
+    cluster: ClusterHandle, before: ClusterView, should_pause: bool, timeout: Seconds
+) -> list[MemberName]:
+    """Wait until every member's key shows the requested pause state, and return the members
+    that remain after `timeout`. These include a leader without a member key, and a member
+    whose key has disappeared.
     """
-    sleeper = threading.Event()
-    deadline = time.monotonic() + ClusterSettings.of(view).loop_wait + WAIT_MARGIN
+    deadline = time.monotonic() + timeout
+    expected = {one.name for one in before.members}
+    if before.leader_name is not None:
+        expected.add(before.leader_name)
     while True:
-        pending = [
-            one.name for one in cluster.read().members if one.paused != should_pause
-        ]
-        if not pending:
-            return
-        if time.monotonic() >= deadline:
-            click.echo(f"Warning: not yet recognized by {', '.join(pending)}", err=True)
-            return
-        sleeper.wait(POLL_INTERVAL)
+        members = cluster.read().members
+        expected |= {one.name for one in members}
+        pending = expected - {one.name for one in members if one.paused == should_pause}
+        if not pending or time.monotonic() >= deadline:
+            return sorted(pending)
+        time.sleep(POLL_INTERVAL)

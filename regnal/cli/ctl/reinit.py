@@ -7,6 +7,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from typing import Any
 
 import click
 
@@ -15,7 +16,7 @@ from regnal.bridges.error_text import without_errno
 from regnal.cli.ctl.backups.progress import CLEAR_LINE, LINE_INTERVAL, format_bar
 from regnal.cli.ctl.copy_progress import ask_copy_status
 from regnal.cli.ctl.groups import GroupMember, Groups
-from regnal.cli.ctl.invocation import is_patronictl, print_hint
+from regnal.cli.ctl.invocation import failures, is_patronictl, print_hint
 from regnal.cli.ctl.list import print_members
 from regnal.cli.ctl.member_selection import (
     confirm_members,
@@ -42,7 +43,7 @@ UNFINISHED = ("stopping", CLONING, "starting", "restarting")
 """States in which a member is working on its reinitialization."""
 
 IDLE_TIMEOUT: Seconds = 300.0
-"""How long to wait for a member that is unreachable, or that is neither running nor in
+"""How long to wait for a member that is unreachable, or that is neither replicating nor in
 an `UNFINISHED` state. It is `stopped` while its data directory is being deleted.
 """
 
@@ -87,11 +88,11 @@ def reinit_command(
             )
     confirm_members("reinitialize", members, force=force)
     client = CtlMemberClient(session)
-    started = [
-        one.member
-        for one in members
-        if _reinitialize(client, one.member, force, from_leader)
-    ]
+    started = []
+    for _, _, member in members:
+        before = _status(client, member) if wait else {}
+        if _reinitialize(client, member, force, from_leader):
+            started.append((member, before.get("postmaster_start_time")))
     if wait:
         _wait(client, started)
     client.finish()
@@ -106,6 +107,7 @@ def _select_replicas(
     if not names:
         if force:
             click.echo("Nothing to do: specify the members to reinitialize", err=True)
+            failures().add("no member")
             return []
         known = ", ".join(sorted({one.member.name for one in replicas}))
         name = click.prompt(
@@ -120,6 +122,7 @@ def _select_replicas(
     for name in names:
         if all(name != one.member.name for one in found):
             click.echo(f"Warning: {name} is not a replica, skipped", err=True)
+            failures().add(name)
     return found
 
 
@@ -180,6 +183,9 @@ class _Progress:
     reinitialization.
     """
 
+    old_start_time: str | None
+    """The start time of the postmaster that ran before the request, if it is known."""
+
     is_reported: bool = False
     """True if the member is known to report its progress, which Patroni does not do."""
 
@@ -191,14 +197,16 @@ class _NotCompleted(Exception):
     """A reinitialization has failed, or its outcome is unknown."""
 
 
-def _wait(client: CtlMemberClient, members: Sequence[MemberView]) -> None:
+def _wait(
+    client: CtlMemberClient, members: Sequence[tuple[MemberView, str | None]]
+) -> None:
     """Wait until the reinitialization of every member has ended, and print each
-    outcome.
+    outcome. Each member is paired with the start time of its old postmaster.
     """
     sleeper = threading.Event()
     remaining = [
-        _Progress(member, time.monotonic(), is_reported=member.protocol > 0)
-        for member in members
+        _Progress(member, time.monotonic(), start_time, is_reported=member.protocol > 0)
+        for member, start_time in members
     ]
     _print_waiting(remaining)
     display = _CopyDisplay(client)
@@ -263,14 +271,19 @@ def _print_waiting(remaining: Sequence[_Progress]) -> None:
         click.echo(f"Waiting for reinitialize to complete on: {names}")
 
 
-def _is_done(client: CtlMemberClient, progress: _Progress) -> bool:
-    """Poll the member, print a new problem that it reports, and return True if it has
-    been cloned. Raises _NotCompleted.
-    """
+def _status(client: CtlMemberClient, member: MemberView) -> dict[str, Any]:
+    """Return the member's status document, which is empty if it does not respond."""
     try:
-        document = client.request(progress.member, "GET", "patroni").document()
+        return client.request(member, "GET", "patroni").document()
     except MemberUnreachable:
-        document = {}
+        return {}
+
+
+def _is_done(client: CtlMemberClient, progress: _Progress) -> bool:
+    """Poll the member, print a new problem that it reports, and return True if it runs on
+    the clone. Raises _NotCompleted.
+    """
+    document = _status(client, progress.member)
     if not document and not progress.is_unreachable:
         click.echo(
             f"{progress.member.name} does not respond; waiting up to {IDLE_TIMEOUT:.0f} s for it",
@@ -283,22 +296,28 @@ def _is_done(client: CtlMemberClient, progress: _Progress) -> bool:
         click.echo(
             f"{progress.member.name} reports: {without_errno(str(problem))}", err=True
         )
+    obstacle = f"its state has been '{state or 'unreachable'}'"
     match document.get("reinitialize"):
+        case {"state": "completed"} if state == "running":
+            if document.get("replication_state"):
+                return True
+            obstacle = "it was cloned, but has not replicated"
         case {"state": "completed"}:
-            return True
+            obstacle = f"it was cloned, but {obstacle}"
         case {"state": "failed", "error": error}:
             raise _NotCompleted(error)
         case {"state": "running"}:
             progress.is_reported, progress.active_at = True, time.monotonic()
+            return False
         case _ if state is not None and progress.is_reported:
             raise _NotCompleted("its daemon was restarted, so the outcome is unknown")
         case _ if state == "running":
-            return True
-        case _ if state in UNFINISHED:
-            progress.active_at = time.monotonic()
-        case _ if time.monotonic() - progress.active_at >= IDLE_TIMEOUT:
-            raise _NotCompleted(
-                f"its state has been '{state or 'unreachable'}' for "
-                f"{IDLE_TIMEOUT:.0f} s"
-            )
+            old = progress.old_start_time
+            if old is None or old != document.get("postmaster_start_time"):
+                return True
+            obstacle = "its old server has kept running"
+    if state in UNFINISHED:
+        progress.active_at = time.monotonic()
+    elif time.monotonic() - progress.active_at >= IDLE_TIMEOUT:
+        raise _NotCompleted(f"{obstacle} for {IDLE_TIMEOUT:.0f} s")
     return False

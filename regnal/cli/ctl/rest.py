@@ -7,7 +7,7 @@ from platform import python_version
 import click
 
 from regnal.bridges.http.member_pools import CertificateUnusable
-from regnal.cli.ctl.invocation import REJECTED_KEY
+from regnal.cli.ctl.invocation import failures
 from regnal.cli.ctl.session import CtlSession
 from regnal.cli.rest_client import (
     READ_TIMEOUT,
@@ -21,7 +21,8 @@ from regnal.messages.cluster import MemberView
 
 CONDITIONS_NOT_SATISFIED = "restart conditions are not satisfied"
 """The response of a member that a conditional restart does not apply to, for example
-because of its version or role. It does not count as a failure.
+because of its version or role. It counts as a failure only if PostgreSQL is not running,
+in which case the conditions are unknown.
 """
 
 
@@ -82,13 +83,13 @@ def report_response(response: RestResponse, action: str, member: MemberView) -> 
     """Print the result of a request, and return True if the member accepted it."""
     if response.status in (200, 202):
         click.echo(f"Success: {action} for member {member.name}")
-        _rejections().discard(_identity(member))
+        failures().discard(_identity(member))
         return True
     text = (
         f"Failed: {action} for member {member.name}, "
         f"status code={response.status}, ({response.text})"
     )
-    if response.text == CONDITIONS_NOT_SATISFIED:
+    if response.text == CONDITIONS_NOT_SATISFIED and member.is_running:
         click.echo(text)
     else:
         report_rejection(text, member)
@@ -102,16 +103,9 @@ def report_rejection(text: str, member: MemberView | None = None) -> None:
     clears the failure.
     """
     click.echo(text)
-    _rejections().add("" if member is None else _identity(member))
+    failures().add("" if member is None else _identity(member))
 
 
 def _identity(member: MemberView) -> str:
     """Return what distinguishes members, whose names may repeat in other Citus groups."""
     return f"{member.name} {member.api_url}"
-
-
-def _rejections() -> set[str]:
-    rejections: set[str] = click.get_current_context().meta.setdefault(
-        REJECTED_KEY, set()
-    )
-    return rejections

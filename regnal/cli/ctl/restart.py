@@ -201,7 +201,7 @@ def _restart(
         case 503 if body == {"restart_pending": True} and _wait_for_self_restart(
             client, member
         ):
-            click.echo(f"Success: restart on member {member.name}")
+            click.echo(f"Success: restart on member {member.name} is no longer pending")
         case _:
             report_response(response, "restart", member)
 

@@ -34,6 +34,8 @@ class ClusterSettings(NamedTuple):
     synchronous_node_count: int = 1
     """The number of standbys for which a commit waits in synchronous mode; at least 1."""
 
+    ttl: Seconds = default_of("ttl")
+
     @classmethod
     def of(cls, cluster: ClusterView) -> "ClusterSettings":
         config = dynamic_configuration(cluster) or {}
@@ -52,6 +54,7 @@ class ClusterSettings(NamedTuple):
             and config.get("takeover_after") is not None,
             is_strict=str(config.get("synchronous_mode_strict", "")).lower() in _TRUE,
             synchronous_node_count=_count(config.get("synchronous_node_count")),
+            ttl=_seconds(config.get("ttl"), default_of("ttl")),
         )
 
 

@@ -6,6 +6,7 @@ leader. If that member does not respond, the request is written to the `failover
 the DCS, which the daemons watch.
 """
 
+import time
 from typing import Literal
 
 import click
@@ -36,6 +37,7 @@ from regnal.messages.frozen import frozen
 
 Action = Literal["switchover", "failover"]
 
+POLL_INTERVAL: Seconds = 0.3
 TIMEOUT_MARGIN: Seconds = 15.0
 """Margin added to the time within which a member is guaranteed to respond."""
 
@@ -376,8 +378,60 @@ def _perform(
                 print_hint(_describe_state_after_failure(cluster))
             return False
         click.echo(f"{log_timestamp()} {response.text}")
+    # The exit status of patronictl does not depend on the outcome, so it does not wait.
+    is_done = (
+        request.scheduled_at is not None
+        or is_patronictl()
+        or _wait_for_successor(cluster, view, request)
+    )
     print_members(cluster.as_groups(cluster.read()))
-    return True
+    return is_done
+
+
+def _wait_for_successor(
+    cluster: ClusterHandle, before: ClusterView, request: LeaderChangeRequest
+) -> bool:
+    """Return True once the requested member leads and is promoted, or report the failure.
+
+    Status 200 does not show that: it is also the response if another member has won, and
+    Patroni sends it before the promotion.
+    """
+    # The lease of an unreachable leader must expire first.
+    timeout = ClusterSettings.of(before).ttl + _response_timeout(before)
+    deadline, printed = time.monotonic() + timeout, None
+    while reason := _obstacle_to_succession(view := cluster.read(), before.leader_name):
+        if time.monotonic() >= deadline:
+            if view.failover is not None:
+                reason += ". The DCS still has a request, which may be executed later"
+            report_rejection(
+                f"{request.action.title()} result unknown after {timeout:g} s: {reason}"
+            )
+            return False
+        if reason != printed:
+            print_hint(f"Waiting up to {timeout:g} s: {reason}")
+            printed = reason
+        time.sleep(POLL_INTERVAL)
+    if request.candidate in (None, view.leader_name):
+        return True
+    report_rejection(
+        f"Failed: {view.leader_name} has become the leader instead of {request.candidate}"
+    )
+    return False
+
+
+def _obstacle_to_succession(view: ClusterView, former: MemberName | None) -> str | None:
+    if view.leader_name is None:
+        return "the cluster has no leader"
+    if view.leader_name == former:
+        return f"{former} is the leader"
+    leader = view.leader_member
+    if leader and leader.is_running and leader.role in ("primary", "standby_leader"):
+        return None
+    return f"{view.leader_name} is the leader, but does not report that it runs in that role"
+
+
+def _response_timeout(view: ClusterView) -> Seconds:
+    return 2 * max(10.0, ClusterSettings.of(view).loop_wait) + TIMEOUT_MARGIN
 
 
 def _write_failover_key(
@@ -398,7 +452,7 @@ def _send_request(
     """Send the request to the leader, or to the candidate if there is no leader. Raise
     MemberUnreachable if there is no response.
     """
-    timeout = 2 * max(10.0, ClusterSettings.of(view).loop_wait) + TIMEOUT_MARGIN
+    timeout = _response_timeout(view)
     client = CtlMemberClient(session)
     member = view.leader_member or view.member(request.candidate or "")
     if member is None:

@@ -45,6 +45,10 @@ def healthy_statuses(client: CtlMemberClient, view: ClusterView) -> Statuses:
                 f"state {status.get('state')!r})"
             )
     leader = view.leader_member
+    if leader is not None:
+        role = statuses[leader.name].get("role")
+        if role not in ("primary", "master", "standby_leader"):
+            raise NotHealthy(f"the leader {leader.name} reports the role {role!r}")
     for member in view.members:
         if member.name == view.leader_name or member.tags.nostream:
             continue

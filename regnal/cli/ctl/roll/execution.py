@@ -109,7 +109,7 @@ class RollExecution:
         current = self._roll.current
         return plan_steps(
             view,
-            self._roll.done,
+            (*self._roll.done, *self._unconfirmed),
             needs_switchover=self._task.action != "reload",
             in_place=self.expectation != RESTART,
             first=current.member if current is not None else None,
@@ -180,30 +180,34 @@ class RollExecution:
                 stopped = replace(self._roll, runner=None)
                 replace_roll(self._cluster, stopped, self._stored)
             raise
+        self._check_goal(statuses)
         known = {*self._roll.members, *self._options.ignore_missing}
-        skipped = missing_members(view, known, (), from_dcs=False)
+        if skipped := missing_members(view, known, (), from_dcs=False):
+            click.echo(
+                f"{log_timestamp()} Finished without {', '.join(skipped)} (missing)"
+            )
+        else:
+            click.echo(f"{log_timestamp()} Done")
+
+    def _check_goal(self, statuses: Statuses) -> None:
+        """Raise click.ClickException unless the finished roll has had its effect."""
+        if self._unconfirmed:
+            raise click.ClickException(
+                f"The reload is not confirmed on {', '.join(self._unconfirmed)}: check the "
+                "log there"
+            )
+        pending = [name for name, one in statuses.items() if one.get("pending_restart")]
         # A member can report a changed parameter only after the plan was made.
-        due = [
-            one
-            for one in self._roll.skipped
-            if statuses.get(one, {}).get("pending_restart")
-        ]
-        if due:
+        if due := [one for one in self._roll.skipped if one in pending]:
             raise click.ClickException(
                 f"The roll has finished without {', '.join(due)}, whose pending restart was "
                 "reported after it began. Rerun the command"
             )
-        if self._unconfirmed:
-            click.echo(
-                f"{log_timestamp()} The reload is not confirmed on "
-                f"{', '.join(self._unconfirmed)}: check the log there"
+        if pending and self._roll.pending and self._task.action != "reload":
+            raise click.ClickException(
+                f"The roll has finished, but a restart is still pending on {', '.join(pending)}. "
+                f"`{suggested_command('list')}` shows the parameters"
             )
-        if skipped:
-            click.echo(
-                f"{log_timestamp()} Finished without {', '.join(skipped)} (missing)"
-            )
-        elif not self._unconfirmed:
-            click.echo(f"{log_timestamp()} Done")
 
     def _describe_interruption(self) -> str:
         done = [one for one in self._roll.done if one not in self._roll.skipped]
@@ -300,8 +304,8 @@ class RollExecution:
                 return work
         elif self._task.action != "by hand":
             self._request(member, self._task.action, None)
-            if self._task.action == "reload":
-                self._check_reload(work, member)
+            if self._task.action == "reload" and not self._check_reload(work, member):
+                return work
         elif not click.confirm(
             f"Work on {member.name} ({host_of(member)}) now. Is it done?"
         ):
@@ -310,18 +314,22 @@ class RollExecution:
         self._save(replace(self._roll, current=work))
         return work
 
-    def _check_reload(self, work: MemberWork, member: MemberView) -> None:
+    def _check_reload(self, work: MemberWork, member: MemberView) -> bool:
+        """Return True if the member has applied its files, and False if that is unknown. A
+        rejection stops the roll.
+        """
         try:
             rejection = reload_rejection(self._client, member)
         except ReloadUnconfirmed as reason:
             click.echo(f"{log_timestamp()} Not confirmed on {member.name}: {reason}")
             self._unconfirmed.append(member.name)
-            return
+            return False
         if rejection is not None:
             self._fail(
                 work,
                 f"{member.name} rejected its configuration and keeps the old one: {rejection}",
             )
+        return True
 
     def _run_command(self, work: MemberWork, member: MemberView) -> bool:
         """Run the user's command for the member. Return True if it succeeded, and False
@@ -371,7 +379,9 @@ class RollExecution:
             return None
 
         healthy = self._wait(unconfirmed, extra=watch)
-        self._save(self._roll.with_done(work.member))
+        # A resumed roll must repeat an unconfirmed reload.
+        if work.member not in self._unconfirmed:
+            self._save(self._roll.with_done(work.member))
         return healthy
 
     def _wait(

@@ -206,7 +206,7 @@ def test_failover_prompts_for_the_group_and_keeps_one_connection(
     monkeypatch.setattr(
         ctl.groups[1], "close", lambda: opened_at_close.append(len(ctl.opened))
     )
-    result = ctl("failover", typed="2\nw1\ny\n")
+    result = ctl("failover", typed="2\nw1\ny\n", program="patronictl")
     assert "Citus group: 2\nCandidate ['w1']" in result.stdout
     assert [one.value("failover") is not None for one in ctl.groups.values()] == [
         False,

@@ -373,18 +373,6 @@ def test_pause_wait_returns_when_all_members_are_paused(
     )
 
 
-def test_pause_wait_names_members_that_are_not_paused_yet(
-    tmp_path: Path, members: dict[str, FakeMember]
-) -> None:
-    """Covers requirement CTL-21."""
-    dcs = dcs_with(members, config={"loop_wait": 1}, n1={"pause": True})
-
-    result = Ctl(tmp_path, dcs)("pause", "--wait")
-
-    assert result.exit_code == 0
-    assert result.stderr == "Warning: not yet recognized by n2\n"
-
-
 @pytest.mark.parametrize(
     ("typed", "error"),
     [

@@ -16,7 +16,12 @@ PROGRESS = {
     "total_bytes": 400 * MB,
     "bytes_per_second": 10 * MB,
 }
-STATUS = {"dcs_last_seen": 1, "reinitialize": {"state": "completed"}}
+STATUS = {
+    "state": "running",
+    "dcs_last_seen": 1,
+    "replication_state": "streaming",
+    "reinitialize": {"state": "completed"},
+}
 TEXT = "cloning: 25%, 100 of 400 MB, about 30 s left"
 REINIT = ("reinit", "demo", "n2", "--force", "--wait")
 

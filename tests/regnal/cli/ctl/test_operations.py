@@ -164,7 +164,7 @@ def test_pending_selects_only_members_that_need_a_restart(
 @pytest.mark.parametrize(
     ("reported", "ends_with"),
     [
-        ({}, "Success: restart on member n2\n"),
+        ({}, "Success: restart on member n2 is no longer pending\n"),
         ({"pending_restart": True}, "(restart already in progress)\n"),
     ],
 )
@@ -390,7 +390,7 @@ def test_waiting_ends_when_the_clone_is_finished(
 def test_reinit_is_not_complete_while_the_data_directory_is_being_deleted(
     tmp_path: Path, members: Members, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    states = ["stopping", "stopped", "creating replica", "running"]
+    states = ["running", "stopping", "stopped", "creating replica", "running"]
 
     class Responses(dict[str, Any]):
         def get(self, key: str, default: Any = None) -> Any:
@@ -410,7 +410,11 @@ def test_reinit_is_not_complete_while_the_data_directory_is_being_deleted(
 
 RUNNING = {"state": "stopped", "reinitialize": {"state": "running"}}
 FAILED = {"state": "running", "reinitialize": {"state": "failed", "error": "no backup"}}
-COMPLETED = {"state": "running", "reinitialize": {"state": "completed"}}
+COMPLETED = {
+    "state": "running",
+    "replication_state": "streaming",
+    "reinitialize": {"state": "completed"},
+}
 
 
 @pytest.mark.parametrize(
@@ -441,7 +445,7 @@ def test_waiting_reports_the_outcome_of_the_reinitialization(
     status: int,
     expected: str,
 ) -> None:
-    remaining = iter(documents)
+    remaining = iter([{"state": "running"}, *documents])
 
     class Responses(dict[str, Any]):
         def get(self, key: str, default: Any = None) -> Any:

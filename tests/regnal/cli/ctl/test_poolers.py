@@ -46,7 +46,7 @@ def test_hold_must_fails_unless_every_pooler_follows(
                 "POST /switchover": (200, "switched over"),
                 "POST /restart": (200, "restarted"),
             }
-        dcs = dcs_with(members, n1=CAUGHT_UP, n2=CAUGHT_UP)
+        dcs = dcs_with(members, n1=CAUGHT_UP, n2={**CAUGHT_UP, "role": "primary"})
         read = dcs.read
 
         def read_after_switchover(*arguments: Any, **options: Any) -> Any:

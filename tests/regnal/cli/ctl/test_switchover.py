@@ -21,7 +21,11 @@ UNREACHABLE = "http://127.0.0.1:1/patroni"
 
 
 @pytest.fixture
-def members() -> Iterator[Members]:
+def members(monkeypatch: pytest.MonkeyPatch) -> Iterator[Members]:
+    # These members only accept requests. test_exit_status.py covers the outcome.
+    monkeypatch.setattr(
+        "regnal.cli.ctl.switchover._wait_for_successor", lambda *_: True
+    )
     with fake_members("n1", "n2", "n3") as servers:
         servers["n1"].responses["POST /switchover"] = SUCCESS
         servers["n1"].responses["POST /failover"] = (

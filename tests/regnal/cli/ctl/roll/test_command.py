@@ -226,9 +226,39 @@ def test_reload_without_a_result_is_reported_as_unconfirmed(
         journal_of_reloads(member, "applied")
     journal_of_reloads(members["n2"], "applied", None)
     result = ctl("roll", "reload", "--force")
-    assert result.exit_code == 0
+    assert result.exit_code == 1
     assert "The reload is not confirmed on n2, n3" in result.output
     assert "Done" not in result.output
+
+
+def test_resumed_roll_repeats_an_unconfirmed_reload(tmp_path, members):
+    regnal = {**CAUGHT_UP, "hlc": "1"}
+    ctl = Ctl(tmp_path, dcs_with(members, n1=regnal, n2=CAUGHT_UP, n3=regnal))
+    for member in members.values():
+        journal_of_reloads(member, "applied")
+    journal_of_reloads(members["n3"], "rejected")
+    assert "n3 rejected" in ctl("roll", "reload", "--force").output
+    journal_of_reloads(members["n3"], "applied")
+    result = ctl("roll", "reload", "--force")
+    assert result.exit_code == 1
+    assert "The reload is not confirmed on n2:" in result.output
+
+
+def test_restart_that_stays_pending_is_not_success(tmp_path, members):
+    pending = {**CAUGHT_UP, "pending_restart": True}
+    dcs = dcs_with(members, n1=CAUGHT_UP, n2=pending, n3=CAUGHT_UP)
+    report(members["n2"], pending_restart=True)
+    result = Ctl(tmp_path, dcs)("roll", "restart", "--pending", "--force")
+    assert result.exit_code == 1
+    assert "a restart is still pending on n2" in result.output
+
+
+def test_leader_in_recovery_is_not_healthy(tmp_path, members, dcs, monkeypatch):
+    monkeypatch.setattr(command, "RECOVERY_TIMEOUT", 0.0)
+    report(members["n1"], role="replica")
+    result = Ctl(tmp_path, dcs)("roll", "restart", "--force")
+    assert result.exit_code == 1
+    assert "the leader n1 reports the role 'replica'" in result.output
 
 
 @pytest.mark.parametrize(("in_dcs", "current"), [(64, 0), (0, 64)])

@@ -25,6 +25,7 @@ BEFORE, AFTER = "2026-01-01 00:00:00+00:00", "2026-01-03 00:00:00+00:00"
 def report(member: FakeMember, started: str = BEFORE, **fields: Any) -> None:
     status = {
         "state": "running",
+        "role": "primary",  # Only the leader's role is examined.
         "postmaster_start_time": started,
         "replication_state": "streaming",
     } | fields
