@@ -38,3 +38,29 @@ def test_replaced_primary_does_not_lead_during_a_pause(dcs):
         cluster.ctl("resume")
         cluster.wait_until_healthy()
         assert cluster.sql(cluster.leader(), "SELECT id FROM kept") == [(1,)]
+
+
+def test_exit_status_of_maintenance_commands_is_true(dcs):
+    """CTL-11, CTL-14, CTL-20, CTL-21: each goal holds as soon as the command returns."""
+    with running_cluster(dcs) as cluster:
+        former, (candidate, other) = cluster.leader(), cluster.replicas()
+        cluster.ctl("roll", "reload", "--force")
+        cluster.ctl("pause", "--wait")
+        cluster.ctl("reinit", "demo", other.name, "--force", "--wait")
+        receiver = cluster.sql(other, "SELECT status FROM pg_stat_wal_receiver")
+        assert receiver == [("streaming",)]
+
+        cluster.cluster.kill_daemon(other)
+        resumed = cluster.cluster.ctl("resume", "--wait")
+        assert resumed.returncode == 1
+        assert f"not confirmed by {other.name} " in resumed.stdout
+        cluster.cluster.start(other)
+        cluster.wait_until_healthy()
+
+        cluster.ctl("switchover", "--candidate", candidate.name, "--force")
+        assert cluster.accepts_writes(candidate)
+        cluster.wait_until_healthy()
+        cluster.cluster.kill(candidate)
+        output = cluster.ctl("failover", "--candidate", former.name, "--force")
+        assert "falling back to DCS" in output
+        assert cluster.accepts_writes(former)
