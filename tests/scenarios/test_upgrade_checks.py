@@ -85,38 +85,6 @@ def test_logical_slot_that_the_daemon_would_drop_is_found(tmp_path):
         assert "slot reader" not in site.upgrade("--dry-run")
 
 
-@needs_versions(15, 18)
-def test_lost_logical_slot_is_reported_until_the_administrator_creates_it(tmp_path):
-    """UPG-12."""
-
-    def configure(member, document):
-        enable_decoding(member, document)
-        feed = {"type": "logical", "database": "postgres", "plugin": "pgoutput"}
-        document["bootstrap"]["dcs"]["slots"] = {"feed": feed}
-
-    with upgrade_site(tmp_path, 15, 18, quorum=False, modify=configure) as site:
-        scenario = site.scenario
-        scenario.wait(
-            "the copies of the slot",
-            lambda: all(
-                scenario.sql(
-                    one, "SELECT 1 FROM pg_replication_slots WHERE slot_name = 'feed'"
-                )
-                for one in scenario.members
-            ),
-        )
-        scenario.wait_until_healthy()
-        assert "lost logical slots: feed" in site.upgrade("--no-hold-back")
-        assert "lost logical slots: feed" in scenario.ctl("upgrade", "--finish")
-        scenario.sql(
-            scenario.leader(),
-            "SELECT pg_create_logical_replication_slot('feed', 'pgoutput')",
-        )
-        scenario.wait(
-            "the end of the report", lambda: "lost logical" not in scenario.ctl("list")
-        )
-
-
 def test_standby_that_logical_replication_waits_for_is_not_held_back(tmp_path):
     """UPG-01."""
 

@@ -331,3 +331,40 @@ def test_undo_is_repeated_after_a_failed_promotion(tmp_path):
         assert marker.exists()
         site.forget_lost_rows()
         site.assert_intact(15)
+
+
+def test_lost_logical_slot_is_reported_until_the_administrator_creates_it(tmp_path):
+    """UPG-12. A task that fails once does not fail the command (UPG-09)."""
+
+    def configure(member, document):
+        document["bootstrap"]["dcs"]["postgresql"]["parameters"]["wal_level"] = (
+            "logical"
+        )
+        feed = {"type": "logical", "database": "postgres", "plugin": "pgoutput"}
+        document["bootstrap"]["dcs"]["slots"] = {"feed": feed}
+
+    with upgrade_site(tmp_path, 15, 18, quorum=False, modify=configure) as site:
+        scenario = site.scenario
+        scenario.wait(
+            "the copies of the slot",
+            lambda: all(
+                scenario.sql(
+                    one, "SELECT 1 FROM pg_replication_slots WHERE slot_name = 'feed'"
+                )
+                for one in scenario.members
+            ),
+        )
+        scenario.wait_until_healthy()
+        failed = scenario.leader().directory / "failed"
+        script = f'mkdir {failed} && exit 1; exec $real "$@"'
+        with site.programs.replaced(18, "vacuumdb", script):
+            assert "lost logical slots: feed" in site.upgrade("--no-hold-back")
+        assert failed.exists()
+        assert "lost logical slots: feed" in scenario.ctl("upgrade", "--finish")
+        scenario.sql(
+            scenario.leader(),
+            "SELECT pg_create_logical_replication_slot('feed', 'pgoutput')",
+        )
+        scenario.wait(
+            "the end of the report", lambda: "lost logical" not in scenario.ctl("list")
+        )
