@@ -346,12 +346,12 @@ def test_lost_logical_slot_is_reported_until_the_administrator_creates_it(tmp_pa
     with upgrade_site(tmp_path, 15, 18, quorum=False, modify=configure) as site:
         scenario = site.scenario
         scenario.wait(
-            "the copies of the slot",
-            lambda: all(
-                scenario.sql(
-                    one, "SELECT 1 FROM pg_replication_slots WHERE slot_name = 'feed'"
+            "the copies of the slot, for which the standbys restart",
+            lambda: (
+                all(
+                    (one.data / "pg_replslot/feed").exists() for one in scenario.members
                 )
-                for one in scenario.members
+                and "would not survive" not in scenario.ctl("list")
             ),
         )
         scenario.wait_until_healthy()
