@@ -356,7 +356,9 @@ def test_lost_logical_slot_is_reported_until_the_administrator_creates_it(tmp_pa
         )
         scenario.wait_until_healthy()
         failed = scenario.leader().directory / "failed"
-        script = f'mkdir {failed} && exit 1; exec $real "$@"'
+        script = (
+            f'[ "$3" = --analyze-only ] && mkdir {failed} && exit 1; exec $real "$@"'
+        )
         with site.programs.replaced(18, "vacuumdb", script):
             assert "lost logical slots: feed" in site.upgrade("--no-hold-back")
         assert failed.exists()
