@@ -79,10 +79,11 @@ def _reject_during_upgrade(view: ClusterView) -> None:
             f"`{suggested_command('upgrade', '--finish')}`"
         )
     if upgrade is not None and upgrade.is_active:
+        can_undo = upgrade.held is not None or view.leader is None
+        undo = f" or `{suggested_command('upgrade', '--undo')}`" if can_undo else ""
         raise click.ClickException(
             f"The upgrade to PostgreSQL {upgrade.new_version} is not finished. Run "
-            f"`{suggested_command('upgrade', '--finish')}` or "
-            f"`{suggested_command('upgrade', '--undo')}`, then rerun this command"
+            f"`{suggested_command('upgrade', '--finish')}`{undo}, then rerun this command"
         )
 
 
