@@ -192,7 +192,7 @@ class UpgradeCheck(Value):
     """The member's `postgresql.use_slots`."""
 
     commits: CommitState | None = None
-    """What happens to a commit now, or None if the server is not known to be a primary."""
+    """What happens to a commit now, or None unless a primary runs the requested version."""
 
 
 class PrepareUpgrade(Command):

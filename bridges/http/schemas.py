@@ -363,6 +363,10 @@ _RESPONSES: Mapping[str, Schema] = {
         ),
         slots=array(typed("object", "A replication slot of the leader.")),
         drops_unknown_slots=typed("boolean", "The member's postgresql.use_slots."),
+        commits=typed(
+            "string",
+            "On a primary of the requested version: blocked, synchronous, asynchronous or unreplicated.",
+        ),
     ),
     "DrainProgress": _object(
         "poolers",

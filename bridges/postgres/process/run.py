@@ -74,6 +74,7 @@ def run_program(
     on_output: OnOutput | None = None,
     stdin: int = subprocess.DEVNULL,
     kill_group_on_failure: bool = False,
+    output_limit: int = OUTPUT_LIMIT,
 ) -> ProgramResult:
     """Run a program to completion, and return its exit status and output.
 
@@ -86,7 +87,7 @@ def run_program(
     process = spawn(argv, env=env, cwd=cwd, stdin=stdin, pipes=True)
     assert process.stdout is not None
     assert process.stderr is not None
-    collector = _Collector(process.stdout, process.stderr, on_output)
+    collector = _Collector(process.stdout, process.stderr, on_output, output_limit)
     deadline = None if timeout is None else time.monotonic() + timeout
     try:
         with pidfd(process.pid) as exited:
@@ -201,10 +202,14 @@ class _Collector:
     """Reader that collects both output streams of a program until it exits."""
 
     def __init__(
-        self, stdout: IO[bytes], stderr: IO[bytes], on_output: OnOutput | None
+        self,
+        stdout: IO[bytes],
+        stderr: IO[bytes],
+        on_output: OnOutput | None,
+        limit: int,
     ) -> None:
         self._streams = {
-            stream.fileno(): _Tail(on_output) for stream in (stdout, stderr)
+            stream.fileno(): _Tail(on_output, limit) for stream in (stdout, stderr)
         }
         self._open = set(self._streams)
         for descriptor in self._open:
@@ -244,14 +249,15 @@ class _Collector:
 class _Tail:
     """Buffer that keeps the end of a stream and passes each line to a callback."""
 
-    def __init__(self, on_output: OnOutput | None) -> None:
+    def __init__(self, on_output: OnOutput | None, limit: int) -> None:
+        self._limit = limit
         self._on_output = on_output
         self._buffer = bytearray()
         self._line = bytearray()
 
     def add(self, chunk: bytes) -> None:
         self._buffer += chunk
-        del self._buffer[:-OUTPUT_LIMIT]
+        del self._buffer[: -self._limit]
         if self._on_output is None:
             return
         self._line += chunk.replace(b"\r", b"\n")

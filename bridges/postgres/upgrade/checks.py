@@ -102,7 +102,7 @@ def check_member(
     source, seconds, why_clone, names = None, None, None, ""
     try:
         source = read_source(queries)
-        commits = read_commit_state(queries)
+        commits = read_commit_state(queries) if source.version == version else None
         problems += _check_programs(options, source, version)
         if not problems:
             problems += _check_layout(options, version)

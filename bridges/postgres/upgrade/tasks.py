@@ -33,6 +33,9 @@ from regnal.messages.upgrade import (
     UpgradeTaskResult,
 )
 
+MAX_CATALOG_SIZE = 256 << 20
+"""Bytes of output that are kept, so that a backup tool's list of backups is complete."""
+
 TASK_TIMEOUT: Seconds = 7 * 86400.0
 EXTENSION_TIMEOUT: Seconds = 3600.0
 STANDBY_TIMEOUT: Seconds = 5.0
@@ -163,7 +166,12 @@ class UpgradeTasks:
         return "done", "ran " + " and ".join(f"`{shlex.join(one)}`" for one in commands)
 
     def _run(self, argv: Sequence[str]) -> str:
-        result = run_program(argv, cancel=self._cancel, timeout=TASK_TIMEOUT)
+        result = run_program(
+            argv,
+            cancel=self._cancel,
+            timeout=TASK_TIMEOUT,
+            output_limit=MAX_CATALOG_SIZE,
+        )
         if result.exit_status:
             raise step_error(f"`{shlex.join(argv)}`", result.output[-500:])
         return result.stdout

@@ -17,6 +17,9 @@ from regnal.messages.upgrade import UpgradeCheck, UpgradeRecord
 _COMMIT_WAITS = ("COMMITS_WAIT", "UPGRADE_COMMITS_WAIT")
 _COMMIT_PROBLEMS = (*_COMMIT_WAITS, "UPGRADE_COMMITS_ALONE")
 
+COMMIT_STATE_PROTOCOL = 5
+"""First protocol version whose primaries report `UpgradeCheck.commits`."""
+
 POLL_INTERVAL: Seconds = 0.25
 REPORT_INTERVAL: Seconds = 15.0
 
@@ -229,6 +232,8 @@ class UpgradeProgress:
             check = ask(leader, version)
             if check.version != version:
                 return f"{leader.name}: {'; '.join(check.problems)}"
+            if check.commits is None and leader.protocol >= COMMIT_STATE_PROTOCOL:
+                return f"{leader.name}: it is unknown whether commits complete"
             if check.commits == "blocked":
                 return f"{leader.name}: commits are blocked, because a synchronous standby is missing"
             if check.commits == "unreplicated":
