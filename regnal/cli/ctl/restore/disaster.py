@@ -43,6 +43,7 @@ from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.restore.acceptance import request_leadership
 from regnal.cli.ctl.restore.failures import current_command, explaining_failure
 from regnal.cli.ctl.restore.host import NAME_TIMESTAMP_FORMAT, RestoreHost
+from regnal.cli.ctl.restore.preview import STRICT_MODE
 from regnal.cli.ctl.restore.state import read_record
 from regnal.cli.ctl.restore.steps import cancel_restore, run_steps
 from regnal.cli.ctl.restore.survivors import find_survivor
@@ -472,6 +473,9 @@ def _await_leader(host: RestoreHost) -> None:
         host.waits.until_primary("a primary with the restored data")
         state = f"{host.member} is the leader, with the restored data. Start any other daemons"
     click.echo(f"{log_timestamp()} {state}, which clone it. Then make a new backup")
+    settings = ClusterSettings.of(host.cluster.read())
+    if settings.synchronous_mode and settings.is_strict:
+        click.echo(f"{log_timestamp()} {STRICT_MODE}")
 
 
 def _describe_state(host: RestoreHost) -> list[str]:

@@ -6,7 +6,6 @@ import socket
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
-from functools import cached_property
 from pathlib import Path
 
 import click
@@ -143,7 +142,7 @@ class RestoreHost:
             archive_end=archive_end,
         )
 
-    @cached_property
+    @property
     def _journal(self) -> Path:
         identity = {"scope": self.local.own_scope, "name": self.member}
         return journal_directory({**self._document, **identity})
