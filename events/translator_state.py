@@ -11,6 +11,7 @@ from typing import Any, Literal, NamedTuple
 from pydantic import BaseModel, ConfigDict, field_serializer, model_validator
 
 from regnal.actors.facts import Facts
+from regnal.messages.availability import HANG_TROUBLES
 from regnal.messages.base import (
     LSN,
     Bytes,
@@ -21,7 +22,7 @@ from regnal.messages.base import (
     Seconds,
     Timeline,
 )
-from regnal.messages.cluster import ClusterView
+from regnal.messages.cluster import ClusterView, MemberView
 
 MAXIMUM_INCIDENTS = 20
 MAXIMUM_REQUESTS = 50
@@ -433,6 +434,13 @@ def _legacy_cluster(stored: dict[str, Any]) -> dict[str, Any]:
     }
 
 
+def publishes_hang(member: MemberView) -> bool:
+    """Return `member.is_hanging`. A running daemon of release 0ef1748, whose views lack that
+    property, imports this module after its package has been upgraded.
+    """
+    return getattr(member, "is_hanging", member.trouble in HANG_TROUBLES)
+
+
 def _failed_at(
     term: ObservedTerm | None, view: ClusterView, now: Instant
 ) -> Instant | None:
@@ -441,7 +449,7 @@ def _failed_at(
     leader = view.leader_member
     if leader is None:
         return None
-    return now if leader.state == "crashed" or leader.is_hanging else None
+    return now if leader.state == "crashed" or publishes_hang(leader) else None
 
 
 def _stopping_at(
