@@ -1,4 +1,4 @@
-"""The order of the steps that put restored data in place or discard them.
+"""The order of the steps that recover data, and put them in place or discard them.
 
 `regnalctl restore` observes the files, asks for the next step, and performs it, until none is
 left. Every step can be repeated. After an interruption, a command therefore repeats those
@@ -11,8 +11,10 @@ from typing import Literal, NamedTuple
 
 from regnal.messages.restore import RestoreRecord
 
-Goal = Literal["accept", "cancel", "rebuild"]
-"""What `--accept`, `--undo` and a restore on a host without data must achieve."""
+Goal = Literal["recover", "stop_and_recover", "accept", "cancel", "rebuild"]
+"""What a command must achieve. The first two end with data to inspect, which come from a backup
+or were kept by an accepted restore. `rebuild` is a restore on a host without data.
+"""
 
 
 class Action(StrEnum):
@@ -67,7 +69,14 @@ def next_step(
     """Return the next step, or None at the goal. `done` has the steps of the running command."""
     active = None if record is None or record.is_accepted else record
     steps: tuple[Action | Refusal, ...]
-    if goal == "cancel":
+    if goal == "recover":
+        steps = (Action.RECOVER,)
+    elif goal == "stop_and_recover":
+        # The new record describes the old data, so they must be in place first.
+        is_swapping = files.has_swap_begun and Action.STOP_CLUSTER not in done
+        reversal = (Action.SWAP_BACK,) if is_swapping else ()
+        steps = (*reversal, Action.STOP_CLUSTER, Action.RECOVER)
+    elif goal == "cancel":
         steps = _steps_to_cancel(active, files)
     elif goal == "rebuild":
         recovery = () if files.has_swap_begun else (Action.RECOVER,)

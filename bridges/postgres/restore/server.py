@@ -39,6 +39,7 @@ from regnal.bridges.postgres.restore.control_file import (
     checkpoint_time,
     read_control_fields,
 )
+from regnal.bridges.postgres.restore.directories import RestoreDirectories
 from regnal.bridges.postgres.restore.errors import (
     IncompleteWal,
     RestoreError,
@@ -471,6 +472,11 @@ class RestoredServer:
         marker.write_text("the data was restored, and the restore was not accepted\n")
         os.chown(marker, owner.st_uid, owner.st_gid)
         return self._recovery.read_control_data(self.data).timeline
+
+    def swap_back(self, directories: RestoreDirectories) -> None:
+        """Stop the server, and put the old data back in place."""
+        self.stop()
+        directories.swap_back()
 
     def clear_divergence_marker(self) -> None:
         """Remove the divergence marker after the swap, so that the member can become

@@ -38,12 +38,31 @@ class Host(NamedTuple):
         )
 
 
-def perform(host: Host, action: Action) -> Iterator[Host]:
+def perform(host: Host, action: Action, goal: Goal) -> Iterator[Host]:
     """Yield the state after each durable change that the action makes."""
     record = host.record or RestoreRecord()
     match action:
         case Action.STOP_CLUSTER:
-            yield host._replace(record=RestoreRecord(step="looking"))
+            assert not host.has_plan
+            previous = record.previous if host.is_stopped else host.record
+            record = RestoreRecord(
+                step="looking" if goal == "accept" else "stopping", previous=previous
+            )
+            yield host._replace(record=record)
+        case Action.RECOVER if goal == "recover":
+            yield (host := host._replace(beside=None, is_pending=False))
+            yield (host := host._replace(beside="partial", is_pending=True))
+            yield host._replace(beside="restored")
+        case Action.RECOVER if goal == "stop_and_recover":
+            assert (host.is_stopped, host.in_place, host.has_plan) == (
+                True,
+                "old",
+                False,
+            )
+            yield (host := host._replace(record=replace(record, step="restoring")))
+            for beside in (None, "partial", "restored"):
+                yield (host := host._replace(beside=beside, is_pending=False))
+            yield host._replace(record=replace(record, step="looking"))
         case Action.RECOVER:
             assert not host.has_plan
             record = RestoreRecord(step="restoring", from_scratch=True)
@@ -78,7 +97,7 @@ def perform(host: Host, action: Action) -> Iterator[Host]:
             yield host._replace(beside="partial")
             yield host._replace(beside=None, is_pending=False)
         case Action.WITHDRAW:
-            yield host._replace(record=None)
+            yield host._replace(record=record.previous)
 
 
 def run(host: Host, goal: Goal) -> list[Host]:
@@ -87,7 +106,7 @@ def run(host: Host, goal: Goal) -> list[Host]:
     while isinstance(
         step := next_step(goal, states[-1].record, states[-1].observe(), done), Action
     ):
-        states += perform(states[-1], step)
+        states += perform(states[-1], step, goal)
         done.add(step)
     return states
 
@@ -122,6 +141,33 @@ def test_any_sequence_of_interruptions_keeps_the_old_data(
             states += run(host, "cancel")
             assert states[-1] == Host(in_place=start.in_place, beside=None)
         waiting |= set(states) - seen
+
+
+@pytest.mark.parametrize("goal", ["recover", "stop_and_recover"])
+@pytest.mark.parametrize(
+    "earlier",
+    [None, RestoreRecord(step="accepted", to="earlier")],
+    ids=["first", "reversal"],
+)
+def test_recovery_can_be_repeated_or_canceled_after_any_interruption(
+    earlier: RestoreRecord | None, goal: Goal
+) -> None:
+    start = Host(earlier, beside=None)
+    seen, waiting = set[Host](), {start}
+    while waiting:
+        seen.add(host := waiting.pop())
+        assert "old" in (host.in_place, host.kept)
+        recovering = run(host, "stop_and_recover" if host.is_stopped else goal)
+        end = recovering[-1]
+        assert (end.in_place, end.beside) == ("old", "restored")
+        assert end.is_stopped == (host.is_stopped or goal == "stop_and_recover")
+        accepting, canceling = run(end, "accept"), run(host, "cancel")
+        end = accepting[-1]
+        assert (end.in_place, end.kept, end.is_stopped) == ("restored", "old", False)
+        assert canceling[-1] == start
+        unaccepted = (one for one in accepting if one.is_stopped)
+        waiting |= {*recovering, *canceling, *unaccepted} - seen
+    assert any(one.has_plan for one in seen)
 
 
 def test_only_copy_is_not_deleted() -> None:

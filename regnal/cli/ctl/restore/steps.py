@@ -1,6 +1,7 @@
 """Perform the steps that `next_step` chooses."""
 
 from collections.abc import Callable, Mapping
+from functools import cached_property
 
 import click
 
@@ -10,8 +11,15 @@ from regnal.actors.shared.restore_steps import (
     Refusal,
     next_step,
 )
+from regnal.bridges.postgres.restore.route import RecoveryRoute, try_backups
+from regnal.bridges.postgres.restore.server import OTHER_TARGET
+from regnal.cli.ctl.backups.coverage import route_wal
 from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.restore.host import RestoreHost
+from regnal.messages.base import LSN
+
+DescribeSource = Callable[[], Mapping[str, object]]
+"""Return what the journal records about the source of a recovery that is about to begin."""
 
 
 def run_steps(
@@ -19,23 +27,64 @@ def run_steps(
     goal: Goal,
     to: str,
     actions: Mapping[Action, Callable[[], object]],
+    describe_source: DescribeSource = dict,
 ) -> None:
     """Work toward the goal from `host.record`. `to` describes the recovery target."""
     done = set[Action]()
     while step := next_step(goal, host.record, files := host.observe_files(), done):
         if isinstance(step, Refusal):
             raise click.ClickException(_describe_refusal(host, step, to))
-        host.begin_step(step, to, files)
+        facts = describe_source() if step == Action.RECOVER else {}
+        host.begin_step(step, to, files, **facts)
         actions[step]()
         done.add(step)
 
 
+class BackupAttempts:
+    """The backups that a recovery tries: that of `route`, and older ones if it is unsuitable."""
+
+    def __init__(self, host: RestoreHost, route: RecoveryRoute, to: str) -> None:
+        self._host, self._route, self._to = host, route, to
+
+    def describe_first(self) -> Mapping[str, object]:
+        return _describe_source(self._route, self._first_end)
+
+    def run(
+        self, fetch: Callable[[RecoveryRoute, LSN], None], replay: Callable[[], None]
+    ) -> None:
+        """Fetch and replay backups until one is suitable. `fetch` also gets the end of the
+        archive, and is skipped if earlier data can be resumed.
+        """
+        host, to = self._host, self._to
+
+        def attempt(chosen: RecoveryRoute) -> None:
+            if chosen is not self._route:  # `run_steps` has journaled only the first.
+                end = route_wal(host.local, chosen).end
+                facts = _describe_source(chosen, end)
+                host.begin_step(Action.RECOVER, to, host.observe_files(), **facts)
+                fetch(chosen, end)
+            elif not host.server.can_resume(to, chosen, self._first_end):
+                fetch(chosen, self._first_end)
+            replay()
+
+        try_backups(host.local.tool, self._route, to, attempt, OTHER_TARGET, click.echo)
+
+    @cached_property
+    def _first_end(self) -> LSN:
+        """Read when the recovery begins, because stopping the cluster archives more WAL."""
+        return route_wal(self._host.local, self._route).end
+
+
+def _describe_source(route: RecoveryRoute, archive_end: LSN) -> Mapping[str, object]:
+    return {
+        "source": route.backup.label,
+        "timeline": route.timeline,
+        "archive_end": archive_end,
+    }
+
+
 def cancel_restore(host: RestoreHost, to: str) -> None:
     """Put the old data back, delete the restored ones, and release the daemons."""
-
-    def swap_back() -> None:
-        host.server.stop()
-        host.directories(host.current).swap_back()
 
     def delete() -> None:
         host.server.stop()
@@ -43,7 +92,7 @@ def cancel_restore(host: RestoreHost, to: str) -> None:
         host.server.remove()
 
     actions = {
-        Action.SWAP_BACK: swap_back,
+        Action.SWAP_BACK: lambda: host.server.swap_back(host.directories(host.current)),
         Action.DELETE: delete,
         Action.WITHDRAW: lambda: host.write_record(host.current.previous, host.current),
     }

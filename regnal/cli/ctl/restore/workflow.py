@@ -18,7 +18,7 @@ After an interruption, rerunning the same command resumes the restore. `--undo` 
 to the previous data.
 """
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import replace
 from datetime import datetime
@@ -29,6 +29,7 @@ import click
 from regnal.actors.shared.pitr import parse_restore
 from regnal.actors.shared.restore_steps import (
     Action,
+    Goal,
 )
 from regnal.bridges.backups.custom import CustomTool
 from regnal.bridges.backups.recovery_target import (
@@ -41,12 +42,10 @@ from regnal.bridges.postgres.restore.control_file import read_control_fields
 from regnal.bridges.postgres.restore.directories import rename_blocker
 from regnal.bridges.postgres.restore.live_files import ASSUMED_SIZE
 from regnal.bridges.postgres.restore.pending import PendingRestore, write_pending
-from regnal.bridges.postgres.restore.route import RecoveryRoute, try_backups
-from regnal.bridges.postgres.restore.server import OTHER_TARGET
+from regnal.bridges.postgres.restore.route import RecoveryRoute
 from regnal.bridges.postgres.restore.space import VolumeNeed, volume_needs
 from regnal.bridges.postgres.restore.wal import unarchived_size
 from regnal.cli.ctl.backups.choice import NO_CHOICE, BackupChoice
-from regnal.cli.ctl.backups.coverage import route_wal
 from regnal.cli.ctl.exclusion import check_restore_may_run
 from regnal.cli.ctl.restore.acceptance import accept_restore
 from regnal.cli.ctl.restore.failures import cluster_restore_state, explaining_failure
@@ -62,9 +61,15 @@ from regnal.cli.ctl.restore.preview import (
     print_source,
 )
 from regnal.cli.ctl.restore.state import read_record, write_record
-from regnal.cli.ctl.restore.steps import cancel_restore
+from regnal.cli.ctl.restore.steps import (
+    BackupAttempts,
+    DescribeSource,
+    cancel_restore,
+    run_steps,
+)
 from regnal.cli.ctl.session import CtlSession
 from regnal.cli.ctl.times import local_time, log_timestamp
+from regnal.messages.base import LSN
 from regnal.messages.cluster import ClusterView
 from regnal.messages.restore import RestoreRecord
 
@@ -144,30 +149,30 @@ class RestoreWorkflow:
         if dry_run:
             return
         self._confirm(view, force=force)
-        progress = self._begin(
-            view, description, is_stopping=reason_to_stop is not None
-        )
+        attempts = BackupAttempts(host, route, description)
+        is_stopping = reason_to_stop is not None
 
-        def attempt(chosen: RecoveryRoute) -> None:
-            nonlocal progress
-            end = route_wal(self._local, chosen).end
-            host.begin_recovery(description, chosen, end)
-            if chosen is not route or not self._server.can_resume(
-                description, chosen, end
-            ):
+        def recover(progress: Progress) -> None:
+            def fetch(chosen: RecoveryRoute, end: LSN) -> None:
+                nonlocal progress
                 progress = self._prepare(progress, is_distributed=self._is_distributed)
                 click.echo(
                     f"{log_timestamp()} Restoring the backup {chosen.backup.label}"
                 )
-                running = host.running if reason_to_stop is None else None
+                running = None if is_stopping else host.running
                 self._server.fetch(
                     tool, chosen, target, description, running, archive_end=end
                 )
-            self._recover(
-                progress, self._server.backup_ended or route.backup.ended.isoformat()
-            )
 
-        try_backups(tool, route, description, attempt, OTHER_TARGET, click.echo)
+            def replay() -> None:
+                ended = self._server.backup_ended or route.backup.ended.isoformat()
+                self._recover(progress, ended)
+
+            attempts.run(fetch, replay)
+
+        self._run(
+            view, description, recover, attempts.describe_first, is_stopping=is_stopping
+        )
         if target is not None:
             self._server.reject_dropped_databases(self._local.superuser)
 
@@ -273,31 +278,47 @@ class RestoreWorkflow:
                 f"The plan is out of date, and nothing was changed: {change}"
             )
 
-    def _begin(
-        self, view: ClusterView, description: str, *, is_stopping: bool
-    ) -> Progress:
-        """Stop the cluster if requested, and discard restored data that cannot be resumed."""
-        host, found = self._host, self._host.read_record(view)
+    def _run(
+        self,
+        view: ClusterView,
+        description: str,
+        recover: Callable[[Progress], None],
+        describe_source: DescribeSource,
+        *,
+        is_stopping: bool,
+    ) -> None:
+        """Perform the steps up to the inspection of the data that `recover` produces."""
+        host = self._host
+        host.read_record(view)
         host.has_acted = True
-        if not is_stopping:
-            progress = PendingRestore(description, host.highest_timeline(view))
-            earlier = host.pending
-            if earlier is None or replace(earlier, reached=None) != progress:
-                self._server.discard()
-            return progress
+        actions = {
+            Action.SWAP_BACK: lambda: host.server.swap_back(
+                host.directories(host.current)
+            ),
+            Action.STOP_CLUSTER: lambda: self._stop_cluster(view, description),
+            Action.RECOVER: lambda: recover(
+                host.current if is_stopping else self._begin_pending(view, description)
+            ),
+        }
+        goal: Goal = "stop_and_recover" if is_stopping else "recover"
+        run_steps(host, goal, description, actions, describe_source)
+
+    def _begin_pending(self, view: ClusterView, description: str) -> PendingRestore:
+        """Return the local record, and discard restored data that do not match it."""
+        pending = PendingRestore(description, self._host.highest_timeline(view))
+        earlier = self._host.pending
+        if earlier is None or replace(earlier, reached=None) != pending:
+            self._server.discard()
+        return pending
+
+    def _stop_cluster(self, view: ClusterView, description: str) -> None:
+        host, found = self._host, self._host.record
         self._server.stop()
-        if found is not None and not found.is_accepted and found.host == host.member:
-            if (files := host.observe_files()).has_swap_begun:
-                host.begin_step(Action.SWAP_BACK, found.to, files)
-                host.directories(found).swap_back()
-        else:
+        if found is None or found.is_accepted or found.host != host.member:
             # An abandoned restore may have left older data for the same target.
             self._server.discard()
-        record = host.initial_record(view, found, description)
-        host.begin_step(Action.STOP_CLUSTER, description, host.observe_files())
-        host.write_record(record, found)
+        host.write_record(host.initial_record(view, found, description), found)
         host.waits.until_stopped()
-        return record
 
     def _prepare(self, progress: Progress, *, is_distributed: bool) -> Progress:
         """Create empty directories for the restored data, and record that step."""
@@ -405,13 +426,14 @@ class RestoreWorkflow:
         tool = None
         with suppress(click.ClickException):  # The kept data do not need the archive.
             tool = self._local.tool
-        progress = self._begin(view, description, is_stopping=is_stopping)
-        self._host.begin_step(
-            Action.RECOVER, description, self._host.observe_files(), source=record.kept
-        )
-        progress = self._prepare(progress, is_distributed=False)
-        self._server.use_kept_data(self._host.kept(record), description, tool)
-        self._recover(progress, record.began)
+
+        def recover(progress: Progress) -> None:
+            progress = self._prepare(progress, is_distributed=False)
+            self._server.use_kept_data(self._host.kept(record), description, tool)
+            self._recover(progress, record.began)
+
+        source = {"source": record.kept}
+        self._run(view, description, recover, lambda: source, is_stopping=is_stopping)
 
 
 def _reject_lack_of_space(needs: Sequence[VolumeNeed], ending: str) -> None:
