@@ -34,9 +34,7 @@ from regnal.bridges.postgres.pgdata.wal import wal_directory
 from regnal.bridges.postgres.restore.route import (
     RecoveryRoute,
     older_route,
-    try_backups,
 )
-from regnal.bridges.postgres.restore.server import OTHER_TARGET
 from regnal.bridges.postgres.restore.workspace import make_directory
 from regnal.cli.ctl.backups.coverage import route_wal
 from regnal.cli.ctl.invocation import suggested_command
@@ -45,13 +43,19 @@ from regnal.cli.ctl.restore.failures import current_command, explaining_failure
 from regnal.cli.ctl.restore.host import NAME_TIMESTAMP_FORMAT, RestoreHost
 from regnal.cli.ctl.restore.preview import STRICT_MODE
 from regnal.cli.ctl.restore.state import read_record
-from regnal.cli.ctl.restore.steps import cancel_restore, run_steps
+from regnal.cli.ctl.restore.steps import (
+    BackupAttempts,
+    DescribeSource,
+    cancel_restore,
+    run_steps,
+)
 from regnal.cli.ctl.restore.survivors import find_survivor
 from regnal.cli.ctl.settings import ClusterSettings, dynamic_configuration
 from regnal.cli.ctl.times import local_time, log_timestamp
 from regnal.configuration.dynamic import check_dynamic
 from regnal.configuration.dynamic_cache_file import FILE_NAME, read_cache_file
 from regnal.configuration.problems import ConfigurationError
+from regnal.messages.base import LSN
 from regnal.messages.cluster import ClusterView
 from regnal.messages.restore import RestoreRecord
 
@@ -119,6 +123,7 @@ def recover_from_disaster(
             Action.ACCEPT: lambda: _accept(host, host.current),
             Action.FINISH: lambda: _finish(host, host.current),
         }
+        describe_source: DescribeSource = dict
         if next_step("rebuild", record, host.observe_files(), ()) == Action.RECOVER:
             wal = _check_directories(host)
             host.server.check_location(host.local.tool)
@@ -132,10 +137,16 @@ def recover_from_disaster(
                 return
             if not force and not click.confirm("Begin?"):
                 raise click.ClickException("Nothing was changed")
+            attempts = BackupAttempts(host, route, description)
+            describe_source = attempts.describe_first
 
             def recover() -> None:
                 record = _recover(
-                    host, _begin(host, route, description), route, target, tablespaces
+                    host,
+                    _begin(host, route, description),
+                    attempts,
+                    target,
+                    tablespaces,
                 )
                 locations = {
                     oid: location
@@ -162,7 +173,7 @@ def recover_from_disaster(
             return
         else:
             description = host.current.to
-        run_steps(host, "rebuild", description, actions)
+        run_steps(host, "rebuild", description, actions, describe_source)
     _await_leader(host)
 
 
@@ -368,33 +379,27 @@ def _begin(host: RestoreHost, route: RecoveryRoute, description: str) -> Restore
 def _recover(
     host: RestoreHost,
     record: RestoreRecord,
-    route: RecoveryRoute,
+    attempts: BackupAttempts,
     target: RecoveryTarget,
     tablespaces: Mapping[str, Path],
 ) -> RestoreRecord:
     server, tool = host.server, host.local.tool
 
-    def attempt(chosen: RecoveryRoute) -> None:
-        end = route_wal(host.local, chosen).end
-        host.begin_recovery(record.to, chosen, end)
-        if chosen is not route or not server.can_resume(record.to, chosen, end):
-            backed_up = tool.tablespaces(chosen.backup)
-            locations = {
-                oid: one.resolve()
-                for oid, one in tablespaces.items()
-                if oid in backed_up
-            }
-            server.prepare(is_distributed=bool(locations), locations=locations)
-            click.echo(f"{log_timestamp()} Restoring the backup {chosen.backup.label}")
-            server.fetch(tool, chosen, target, record.to, archive_end=end)
-        click.echo(f"{log_timestamp()} Replaying WAL")
-        try:
-            server.recover(record.above)
-        except BaseException:
-            host.instance.abort()
-            raise
+    def fetch(chosen: RecoveryRoute, end: LSN) -> None:
+        backed_up = tool.tablespaces(chosen.backup)
+        locations = {
+            oid: one.resolve() for oid, one in tablespaces.items() if oid in backed_up
+        }
+        server.prepare(is_distributed=bool(locations), locations=locations)
+        click.echo(f"{log_timestamp()} Restoring the backup {chosen.backup.label}")
+        server.fetch(tool, chosen, target, record.to, archive_end=end)
 
-    try_backups(tool, route, record.to, attempt, OTHER_TARGET, click.echo)
+    def replay() -> None:
+        click.echo(f"{log_timestamp()} Replaying WAL")
+        with server.aborting_on_failure():
+            server.recover(record.above)
+
+    attempts.run(fetch, replay)
     if target is not None:
         server.reject_dropped_databases(host.local.superuser, is_final=True)
     committed = server.committed

@@ -20,7 +20,6 @@ from regnal.bridges.postgres.restore.directories import RestoreDirectories
 from regnal.bridges.postgres.restore.owner import owner_of, restore_staging_directory
 from regnal.bridges.postgres.restore.passwords import configured_roles
 from regnal.bridges.postgres.restore.pending import PendingRestore, read_pending
-from regnal.bridges.postgres.restore.route import RecoveryRoute
 from regnal.bridges.postgres.restore.server import RestoredServer, RunningCluster
 from regnal.bridges.postgres.restore.workspace import real_directory, work_directory
 from regnal.cli.ctl.backups.choice import NO_CHOICE, BackupChoice
@@ -33,7 +32,7 @@ from regnal.cli.ctl.session import ClusterHandle, CtlSession
 from regnal.cli.ctl.times import local_time
 from regnal.cli.rest_client import MemberUnreachable
 from regnal.journal.restores import JournaledStep, append_step
-from regnal.messages.base import LSN, Timeline
+from regnal.messages.base import Timeline
 from regnal.messages.cluster import ClusterView
 from regnal.messages.restore import RestoreRecord, serialize_record
 from regnal.runtime.options import journal_directory
@@ -130,17 +129,6 @@ class RestoreHost:
             click.echo(
                 f"WARNING: could not journal the step {action}: {error}", err=True
             )
-
-    def begin_recovery(self, to: str, route: RecoveryRoute, archive_end: LSN) -> None:
-        """Journal an attempt to recover from a backup."""
-        self.begin_step(
-            Action.RECOVER,
-            to,
-            self.observe_files(),
-            source=route.backup.label,
-            timeline=route.timeline,
-            archive_end=archive_end,
-        )
 
     @property
     def _journal(self) -> Path:

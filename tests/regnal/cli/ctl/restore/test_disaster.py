@@ -19,6 +19,7 @@ from regnal.cli.ctl.backups.local_member import LocalMember
 from regnal.cli.ctl.invocation import Invocation
 from regnal.cli.ctl.restore import disaster
 from regnal.cli.ctl.session import CtlSession
+from regnal.journal.restores import read_steps
 from tests.bridges.postgres.conftest import as_postgres
 from tests.bridges.postgres.servers import BIN_DIR, SUPERUSER
 from tests.regnal.cli.ctl.backups.archives import (
@@ -174,6 +175,10 @@ def test_tablespaces_need_a_location_before_the_backup_is_fetched(
         assert result.exit_code == 0, result.output
         links = {one.name: one.readlink() for one in (data / "pg_tblspc").iterdir()}
         assert links == {oids["stays"]: Path(f"{data}-stays")}
+        (journal,) = server.folder.glob("*.journal")
+        steps = list(read_steps(journal))
+        assert [one.action for one in steps] == ["recover", "swap", "accept", "finish"]
+        assert {"source", "timeline", "archive_end"} <= steps[0].evidence.keys()
 
 
 def begin_second_timeline(server: ArchivedServer) -> None:
