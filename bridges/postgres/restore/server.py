@@ -4,8 +4,8 @@ the administrator accepts it.
 
 import json
 import os
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
 from functools import partial
 from itertools import count
@@ -29,6 +29,8 @@ from regnal.bridges.postgres.pgdata.divergence_marker import (
     MARKER_NAME as DIVERGENCE_MARKER,
 )
 from regnal.bridges.postgres.pgdata.linked_directories import read_system_identifier
+from regnal.bridges.postgres.pgdata.restore_marker import write_restore_marker
+from regnal.bridges.postgres.pgdata.wal import wal_directory
 from regnal.bridges.postgres.process.versions import data_version
 from regnal.bridges.postgres.restore.backup_position import WalPosition
 from regnal.bridges.postgres.restore.configuration_files import (
@@ -45,6 +47,7 @@ from regnal.bridges.postgres.restore.errors import (
     RestoreError,
     UnsuitableBackup,
 )
+from regnal.bridges.postgres.restore.pending import write_pending
 from regnal.bridges.postgres.restore.recovery import (
     ISOLATED_RECOVERY,
     RecoveryProgress,
@@ -65,6 +68,7 @@ from regnal.bridges.postgres.restore.wal import (
     segments_since,
     stage_unarchived_wal,
 )
+from regnal.bridges.postgres.restore.workspace import make_directory
 from regnal.bridges.postgres.server.roles import RoleDefinition
 from regnal.messages.base import LSN, Timeline, format_lsn
 
@@ -385,6 +389,26 @@ class RestoredServer:
         if not self.data.is_symlink():
             self._volumes.place(tablespaces)
 
+    def place_on_new_host(
+        self,
+        tablespaces: Mapping[str, Path],
+        backed_up: Collection[str],
+        wal: Path | None,
+    ) -> None:
+        """Do `place_on_volumes` without old data. `backed_up` has the OIDs of the backup's
+        tablespaces. `wal` is None if the WAL belongs on the data volume.
+        """
+        locations = {
+            oid: location
+            for oid, location in tablespaces.items()
+            # Recovery may have dropped a tablespace of the backup.
+            if oid not in backed_up or path_exists(self.data / "pg_tblspc" / oid)
+        }
+        if wal is not None:
+            make_directory(wal)
+            locations[wal_directory(self._old).name] = wal
+        self.place_on_volumes(locations)
+
     def refresh_passwords(self) -> None:
         """Apply the present passwords to data that `promote` will not promote again."""
         if self._ends_in_promotion:
@@ -395,6 +419,12 @@ class RestoredServer:
         if self.data.is_symlink():
             copy_history_files(self._old, self.data)
         self._recovery.start_new_timeline(above, 0)
+
+    def finalize(self, above: Timeline, tablespaces: Mapping[str, Path]) -> None:
+        """Give the data their last WAL, timeline and volumes. The cluster must be stopped."""
+        self.catch_up(None)
+        self.promote(above)
+        self.place_on_volumes(tablespaces)
 
     def final_timeline(self, above: Timeline) -> Timeline:
         """Return the timeline that the data will be on after `promote`."""
@@ -478,6 +508,31 @@ class RestoredServer:
         self.stop()
         directories.swap_back()
 
+    def prepare_for_acceptance(self, *, is_next_timeline_unused: bool) -> None:
+        """End the pending restore after the swap. If the archive is known to lack the next
+        timeline, let the daemon promote the data without it.
+        """
+        if is_next_timeline_unused:
+            write_restore_marker(self._old)
+        write_pending(self.folder, None)
+
+    def hand_over(
+        self, directories: RestoreDirectories, wake_daemon: Callable[[], None]
+    ) -> None:
+        """Let the daemon use the accepted data, and clean up, unless that is already done."""
+        if path_exists(self.folder):
+            self.clear_divergence_marker()
+            wake_daemon()
+            directories.finish()
+            self.remove()
+
+    def finish_on_new_host(self, directories: RestoreDirectories) -> None:
+        """Remove what the swap has left, including the empty directory that it replaced."""
+        directories.finish()
+        self.remove()
+        with suppress(OSError):
+            directories.kept.rmdir()
+
     def clear_divergence_marker(self) -> None:
         """Remove the divergence marker after the swap, so that the member can become
         the leader.
@@ -495,6 +550,12 @@ class RestoredServer:
         # An interruption can leave the directory empty, without the marker file.
         if path_exists(self.folder) and any(self.folder.iterdir()):
             self._instance.remove()
+
+    def abandon(self) -> None:
+        """Stop the server, and delete the data of a canceled restore."""
+        self.stop()
+        self.discard()  # Partly deleted data must not be accepted.
+        self.remove()
 
     def old_timeline(self) -> Timeline:
         control = self._recovery.read_control_data(self._old)

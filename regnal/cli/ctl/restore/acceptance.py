@@ -20,7 +20,6 @@ from regnal.bridges.backups.interface import BackupToolFailed
 from regnal.bridges.dcs.interface import FailoverDraft
 from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.pgdata.linked_directories import read_system_identifier
-from regnal.bridges.postgres.pgdata.restore_marker import write_restore_marker
 from regnal.bridges.postgres.restore.directories import (
     external_locations,
     rename_blocker,
@@ -28,7 +27,7 @@ from regnal.bridges.postgres.restore.directories import (
 from regnal.bridges.postgres.restore.errors import (
     DatabaseDropped,
 )
-from regnal.bridges.postgres.restore.pending import PendingRestore, write_pending
+from regnal.bridges.postgres.restore.pending import PendingRestore
 from regnal.cli.ctl.exclusion import check_restore_may_run
 from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.restore.host import RestoreHost, format_start_time
@@ -265,9 +264,7 @@ def _promote(
     if record.step == "looking":
         _reject_used_timeline(host, host.cluster.read(), record.above)
     click.echo(f"{log_timestamp()} Replacing the data directory")
-    server.catch_up(None)
-    server.promote(record.above)
-    server.place_on_volumes(tablespaces)
+    server.finalize(record.above, tablespaces)
     committed = server.committed
     # Record the new timeline first. If this host is lost now, a restore on
     # another host must choose a higher one.
@@ -284,9 +281,9 @@ def _promote(
 
 def _accept(host: RestoreHost, record: RestoreRecord, unused: Timeline | None) -> None:
     """`unused` is a timeline that the archive lacks, or None if none is known."""
-    if unused == record.timeline + 1:
-        write_restore_marker(host.local.data)
-    write_pending(host.server.folder, None)
+    host.server.prepare_for_acceptance(
+        is_next_timeline_unused=unused == record.timeline + 1
+    )
     request_leadership(host)
     host.update_record(record, step="accepted")
 
@@ -295,11 +292,8 @@ def _finish(host: RestoreHost, record: RestoreRecord) -> None:
     if record.system is not None and record.replaced is not None:
         # The key changes only now, so that canceling a restore never has to change it back.
         host.cluster.dcs.replace_initialize(record.system, record.replaced)
-    if record.host == host.member and path_exists(host.server.folder):
-        host.server.clear_divergence_marker()
-        host.refresh_daemon()
-        host.directories(record).finish()
-        host.server.remove()
+    if record.host == host.member:
+        host.server.hand_over(host.directories(record), host.refresh_daemon)
 
 
 def _identify_systems(host: RestoreHost) -> dict[str, str | None]:

@@ -10,7 +10,7 @@ import json
 import shlex
 import shutil
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import nullcontext, suppress
+from contextlib import nullcontext
 from datetime import UTC, datetime
 from pathlib import Path
 
@@ -121,7 +121,9 @@ def recover_from_disaster(
         actions: dict[Action, Callable[[], object]] = {
             Action.SWAP: lambda: _swap(host, host.current),
             Action.ACCEPT: lambda: _accept(host, host.current),
-            Action.FINISH: lambda: _finish(host, host.current),
+            Action.FINISH: lambda: host.server.finish_on_new_host(
+                host.directories(host.current)
+            ),
         }
         describe_source: DescribeSource = dict
         if next_step("rebuild", record, host.observe_files(), ()) == Action.RECOVER:
@@ -148,16 +150,7 @@ def recover_from_disaster(
                     target,
                     tablespaces,
                 )
-                locations = {
-                    oid: location
-                    for oid, location in tablespaces.items()
-                    # Recovery may have dropped a tablespace of the backup.
-                    if oid not in backed_up
-                    or path_exists(host.server.data / "pg_tblspc" / oid)
-                }
-                host.server.place_on_volumes(
-                    locations | _create_wal_location(host, wal)
-                )
+                host.server.place_on_new_host(tablespaces, backed_up, wal)
                 # A recovery can take hours, during which a lost member may return.
                 _reject_growing_archive(host, route.backup, archived)
                 _check_possible(host, host.cluster.read())
@@ -286,13 +279,6 @@ def _check_tablespaces(
 
 def _owner(data: Path) -> int:
     return (data if path_exists(data) else data.parent).stat().st_uid
-
-
-def _create_wal_location(host: RestoreHost, wal: Path | None) -> dict[str, Path]:
-    if wal is None:
-        return {}
-    make_directory(wal)
-    return {wal_directory(host.local.data).name: wal}
 
 
 def _reject_growing_archive(
@@ -441,13 +427,6 @@ def _accept(host: RestoreHost, record: RestoreRecord) -> None:
     request_leadership(host)
     host.server.clear_divergence_marker()
     host.update_record(record, step="accepted")
-
-
-def _finish(host: RestoreHost, record: RestoreRecord) -> None:
-    host.directories(record).finish()
-    host.server.remove()
-    with suppress(OSError):
-        host.kept(record).rmdir()
 
 
 def _restore_configuration(host: RestoreHost, view: ClusterView) -> None:

@@ -85,15 +85,9 @@ def _describe_source(route: RecoveryRoute, archive_end: LSN) -> Mapping[str, obj
 
 def cancel_restore(host: RestoreHost, to: str) -> None:
     """Put the old data back, delete the restored ones, and release the daemons."""
-
-    def delete() -> None:
-        host.server.stop()
-        host.server.discard()  # Partly deleted data must not be accepted.
-        host.server.remove()
-
     actions = {
         Action.SWAP_BACK: lambda: host.server.swap_back(host.directories(host.current)),
-        Action.DELETE: delete,
+        Action.DELETE: host.server.abandon,
         Action.WITHDRAW: lambda: host.write_record(host.current.previous, host.current),
     }
     run_steps(host, "cancel", to, actions)
