@@ -38,7 +38,12 @@ def compare_lists(found, journals, listed):
     traced = list_traces(list(journals.values()))
     selected = {one.name for name in traced if (one := select(found, name))}
     for one in listed:
-        if one.weight != "outage" or one.outage is None:
+        # A restore is requested, so the daemons record it only if the term ends.
+        if (
+            one.weight != "outage"
+            or one.outage is None
+            or one.cause == "cluster_restored"
+        ):
             continue
         if recorded.keys().isdisjoint(one.recorded_as):
             yield f"not recorded: {one.sentence}"
