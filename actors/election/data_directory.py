@@ -1,10 +1,10 @@
 """Rules for a data directory that belongs to another cluster, is invalid or is missing."""
 
 from regnal.actors.election.lease import release_lease_command
-from regnal.actors.election.pause import has_foreign_data
 from regnal.actors.election.pitr import mismatch_from_restore
 from regnal.actors.election.state import Election
 from regnal.actors.rule_list import RuleResult, logged_as
+from regnal.actors.shared.foreign_data import explain_foreign_data
 from regnal.actors.shared.standby_clusters import defines_standby_cluster
 from regnal.messages.base import Instant
 from regnal.messages.daemon import ExitDaemon
@@ -24,20 +24,14 @@ def refuse_data_of_another_cluster(
 
     During a pause, the mismatch only causes a warning (BOOT-24).
     """
+    reason = explain_foreign_data(state, state.upgrade.record)
     if (
         state.paused
         or state.busy in DATA_CREATING_INTENTS
-        or not has_foreign_data(state)
+        or reason is None
         or mismatch_from_restore(state) is not None
     ):
         return None
-    assert state.cluster is not None
-    assert state.postgres is not None
-    reason = because(
-        "SYSTEM_IDENTIFIER_MISMATCH",
-        local=state.postgres.system_identifier,
-        cluster=state.cluster.initialize,
-    )
     alert = f"system ID mismatch, node {state.member} belongs to a different cluster"
     return RuleResult(
         state,

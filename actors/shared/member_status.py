@@ -313,8 +313,10 @@ class MemberStatus(Facts):
     def trouble(self) -> str | None:
         """Return the description of `problem`."""
         problem = self.problem
-        if problem is None or problem is not self.unfit:
-            return None if problem is None else str(problem)
+        if problem is None:
+            return None
+        if problem is not self.unfit:
+            return str(problem)
         why = "; ".join(
             filter(None, (str(problem), NO_LEADER_REMEDIES.get(problem.code)))
         )
