@@ -244,24 +244,27 @@ def find_unresolved_loss(
         for peer in probe.content.peers
         if peer.name == leader
     ]
-    if (
-        not responses
-        or responses[-1]
-        or _has_outlived(evidence, leader, max(lost), evidence.end)
+    if not responses or responses[-1]:
+        return None
+    return _date_final_loss(evidence, leader, lost, evidence.end)
+
+
+def _date_final_loss(
+    evidence: Evidence, leader: MemberName, lost: list[Timestamp], until: Timestamp
+) -> Timestamp | None:
+    """Return when the last streams began to end together, or None if none ended or a later
+    probe found a running primary.
+    """
+    if not lost:
+        return None
+    last = max(lost)
+    if any(
+        (peer.name, peer.role, peer.state) == (leader, "primary", "running")
+        for probe in evidence.between(last + JOINT_EXIT_TOLERANCE, until, PeersProbed)
+        for peer in probe.content.peers
     ):
         return None
-    return min(one for one in lost if one > max(lost) - KEY_EXPIRY_TOLERANCE)
-
-
-def _has_outlived(
-    evidence: Evidence, leader: MemberName, lost: Timestamp, until: Timestamp
-) -> bool:
-    """Return True if a probe found a running primary after its streams had ended."""
-    return any(
-        (peer.name, peer.role, peer.state) == (leader, "primary", "running")
-        for probe in evidence.between(lost + JOINT_EXIT_TOLERANCE, until, PeersProbed)
-        for peer in probe.content.peers
-    )
+    return min(one for one in lost if one > last - KEY_EXPIRY_TOLERANCE)
 
 
 def _find_stream_loss_after(
@@ -556,6 +559,4 @@ def _find_stream_loss(
         is_streamed_from |= bool(at) and at[-1].state == "streaming"
     if is_streamed_from and last_alive is not None:
         lost = [timestamp for timestamp in lost if timestamp >= last_alive]
-    if not lost or _has_outlived(evidence, term.holder, max(lost), term.ended):
-        return None
-    return min(one for one in lost if one > max(lost) - KEY_EXPIRY_TOLERANCE)
+    return _date_final_loss(evidence, term.holder, lost, term.ended)
