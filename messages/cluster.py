@@ -204,6 +204,12 @@ class MemberView(Value):
         return not (self.problem or "").startswith("SLOW_")
 
     @property
+    def blocks_writes(self) -> bool:
+        """Return True if the member reports that its clients cannot connect or commit."""
+        waits = "COMMITS_WAIT", "UPGRADE_COMMITS_WAIT", "CLIENTS_WAIT"
+        return self.refuses_clients or self.problem in waits
+
+    @property
     def runs_regnal(self) -> bool:
         """Return True if the member runs Regnal and thus accepts a direct transfer of
         the leader key.

@@ -13,7 +13,6 @@ from regnal.actors.incidents.state import (
     LastLeaderKey,
 )
 from regnal.actors.rule_list import RuleResult
-from regnal.actors.shared.pitr import parse_restore
 from regnal.actors.shared.upgrade import parse_upgrade
 from regnal.messages.base import Instant, Message, WallTime
 from regnal.messages.cluster import FailoverRequest
@@ -156,10 +155,7 @@ def _was_planned(state: Incidents, former: LastLeaderKey) -> bool:
     pending.
     """
     name, view = former.leader.name, state.cluster
-    if name == state.member and state.handed_over:
-        return True
-    restore = parse_restore(view.config) if view is not None else None
-    if restore is not None and not restore.is_accepted:
+    if former.is_restoring or (name == state.member and state.handed_over):
         return True
     member = view.member(name) if view is not None else None
     if view is None or member is None or member.state in _FAILED_STATES:

@@ -44,6 +44,9 @@ class LastLeaderKey:
     left_at: Instant | None = None
     """Time at which the local journal ended, if the key was recovered from the journal."""
 
+    is_restoring: bool = False
+    """True if a restore of the cluster has been in progress since that time."""
+
 
 @frozen
 class IncidentTrigger:
@@ -117,6 +120,9 @@ class Incidents(Facts):
     reigns: TermTracker = field(default_factory=TermTracker)
     request: FailoverRequest | None = None
     """The `failover` key in the last snapshot that had a leader."""
+
+    is_restoring: bool = False
+    """True if that snapshot or a later one has shown a restore in progress."""
 
     left_at: Instant | None = None
     """Time at which the local journal ended, if the last leader key was recovered from
@@ -208,7 +214,11 @@ class Incidents(Facts):
     def key(self) -> LastLeaderKey | None:
         """Return the last leader key that was seen, or None if there has been none."""
         key = self.reigns.key
-        return None if key is None else LastLeaderKey(key, self.request, self.left_at)
+        return (
+            None
+            if key is None
+            else LastLeaderKey(key, self.request, self.left_at, self.is_restoring)
+        )
 
     @property
     def is_leader(self) -> bool:

@@ -6,6 +6,7 @@ from regnal.actors.incidents.state import (
     IncidentTrigger,
     MessageContext,
 )
+from regnal.actors.shared.pitr import parse_restore
 from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.availability import ServiceObserved
 from regnal.messages.base import Instant, MemberName, Message, Seconds
@@ -204,10 +205,19 @@ def _apply_snapshot(
 ) -> Incidents:
     context = replace(state.context, back=_newly_streaming(before, view))
     leader, terms = view.leader, state.reigns
+    restore = parse_restore(view.config)
+    is_restoring = restore is not None and not restore.is_accepted
+    state = replace(state, is_restoring=state.is_restoring or is_restoring)
     updated = replace(state, hearing=context, reigns=terms.with_key(leader, now))
     if leader is None or terms.is_stale(leader, now):
         return updated
-    updated = replace(updated, request=view.failover, left_at=None, gone_told=False)
+    updated = replace(
+        updated,
+        request=view.failover,
+        is_restoring=is_restoring,
+        left_at=None,
+        gone_told=False,
+    )
     if terms.ended_by(leader, now) is None:
         return updated
     return replace(

@@ -272,7 +272,7 @@ CAUSES: Mapping[str, CauseDescription] = {
     "cluster_restored": CauseDescription(
         "{member} stopped for a point-in-time recovery of the cluster",
         "it stopped because of the key `restore` in the dynamic configuration",
-        "none, this was intended; the key records the user and the recovery target",
+        "none, this was intended",
     ),
     "major_upgrade": CauseDescription(
         "{member} stopped for a major version upgrade",

@@ -20,6 +20,9 @@ TOLERANCE = 1.0
 TAKEOVER_AFTER = 2.0
 """Seconds for which a disconnected leader runs but confirms no commits. Only events count them."""
 
+REQUESTED_STOPS = ("cluster_restored", "major_upgrade", "upgrade_abandoned")
+"""Causes for which the daemons record an incident only if the term ends."""
+
 COMPLETIONS = ("failover.completed/", "switchover.completed/")
 
 
@@ -38,12 +41,7 @@ def compare_lists(found, journals, listed):
     traced = list_traces(list(journals.values()))
     selected = {one.name for name in traced if (one := select(found, name))}
     for one in listed:
-        # A restore is requested, so the daemons record it only if the term ends.
-        if (
-            one.weight != "outage"
-            or one.outage is None
-            or one.cause == "cluster_restored"
-        ):
+        if one.weight != "outage" or one.outage is None or one.cause in REQUESTED_STOPS:
             continue
         if recorded.keys().isdisjoint(one.recorded_as):
             yield f"not recorded: {one.sentence}"

@@ -181,6 +181,12 @@ def test_undo_and_second_upgrade(tmp_path, repository, old, new, quorum, configu
         assert f"{held.name}: PostgreSQL {old} " in refused.stderr
         assert "Nothing was changed" in refused.stderr
         removed.rename(installed)
+        scenario.wait(
+            "the held member to read its data with the old programs again",
+            lambda: (
+                not scenario.cluster.ctl("upgrade", "--undo", "--dry-run").returncode
+            ),
+        )
 
         plan = scenario.ctl("upgrade", "--undo", "--dry-run")
         assert "will be lost" in plan

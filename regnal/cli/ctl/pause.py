@@ -82,7 +82,7 @@ def _toggle(
         if pending := _wait(cluster, view, should_pause, timeout):
             report_rejection(
                 f"Failed: '{verb}' is stored in the DCS, but was not confirmed by "
-                f"{', '.join(pending)} within {timeout:g} s"
+                f"{', '.join(pending)} within {timeout:g} s. It need not be repeated"
             )
             return
     click.echo(f"Success: cluster management is {verb}d")

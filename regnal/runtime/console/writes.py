@@ -4,8 +4,6 @@ from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.settings import Settings
 from regnal.runtime.console.trends import Writes
 
-_BLOCKING_PROBLEMS = ("CLIENTS_WAIT", "COMMITS_WAIT", "UPGRADE_COMMITS_WAIT")
-
 
 def write_availability(view: ClusterView, settings: Settings) -> Writes:
     leader = view.leader_member
@@ -18,8 +16,7 @@ def write_availability(view: ClusterView, settings: Settings) -> Writes:
         return "unknown"
     if leader.role == "standby_leader":
         return "standby"
-    is_blocked = leader.refuses_clients or leader.problem in _BLOCKING_PROBLEMS
-    if is_blocked or not _runs_primary(leader):
+    if leader.blocks_writes or not _runs_primary(leader):
         return "refused"
     # Only some writes fail if the full disk is that of a tablespace.
     is_disk_full = leader.problem == "DISK_FULL"

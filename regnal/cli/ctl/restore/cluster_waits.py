@@ -55,6 +55,15 @@ class ClusterWaits:
         """Wait until the leader runs a primary, and return its name."""
         return self._wait(goal, self._describe_startup, LEADER_TIMEOUT).leader_name
 
+    def until_primary_or_no_daemon(self, goal: str) -> bool:
+        """Return True once the leader runs a primary, or False if this member has no daemon."""
+
+        def describe(view: ClusterView) -> str | None:
+            return self._describe_startup(view) if view.member(self._member) else None
+
+        view = self._wait(goal, describe, LEADER_TIMEOUT)
+        return view.member(self._member) is not None
+
     def until_writable(self) -> None:
         """Wait until the cluster has a primary whose commits do not wait for a missing standby."""
         self._wait(
@@ -69,6 +78,8 @@ class ClusterWaits:
         )
         if settings.synchronous_mode and settings.is_strict and not has_standby:
             return "synchronous_mode_strict is on, and no eligible standby streams yet"
+        if (leader := view.leader_member) is not None and leader.blocks_writes:
+            return f"{leader.name}: {leader.trouble}"
         return self._describe_startup(view)
 
     def _describe_running(self, view: ClusterView) -> str | None:

@@ -59,6 +59,8 @@ from regnal.messages.base import LSN
 from regnal.messages.cluster import ClusterView
 from regnal.messages.restore import RestoreRecord
 
+START_DAEMONS = "The data are restored. Start the daemon on this host and on the others"
+
 NOT_RESTORED = "pause", "roll", "standby_cluster", RESTORE_KEY, UPGRADE_KEY
 """Entries of a backed-up configuration that describe a state of the lost cluster."""
 
@@ -71,6 +73,10 @@ def is_disaster_recovery(host: RestoreHost) -> bool:
     )
     if record is not None and is_own and host.directories(record).has_begun:
         return record.from_scratch
+    return _is_empty(host)
+
+
+def _is_empty(host: RestoreHost) -> bool:
     return not any(path_exists(host.local.data / one) for one in ("PG_VERSION", "base"))
 
 
@@ -159,13 +165,16 @@ def recover_from_disaster(
                 )
 
             actions[Action.RECOVER] = recover
+        elif description != host.current.to:
+            raise click.ClickException(
+                f"The data that were restored to {host.current.to} are partly installed. Repeat "
+                f"that restore, or cancel it: {suggested_command('restore', '--undo')}"
+            )
         elif dry_run:
             click.echo(
                 f"Would finish installing the data that were restored to {host.current.to}"
             )
             return
-        else:
-            description = host.current.to
         run_steps(host, "rebuild", description, actions, describe_source)
     _await_leader(host)
 
@@ -451,10 +460,8 @@ def _restore_configuration(host: RestoreHost, view: ClusterView) -> None:
 
 
 def _await_leader(host: RestoreHost) -> None:
-    if host.cluster.read().member(host.member) is None:
-        state = "The data are restored. Start the daemon on this host and on the others"
-    else:
-        host.waits.until_primary("a primary with the restored data")
+    state = START_DAEMONS
+    if host.waits.until_primary_or_no_daemon("a primary with the restored data"):
         state = f"{host.member} is the leader, with the restored data. Start any other daemons"
     click.echo(f"{log_timestamp()} {state}, which clone it. Then make a new backup")
     settings = ClusterSettings.of(host.cluster.read())
@@ -465,6 +472,8 @@ def _await_leader(host: RestoreHost) -> None:
 def _describe_state(host: RestoreHost) -> list[str]:
     if not host.has_acted:
         return []
+    if host.record is not None and host.record.is_accepted and not _is_empty(host):
+        return [f"{START_DAEMONS}."]
     log = host.instance.log_file
     return [
         "The cluster is not restored yet, and its daemons wait. The backups are unchanged.",

@@ -14,8 +14,7 @@ from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.upgrade import UpgradeCheck, UpgradeRecord
 
-_COMMIT_WAITS = ("COMMITS_WAIT", "UPGRADE_COMMITS_WAIT")
-_COMMIT_PROBLEMS = (*_COMMIT_WAITS, "UPGRADE_COMMITS_ALONE")
+_COMMIT_PROBLEMS = ("COMMITS_WAIT", "UPGRADE_COMMITS_WAIT", "UPGRADE_COMMITS_ALONE")
 
 COMMIT_STATE_PROTOCOL = 5
 """First protocol version whose primaries report `UpgradeCheck.commits`."""
@@ -224,10 +223,7 @@ class UpgradeProgress:
             leader = view.leader_member
             if leader is None or leader.role != "primary" or not leader.is_running:
                 return _describe_missing_primary(view, record)
-            if leader.refuses_clients or leader.problem in (
-                *_COMMIT_WAITS,
-                "CLIENTS_WAIT",
-            ):
+            if leader.blocks_writes:
                 return f"{leader.name}: {leader.trouble}"
             check = ask(leader, version)
             if check.version != version:

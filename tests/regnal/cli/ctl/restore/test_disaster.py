@@ -181,6 +181,28 @@ def test_tablespaces_need_a_location_before_the_backup_is_fetched(
         assert {"source", "timeline", "archive_end"} <= steps[0].evidence.keys()
 
 
+@pytest.mark.slow
+def test_interrupted_recovery_keeps_its_target(tmp_path, monkeypatch):
+    def interrupt(*_):
+        raise KeyboardInterrupt
+
+    with archived_by("pgbackrest") as server:
+        server.archive_all()
+        ctl = replacement_of(server, tmp_path, server.folder / "new")
+        with monkeypatch.context() as patch:
+            patch.setattr("regnal.cli.ctl.restore.disaster._accept", interrupt)
+            assert "To resume" in ctl("restore", "--latest", "--force").output
+
+        other = ctl("restore", "--to", "name:earlier", "--force")
+        assert other.exit_code == 1
+        assert "are partly installed" in other.output
+
+        monkeypatch.setattr(RestoredServer, "finish_on_new_host", interrupt)
+        output = ctl("restore", "--latest", "--force").output
+        assert "The data are restored" in output
+        assert "To resume" not in output
+
+
 def begin_second_timeline(server: ArchivedServer) -> None:
     with as_postgres():
         (server.folder / "data" / "standby.signal").touch()
