@@ -279,6 +279,7 @@ from regnal.messages.status import (
 from regnal.messages.synchronous import StandbyNamesFound
 from regnal.messages.takeover import (
     BeatsBegun,
+    CrossSiteChanged,
     FirstStandbysChosen,
     IgnoreBeats,
     LeaderEnded,
@@ -553,6 +554,7 @@ _MESSAGE_CLASSES: tuple[type[Message], ...] = (
     ReceiveAgain,
     TakeoverDue,
     TakeoversJudged,
+    CrossSiteChanged,
     ObservingBegan,
     DaemonsAsked,
     ServerStopping,

@@ -23,6 +23,11 @@ from regnal.messages.postgres import SlotView
 DEFAULT_START_TIMEOUT: Seconds = 300
 """Default value of `primary_start_timeout`."""
 
+CrossSiteMode = Literal[
+    "any", "local_only", "remote_only", "prefer_local", "prefer_remote", "balanced"
+]
+"""The values of `synchronous_cross_site`."""
+
 
 class PermanentSlot(Value):
     """One entry of `slots`."""
@@ -159,6 +164,7 @@ class Settings(Value):
     synchronous_mode: Literal["off", "on", "quorum"] = "off"
     synchronous_mode_strict: bool = False
     synchronous_node_count: int = 1
+    synchronous_cross_site: CrossSiteMode = "any"
     takeover_after: Seconds | None = None
     """Time without heartbeats from the leader after which its synchronous standbys may
     take over. If None, they wait for the lease to expire.

@@ -134,6 +134,33 @@ class TakeoversJudged(Decision):
             )
 
 
+class CrossSiteChanged(Decision):
+    """Whether the primary's commits wait for another site, as `synchronous_cross_site` asks.
+
+    Emitted for a primary's first choice of standbys, and whenever the answer changes.
+    """
+
+    kind: Literal["cross_site_changed"] = "cross_site_changed"
+    site: str
+    """The leader's site."""
+
+    is_cross_site: bool
+    standbys: tuple[MemberName, ...]
+    """The standbys that can confirm a commit."""
+
+    def log_lines(self) -> Iterable[LogLine]:
+        if self.is_cross_site:
+            yield LogLine(
+                "info", f"Commits wait for a standby outside the site {self.site}"
+            )
+        else:
+            yield LogLine(
+                "warning",
+                f"Commits do not wait for a standby outside the site {self.site}, so they can "
+                "be lost with that site (synchronous_cross_site)",
+            )
+
+
 class FirstStandbysChosen(Decision):
     """The initial synchronous standbys that this member, which is about to be promoted,
     may list when it claims the `sync` key.

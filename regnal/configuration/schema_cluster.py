@@ -1,6 +1,7 @@
 """The schema of the dynamic configuration, which all members share through the DCS."""
 
 from dataclasses import replace
+from typing import get_args
 
 from regnal.bridges.schema.types import (
     Anything,
@@ -18,7 +19,7 @@ from regnal.bridges.schema.types import (
 )
 from regnal.configuration.schema_postgresql import DYNAMIC_POSTGRESQL
 from regnal.configuration.schema_publishing import ON_OFF_ALIASES
-from regnal.messages.settings import PermanentSlot
+from regnal.messages.settings import CrossSiteMode, PermanentSlot
 
 MIN_TTL = 20
 MIN_LOOP_WAIT = 1
@@ -315,6 +316,18 @@ CLUSTER: dict[str, Node] = {
         risk=(
             "More copies survive a failure, but each commit waits for the slowest of "
             "them."
+        ),
+    ),
+    "synchronous_cross_site": setting(
+        "synchronous_cross_site",
+        Choice(get_args(CrossSiteMode)),
+        description=(
+            "The sites from which synchronous standbys are chosen, relative to the "
+            "leader's `site`. Ignored if the leader has none."
+        ),
+        risk=(
+            "Commits that wait for another site survive the loss of the leader's site, "
+            "but each takes a round trip between the sites."
         ),
     ),
     "failsafe_mode": setting(

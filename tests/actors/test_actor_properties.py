@@ -132,6 +132,7 @@ from regnal.messages.slots import (
 )
 from regnal.messages.takeover import (
     BeatsBegun,
+    CrossSiteChanged,
     FirstStandbysChosen,
     LeaderEnded,
     LeaderFellSilent,
@@ -272,6 +273,7 @@ ANYTHING: tuple[Message, ...] = (
     BackupsObserved(newest="2026-12-24T02:13:00+00:00", age=60),
     BackupsNotWatched(),
     CitusProblemsChanged(problems=(because("CITUS_PASSWORD_DIFFERS"),), new=()),
+    CrossSiteChanged(site="east", is_cross_site=False, standbys=()),
     TakeoversJudged(after=2.0, reason=because("TAKEOVER_VOTERS")),
     ServerKilled(postmaster_pid=1),
     ReloadChecked(error="syntax error"),
