@@ -10,7 +10,7 @@ import shutil
 import signal
 import tempfile
 import time
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Literal
@@ -195,11 +195,12 @@ def running_lab(
     variations: Collection[Variation] = (),
     member_count: int = 3,
     timings: Timings = SHORT_TIMINGS,
+    sites: Mapping[str, str] | None = None,
 ) -> Iterator[Lab]:
     """Yield a newly bootstrapped cluster, and remove it afterwards.
 
     `may_be_slow` allows delaying etcd's traffic. `program` is the daemon; the default
-    is Regnal.
+    is Regnal. `sites` has the site of each host (`pg1`, `dcs1` and so on).
     """
     directory = Path(tempfile.mkdtemp(prefix="regnal-", dir=SCRATCH))
     directory.chmod(0o755)
@@ -213,6 +214,9 @@ def running_lab(
         servers = _dcs_servers(
             dcs, directory / "dcs", network, variations, may_be_slow=may_be_slow
         )
+        if sites:
+            for host in network.hosts:
+                network.move_to_site(host, sites[host.name])
         if servers is not None:
             cleanup.callback(servers.stop)
             servers.start()
@@ -223,6 +227,8 @@ def running_lab(
             if servers is not None:
                 del document["raft"]
                 document[dcs] = servers.section
+            if sites:
+                document["site"] = sites[member.name]
             modify(member, document)
 
         plan = ClusterPlan(

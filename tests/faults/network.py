@@ -9,8 +9,10 @@ import contextlib
 import os
 import shutil
 import subprocess
+import tempfile
 from collections.abc import Iterable
 from itertools import count
+from pathlib import Path
 from types import TracebackType
 from typing import Self
 
@@ -19,9 +21,13 @@ import pytest
 from regnal.demo.binaries import User
 from regnal.demo.cluster import DemoHost
 from tests.faults.packet_loss import LossyLink
+from tests.waiting import wait_for
 
 UNUSED_MAC = "02:00:00:00:00:01"
 """A MAC address that no test host has."""
+
+SITE_DELAY_MS = 10
+"""The one-way delay between two sites. The test process is halfway between them."""
 
 DEVICE = "eth0"
 _numbers = count()
@@ -41,6 +47,11 @@ def _can_create_namespaces() -> bool:
 needs_namespaces = pytest.mark.skipif(
     not _can_create_namespaces(),
     reason="network namespaces need root, iproute2 and kernel support",
+)
+
+needs_wirefilter = pytest.mark.skipif(
+    not (shutil.which("vde_switch") and shutil.which("wirefilter")),
+    reason="delayed links need vde-switch and vde-wirefilter",
 )
 
 
@@ -127,6 +138,58 @@ class NetworkHost:
         _run("ip", "-n", self._namespace, *arguments)
 
 
+class NetworkSite:
+    """A bridge with a delayed uplink. A fault affects all its hosts at the same time.
+
+    wirefilter delays the packets, because not every kernel has netem.
+    """
+
+    def __init__(self, tag: str, backbone: str, cleanup: contextlib.ExitStack) -> None:
+        self.hosts: list[NetworkHost] = []
+        self.bridge, inner, self._uplink = f"rs{tag}", f"rt{tag}", f"ru{tag}"
+        self._table = f"table bridge {self.bridge}"
+        _run("ip", "link", "add", self.bridge, "up", "type", "bridge")
+        cleanup.callback(_run, "ip", "link", "del", self.bridge, check=False)
+        for tap, bridge in ((inner, self.bridge), (self._uplink, backbone)):
+            _run("ip", "tuntap", "add", tap, "mode", "tap")
+            cleanup.callback(_run, "ip", "link", "del", tap, check=False)
+            _run("ip", "link", "set", tap, "master", bridge, "up")
+        cleanup.callback(self.heal)
+
+        def start(*command: str) -> None:
+            # Both programs exit when their standard input is closed.
+            process = subprocess.Popen(
+                command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL
+            )
+            cleanup.enter_context(process)
+            cleanup.callback(process.terminate)
+
+        hub = Path(cleanup.enter_context(tempfile.TemporaryDirectory())) / "hub"
+        start("vde_switch", "--hub", "--tap", inner, "--sock", str(hub))
+        wait_for("vde_switch", (hub / "ctl").exists)
+        delay = str(SITE_DELAY_MS / 2)
+        start("wirefilter", "-v", f"{hub}:tap://{self._uplink}", "-d", delay)
+
+    def isolate(self) -> None:
+        """Disconnect this site from the others. The test process still reaches it."""
+        self._drop_in("forward")
+
+    def unplug(self) -> None:
+        """Disconnect this site from the others and from the test process."""
+        self._drop_in("forward", "input", "output")
+
+    def _drop_in(self, *hooks: str) -> None:
+        rules = f"iifname {self._uplink} drop; oifname {self._uplink} drop;"
+        chains = " ".join(
+            f"chain {hook} {{ type filter hook {hook} priority 0; {rules} }};"
+            for hook in hooks
+        )
+        _run("nft", f"{self._table} {{ {chains} }}")
+
+    def heal(self) -> None:
+        _run("nft", f"add {self._table}; delete {self._table}")
+
+
 class Network:
     """A bridge with hosts. Leaving the context removes all of them."""
 
@@ -135,7 +198,9 @@ class Network:
         self._tag = f"{os.getpid() % 100000}n{number}"
         self._prefix = _free_prefix(number)
         self._bridge = f"rb{self._tag}"
+        self._site_cleanup = contextlib.ExitStack()
         self.hosts: list[NetworkHost] = []
+        self.sites: dict[str, NetworkSite] = {}
 
     @property
     def subnet(self) -> str:
@@ -156,6 +221,7 @@ class Network:
         for host in self.hosts:
             _run("ip", "netns", "del", host._namespace, check=False)
         _run("ip", "link", "del", self._bridge, check=False)
+        self._site_cleanup.close()
 
     def add(self, name: str) -> NetworkHost:
         """Add a host to the bridge."""
@@ -176,6 +242,14 @@ class Network:
         _run(*inner, "link", "set", "lo", "up")
         return host
 
+    def move_to_site(self, host: NetworkHost, name: str) -> None:
+        """Connect the host to this site, which is created if necessary."""
+        if name not in self.sites:
+            tag = f"{self._tag}x{len(self.sites)}"
+            self.sites[name] = NetworkSite(tag, self._bridge, self._site_cleanup)
+        self.sites[name].hosts.append(host)
+        _run("ip", "link", "set", host._outside, "master", self.sites[name].bridge)
+
     def cut(self, host: NetworkHost, *others: NetworkHost) -> None:
         """Drop packets in both directions between `host` and each of `others`."""
         host.drop_packets_to(*others)
@@ -183,6 +257,8 @@ class Network:
             other.drop_packets_to(host)
 
     def heal(self) -> None:
+        for site in self.sites.values():
+            site.heal()
         for host in self.hosts:
             host.heal(other for other in self.hosts if other is not host)
 

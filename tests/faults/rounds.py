@@ -70,9 +70,6 @@ EVIDENCE = Path("/tmp/regnal-fault-rounds")
 WARM_UP = 2.0
 """Seconds of undisturbed writing before each fault."""
 
-STABLE_FOR = 4.0
-"""Seconds after recovery at which the cluster must be healthy again."""
-
 RECOVERY_LIMIT = 90.0
 """Seconds after the end of a fault within which the cluster must recover unaided."""
 
@@ -119,6 +116,9 @@ class FaultRound:
 
 class FaultRun:
     """Any number of rounds on one cluster with one workload."""
+
+    stable_for = 4.0
+    """Seconds after recovery at which the cluster must be healthy again."""
 
     def __init__(
         self,
@@ -187,7 +187,7 @@ class FaultRun:
             self._lab.scenario.wait("recovery", self._is_healthy, RECOVERY_LIMIT)
             one.recovered = time.monotonic() - ended
             # Some effects of a fault appear only after the first recovery.
-            hold_for(STABLE_FOR)
+            hold_for(self.stable_for)
             self._lab.scenario.wait("recovery", self._is_healthy, RECOVERY_LIMIT)
         except DemoFailed as error:
             one.problems.append(
@@ -195,6 +195,7 @@ class FaultRun:
             )
             self._context.clear_faults()
         self._check(one, started, started_wall)
+        self._check_journals(one, started_wall, fault.expected)
         if self._keep_all or not one.passed:
             self._save_evidence(one)
         return one
@@ -237,7 +238,6 @@ class FaultRun:
         if stale and self._mode == "sync":
             one.problems.append(f"{len(stale)} stale reads, such as {stale[0]}")
         self._check_logs(one, started_wall)
-        self._check_journals(one, started_wall)
 
     def _check_rows(self, one: FaultRound) -> None:
         leader = self._lab.cluster.leader()
@@ -275,7 +275,9 @@ class FaultRun:
                 f"logs: {old.server} and {new.server} were both writable for {overlap:.3f} s"
             )
 
-    def _check_journals(self, one: FaultRound, since: float) -> None:
+    def _check_journals(
+        self, one: FaultRound, since: float, expected: frozenset[str]
+    ) -> None:
         journals = {
             member.name: member.journal
             for member in self._context.members
@@ -303,7 +305,6 @@ class FaultRun:
         one.explained = (
             ", ".join(dict.fromkeys(incident.cause for incident in outages)) or "-"
         )
-        expected = fault_by_name(one.fault).expected
         if expected and not expected & {incident.cause for incident in outages}:
             one.remarks.append(f"explain reports {one.explained}, not {min(expected)}")
 
