@@ -370,3 +370,5 @@ class TakeoverDue(Decision):
     )
     leader: MemberName
     revision: Revision
+    absent: tuple[MemberName, ...] = ()
+    """The standbys at the leader's site that were asked for a vote and sent none."""

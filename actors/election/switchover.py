@@ -17,6 +17,7 @@ from regnal.actors.election.successors import (
 )
 from regnal.actors.rule_list import RuleResult, known_as, logged_as
 from regnal.actors.shared.candidates import ElectionCandidate
+from regnal.actors.shared.cross_site import REMOTE_MODES
 from regnal.actors.step import Fact
 from regnal.messages.base import LSN, Instant, MemberName
 from regnal.messages.candidacy import SwitchoverRefused
@@ -145,11 +146,14 @@ def _transfer_lease(
 def _is_needed_for_commits(state: Election, chosen: MemberName) -> bool:
     """Return True if the successor's first commits may wait for this member.
 
-    That is the case unless enough other members are synchronous standbys already.
+    That is the case unless enough other members are synchronous standbys already, and their
+    sites do not matter.
     """
     assert state.settings is not None
     if not state.settings.is_synchronous:
         return False
+    if state.settings.synchronous_cross_site in REMOTE_MODES:
+        return True
     sync = state.cluster.sync if state.cluster else None
     others = [name for name in sync.standbys if name != chosen] if sync else []
     return len(others) < max(state.settings.synchronous_node_count, 1)

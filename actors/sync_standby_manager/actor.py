@@ -22,6 +22,7 @@ from regnal.actors.sync_standby_manager import (
     missed_heartbeats,
     reconnection,
 )
+from regnal.actors.sync_standby_manager.cross_site import announce_cross_site
 from regnal.actors.sync_standby_manager.rules import (
     delete_the_key_when_the_mode_is_off,
     look_for_standbys,
@@ -59,7 +60,7 @@ from regnal.messages.postgres import (
 )
 from regnal.messages.settings import ConfigurationApplied, ConfigurationRejected
 from regnal.messages.synchronous import StandbyNamesFound
-from regnal.messages.takeover import BeatsBegun, StandbysHeard
+from regnal.messages.takeover import BeatsBegun, StandbysHeard, TakeoverDue
 from regnal.messages.timers import TimerFired
 
 
@@ -72,6 +73,7 @@ def handle(
     step = _apply_takeover_rules(
         first_that_applies(RULES, updated, envelope.at), envelope.at
     )
+    step = announce_cross_site(step)
     if timers:
         rule = step.rule or "wait_for_the_standbys_to_reconnect"
         step = replace(step, emitted=(*step.emitted, *timers), rule=rule)
@@ -151,6 +153,7 @@ SYNC_STANDBY_MANAGER = ActorDefinition(
         GuardStarted,
         BeatsBegun,
         StandbysHeard,
+        TakeoverDue,
         ShutdownRequested,
         TimerFired,
     ),

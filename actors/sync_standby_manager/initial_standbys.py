@@ -10,6 +10,7 @@ them (`rules._release_held_commits`).
 """
 
 from regnal.actors.rule_list import RuleResult
+from regnal.actors.shared.cross_site import is_preferred_site
 from regnal.actors.sync_standby_manager.heartbeat_targets import (
     heartbeats_for,
     targets_among,
@@ -54,6 +55,7 @@ def candidates(manager: SyncManager) -> Voters | None:
     eligible = [m for m in eligible if not _is_ahead(m, manager, promotion)]
     eligible.sort(
         key=lambda member: (
+            not is_preferred_site(member.site, settings),
             former is None or not former.allows(member.name),
             -member.tags.sync_priority,
             -member.tags.failover_priority,
@@ -62,6 +64,10 @@ def candidates(manager: SyncManager) -> Voters | None:
     )
     chosen = eligible[: max(settings.synchronous_node_count, 1)]
     voters = Voters(tuple(sorted(sender_key(member.name) for member in chosen)))
+    if manager.expects_remote_standby and manager.remote_members.isdisjoint(
+        voters.names
+    ):
+        return None
     return voters if heartbeats_for(manager, voters) is not None else None
 
 

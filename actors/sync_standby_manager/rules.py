@@ -98,6 +98,10 @@ def take_the_next_step(manager: SyncManager, now: Instant) -> OptionalResult:
     }
     if manager.awaits_followers and not situation.desired:
         return None
+    if manager.awaits_remote_standby and manager.remote_members.isdisjoint(
+        situation.desired
+    ):
+        return None
     if manager.first_standbys is not None and manager.holds_commits:
         return _release_held_commits(manager, situation, now, facts)
     match next_change(situation):
@@ -249,7 +253,9 @@ def _value_before_promotion(manager: SyncManager) -> str:
     (`is_on_current_timeline`).
     """
     expects_standbys = manager.is_about_to_lead and (
-        manager.holds_commits or bool(manager.expected_followers)
+        manager.holds_commits
+        or bool(manager.expected_followers)
+        or manager.expects_remote_standby
     )
     must_wait = expects_standbys or manager.is_strict or _may_succeed_leader(manager)
     return PLACEHOLDER if must_wait else ""
@@ -270,9 +276,8 @@ def _may_succeed_leader(manager: SyncManager) -> bool:
     if request.candidate is None and not manager.settings.tags.may_lead:
         return False
     is_candidate = request.candidate in (None, manager.member)
-    return is_candidate and any(
-        name != sender_key(request.leader) for name in manager.expected_followers
-    )
+    others = {*manager.expected_followers} - {sender_key(request.leader)}
+    return is_candidate and (bool(others) or manager.expects_remote_standby)
 
 
 def look_for_standbys(manager: SyncManager, now: Instant) -> OptionalResult:
@@ -342,7 +347,11 @@ def _expects_connection(manager: SyncManager, now: Instant) -> bool:
     """Return True if a standby, or a connection that used a standby's name, may connect
     soon.
     """
-    do_commits_wait = manager.awaits_followers or manager.awaits_upgraded_standby
+    do_commits_wait = (
+        manager.awaits_followers
+        or manager.awaits_remote_standby
+        or manager.awaits_upgraded_standby
+    )
     if manager.is_primary and (now < manager.watch_until or do_commits_wait):
         return True
     return now < manager.look_until and _needs_more_standbys(manager)

@@ -1,6 +1,11 @@
 """Choose the synchronous standbys, as a pure function of the primary's status."""
 
 from regnal.actors.shared.candidates import STARTING_STATES
+from regnal.actors.shared.cross_site import (
+    effective_mode,
+    is_allowed_site,
+    is_preferred_site,
+)
 from regnal.actors.sync_standby_manager.stalled_standbys import confirmed_position
 from regnal.messages.application_name import (
     PLACEHOLDER,
@@ -47,6 +52,7 @@ class Standby:
     failover_priority: int
     is_impaired: bool = False
     is_replay_stalled: bool = False
+    site: str | None = None
 
     @property
     def key(self) -> str:
@@ -126,6 +132,7 @@ def streaming_standbys(
             failover_priority=member.tags.failover_priority,
             is_impaired=member.refuses_clients or member.disk_full or is_starting,
             is_replay_stalled=member.replay_stalled,
+            site=member.site,
         )
         # Of two connections with the same name, only the lower LSN is certain.
         other = found.get(standby.key)
@@ -146,7 +153,9 @@ def choose_standbys(
     `current` holds the lowercase names in the `sync` key, which are preferred among
     equals.
     """
-    eligible = [s for s in standbys if s.may_be_chosen]
+    eligible = [
+        s for s in standbys if s.may_be_chosen and is_allowed_site(s.site, settings)
+    ]
     # Avoid a name that another connection shares, if there is an alternative (SYNC-17).
     if any(s.may_lead and not s.is_shared for s in eligible):
         eligible = [s for s in eligible if not s.is_shared]
@@ -169,6 +178,7 @@ def choose_standbys(
     count = max(settings.synchronous_node_count, 1)
     if status.server_version < VERSION_9_6:
         count = 1
+    eligible = _narrow_by_site(eligible, count, settings)
     if uses_quorum(settings, status):
         promotable = [s for s in eligible if s.may_lead]
         # Include non-promotable standbys only if there are too few others
@@ -178,6 +188,36 @@ def choose_standbys(
         return names, min(count, len(names))
     names = tuple(sorted(s.name for s in eligible[:count]))
     return names, len(names)
+
+
+def _narrow_by_site(
+    ranked: list[Standby], count: int, settings: Settings
+) -> list[Standby]:
+    """Return the standbys at the preferred sites, and only as many others as `count` requires.
+
+    With more, a quorum could confirm a commit without any of the preferred ones.
+    """
+    if effective_mode(settings) == "balanced":
+        return sorted(ranked, key=lambda one: _turn(one, ranked, settings))[:count]
+    preferred = [one for one in ranked if is_preferred_site(one.site, settings)]
+    if len(preferred) == len(ranked):
+        return ranked
+    preferred = [one for one in preferred if not one.is_silent]
+    others = [one for one in ranked if one not in preferred]
+    return (preferred + others)[: max(count, len(preferred))] if preferred else others
+
+
+def _turn(
+    standby: Standby, ranked: list[Standby], settings: Settings
+) -> tuple[bool, bool, int, bool]:
+    """Return a sort key that takes one standby from each site in turn, the local site last."""
+    rank_at_site = [one for one in ranked if one.site == standby.site].index(standby)
+    return (
+        standby.is_silent,
+        not standby.site,
+        rank_at_site,
+        standby.site == settings.site,
+    )
 
 
 def uses_quorum(settings: Settings, status: PostgresStatus) -> bool:

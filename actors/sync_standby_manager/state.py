@@ -6,6 +6,12 @@ from typing import Literal
 
 from regnal.actors.facts import Facts
 from regnal.actors.foreign.provisional_lease import has_leased_as_replaced_primary
+from regnal.actors.shared.cross_site import (
+    REMOTE_MODES,
+    effective_mode,
+    is_allowed_site,
+    is_remote,
+)
 from regnal.actors.shared.synchronous_standby_names import (
     BLOCK_COMMITS,
     StandbyNames,
@@ -33,7 +39,7 @@ from regnal.messages.application_name import (
 from regnal.messages.base import LSN, Instant, MemberName, Seconds
 from regnal.messages.cluster import SyncState
 from regnal.messages.frozen import frozen
-from regnal.messages.takeover import SendBeats, TakeoversJudged
+from regnal.messages.takeover import SendBeats, TakeoverDue, TakeoversJudged
 from regnal.messages.term_record import Term
 from regnal.messages.upgrade import UpgradeRecord
 
@@ -262,6 +268,16 @@ class SyncManager(Facts):
     is_shutting_down: bool = False
     """True once the daemon has been asked to shut down."""
 
+    # `synchronous_cross_site`.
+    site_takeover: TakeoverDue | None = None
+    """The last takeover by this member, if members at the leader's site did not respond."""
+
+    remote_until: Instant = 0.0
+    """Like `followers_until`, for the wait for a standby at another site."""
+
+    is_cross_site: bool | None = None
+    """The last `CrossSiteChanged.is_cross_site` of this leader, or None if there is none."""
+
     # The wait for an upgraded standby.
     upgrade: UpgradeRecord | None = None
     """The record while its step is `upgraded`, and otherwise None."""
@@ -419,17 +435,60 @@ class SyncManager(Facts):
         return.
         """
         members = self.cluster.members if self.cluster else ()
+        due, former = self.site_takeover, self.former_key
+        absent = (
+            due.absent if due and former and due.revision == former.revision else ()
+        )
         return tuple(
             sorted(
                 sender_key(member.name)
                 for member in members
                 if member.is_running
                 and member.role == "replica"
-                and member.name != self.member
+                and member.name not in (self.member, *absent)
+                and self._allows_site(member.site)
                 and member.tags.may_be_synchronous
                 and member.tags.replicatefrom in (None, self.member)
             )
         )
+
+    def _allows_site(self, site: str | None) -> bool:
+        return self.settings is None or is_allowed_site(site, self.settings)
+
+    @property
+    def wants_remote_standby(self) -> bool:
+        """Return True if the commits of this member should wait for another site."""
+        return (
+            self.settings is not None and effective_mode(self.settings) in REMOTE_MODES
+        )
+
+    @property
+    def remote_members(self) -> frozenset[str]:
+        """Return the normalized names of the possible synchronous standbys at other sites."""
+        members = self.cluster.members if self.cluster else ()
+        site = self.settings.site if self.settings else None
+        return frozenset(
+            sender_key(one.name)
+            for one in members
+            if is_remote(one.site, site) and one.tags.may_be_synchronous
+        )
+
+    @property
+    def expects_remote_standby(self) -> bool:
+        """Return True if the first commits after a promotion should wait for another site.
+
+        That includes the former leader of a switchover, which may be the only member there.
+        """
+        if not self.wants_remote_standby or self.cluster is None:
+            return False
+        request = self.cluster.failover
+        former = (sender_key(request.leader),) if request and request.leader else ()
+        return not self.remote_members.isdisjoint((*self.expected_followers, *former))
+
+    @property
+    def awaits_remote_standby(self) -> bool:
+        """True while the first commits after a promotion wait for another site."""
+        return self.remote_until > 0 and self.holds_commits
 
     @property
     def awaits_followers(self) -> bool:
@@ -590,7 +649,11 @@ class SyncManager(Facts):
             or (since is not None and standby.flushed >= since)
         )
         responsive = tuple(standby for standby in found if not standby.is_silent)
-        eligible = [one for one in responsive if one.may_be_chosen and one.may_lead]
+        eligible = [
+            one
+            for one in responsive
+            if one.may_be_chosen and one.may_lead and self._allows_site(one.site)
+        ]
         needed = max(self.settings.synchronous_node_count if self.settings else 1, 1)
         return responsive if len(eligible) >= needed else found
 

@@ -52,7 +52,7 @@ from regnal.messages.postgres import (
     SynchronousStandbysSet,
 )
 from regnal.messages.settings import ConfigurationApplied, ConfigurationRejected
-from regnal.messages.takeover import BeatsBegun, StandbysHeard
+from regnal.messages.takeover import BeatsBegun, StandbysHeard, TakeoverDue
 from regnal.messages.timers import TimerFired
 
 HEARTBEAT = "heartbeat"
@@ -81,6 +81,9 @@ Afterward, it is found by the poll in each `loop_wait` cycle.
 
 FOLLOWER_TIMEOUT: Seconds = 1.0
 """Time after a promotion for which commits wait for an expected standby to stream."""
+
+REMOTE_FOLLOWER_TIMEOUT: Seconds = 5.0
+"""The same for a standby at another site, which may be the restarting former leader."""
 
 RECONNECT_WINDOW: Seconds = 30.0
 """Time within which a terminated connection that used a standby's name would reconnect."""
@@ -142,6 +145,8 @@ def update(
                 or now < max(manager.look_until, manager.watch_until)
             )
             return replace(manager, look_due=name == POLL_TIMER and expected)
+        case TakeoverDue(absent=absent):
+            return replace(manager, site_takeover=message if absent else None)
         case ShutdownRequested():
             return replace(manager, is_shutting_down=True)
         case StoreAnswered():
@@ -323,6 +328,8 @@ def _update_from_postgres(
             updated = replace(manager, silences=found, is_observed=True)
             if now >= updated.followers_until:
                 updated = replace(updated, followers_until=0.0)
+            if now >= updated.remote_until > 0:
+                updated = replace(updated, remote_until=0.0)
             updated = _apply_status(_watch_stalled_standbys(updated), status)
             updated = update_impostors(updated, now)
             return update_upgrade_wait(_account_for_foreign_senders(updated, now), now)
@@ -369,6 +376,9 @@ def _apply_promotion(manager: SyncManager, lsn: LSN, now: Instant) -> SyncManage
         doubtful=(NO_STANDBYS,) if names_any and not is_certain else manager.doubtful,
         ask_again_at=now,
         followers_until=now + FOLLOWER_TIMEOUT,
+        remote_until=now + REMOTE_FOLLOWER_TIMEOUT
+        if manager.expects_remote_standby
+        else 0.0,
         key_written_at=now,
         takeover=replace(manager.takeover, may_be_taken=may_be_taken),
         # The former leader's standbys are about to connect.

@@ -19,7 +19,7 @@ deposed primary (`may_resume`).
 LSNs are comparable because every standby in `sync` has streamed from this leader, so
 its WAL is a prefix of the leader's. The first standbys of a new leader may not have
 streamed from it yet, and must prove separately that they lack nothing
-(`has_earlier_commits`).
+(`has_earlier_commits`). So must a standby outside `sync` (`local_standbys.py`).
 
 Acknowledging a heartbeat commits a standby to one thing only: it makes no promise until
 `takeover_after` has passed since that heartbeat. A standby without a promise can always
@@ -39,6 +39,13 @@ the leader key returned.
 from regnal.actors.rule_list import RuleResult
 from regnal.actors.shared.sites import site_of
 from regnal.actors.shared.upstreams import upstream_to_follow
+from regnal.actors.takeover.local_standbys import (
+    LOCAL_TAKEOVER_TIMEOUT,
+    RESPONSE_TIMEOUT,
+    has_leaders_history,
+    local_votes,
+    wants_to_take_over,
+)
 from regnal.actors.takeover.state import ReplicationPromise, TakeoverState
 from regnal.messages.base import LSN, Instant, MemberName, Seconds
 from regnal.messages.cluster import SyncState
@@ -57,6 +64,12 @@ from regnal.messages.timers import SetTimer
 
 RANK_TIMER = "takeover:try"
 """Name of the timer that ends the wait for better-ranked standbys."""
+
+LOCAL_TIMERS = {
+    "takeover:response": RESPONSE_TIMEOUT,
+    "takeover:local": LOCAL_TAKEOVER_TIMEOUT,
+}
+"""The timers that end the waits for the local standbys, with their durations."""
 
 RETRY_TIMER = "takeover:again"
 """Name of the timer for retrying a promise that PostgreSQL could not fulfill."""
@@ -139,6 +152,7 @@ def listen_for_the_leader(
             answers=True,
             is_silent=False,
             may_try_at=None,
+            ready_at=None,
         ),
         emitted=(desired,),
     )
@@ -176,7 +190,9 @@ def promise_to_receive_nothing(
     key = state.key
     if key is None or key.leader is None or not state.can_promise:
         return None
-    if not state.is_silent or state.promise is not None:
+    if not _misses_leader(state, key) or state.promise is not None:
+        return None
+    if not key.lists(state.member) and len(_promised_votes(state)) <= key.quorum:
         return None
     missing = [other for other in state.other_votes if other.says != "hears"]
     if state.refused == key.revision or len(missing) < key.quorum:
@@ -204,13 +220,16 @@ def tell_the_others(
         return None
     vote = _own_vote(state, key)
     has_not_voted = state.told is None or state.told.revision != key.revision
-    if vote == state.told or (has_not_voted and vote.says == "hears"):
+    is_due = (
+        vote.says != "hears" if key.lists(state.member) else bool(state.other_votes)
+    )
+    if vote == state.told or (has_not_voted and not is_due):
         return None
     return RuleResult(
         replace(state, told=vote),
         emitted=(
             TellStance(
-                to=state.other_standbys(key),
+                to=_recipients(state, key),
                 stance=vote,
                 every=key.takeover_after / VOTES_PER_INTERVAL,
             ),
@@ -228,13 +247,29 @@ def take_over(state: TakeoverState, now: Instant) -> RuleResult[TakeoverState] |
         return None
     if not state.can_promise or state.due == key.revision:
         return None
-    promised = [other for other in state.other_votes if other.says == "promised"]
+    promised = _promised_votes(state)
+    if not key.lists(state.member):
+        # Its own promise does not count.
+        key = key.model_copy(update={"quorum": key.quorum + 1})
     if not has_enough_votes(end, promised, key) or not has_earlier_commits(
         state, end, key
     ):
         return None
     better = [other for other in promised if _ranks_higher(other, end, state)]
-    facts = {"end": end, "promised": promised, "sync": key}
+    facts = {"end": end, "promised": promised, "sync": state.key}
+    wait = _wait_for_local_standbys(state, key, end)
+    if wait and state.ready_at is None:
+        return RuleResult(
+            replace(state, ready_at=now),
+            emitted=tuple(
+                SetTimer(name=name, at=now + after)
+                for name, after in LOCAL_TIMERS.items()
+            ),
+            name="wait_for_the_local_standbys",
+            facts=facts,
+        )
+    if state.ready_at is not None and now < state.ready_at + wait:
+        return None
     if better and state.may_try_at is None:
         # Let better-ranked standbys try first. This one is equally safe if they do not.
         try_at = now + key.takeover_after / 2 * len(better)
@@ -246,10 +281,44 @@ def take_over(state: TakeoverState, now: Instant) -> RuleResult[TakeoverState] |
         )
     if better and state.may_try_at is not None and now < state.may_try_at:
         return None
+    absent = tuple(
+        name for name, vote in local_votes(state, key).items() if vote is None
+    )
     return RuleResult(
         replace(state, due=key.revision),
-        emitted=(TakeoverDue(leader=key.leader, revision=key.revision),),
+        emitted=(TakeoverDue(leader=key.leader, revision=key.revision, absent=absent),),
         facts=facts,
+    )
+
+
+def _wait_for_local_standbys(state: TakeoverState, key: SyncState, end: LSN) -> Seconds:
+    """Return how long this standby leaves the takeover to those at the leader's site."""
+    votes = local_votes(state, key).values()
+    is_contested = any(
+        vote.says == "misses"
+        or (vote.says == "promised" and _ranks_higher(vote, end, state))
+        for vote in votes
+        if vote is not None and not key.lists(vote.member)
+    )
+    if is_contested:
+        return LOCAL_TAKEOVER_TIMEOUT
+    return RESPONSE_TIMEOUT if None in votes else 0.0
+
+
+def _promised_votes(state: TakeoverState) -> list[TakeoverVote]:
+    return [other for other in state.other_votes if other.says == "promised"]
+
+
+def _misses_leader(state: TakeoverState, key: SyncState) -> bool:
+    return (
+        state.is_silent if key.lists(state.member) else wants_to_take_over(state, key)
+    )
+
+
+def _recipients(state: TakeoverState, key: SyncState) -> tuple[ProbeTarget, ...]:
+    """Return the other standbys that take part in the takeover."""
+    return state.other_standbys(
+        key.model_copy(update={"standbys": (*key.standbys, *state.local_standbys)})
     )
 
 
@@ -267,6 +336,8 @@ def has_earlier_commits(state: TakeoverState, end: LSN, key: SyncState) -> bool:
 
     Later commits need no check, because each of the first standbys has confirmed them.
     """
+    if not key.lists(state.member):
+        return has_leaders_history(state, key)
     first, streamed = key.first_standbys, state.streamed
     if first is None:
         return True
@@ -300,7 +371,7 @@ def _listen_command(state: TakeoverState) -> ListenForLeader | None:
     voters, needed = _voters_to_test(state)
     return ListenForLeader(
         leader=leader,
-        after=key.takeover_after if key else None,
+        after=key.takeover_after if key and key.lists(state.member) else None,
         revision=key.revision if key else None,
         can_promise=_can_promise_at_once(state),
         voters=voters,
@@ -377,7 +448,7 @@ def _own_vote(state: TakeoverState, key: SyncState) -> TakeoverVote:
         member=state.member,
         leader=key.leader,
         revision=key.revision,
-        says="misses" if state.is_silent else "hears",
+        says="misses" if _misses_leader(state, key) else "hears",
     )
     end = state.final_lsn
     if end is None:

@@ -1,6 +1,8 @@
 """The state of the takeover actor on a standby."""
 
 from regnal.actors.facts import Facts
+from regnal.actors.shared.cross_site import REMOTE_MODES
+from regnal.actors.shared.sites import site_of
 from regnal.messages.base import LSN, Instant, MemberName, Timeline
 from regnal.messages.cluster import Revision, SyncState
 from regnal.messages.frozen import frozen
@@ -15,6 +17,9 @@ RECEIVER_STOP_MIN_VERSION = 140000
 Since version 14, the startup process reports that replay has paused, which shows that
 it has reread its settings.
 """
+
+LOCAL_TAKEOVER_PROTOCOL = 5
+"""First protocol version whose members take part in a takeover without being in `sync`."""
 
 RECEIVING_PHASES: tuple[Phase, ...] = ("standby", "following", "checking")
 """Phases of a running standby, including the divergence check after it loses its
@@ -115,6 +120,9 @@ class TakeoverState(Facts):
     may_try_at: Instant | None = None
     """End of the wait for better-ranked standbys, or None if this one is not waiting."""
 
+    ready_at: Instant | None = None
+    """Start of the wait for the local standbys, or None if there is no such wait."""
+
     @property
     def key(self) -> SyncState | None:
         """Return the `sync` key if it lets this standby take over from the leader, else
@@ -126,9 +134,35 @@ class TakeoverState(Facts):
             return None
         if sync.leader is None or sync.leader != cluster.leader_name:
             return None
-        if sync.leader == self.member or not sync.lists(self.member):
+        if sync.leader == self.member:
             return None
-        return sync
+        return (
+            sync
+            if sync.lists(self.member) or self.member in self.local_standbys
+            else None
+        )
+
+    @property
+    def local_standbys(self) -> tuple[MemberName, ...]:
+        """Return the standbys at the leader's site, if `synchronous_cross_site` may keep them
+        out of `sync`.
+        """
+        cluster, settings = self.cluster, self.settings
+        if (
+            not cluster
+            or not settings
+            or settings.synchronous_cross_site not in REMOTE_MODES
+        ):
+            return ()
+        site = site_of(cluster.leader_name, cluster.members)
+        return tuple(
+            one.name
+            for one in cluster.members
+            if site and one.site == site and one.name != cluster.leader_name
+            if one.api_url
+            and one.is_running
+            and one.protocol >= LOCAL_TAKEOVER_PROTOCOL
+        )
 
     @property
     def can_promise(self) -> bool:

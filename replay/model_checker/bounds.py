@@ -31,6 +31,8 @@ Fault = Literal[
     "kill_daemon_and_guard",
     "wipe_store",
     "restore_store",
+    "kill_site",
+    "cut_site",
 ]
 """A fault kind. Kinds that the simulator also supports have the same names as in
 `regnal simulate --fault`.
@@ -112,6 +114,9 @@ class ModelBounds:
     failing_hooks: tuple[MemberName, ...] = ()
     """The members whose `pre_promote` command always fails."""
 
+    sites: tuple[str, ...] = ()
+    """The site of each member, if they have any. `symmetric` must then be False."""
+
     settings: dict[str, object] = field(default_factory=dict)
 
     @property
@@ -125,6 +130,7 @@ class ModelBounds:
         values: dict[str, object] = {
             "name": name,
             "scope": "model",
+            "site": self.sites[NAMES.index(name)] if self.sites else None,
             "conn_url": f"postgres://{name}:5432/postgres",
             "api_url": f"http://{name}:8008/patroni",
             "version": "4.1.5",

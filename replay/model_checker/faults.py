@@ -1,6 +1,6 @@
 """Faults, repairs and administrator requests in the model."""
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 
 from regnal.messages.cluster import FailoverRequest, StorePosition, StoreWentBack
 from regnal.messages.daemon import ShutdownRequested
@@ -37,6 +37,13 @@ def generate_faults(
                     yield Move(kind, index), transition
     if "cut_pair" in bounds.kinds:
         yield from _generate_partitions(context, remaining)
+    for site in dict.fromkeys(bounds.sites):
+        lost = [index for index, one in enumerate(bounds.sites) if one == site]
+        for kind, inject in (("kill_site", _kill_site), ("cut_site", _cut_site)):
+            if kind in bounds.kinds:
+                transition = PendingTransition(context, remaining)
+                inject(transition, lost)
+                yield Move(kind, lost[0]), transition
     if "delete_leader_key" in bounds.kinds and state.keys.lock is not None:
         transition = PendingTransition(context, remaining)
         transition.change_keys(lock=None)
@@ -143,6 +150,16 @@ def _kill_host(transition: PendingTransition, index: int) -> bool:
     return True
 
 
+def _kill_site(transition: PendingTransition, lost: list[int]) -> None:
+    for index in lost:
+        _kill_host(transition, index)
+
+
+def _cut_site(transition: PendingTransition, lost: list[int]) -> None:
+    for index in lost:
+        cut_off(transition, index, together=lost)
+
+
 def _cut_from_dcs(transition: PendingTransition, index: int) -> bool:
     if not transition.hosts[index].linked:
         return False
@@ -150,9 +167,11 @@ def _cut_from_dcs(transition: PendingTransition, index: int) -> bool:
     return True
 
 
-def cut_off(transition: PendingTransition, index: int) -> bool:
-    """Isolate a member from the DCS and from all other members."""
-    others = (other for other in range(len(transition.hosts)) if other != index)
+def cut_off(
+    transition: PendingTransition, index: int, together: Collection[int] = ()
+) -> bool:
+    """Isolate a member from the DCS and from all other members but those in `together`."""
+    others = set(range(len(transition.hosts))) - {index, *together}
     pairs = {(min(index, other), max(index, other)) for other in others}
     if not transition.hosts[index].linked or pairs <= {*transition.state.cut}:
         return False

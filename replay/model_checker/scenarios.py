@@ -48,6 +48,16 @@ that only one of them has to stop receiving WAL.
 """
 
 
+def _build_site_bounds(cross_site: str, **fields: Any) -> ModelBounds:
+    """Return the bounds of an early takeover with the leader and one standby at one site."""
+    settings = {**TAKEOVER["settings"], "synchronous_cross_site": cross_site}
+    return _build_bounds(
+        **{**TAKEOVER, "settings": settings, **fields},
+        sites=("east", "east", "west"),
+        symmetric=False,
+    )
+
+
 SCENARIOS: tuple[ModelScenario, ...] = (
     ModelScenario(
         "beginning",
@@ -180,6 +190,19 @@ SCENARIOS: tuple[ModelScenario, ...] = (
             "which may return; one fault"
         ),
         _build_bounds(**{**TAKEOVER, "synchronous_mode": "on"}, kinds=TAKEOVER_FAULTS),
+        "silent",
+    ),
+    ModelScenario(
+        "site-loss",
+        "two sites with prefer_remote; a site or a host loses power or is cut off at any time",
+        _build_site_bounds(
+            "prefer_remote", kinds=("kill_site", "cut_site", "kill_host", "cut_off")
+        ),
+    ),
+    ModelScenario(
+        "site-takeover",
+        "remote_only: the leader has just timed out, and its local standby may take over; one fault",
+        _build_site_bounds("remote_only", kinds=TAKEOVER_FAULTS, synchronous_mode="on"),
         "silent",
     ),
     ModelScenario(
