@@ -63,6 +63,7 @@ from regnal.events.safety import (
     WatchdogActivated,
     WatchdogFailed,
 )
+from regnal.events.sites import CrossSiteChanged
 from regnal.events.upgrades import (
     UpgradeAbandoned,
     UpgradeCommitted,
@@ -104,6 +105,7 @@ EVENT_CLASSES: tuple[type[Event], ...] = (
     PostgresRebuilt,
     PostgresOperationFailed,
     SynchronousStandbysChanged,
+    CrossSiteChanged,
     SlotChanged,
     SlotRefused,
     StoreLost,

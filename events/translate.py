@@ -58,6 +58,7 @@ from regnal.events.safety import (
     ConfigurationRejected,
     PauseChanged,
 )
+from regnal.events.sites import CROSS_SITE_KIND, cross_site_event
 from regnal.events.tracing import TraceName
 from regnal.events.translator_state import (
     TranslatorState,
@@ -97,7 +98,7 @@ TRANSLATED_MESSAGES: tuple[type[Message], ...] = (
     *CITUS_MESSAGES,
 )
 
-KINDS = frozenset(kind_of(word) for word in TRANSLATED_MESSAGES)
+KINDS = frozenset(kind_of(word) for word in TRANSLATED_MESSAGES) | {CROSS_SITE_KIND}
 """Kinds of the messages that produce events or change the state. Other messages need
 not be decoded.
 """
@@ -222,6 +223,8 @@ def _draft_other_events(
 ) -> tuple[TranslatorState, list[EventDraft]]:
     if isinstance(envelope.message, CITUS_MESSAGES):
         return memory, [EventDraft(citus_event(envelope.message))]
+    if kind_of(type(envelope.message)) == CROSS_SITE_KIND:
+        return memory, [EventDraft(cross_site_event(envelope.message))]
     if isinstance(envelope.message, SUSPICION_MESSAGES):
         return suspicion_events(memory, envelope, reporter)
     updated = record_promotion(memory, envelope, reporter)

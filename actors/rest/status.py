@@ -7,7 +7,9 @@ from operator import attrgetter
 from typing import Any
 
 from regnal.actors.rest.state import RestState, ScheduledRestart
+from regnal.actors.shared.cross_site import REMOTE_MODES
 from regnal.actors.shared.early_takeover import early_takeover_status
+from regnal.actors.shared.failover_forecast import are_commits_remote
 from regnal.actors.shared.member_status import MemberStatus
 from regnal.messages.base import LSN, JsonText, WallTime
 from regnal.messages.postgres import PostgresStatus, WalSender
@@ -290,6 +292,7 @@ def metrics(rest: RestState) -> JsonText:
     if rest.postgres is not None:
         values["patroni_pending_restart"] = int(rest.postgres.pending_restart)
     values |= _takeover_metrics(rest) | _backup_metrics(rest) | _citus_metrics(rest)
+    values |= _site_metrics(rest)
     if settings is not None:
         listed = view.failsafe if view is not None and view.failsafe else ()
         tags = settings.tags
@@ -319,6 +322,19 @@ def _takeover_metrics(rest: RestState) -> dict[str, float | str]:
         "regnal_takeover_possible": int(found.after is not None),
         "regnal_takeover_hindrance": found.blocker,
     }
+
+
+def _site_metrics(rest: RestState) -> dict[str, float | str]:
+    """Return the metric of a leader whose commits should wait for another site."""
+    settings, view = rest.settings, rest.cluster
+    if settings is None or view is None or view.leader_name != rest.member:
+        return {}
+    if (
+        settings.synchronous_cross_site not in REMOTE_MODES
+        or settings.is_standby_cluster
+    ):
+        return {}
+    return {"regnal_commits_cross_site": int(are_commits_remote(view, settings))}
 
 
 def _citus_metrics(rest: RestState) -> dict[str, float | str]:

@@ -1,10 +1,10 @@
-"""Predict the outcome of the election that would follow the loss of the leader's host.
+"""Predict the outcome of the loss of the leader's host, or of a whole site.
 
 The forecast removes the leader key from a snapshot, and applies the election's own
 ranking and voting rules to the current status of the other members. It decides nothing.
 """
 
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping, Sequence
 from typing import Literal
 
 from regnal.actors.shared.candidates import (
@@ -13,11 +13,18 @@ from regnal.actors.shared.candidates import (
     rank_candidates,
     running_primary,
 )
+from regnal.actors.shared.cross_site import (
+    REMOTE_MODES,
+    commits_leave_site,
+    effective_mode,
+    is_allowed_site,
+    is_remote,
+)
 from regnal.actors.shared.early_takeover import early_takeover_status
 from regnal.actors.shared.sites import site_of
 from regnal.actors.shared.votes import is_not_ahead, required_votes
 from regnal.messages.base import Bytes, MemberName, Seconds
-from regnal.messages.cluster import ClusterView, SyncState
+from regnal.messages.cluster import ClusterView, MemberView, SyncState
 from regnal.messages.frozen import frozen, replace
 from regnal.messages.probes import PeerStatus
 from regnal.messages.reasons import Reason, because
@@ -25,6 +32,9 @@ from regnal.messages.settings import Settings
 
 UNCONFIRMED_COMMIT_LEVELS = ("off", "local", "false", "no", "0")
 """Values of `synchronous_commit` with which commits wait for no standby."""
+
+CROSS_SITE_PROTOCOL = 5
+"""The first protocol version whose members apply `synchronous_cross_site`."""
 
 
 @frozen
@@ -50,6 +60,119 @@ class FailoverForecast:
     """The leader's WAL that the successor has not received, or None if it is unknown."""
 
 
+@frozen
+class SiteForecast:
+    """The expected result of losing all hosts of a site."""
+
+    site: str
+    failover: FailoverForecast | None
+    """The election that would follow, or None if the leader is at another site."""
+
+    keeps_commits: bool
+    """True if every acknowledged commit is certain to exist at another site."""
+
+    keeps_dcs: bool | None
+    """Whether the DCS keeps its majority, or None if that is unknown."""
+
+    delays_commits: bool
+    """True if too few of the current synchronous standbys remain to confirm a commit."""
+
+    blocks_commits: bool
+    """True if strict mode leaves the remaining leader without a synchronous standby."""
+
+
+def forecast_sites(
+    view: ClusterView,
+    settings: Settings,
+    peers: tuple[PeerStatus, ...],
+    holds: Mapping[MemberName, Reason],
+    dcs_servers: Sequence[Collection[MemberName]],
+) -> tuple[SiteForecast, ...]:
+    """Return a forecast for each site, if there are several and the leader's is known.
+
+    `dcs_servers` has, for each DCS server, the members on its host. A member without a site
+    could be at any of them, so it counts as lost with each.
+    """
+    leader, sites = view.leader_member, known_sites(view)
+    if leader is None or not leader.site or len(sites) < 2:
+        return ()
+    sync = view.sync if settings.is_synchronous else None
+    needed = len(sync.standbys) - sync.quorum if sync else 0
+    forecasts = []
+    for site in sites:
+        lost = {one.name for one in view.members if one.site == site}
+        outside = {one.name for one in view.members if is_remote(one.site, site)}
+        survivors = tuple(one for one in peers if one.name in outside and one.answered)
+        names = {one.name for one in survivors}
+        failover = None
+        if site == leader.site:
+            failover = forecast_failover(view, settings, survivors, holds)
+        next_leader = failover.successor if failover else leader.name
+        forecasts.append(
+            SiteForecast(
+                site,
+                failover,
+                keeps_commits=failover is None or are_commits_remote(view, settings),
+                keeps_dcs=_keeps_majority(dcs_servers, lost, names),
+                delays_commits=sync is not None
+                and sum(map(sync.lists, names)) < needed,
+                blocks_commits=would_block_commits(next_leader, names, view, settings),
+            )
+        )
+    return tuple(forecasts)
+
+
+def known_sites(view: ClusterView) -> list[str]:
+    return sorted({one.site for one in view.members if one.site})
+
+
+def are_commits_remote(view: ClusterView, settings: Settings) -> bool:
+    """Return True if commits wait for a standby outside the leader's site."""
+    return (
+        settings.is_synchronous
+        and settings.synchronous_commit not in UNCONFIRMED_COMMIT_LEVELS
+        and commits_leave_site(view)
+    )
+
+
+def settings_as_leader(member: MemberView | None, settings: Settings) -> Settings:
+    """Return the settings by which `member` would choose the sites of its standbys."""
+    site = member.site if member and member.protocol >= CROSS_SITE_PROTOCOL else None
+    return settings.model_copy(update={"site": site})
+
+
+def would_block_commits(
+    leader: MemberName | None,
+    remaining: Collection[MemberName],
+    view: ClusterView,
+    settings: Settings,
+) -> bool:
+    """Return True if `leader` needs a synchronous standby and finds none in `remaining`."""
+    if not (leader and settings.is_synchronous and settings.synchronous_mode_strict):
+        return False
+    own = settings_as_leader(view.member(leader), settings)
+    return not any(
+        one.is_running
+        and one.tags.may_be_synchronous
+        and is_allowed_site(one.site, own)
+        for one in view.members
+        if one.name in remaining and one.name != leader
+    )
+
+
+def _keeps_majority(
+    servers: Sequence[Collection[MemberName]],
+    lost: set[MemberName],
+    survivors: set[MemberName],
+) -> bool | None:
+    located = [one for one in servers if one]
+    if 2 * sum(map(survivors.issuperset, located)) > len(servers):
+        return True
+    if located and 2 * sum(map(lost.issuperset, located)) >= len(servers):
+        return False
+    return None
+
+
 def forecast_failover(
     view: ClusterView,
     settings: Settings,
@@ -66,6 +189,9 @@ def forecast_failover(
     by_name = {peer.name: peer for peer in peers}
     others = tuple(peer for peer in peers if peer.name != leader)
     candidates = _rank(others, view, settings)
+    local = _local_successor(others, view, settings, holds)
+    if local is not None:
+        candidates = (local, *(c for c in candidates if c.member != local.member))
     forecast = FailoverForecast(candidates)
     if settings.paused:
         return replace(forecast, blocker="paused")
@@ -85,11 +211,12 @@ def forecast_failover(
     if not free:
         return replace(forecast, blocker=holds[contenders[0].name])
     sync = view.sync if settings.is_synchronous else None
-    successor = next(
-        (one for one in free if _has_votes(one, others, sync, view, settings)), None
-    )
-    if successor is None:
+    elected = [one for one in free if _has_votes(one, others, sync, view, settings)]
+    if not elected:
         return replace(forecast, blocker=because("TOO_FEW_VOTERS"))
+    # A member that takes over early precedes those that wait for the lease.
+    early = (one for one in elected if _takeover_delay(one, others, view, settings))
+    successor = next(early, elected[0])
     return replace(
         forecast,
         successor=successor.name,
@@ -123,6 +250,38 @@ def _rank(
     return candidates if candidates and candidates[0].may_lead else rank(None)
 
 
+def _local_successor(
+    others: tuple[PeerStatus, ...],
+    view: ClusterView,
+    settings: Settings,
+    holds: Mapping[MemberName, Reason],
+) -> ElectionCandidate | None:
+    """Return the standby at the leader's site that takes over although `sync` omits it."""
+    local = tuple(
+        one
+        for one in others
+        if one.name not in holds
+        and not one.is_impaired
+        and _is_unlisted_local(one.name, view, settings)
+        and _takeover_delay(one, others, view, settings)
+    )
+    # The votes prove what `sync` otherwise would.
+    ranked = _rank(local, view.model_copy(update={"sync": None}), settings)
+    return next((one for one in ranked if one.may_lead), None)
+
+
+def _is_unlisted_local(name: MemberName, view: ClusterView, settings: Settings) -> bool:
+    member = view.member(name)
+    return (
+        member is not None
+        and effective_mode(settings_as_leader(member, settings)) in REMOTE_MODES
+        and member.site == site_of(view.leader_name, view.members)
+        and member.replication_state == "streaming"
+        and member.no_failover is None
+        and not (view.sync and (view.sync.lists(name) or view.sync.first_standbys))
+    )
+
+
 def _has_votes(
     candidate: PeerStatus,
     others: tuple[PeerStatus, ...],
@@ -150,7 +309,10 @@ def _takeover_delay(
     settings: Settings,
 ) -> Seconds | None:
     sync = view.sync.takeover_state if view.sync else None
-    if sync is None or not sync.lists(successor.name):
+    name = successor.name
+    if sync is None or not (
+        sync.lists(name) or _is_unlisted_local(name, view, settings)
+    ):
         return None
     if not _has_votes(successor, others, sync, view, settings):
         return None

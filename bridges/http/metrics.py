@@ -148,6 +148,12 @@ TAKEOVER_POSSIBLE = Metric(
 takeover.
 """
 
+COMMITS_CROSS_SITE = Metric(
+    "regnal_commits_cross_site",
+    "gauge",
+    "Value is 1 if a standby at another site confirms every commit, 0 otherwise.",
+)
+"""Reported by a leader if `synchronous_cross_site` asks for another site."""
 
 BACKUP_METRICS = (
     Metric(
@@ -189,7 +195,7 @@ def snapshot_metrics(snapshot: StatusSnapshot) -> Sequence[Measurement]:
     found = [Measurement(one, (Sample(values.get(one.name, 0)),)) for one in METRICS]
     found += [
         Measurement(one, (Sample(values[one.name]),))
-        for one in (*BACKUP_METRICS, CITUS_PROBLEMS)
+        for one in (*BACKUP_METRICS, CITUS_PROBLEMS, COMMITS_CROSS_SITE)
         if one.name in values
     ]
     for metric, reason in (

@@ -267,6 +267,17 @@ _RESPONSES: Mapping[str, Schema] = {
         unknown=typed("string|null", "The reason why `failover` is null."),
         leader=_OPTIONAL_STRING,
         failover={**_FAILOVER, "type": ["object", "null"]},
+        sites=array(
+            _object(
+                "site outcome is_harmful",
+                site=STRING,
+                outcome=typed("string", "What the loss of the site would cause."),
+                is_harmful=typed(
+                    "boolean", "Data loss or a lasting outage is possible."
+                ),
+            )
+        ),
+        site_warnings=array(STRING),
         backup=_object(
             "ended problem unknown",
             ended=typed("number|null", "The end of the newest backup, in Unix time."),

@@ -321,6 +321,8 @@ CLUSTER: dict[str, Node] = {
     "synchronous_cross_site": setting(
         "synchronous_cross_site",
         Choice(get_args(CrossSiteMode)),
+        is_critical=True,
+        fallback="prefer_remote",  # an invalid value must not disable protection
         description=(
             "The sites from which synchronous standbys are chosen, relative to the "
             "leader's `site`. Ignored if the leader has none."

@@ -55,6 +55,15 @@ def make_settings(
             f"takeover_after {takeover_after:g} has no effect: {takeover_blocker}. Standbys "
             "wait for the lease to expire"
         )
+    if document["synchronous_cross_site"] != "any":
+        if document["synchronous_mode"] == "off":
+            warnings.append(
+                "synchronous_cross_site has no effect without synchronous_mode"
+            )
+        elif not document.get("site"):
+            warnings.append(
+                "synchronous_cross_site has no effect while this member leads: it has no site"
+            )
     settings = Settings(
         **{
             **_direct_fields(DYNAMIC_SCHEMA, document),

@@ -66,7 +66,7 @@ from regnal.runtime.bus import Bus
 from regnal.runtime.client_options import ctl_options, dcs_options
 from regnal.runtime.clock_skew import RemoteClocks
 from regnal.runtime.configuration_bridge import ConfigurationBridge
-from regnal.runtime.console.shared_hosts import configured_dcs_hosts
+from regnal.runtime.console.shared_hosts import configured_dcs_hosts, ensemble_hosts
 from regnal.runtime.console.source import ClusterConsole
 from regnal.runtime.console.survey import member_fetcher
 from regnal.runtime.decision_log import DecisionLogger
@@ -146,6 +146,7 @@ class Daemon:
         self._arena_max = os.environ.get("PG_MALLOC_ARENA_MAX")
         self._client = ctl_options(effective)
         self._dcs_hosts = configured_dcs_hosts(dcs_options(effective))
+        self._ensemble = ensemble_hosts(dcs_options(effective))
         self._settings = effective.settings
         self._journal = open_journal(effective)
         self._clocks = RemoteClocks(self._journal.stamper)
@@ -353,6 +354,7 @@ class Daemon:
             try:
                 self._dcs_client.reconfigure(dcs_options(effective).options)
                 self._dcs_hosts = configured_dcs_hosts(dcs_options(effective))
+                self._ensemble = ensemble_hosts(dcs_options(effective))
             except DCSMisconfigured as error:
                 logger.error(
                     "Could not apply the new DCS options; keeping the old ones: %s",
@@ -458,6 +460,7 @@ class Daemon:
                     isinstance(self._dcs_client, EmbeddedDCS)
                     and self._dcs_client.lacks_spare_voter()
                 ),
+                lambda: self._ensemble,
             ),
         )
 

@@ -42,6 +42,7 @@ _STANDBY_NAMES = "synchronous_standby_names"
 _TIMING_OPTIONS = (
     *("ttl", "loop_wait", "retry_timeout"),
     *("takeover_after", "synchronous_mode", "synchronous_mode_strict"),
+    "synchronous_cross_site",
 )
 
 
@@ -172,6 +173,11 @@ def _timing_warnings(document: Mapping[str, Any]) -> Iterator[str]:
     yield from warnings
     if values["synchronous_mode_strict"] and values["synchronous_mode"] == "off":
         yield "synchronous_mode_strict has no effect without synchronous_mode"
+    if (
+        values["synchronous_cross_site"] != "any"
+        and values["synchronous_mode"] == "off"
+    ):
+        yield "synchronous_cross_site has no effect without synchronous_mode"
     after = values.get("takeover_after")
     if after is not None and values["synchronous_mode"] == "off":
         yield "takeover_after has no effect without synchronous_mode"

@@ -40,7 +40,7 @@ from regnal.runtime.build_info import boot_id, versions
 from regnal.runtime.bus import Bus
 from regnal.runtime.client_options import ctl_options, dcs_options
 from regnal.runtime.clock_skew import RemoteClocks
-from regnal.runtime.console.shared_hosts import configured_dcs_hosts
+from regnal.runtime.console.shared_hosts import configured_dcs_hosts, ensemble_hosts
 from regnal.runtime.console.source import ClusterConsole
 from regnal.runtime.console.survey import member_fetcher
 from regnal.runtime.explain_process import Explainer
@@ -108,6 +108,7 @@ class Observer:
             member_fetcher(lambda: client),
             boot_clock,
             lambda: dcs_hosts,
+            ensemble=lambda: ensemble_hosts(dcs_options(effective)),
         )
         self._status_bridges = self._create_status_bridges(effective, directory, listen)
         self._bridges: tuple[Bridge, ...] = (

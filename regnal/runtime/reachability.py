@@ -27,6 +27,9 @@ CONNECT_TIMEOUT = 2.0
 _WILDCARDS = ("", "*")
 _PROTECTED_PORTS = 1024
 
+SMALLEST_ENSEMBLE = 3
+"""A shorter list of servers can name proxies, or only some of the servers."""
+
 
 def listen_problems(
     document: Document, *, with_postgresql: bool
@@ -152,6 +155,16 @@ def dcs_endpoints(dcs: DCSOptions) -> list[HostPort]:
     """
     kind = DCS_TYPES[dcs.section]
     return kind.servers(dcs.options, kind.port)
+
+
+def dcs_ensemble(dcs: DCSOptions) -> list[HostPort]:
+    """Return the DCS servers, or nothing if the configuration does not show all of them."""
+    if dcs.section == "raft":
+        names = {dcs.options.get("self_addr"), *dcs.options.get("partner_addrs", ())}
+        servers = [parse_address(name, None) for name in sorted(filter(None, names))]
+    else:
+        servers = dcs_endpoints(dcs)
+    return servers if len(servers) >= SMALLEST_ENSEMBLE else []
 
 
 def dcs_connection_problems(dcs: DCSOptions) -> Iterator[ConfigurationProblem]:

@@ -59,7 +59,12 @@ from regnal.messages.requests import (
     SwitchoverRequested,
 )
 from regnal.messages.synchronous import StandbyNamesFound
-from regnal.messages.takeover import LeaderEnded, LeaderFellSilent, LeaderHeardAgain
+from regnal.messages.takeover import (
+    CrossSiteChanged,
+    LeaderEnded,
+    LeaderFellSilent,
+    LeaderHeardAgain,
+)
 from tests.actors.builders import view
 from tests.actors.operator_model import control
 from tests.events.spans.test_tracer import CHANGED, STREAMING
@@ -768,3 +773,9 @@ def test_a_duration_that_includes_later_trouble_is_no_lower_bound(trouble):
 )
 def test_a_symptom_that_may_be_late_dates_no_outage(signs):
     assert translate_all(LEADING, *signs, *REPLACED)[-1].data["outage_seconds"] is None
+
+
+def test_a_fallback_to_local_standbys_is_published():
+    data = {"site": "east", "is_cross_site": False, "standbys": ["pg2"]}
+    (event,) = translate_all(CrossSiteChanged(**data | {"standbys": ("pg2",)}))
+    assert (event.type, event.data) == ("regnal.cross_site.changed.v1", data)

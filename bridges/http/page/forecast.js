@@ -27,6 +27,7 @@ function showForecast(overview) {
   $("assumption").hidden = !failover?.successor;
   setText($("crash"), failover?.successor ? failover.crash : "");
   setText($("forecast-age"), isCurrent ? `checked ${secondsSince(forecast.at)} s ago` : "");
+  showSiteLosses(isCurrent && leaderOf(overview) ? forecast : {});
   showBackup(isCurrent ? forecast.backup : { unknown });
 }
 
@@ -37,6 +38,12 @@ function describeLoss({ loss, missing_wal: missing, successor }) {
   if (loss === "upstream") return ["none here", "A standby cluster accepts no writes."];
   const amount = missing === null ? "The amount is unknown." : `${successor} was ${size(missing)} behind.`;
   return ["possible", `Commits are not certain to have reached a standby. ${amount}`, "warn-word"];
+}
+
+function showSiteLosses({ sites = [], site_warnings: warnings = [] }) {
+  $("site-forecast").hidden = !sites.length && !warnings.length;
+  pairs($("site-losses"), sites.map((one) => [one.site, one.outcome, "", one.is_harmful ? "warn-word" : ""]));
+  setChildren($("site-warnings"), abbreviate(warnings).map((text) => createElement("li", text, "warn")));
 }
 
 function showBackup({ ended, problem, unknown }) {

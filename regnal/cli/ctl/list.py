@@ -12,6 +12,7 @@ import click
 from regnal.actors.shared.early_takeover import early_takeover_status
 from regnal.actors.shared.upgrade import describe_upgrade
 from regnal.cli.ctl.groups import Groups
+from regnal.cli.ctl.invocation import is_patronictl
 from regnal.cli.ctl.member_rows import (
     AGE_COLUMN,
     CLUSTER_COLUMN,
@@ -26,10 +27,11 @@ from regnal.cli.ctl.member_rows import (
 )
 from regnal.cli.ctl.member_selection import group_option
 from regnal.cli.ctl.session import CtlSession, GroupsHandle, pass_session
-from regnal.cli.ctl.settings import ClusterSettings
+from regnal.cli.ctl.settings import ClusterSettings, dynamic_configuration
 from regnal.cli.table import FORMATS, Format, print_table
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView
+from regnal.runtime.client_options import DCSOptions
 from regnal.runtime.member_warnings import member_problem
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -124,6 +126,7 @@ def list_command(
                 ages=_ask_ages(session, groups, output, age),
                 write_blocker=cluster.find_write_blocker() if is_table else None,
                 last_changes=_ask_last_changes(session, groups) if is_table else None,
+                dcs=None if is_patronictl() else cluster.cluster.dcs.options,
             )
 
     if clusters:
@@ -206,9 +209,11 @@ def print_members(
     ages: Mapping[int | None, Mapping[MemberName, StatusAge]] | None = None,
     write_blocker: str | None = None,
     last_changes: Mapping[int | None, str | None] | None = None,
+    dcs: DCSOptions | None = None,
 ) -> None:
     """Print the member table. In the `pretty` format, each group's warnings and status
     follow it. `write_blocker` is the reason why the DCS rejects writes, if one is known.
+    With `dcs`, the status includes the sites.
     """
     ages = ages or {}
     rows: list[dict[str, Any]] = []
@@ -237,6 +242,7 @@ def print_members(
             *_describe_ages(ages.get(group, {})),
             *_describe_problems(view),
             *_describe_status(view, may_promote=write_blocker is None),
+            *(_describe_sites(view, dcs) if dcs and write_blocker is None else ()),
             *filter(None, [(last_changes or {}).get(group)]),
         ]
         if lines and groups.spans_all:
@@ -268,6 +274,13 @@ def _describe_problems(cluster: ClusterView) -> Iterator[str]:
         when = "any failover" if is_leader else f"a failover to {member.name}"
         for slot in member.slots_at_risk:
             yield f"Logical slot {slot.name} would not survive {when}: {slot.why}"
+
+
+def _describe_sites(cluster: ClusterView, dcs: DCSOptions) -> Iterator[str]:
+    is_configured = "synchronous_cross_site" in (dynamic_configuration(cluster) or {})
+    if is_configured or any(member.site for member in cluster.members):
+        module = import_module("regnal.cli.ctl.site_lines")  # lazily, as in `_ask_ages`
+        yield from module.describe_sites(cluster, dcs)
 
 
 def _takeover_time(cluster: ClusterView) -> str:

@@ -1,14 +1,17 @@
 """Checks of `regnal doctor` that use the cluster's DCS keys and configuration."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from regnal.actors.shared.early_takeover import early_takeover_status
 from regnal.cli.doctor.findings import DoctorFinding
 from regnal.configuration.dcs_types import DCS_TYPES, selected_dcs
 from regnal.configuration.tree import Document
+from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.postgres import ControlData
+from regnal.messages.settings import Settings
+from regnal.runtime.console.site_report import published_site_losses, site_warnings
 from regnal.runtime.member_warnings import member_problem
 
 NO_LIMIT = -1
@@ -30,6 +33,17 @@ def check_cluster(view: ClusterView, document: Document) -> Iterator[DoctorFindi
     yield from _check_synchronous_standbys(view, document)
     yield from _check_early_takeover(view, document)
     yield from _check_slot_limit(document["postgresql"])
+
+
+def check_sites(
+    view: ClusterView, settings: Settings, ttl: Seconds, ensemble: Sequence[str]
+) -> Iterator[DoctorFinding]:
+    """Report the loss of each site. `ensemble` has the host of each DCS server."""
+    for warning in site_warnings(view, settings):
+        yield DoctorFinding("warning", "sites", *warning)
+    for loss in published_site_losses(view, settings, ttl, ensemble):
+        text = f"if {loss.site} is lost: {loss.outcome}"
+        yield DoctorFinding("note", "sites", text, "see docs/two-sites.md")
 
 
 def _check_leader(view: ClusterView, document: Document) -> Iterator[DoctorFinding]:

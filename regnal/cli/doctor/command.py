@@ -29,6 +29,7 @@ from regnal.cli.doctor.cluster import (
     check_cluster,
     check_control_data,
     check_dcs_latency,
+    check_sites,
 )
 from regnal.cli.doctor.findings import EXIT_STATUS, DoctorFinding, exit_status
 from regnal.cli.doctor.members import check_dcs_servers, check_members, running_daemon
@@ -40,6 +41,7 @@ from regnal.configuration.source import ConfigurationSource, EffectiveConfigurat
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.runtime.client_options import ctl_options, dcs_options
+from regnal.runtime.console.shared_hosts import ensemble_hosts
 from regnal.runtime.options import journal_options, postgres_options
 from regnal.runtime.preflight import validation_problems
 
@@ -124,6 +126,10 @@ def _run_checks(
     yield from doctor_host.check_programs(options, uses_rewind=uses_rewind)
     yield from check_dcs_latency(slowest, effective.document)
     yield from check_cluster(view, effective.document)
+    ensemble = ensemble_hosts(dcs_options(effective))
+    yield from check_sites(
+        view, effective.settings, effective.document["ttl"], ensemble
+    )
     if options.citus is not None:
         parameters = effective.document["postgresql"].get("parameters", {})
         yield from check_library(options, parameters)

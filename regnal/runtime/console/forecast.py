@@ -4,11 +4,16 @@ from collections.abc import Iterator, Sequence
 from typing import Any
 
 from regnal.actors.shared.early_takeover import early_takeover_status
-from regnal.actors.shared.failover_forecast import FailoverForecast, forecast_failover
+from regnal.actors.shared.failover_forecast import (
+    FailoverForecast,
+    forecast_failover,
+    would_block_commits,
+)
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.messages.settings import Settings
 from regnal.runtime.console.shared_hosts import describe_doubt
+from regnal.runtime.console.site_report import site_losses, site_warnings
 from regnal.runtime.console.survey import Survey
 
 _BLOCKERS = {
@@ -23,6 +28,7 @@ def forecast_document(
     survey: Survey,
     lease: Seconds,
     dcs_hosts: Sequence[str],
+    ensemble: Sequence[str] = (),
 ) -> dict[str, Any]:
     """Return the document. `lease` is the longest time that the leader's lease can last.
 
@@ -39,9 +45,10 @@ def forecast_document(
                 "sync_state": stream.sync_state if stream else None,
             }
         )
+    peers = tuple(one for one in survey.peers if one.name not in survey.obsolete)
+    losses = site_losses(view, settings, peers, survey.holds, lease, ensemble)
     failover = None
     if view.leader is not None:
-        peers = tuple(one for one in survey.peers if one.name not in survey.obsolete)
         forecast = forecast_failover(view, settings, peers, survey.holds)
         failover = _describe(forecast, view, settings, lease)
         failover["ineligible"] += [
@@ -58,6 +65,8 @@ def forecast_document(
         "members": members,
         "leader": view.leader_name,
         "failover": failover,
+        "sites": [one._asdict() for one in losses],
+        "site_warnings": [one.text for one in site_warnings(view, settings)],
         "backup": survey.backup._asdict(),
     }
 
@@ -129,18 +138,10 @@ def _warnings(
         if member.name in (view.leader_name, forecast.successor):
             for slot in member.slots_at_risk:
                 yield f"logical slot {slot.name} is at risk: {slot.why}"
-    if settings.is_synchronous and settings.synchronous_mode_strict:
-        # Candidates without a position did not respond or are not running.
-        responding = {c.member for c in forecast.candidates if c.position is not None}
-        standbys = [
-            member
-            for member in view.members
-            if member.name in responding - {forecast.successor}
-            and member.is_running
-            and member.tags.may_be_synchronous
-        ]
-        if not standbys:
-            yield (
-                f"commits on {forecast.successor} may block, because no other member "
-                "was found that could be its synchronous standby (synchronous_mode_strict)"
-            )
+    # Candidates without a position did not respond or are not running.
+    responding = {c.member for c in forecast.candidates if c.position is not None}
+    if would_block_commits(forecast.successor, responding, view, settings):
+        yield (
+            f"commits on {forecast.successor} may block, because no other member "
+            "was found that could be its synchronous standby (synchronous_mode_strict)"
+        )

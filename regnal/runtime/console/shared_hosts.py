@@ -13,7 +13,7 @@ from regnal.bridges.http.auth import is_loopback
 from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.runtime.client_options import DCSOptions
-from regnal.runtime.reachability import dcs_endpoints
+from regnal.runtime.reachability import dcs_endpoints, dcs_ensemble
 
 
 def configured_dcs_hosts(options: DCSOptions) -> list[str]:
@@ -22,6 +22,18 @@ def configured_dcs_hosts(options: DCSOptions) -> list[str]:
         return [one.host for one in dcs_endpoints(options)]
     except ValueError:
         return []  # the DCS client reports an invalid address
+
+
+def ensemble_hosts(options: DCSOptions) -> list[str]:
+    """Return the host of each DCS server, if the configuration seems to list all of them."""
+    try:
+        return [one.host for one in dcs_ensemble(options)]
+    except ValueError:
+        return []
+
+
+def members_on(host: str, view: ClusterView) -> set[MemberName]:
+    return {one.name for one in view.members if _normalize(host) in _hosts_of(one)}
 
 
 def describe_doubt(

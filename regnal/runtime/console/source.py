@@ -49,13 +49,16 @@ class ClusterConsole:
         clock: Clock,
         dcs_hosts: Callable[[], Sequence[str]],
         dcs_lacks_spare: Callable[[], bool] = lambda: False,
+        ensemble: Callable[[], Sequence[str]] = tuple,
     ) -> None:
         """`facts` must be fast and thread-safe. Only its settings, DCS snapshot and DCS
         reachability are used. `dcs_hosts` returns the hosts of the configured DCS servers.
-        `dcs_lacks_spare` is `EmbeddedDCS.lacks_spare_voter`.
+        `dcs_lacks_spare` is `EmbeddedDCS.lacks_spare_voter`. `ensemble` returns
+        `ensemble_hosts`.
         """
         self._dcs_hosts = dcs_hosts
         self._dcs_lacks_spare = dcs_lacks_spare
+        self._ensemble = ensemble
         self._facts = facts
         self._fetch = fetch
         self._clock = clock
@@ -155,6 +158,7 @@ class ClusterConsole:
         unknown = None
         if _current_view(self._facts()) is None:
             unknown = "the DCS is unreachable, and a failover needs it"
+            document = document | {"sites": [], "site_warnings": []}
         elif view.leader is None:
             unknown = "the cluster has no leader"
         elif document["failover"]["successor"] and self._dcs_lacks_spare():
@@ -185,13 +189,17 @@ class ClusterConsole:
             if (peer.role, peer.state) == ("primary", "running"):
                 self._trends.confirm(peer.name, now)
         lease = _longest_lease(view, settings)
-        return forecast_document(view, settings, survey, lease, self._dcs_hosts())
+        return forecast_document(
+            view, settings, survey, lease, self._dcs_hosts(), self._ensemble()
+        )
 
 
 _EMPTY_FORECAST: dict[str, Any] = {
     "members": [],
     "leader": None,
     "failover": None,
+    "sites": [],
+    "site_warnings": [],
     "backup": {"ended": None, "problem": None, "unknown": "the leader is unknown"},
 }
 

@@ -696,3 +696,21 @@ def test_health_checks_fail_only_if_no_client_can_log_in(
     published = parse_status("pg2", status_document(rest).encode())
     assert published.refuses_clients == affects_every_client
     assert ("refuses_clients" in build_member_content(rest)) == affects_every_client
+
+
+@pytest.mark.parametrize(("site", "value"), [("west", 1), ("east", 0), (None, 0)])
+def test_the_leader_reports_whether_commits_leave_its_site(
+    site: str | None, value: int
+) -> None:
+    sync = SyncState(leader="pg1", standbys=("pg2",), quorum=0, revision="5")
+    observed = cluster_observed(
+        member("pg1", site="east"), member("pg2", site=site), leader="pg1", sync=sync
+    )
+    requested = configured(
+        synchronous_mode="on", synchronous_cross_site="prefer_remote"
+    )
+    assert (
+        metrics(leader().receive(requested, observed))["regnal_commits_cross_site"]
+        == value
+    )
+    assert "regnal_commits_cross_site" not in metrics(leader().receive(observed))

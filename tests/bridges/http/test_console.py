@@ -22,6 +22,7 @@ from tests.regnal.runtime.console.clusters import (
     failover_record,
     leader,
     standby,
+    stretched_cluster,
     sync_key,
 )
 from tests.servers.chromium import Browser, browser_skip_reason, chromium
@@ -72,6 +73,7 @@ def test_the_diagram_and_the_forecast_show_the_servers_data(browser: Browser) ->
         assert browser.text("#outcome") == "Expected successor: pg2"
         assert "up to about 30 s" in browser.text("#consequences")
         assert browser.is_shown("#assumption")
+        assert not browser.is_shown("#site-forecast")
         assert "pg3 is not a synchronous standby" in browser.text("#obstacles")
         assert browser.text("#backup-age") == "Unknown"
     browser.run("state.forecast.at -= PROBE_LIFETIME; show(state.overview)")
@@ -341,3 +343,10 @@ def test_lost_standby_stays_in_the_diagram_until_it_is_acknowledged(browser):
         browser.run("document.querySelector('.node.lost button').click()")
         open_console(browser, api)
         assert browser.count(".node.lost") == 0
+
+
+def test_the_loss_of_each_site_is_forecast(browser: Browser) -> None:
+    with serving_cluster(stretched_cluster("east east west", sync_key())) as api:
+        open_console(browser, api)
+        assert "eastno automatic failover" in browser.text("#site-losses")
+        assert "despite remote_only" in browser.text("#site-warnings")

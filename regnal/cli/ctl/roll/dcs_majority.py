@@ -3,22 +3,18 @@
 import socket
 from concurrent.futures import ThreadPoolExecutor
 
-from regnal.bridges.schema.addresses import HostPort, parse_address
 from regnal.cli.ctl.member_rows import member_address
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import MemberView
 from regnal.runtime.client_options import DCSOptions
-from regnal.runtime.reachability import connect_failure, dcs_endpoints
+from regnal.runtime.reachability import connect_failure, dcs_ensemble
 
 PROBE_TIMEOUT: Seconds = 2.0
-
-SMALLEST_ENSEMBLE = 3
-"""A shorter list of servers can name proxies, or only some of the servers."""
 
 
 def find_majority_problem(dcs: DCSOptions, member: MemberView) -> str | None:
     """Return why the DCS needs the member's host, or None if it is not known to."""
-    servers, address = _find_ensemble(dcs), member_address(member)
+    servers, address = dcs_ensemble(dcs), member_address(member)
     if address is None:
         return None
     host = _addresses_of(address[0])
@@ -43,16 +39,6 @@ def find_majority_problem(dcs: DCSOptions, member: MemberView) -> str | None:
         f"the DCS would lose its majority without {member.name}, because "
         f"{', '.join(map(str, down))} cannot be reached (--allow-outage accepts that)"
     )
-
-
-def _find_ensemble(dcs: DCSOptions) -> list[HostPort]:
-    """Return the DCS servers, or nothing if the configuration does not show all of them."""
-    if dcs.section == "raft":
-        names = {dcs.options.get("self_addr"), *dcs.options.get("partner_addrs", ())}
-        servers = [parse_address(name, None) for name in sorted(filter(None, names))]
-    else:
-        servers = dcs_endpoints(dcs)
-    return servers if len(servers) >= SMALLEST_ENSEMBLE else []
 
 
 def _addresses_of(host: str) -> set[str]:

@@ -17,7 +17,7 @@ from regnal.messages.base import Instant, Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.messages.frozen import replace
 from regnal.runtime.console.cluster_settings import cluster_settings
-from regnal.runtime.console.shared_hosts import configured_dcs_hosts
+from regnal.runtime.console.shared_hosts import configured_dcs_hosts, ensemble_hosts
 from regnal.runtime.console.source import ClusterConsole
 from regnal.runtime.console.survey import Fetch
 from regnal.runtime.incident_lists import ServedIncident
@@ -40,7 +40,12 @@ class ClusterMonitor:
         self.facts = Facts(member="")
         hosts = configured_dcs_hosts(dcs.options)
         self.console = ClusterConsole(
-            lambda: self.facts, fetch, boottime, lambda: hosts, dcs.lacks_spare_voter
+            lambda: self.facts,
+            fetch,
+            boottime,
+            lambda: hosts,
+            dcs.lacks_spare_voter,
+            lambda: ensemble_hosts(dcs.options),
         )
         self._dcs = dcs
         self._read_at: Instant | None = None

@@ -80,6 +80,7 @@ class FixedCluster:
             lambda: self.now,
             lambda: self.dcs_hosts,
             lambda: self.lacks_spare_voter,
+            lambda: self.dcs_hosts,
         )
 
     def forecast(self) -> dict[str, Any]:
@@ -134,6 +135,20 @@ class FixedCluster:
             and one.name not in self.unresponsive
             and (one.tags.replicatefrom or self.view.leader_name) == member.name
         ]
+
+
+def stretched_cluster(sites: str, sync: SyncState, **options: Any) -> FixedCluster:
+    """Return a cluster with a member for each word of `sites`, where `-` means no site."""
+    members = [
+        (standby if n > 1 else leader)(
+            f"pg{n}", site=site.strip("-") or None, protocol=5
+        )
+        for n, site in enumerate(sites.split(), 1)
+    ]
+    defaults = {"synchronous_mode": "quorum", "synchronous_cross_site": "remote_only"}
+    return FixedCluster(
+        cluster_view(*members, sync=sync), builders.settings(**defaults | options)
+    )
 
 
 def failover_record(**fields: Any) -> dict[str, Any]:

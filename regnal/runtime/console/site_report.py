@@ -1,0 +1,190 @@
+"""Describe what the loss of each site would cause, for `list`, `doctor` and the console."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+from regnal.actors.shared.cross_site import REMOTE_MODES, effective_mode
+from regnal.actors.shared.failover_forecast import (
+    CROSS_SITE_PROTOCOL,
+    UNCONFIRMED_COMMIT_LEVELS,
+    SiteForecast,
+    are_commits_remote,
+    forecast_sites,
+    known_sites,
+    settings_as_leader,
+)
+from regnal.configuration.dynamic import check_dynamic
+from regnal.configuration.problems import ConfigurationError
+from regnal.messages.base import MemberName, Seconds
+from regnal.messages.cluster import ClusterView, MemberView
+from regnal.messages.probes import PeerStatus
+from regnal.messages.reasons import Reason
+from regnal.messages.settings import Settings
+from regnal.runtime.console.shared_hosts import members_on
+
+_OPTION = "synchronous_cross_site"
+
+_DCS_OUTCOMES = {
+    True: "the DCS keeps its majority",
+    False: "the DCS loses its majority",
+    None: "the DCS must keep its majority (unknown)",
+}
+
+
+class SiteLoss(NamedTuple):
+    site: str
+    outcome: str
+    is_harmful: bool
+    """True if commits may be lost, or writes are not expected to return by themselves."""
+
+
+class SiteWarning(NamedTuple):
+    text: str
+    remedy: str
+
+
+def site_losses(
+    view: ClusterView,
+    settings: Settings,
+    peers: tuple[PeerStatus, ...],
+    holds: Mapping[MemberName, Reason],
+    lease: Seconds,
+    ensemble: Sequence[str],
+) -> Iterator[SiteLoss]:
+    """Yield the outcome for each site. `ensemble` has the host of each DCS server."""
+    servers = [members_on(host, view) for host in ensemble]
+    for one in forecast_sites(view, settings, peers, holds, servers):
+        outage = _describe_outage(one, settings)
+        parts = [outage or _describe_downtime(one, lease)]
+        may_lose = not (one.keeps_commits or settings.is_standby_cluster)
+        parts.append("data loss possible" if may_lose else "no data loss expected")
+        parts.append(_DCS_OUTCOMES[one.keeps_dcs])
+        yield SiteLoss(one.site, "; ".join(parts), may_lose or outage is not None)
+
+
+def published_site_losses(
+    view: ClusterView, settings: Settings, lease: Seconds, ensemble: Sequence[str]
+) -> Iterator[SiteLoss]:
+    """Yield the outcomes that follow from the DCS keys, without querying the members."""
+    peers = tuple(_published_status(one, view) for one in view.members)
+    return site_losses(view, settings, peers, {}, lease, ensemble)
+
+
+def _published_status(member: MemberView, view: ClusterView) -> PeerStatus:
+    position = member.position
+    if (
+        member.replication_state == "streaming"
+        and view.sync
+        and view.sync.lists(member.name)
+    ):
+        # The keys were written at different times, which would look like lag.
+        optime = view.status.optime if view.status else 0
+        position = max(optime, *(one.position or 0 for one in view.members))
+    return PeerStatus(
+        name=member.name,
+        answered=True,
+        role=member.role,
+        state=member.state,
+        timeline=member.timeline,
+        position=position,
+        nofailover=not member.tags.may_lead or member.no_failover is not None,
+        barred=member.barred,
+    )
+
+
+def _describe_outage(forecast: SiteForecast, settings: Settings) -> str | None:
+    """Return the outage that lasts until the site returns or an operator acts, if any."""
+    failover, lacks_dcs = forecast.failover, forecast.keeps_dcs is False
+    if failover is not None and (lacks_dcs or failover.successor is None):
+        return "no automatic failover"
+    if lacks_dcs and not settings.paused:
+        return "the leader is demoted"
+    if forecast.blocks_commits:
+        return "commits block (synchronous_mode_strict)"
+    return None
+
+
+def _describe_downtime(forecast: SiteForecast, lease: Seconds) -> str:
+    if forecast.failover is None:
+        if forecast.delays_commits:
+            return "commits wait until its synchronous standbys are removed"
+        return "no downtime"
+    if after := forecast.failover.takeover_after:
+        return f"failover after about {after:g} s"
+    return f"failover after up to {lease:g} s"
+
+
+def site_warnings(view: ClusterView, settings: Settings) -> Iterator[SiteWarning]:
+    """Yield the reasons why commits can stay in one site, or the option does not apply."""
+    mode, leader = settings.synchronous_cross_site, view.leader_member
+    has_sites = len(known_sites(view)) > 1
+    if settings.is_standby_cluster or (mode == "any" and not has_sites):
+        return
+    with suppress(ConfigurationError):
+        for problem in check_dynamic(view.config or "{}").problems:
+            if problem.path == _OPTION:
+                text = f"{_OPTION} has an unknown value and is treated as {mode}"
+                yield SiteWarning(text, problem.remedy)
+    if mode != "any" and not settings.is_synchronous:
+        text = f"{_OPTION} has no effect without synchronous_mode"
+        yield SiteWarning(text, "regnalctl edit-config -s synchronous_mode=quorum")
+    for member in view.members:
+        yield from _member_warnings(member, member == leader, settings)
+    if leader is None or not leader.site or are_commits_remote(view, settings):
+        return
+    text = f"commits can stay in {leader.site} and be lost with it"
+    if settings.synchronous_commit in UNCONFIRMED_COMMIT_LEVELS:
+        yield SiteWarning(text, "regnalctl edit-config -p synchronous_commit=on")
+    elif effective_mode(settings_as_leader(leader, settings)) in REMOTE_MODES:
+        yield SiteWarning(
+            _describe_fallback(view, settings, leader.site),
+            "start or add a standby at another site; after a change of leader or "
+            "standbys, check again in a few seconds",
+        )
+    elif has_sites:
+        yield SiteWarning(
+            text, f"see synchronous_mode and {_OPTION} in docs/two-sites.md"
+        )
+
+
+def _describe_fallback(view: ClusterView, settings: Settings, site: str) -> str:
+    mode = settings.synchronous_cross_site
+    names = ", ".join(view.sync.standbys if view.sync else ())
+    if settings.synchronous_mode_strict and not names:
+        return f"no standby outside {site} is synchronous ({mode}, in strict mode)"
+    return (
+        f"commits can stay in {site} despite {mode} "
+        f"(synchronous standbys: {names or 'none'})"
+    )
+
+
+def _member_warnings(
+    member: MemberView, is_leader: bool, settings: Settings
+) -> Iterator[SiteWarning]:
+    mode = settings.synchronous_cross_site if settings.is_synchronous else "any"
+    is_old = member.protocol < CROSS_SITE_PROTOCOL
+    upgrade = f"run this release of Regnal on {member.name}, with a site"
+    if is_old and mode != "any":
+        product = "an earlier Regnal" if member.runs_regnal else "Patroni"
+        text = f"{member.name} runs {product}, which ignores {_OPTION} as the leader"
+        yield SiteWarning(text, upgrade)
+    if member.site:
+        return
+    if mode == "any":
+        effect = (
+            "the loss of a site is not forecast"
+            if is_leader
+            else "it counts as lost with each site"
+        )
+    elif is_leader:
+        effect = f"{_OPTION} is ignored while it leads"
+    elif mode in ("local_only", "remote_only"):
+        effect = f"{mode} excludes it from the synchronous standbys"
+    else:
+        effect = f"{mode} chooses it only if other standbys are missing"
+    remedy = f"set site in the configuration of {member.name}"
+    yield SiteWarning(
+        f"{member.name} has no site, so {effect}",
+        remedy if member.runs_regnal else upgrade,
+    )
