@@ -159,7 +159,10 @@ class NetworkSite:
         def start(*command: str) -> None:
             # Both programs exit when their standard input is closed.
             process = subprocess.Popen(
-                command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL
+                command,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.STDOUT,
             )
             cleanup.enter_context(process)
             cleanup.callback(process.terminate)
