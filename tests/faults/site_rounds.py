@@ -168,7 +168,11 @@ def _configure(member: DemoMember, document: Document) -> None:
     # pg_rewind copies all WAL files, and the links carry only a few MB per second.
     document["bootstrap"]["initdb"].append({"wal-segsize": "1"})
     parameters = document["bootstrap"]["dcs"]["postgresql"]["parameters"]
-    parameters |= {"min_wal_size": "2MB", "max_wal_size": "8MB", "wal_keep_size": "4MB"}
+    parameters |= {
+        "min_wal_size": "2MB",
+        "max_wal_size": "8MB",
+        "wal_keep_size": "16MB",
+    }
     document["bootstrap"]["dcs"] |= {
         "synchronous_mode": "quorum",
         "synchronous_cross_site": "prefer_remote",
