@@ -18,7 +18,7 @@ function showForecast(overview) {
       : failover.alternatives.length ? `It ranks first now. Also eligible: ${abbreviate(failover.alternatives).join(", ")}.` : "No other member was found to be eligible.");
   pairs($("consequences"), failover?.successor ? [
     ["Downtime", `${describeDelay(failover)}, plus the election, WAL replay and promotion`, failover.timing],
-    ["Data loss", ...describeLoss(failover)],
+    ["Data loss", ...describeExpectedLoss(failover)],
   ] : []);
   setChildren($("obstacles"), failover ? [
     ...failover.warnings.map((text) => createElement("li", text, "warn")),
@@ -33,7 +33,7 @@ function showForecast(overview) {
 
 const abbreviate = (items) => (items.length > MAX_NAMED + 1 ? [...items.slice(0, MAX_NAMED), `and ${items.length - MAX_NAMED} more`] : items);
 
-function describeLoss({ loss, missing_wal: missing, successor }) {
+function describeExpectedLoss({ loss, missing_wal: missing, successor }) {
   if (loss === "none") return ["none expected", "This covers only commits that waited for a synchronous standby.", "good-word"];
   if (loss === "upstream") return ["none here", "A standby cluster accepts no writes."];
   const amount = missing === null ? "The amount is unknown." : `${successor} was ${size(missing)} behind.`;

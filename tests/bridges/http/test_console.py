@@ -72,6 +72,7 @@ def test_the_diagram_and_the_forecast_show_the_servers_data(browser: Browser) ->
         assert (browser.count(".link.sync"), browser.count(".link.async")) == (1, 1)
         assert browser.text("#outcome") == "Expected successor: pg2"
         assert "up to about 30 s" in browser.text("#consequences")
+        assert "none expected" in browser.text("#consequences")
         assert browser.is_shown("#assumption")
         assert not browser.is_shown("#site-forecast")
         assert "pg3 is not a synchronous standby" in browser.text("#obstacles")
