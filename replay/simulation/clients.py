@@ -70,11 +70,12 @@ class Clients:
         servers: Mapping[MemberName, SimulatedPostgres],
         now: Instant,
         is_reachable: Callable[[MemberName], bool],
-    ) -> None:
-        """Acknowledge the waiting rows that their primary now considers replicated.
+    ) -> list[PendingRow]:
+        """Acknowledge and return the waiting rows that their primary now considers replicated.
 
         `is_reachable` returns True if external clients can reach the given member.
         """
+        done: list[PendingRow] = []
         still_waiting: list[PendingRow] = []
         for waiting in self._waiting:
             server = servers[waiting.member]
@@ -85,6 +86,7 @@ class Clients:
             is_safe = _is_safe(waiting.row, server, servers)
             if is_safe or waiting.lsn <= server.confirmed_lsn:
                 self.acknowledged.append(waiting.row)
+                done.append(waiting)
                 verify_confirmation(
                     now, waiting.member, waiting.row, is_replicated=is_safe
                 )
@@ -93,6 +95,7 @@ class Clients:
             else:
                 still_waiting.append(waiting)
         self._waiting = still_waiting
+        return done
 
     def time_without_writes(self, now: Instant) -> Seconds:
         """Return the time since the last row was acknowledged to an external client, or

@@ -1,7 +1,7 @@
 """Describe a real cluster's configuration to the simulator."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from regnal.bridges.dcs.backend import BackendBehavior
@@ -42,6 +42,14 @@ class ClusterSpec:
     settings: Mapping[str, Any]
     overrides: Mapping[MemberName, Mapping[str, Any]] = field(default_factory=dict)
     dcs: BackendBehavior = ETCD3.behavior
+
+    def spread_over(self, zones: int) -> "ClusterSpec":
+        """Assign the members to this many zones in turn. A member's zone is its `site`."""
+        overrides = {
+            name: {**self.overrides.get(name, {}), "site": f"zone{number % zones + 1}"}
+            for number, name in enumerate(self.names)
+        }
+        return replace(self, overrides=overrides)
 
     def run(self, seed: int, schedule: Schedule) -> RunSpec:
         """Return a run of this cluster with these faults."""

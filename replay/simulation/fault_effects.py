@@ -51,6 +51,7 @@ class FaultTarget(Protocol):
     def is_paused(self) -> bool: ...
     @property
     def primaries(self) -> set[MemberName]: ...
+    def members_at_site_of(self, name: MemberName) -> tuple[MemberName, ...]: ...
     def start(self, *names: MemberName) -> None: ...
     def kill_host(self, name: MemberName) -> None: ...
     def suspend_host(self, name: MemberName) -> None: ...
@@ -98,6 +99,20 @@ def _kill_host(
     (name,) = names
     cluster.kill_host(name)
     return lambda: _start(cluster, name)
+
+
+def _kill_site(
+    cluster: FaultTarget, names: tuple[str, ...], amount: float
+) -> UndoFault:
+    lost = cluster.members_at_site_of(names[0])
+    for name in lost:
+        cluster.kill_host(name)
+
+    def end() -> None:
+        for name in lost:
+            _start(cluster, name)
+
+    return end
 
 
 def _replace_host(
@@ -390,6 +405,14 @@ def _cut_off(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> Und
     return _cut(cluster, *((name, other) for other in _all_endpoints(cluster, name)))
 
 
+def _cut_off_site(
+    cluster: FaultTarget, names: tuple[str, ...], amount: float
+) -> UndoFault:
+    inside = cluster.members_at_site_of(names[0])
+    outside = [one for one in _all_endpoints(cluster, names[0]) if one not in inside]
+    return _cut(cluster, *((name, other) for name in inside for other in outside))
+
+
 def _cut_pair(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> UndoFault:
     return _cut(cluster, (names[0], names[1]))
 
@@ -655,6 +678,7 @@ def _finish_upgrade(
 
 INJECTORS: Mapping[FaultKind, InjectFault] = {
     "kill_host": _kill_host,
+    "kill_site": _kill_site,
     "replace_host": _replace_host,
     "suspend_host": _suspend_host,
     "kill_daemon": _kill_daemon,
@@ -681,6 +705,7 @@ INJECTORS: Mapping[FaultKind, InjectFault] = {
     "cut_from_store": _cut_from_dcs,
     "cut_from_peers": _cut_from_peers,
     "cut_off": _cut_off,
+    "cut_off_site": _cut_off_site,
     "cut_pair": _cut_pair,
     "cut_one_way": _cut_one_way,
     "mute": _block_outgoing,

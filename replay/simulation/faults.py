@@ -86,6 +86,7 @@ class FaultSpec(NamedTuple):
 
 KINDS: dict[FaultKind, FaultSpec] = {
     "kill_host": FaultSpec("hosts", "the host loses power"),
+    "kill_site": FaultSpec("hosts", "all hosts at the member's site lose power"),
     "replace_host": FaultSpec(
         "hosts", "the host is replaced by one with an empty disk"
     ),
@@ -153,6 +154,9 @@ KINDS: dict[FaultKind, FaultSpec] = {
     "cut_from_peers": FaultSpec("network", "a member is partitioned from all others"),
     "cut_off": FaultSpec(
         "network", "a member is isolated from members, DCS and clients"
+    ),
+    "cut_off_site": FaultSpec(
+        "network", "the member's site is isolated from other sites, DCS and clients"
     ),
     "cut_pair": FaultSpec("network", "two members are partitioned", targets=2),
     "cut_one_way": FaultSpec(

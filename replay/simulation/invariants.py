@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Protocol
 
 from regnal.actors.shared.authority import Authority
+from regnal.actors.shared.cross_site import is_remote
 from regnal.messages.base import Instant, MemberName, Seconds
 from regnal.messages.cluster import Revision, SyncState
 from regnal.messages.settings import Settings
@@ -55,6 +56,9 @@ QUERIED_WITHIN: Seconds = 5.0
 """A member that has been healthy for this long is assumed to have been queried in an
 election, and to have responded.
 """
+
+CROSS_SITE_WITHIN: Seconds = 2.0
+"""Time that a primary gets to apply a newly set `synchronous_cross_site`."""
 
 TOLERANCE: Seconds = 0.001
 """Tolerance for floating-point error, and for a guard that wakes exactly at its
@@ -337,6 +341,28 @@ def verify_confirmation(
     violation = find_confirmation_violation(name, row, is_replicated=is_replicated)
     if violation is not None:
         raise _build_violation(now, violation)
+
+
+def verify_remote_copy(
+    state: SimulationState, name: MemberName, row: int, *, has_announced_fallback: bool
+) -> None:
+    """Check that another site has a row that the primary acknowledges, unless it has announced
+    a fallback. `remote_only` in strict mode allows no fallback (invariant 4).
+    """
+    settings = state.settings_of(name)
+    is_required = (
+        settings.synchronous_mode_strict
+        and settings.synchronous_cross_site == "remote_only"
+    )
+    if (is_required or not has_announced_fallback) and not any(
+        row in server.own_rows
+        and is_remote(state.settings_of(other).site, settings.site)
+        for other, server in state.postgres.items()
+    ):
+        raise _build_violation(
+            state.now,
+            f"invariant 4: {name} acknowledges row {row}, which no other site has",
+        )
 
 
 def verify_takeover(

@@ -16,6 +16,7 @@ from regnal.messages.base import Command, Instant, MemberName, Message, Seconds
 from regnal.messages.daemon import ExitDaemon, ShutdownCompleted
 from regnal.messages.envelope import Envelope
 from regnal.messages.incidents import IncidentsRecalled, OwnTerm
+from regnal.messages.takeover import CrossSiteChanged
 from regnal.messages.timers import CancelTimer, SetTimer, TimerFired
 from regnal.replay.simulation.host import SimulatedHost
 from regnal.replay.simulation.recording import Recorder
@@ -121,6 +122,9 @@ class SimulatedMember:
         self.daemon: SimulatedDaemon | None = None
         self.steps: list[RecordedStep] = []
         self.exited: str | None = None
+        self.has_announced_fallback = False
+        """True if it has announced, as the primary, that commits can stay at its site."""
+
         self._scheduler = scheduler
         self._perform = perform
         self._incarnation = 0
@@ -261,6 +265,8 @@ class SimulatedMember:
             if self._recorder is not None:
                 self._recorder.step(result.actor, envelope, step, emitted)
             for one in emitted:
+                if isinstance(one.message, CrossSiteChanged):
+                    self.has_announced_fallback = not one.message.is_cross_site
                 self._deliver(daemon, one)
             waits = step.decides_who_writes and self._host.journal_delay
             (after_journal if waits else immediate).extend(emitted)

@@ -201,14 +201,13 @@ def _draw_zone_loss(
 ) -> FaultGroup:
     """Draw the loss of one zone, whose members all lose power or are isolated.
 
-    The zone also holds a DCS node. In one case out of three that node was the DCS
-    leader, which causes a short DCS outage.
+    A zone is a site (see `ClusterSpec.spread_over`). It also holds a DCS node. In one case out
+    of three that node was the DCS leader, which causes a short DCS outage.
     """
     zone = rng.randrange(ZONES)
-    kind = rng.choice(("kill_host", "kill_host", "cut_off"))
+    kind = rng.choice(("kill_site", "kill_site", "cut_off_site"))
     duration = LONG.draw(rng)
-    lost = [name for number, name in enumerate(names) if number % ZONES == zone]
-    faults = [Fault(at, kind, (name,), duration) for name in lost]
+    faults = [Fault(at, kind, (name,), duration) for name in names[zone : zone + 1]]
     if rng.random() < 1 / ZONES:
         faults.append(Fault(at, "store_down", (), Range(0.5, 5).draw(rng)))
     return faults

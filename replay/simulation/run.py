@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, Literal, NamedTuple
 
 from regnal.actors.registry import ACTORS
+from regnal.actors.shared.cross_site import is_allowed_site
 from regnal.actors.shared.upgrade import parse_upgrade
 from regnal.bridges.dcs.backend import BackendBehavior
 from regnal.bridges.dcs.etcd.backend import ETCD3
@@ -233,12 +234,15 @@ def _describe_unhealthy(cluster: SimulatedCluster) -> str:
 
 def _are_commits_blocked(cluster: SimulatedCluster) -> bool:
     """Return True if commits are expected to block, because strict synchronous mode is
-    on and no standby streams.
+    on and no standby at an allowed site streams.
     """
     (leader,) = cluster.primaries
-    others = [name for name in cluster.members if name != leader]
-    strict = cluster.settings_of(leader).synchronous_mode_strict
-    return strict and all(not cluster.postgres[name].streaming for name in others)
+    settings = cluster.settings_of(leader)
+    return settings.synchronous_mode_strict and not any(
+        cluster.postgres[name].streaming
+        for name in cluster.members
+        if name != leader and is_allowed_site(cluster.settings_of(name).site, settings)
+    )
 
 
 def is_stranded(cluster: SimulatedCluster, name: MemberName) -> bool:

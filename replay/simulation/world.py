@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Any
 
 from regnal.actors.shared.authority import Authority
+from regnal.actors.shared.cross_site import REMOTE_MODES, effective_mode
 from regnal.actors.shared.synchronous_standby_names import StandbyNames
 from regnal.actors.shared.upgrade import parse_upgrade
 from regnal.actors.step import ActorDefinition
@@ -165,6 +166,7 @@ class SimulatedCluster:
         """Number of configuration changes that no restore of the DCS may undo."""
 
         self._edited_at: Instant = 0.0
+        self._cross_site_due_at: Instant = 0.0
         self._disturbed_at: dict[frozenset[MemberName], Instant] = {}
         self._guarded: dict[MemberName, SimulatedDaemon] = {}
         """The daemons that have been notified that their guard is armed."""
@@ -551,6 +553,12 @@ class SimulatedCluster:
         servers = self.postgres.items()
         return {name for name, server in servers if server.accepts_writes}
 
+    def members_at_site_of(self, name: MemberName) -> tuple[MemberName, ...]:
+        """Return the members at this member's site, or only itself if it has no site."""
+        site = self.settings_of(name).site
+        found = (one for one in self.members if self.settings_of(one).site == site)
+        return tuple(found) if site else (name,)
+
     def can_reach(self, one: str, other: str) -> bool:
         return self.network.is_connected(one, other)
 
@@ -778,6 +786,7 @@ class SimulatedCluster:
         self.lease_until[name] = max(until, self.lease_until.get(name, until))
 
     def on_following(self, name: MemberName, upstream: MemberName) -> None:
+        self.members[name].has_announced_fallback = False
         invariants.verify_former_primary(self, name, upstream)
 
     def on_removing(self, name: MemberName) -> None:
@@ -957,11 +966,24 @@ class SimulatedCluster:
 
     def _replicate(self) -> None:
         self.replication.stream(self.scheduler.now)
-        self.clients.acknowledge_replicated(
+        acknowledged = self.clients.acknowledge_replicated(
             self.all_servers,
             self.scheduler.now,
             lambda name: self.network.is_connected(OUTSIDE, name),
         )
+        for one in acknowledged:
+            if one.member in self.members:
+                self._check_remote_copy(one.member, one.row)
+
+    def _check_remote_copy(self, name: MemberName, row: int) -> None:
+        is_wanted = effective_mode(self.settings_of(name)) in REMOTE_MODES
+        if not is_wanted or self.now < self.first_lease_at:
+            self._cross_site_due_at = self.now + invariants.CROSS_SITE_WITHIN
+        elif self.now > self._cross_site_due_at:
+            announced = self.members[name].has_announced_fallback
+            invariants.verify_remote_copy(
+                self, name, row, has_announced_fallback=announced
+            )
 
 
 @lru_cache(maxsize=8)

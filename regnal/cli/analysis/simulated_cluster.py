@@ -16,6 +16,7 @@ from regnal.replay.simulation.cluster_spec import (
     simulated_dcs,
     simulated_settings,
 )
+from regnal.replay.simulation.profiles import ZONES
 
 
 def build_simulated_cluster(
@@ -25,7 +26,8 @@ def build_simulated_cluster(
     configuration cannot be used.
     """
     if config is None:
-        return ClusterSpec(_member_names("pg1", members), {"watchdog_mode": "off"}), ()
+        cluster = ClusterSpec(_member_names("pg1", members), {"watchdog_mode": "off"})
+        return cluster.spread_over(ZONES), ()
     try:
         effective = ConfigurationSource(config, dict(os.environ)).load()
     except ConfigurationError as error:
@@ -44,9 +46,8 @@ def build_simulated_cluster(
     names = _member_names(settings.name, members)
     overrides = {settings.name: {"tags": settings.tags}}
     dcs = simulated_dcs(effective.document)
-    return ClusterSpec(names, simulated_settings(settings), overrides, dcs), (
-        *warnings,
-    )
+    cluster = ClusterSpec(names, simulated_settings(settings), overrides, dcs)
+    return cluster.spread_over(ZONES), tuple(warnings)
 
 
 def _member_names(first: MemberName, count: int) -> tuple[MemberName, ...]:

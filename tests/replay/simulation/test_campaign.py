@@ -22,7 +22,13 @@ from regnal.replay.simulation.report import (
     format_campaign_report,
     quantile,
 )
-from regnal.replay.simulation.run import SETUP_TIME, ClientOutage, RunResult, RunSpec
+from regnal.replay.simulation.run import (
+    SETUP_TIME,
+    ClientOutage,
+    RunResult,
+    RunSpec,
+    build_cluster,
+)
 
 NAMES = ("a", "b", "c")
 CLUSTER = ClusterSpec(NAMES, {})
@@ -75,8 +81,9 @@ def test_runs_contain_every_fault_once_and_are_split_at_quiet_periods(
 def test_a_zone_is_lost_with_all_its_members() -> None:
     names = tuple("abcde")
     faults = draw_schedule(PROFILES["az-loss"], 400, names, 5)
-    together = {f.targets[0] for f in faults if f.at == faults[0].at and f.targets}
-    assert together in ({"a", "d"}, {"b", "e"}, {"c"})
+    world = build_cluster(ClusterSpec(names, {}).spread_over(ZONES).run(0, ()), None)
+    lost = {world.members_at_site_of(name) for one in faults for name in one.targets}
+    assert lost == {("a", "d"), ("b", "e"), ("c",)}
 
 
 def test_results_are_returned_in_the_order_of_the_runs() -> None:
