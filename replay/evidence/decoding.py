@@ -187,6 +187,7 @@ class RecordedSettings(TypedDict, total=False):
     synchronous_mode: Literal["off", "on", "quorum"]
     synchronous_mode_strict: bool
     synchronous_node_count: int
+    synchronous_cross_site: str
     synchronous_commit: str
     failsafe_mode: bool
     paused: bool

@@ -18,7 +18,9 @@ dropped.
 
 
 class MemberTracker:
-    """Maintainer of a history's `published`, `observed_stamps`, `statuses` and `primaries`."""
+    """Maintainer of a history's `published`, `observed_stamps`, `statuses`, `primaries` and
+    `sites`.
+    """
 
     def __init__(self, history: MemberHistory) -> None:
         self.history = history
@@ -45,6 +47,9 @@ class MemberTracker:
         self._follows_unread = True
 
     def process_view(self, view: ClusterView, when: BootTime) -> None:
+        sites = {one.name: one.site for one in view.members if one.site}
+        if not self.history.sites or self.history.sites[-1][1] != sites:
+            self.history.sites.append((when, sites))
         for other in view.members:
             if other.role == "primary" and other.conn_url and other.timeline:
                 server = other.conn_url, other.timeline

@@ -251,6 +251,9 @@ class MemberHistory:
     primaries: dict[tuple[str, Timeline], set[MemberName]] = field(default_factory=dict)
     """The names under which the primary with each `conn_url` and timeline was published."""
 
+    sites: list[tuple[BootTime, dict[MemberName, str]]] = field(default_factory=list)
+    """The site of each member whose key names one, at each change."""
+
     leader_keys: list["ObservedLeaderKey"] = field(default_factory=list)
     settings: list["ObservedSettings"] = field(default_factory=list)
     resumptions: list[Resumption] = field(default_factory=list)

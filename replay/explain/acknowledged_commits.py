@@ -90,15 +90,20 @@ def _was_successor_entitled(context: OutageContext) -> bool:
         return False
     evidence, since, until = context.evidence, context.outage.started, context.end
     claim = evidence.first(since, until, WriteSync, member=successor)
+    due = evidence.last(since, until, TakeoverDue, member=successor)
+    has_promises = due is not None and due.content.leader == context.member
     if claim is None:
-        due = evidence.last(since, until, TakeoverDue, member=successor)
-        return due is not None and due.content.leader == context.member
+        return has_promises
     record = claim.content.term
     if record is None or record.before is None or not record.ancestors:
         return False
     before = record.before
     is_last = record.ancestors[-1].holder == before.leader == context.member
-    return is_last and successor in before.standbys and not before.recovered
+    return (
+        is_last
+        and (has_promises or successor in before.standbys)
+        and not before.recovered
+    )
 
 
 def _classify_from_own_journal(

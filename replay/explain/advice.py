@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from importlib import import_module
 from typing import Any
 
+from regnal.actors.shared.cross_site import REMOTE_MODES
 from regnal.actors.shared.failover_forecast import UNCONFIRMED_COMMIT_LEVELS
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.postgres import PostgresCloned
@@ -35,6 +36,7 @@ SLOW_RESTART: Seconds = 5.0
 
 LEASE_EXPIRY_CAUSES = (
     "host_lost",
+    "site_lost",
     "daemon_killed",
     "daemon_frozen",
     "daemon_stalled",
@@ -232,6 +234,30 @@ def advise_synchronous_mode(inputs: AdviceInput) -> Iterator[Advice]:
         )
 
 
+def advise_cross_site(inputs: AdviceInput) -> Iterator[Advice]:
+    """Recommend remote synchronous standbys if the loss of a site left no eligible candidate, or
+    may have lost acknowledged transactions.
+    """
+    mode, loss = inputs.settings.get("synchronous_cross_site", "any"), inputs.loss
+    if (
+        inputs.root != "site_lost"
+        or mode in REMOTE_MODES
+        or inputs.context.is_led_by_patroni
+    ):
+        return
+    is_stuck = any(one.code == "no_eligible_candidate" for one in inputs.blockers)
+    if is_stuck or (loss and 0 not in (loss.acknowledged, loss.wal_bytes)):
+        yield Advice(
+            setting="synchronous_cross_site",
+            now=mode,
+            try_="prefer_remote",
+            gain=(
+                "in synchronous mode, a healthy standby at another site then has every "
+                "acknowledged commit and can take over; commits wait for that site"
+            ),
+        )
+
+
 def advise_failsafe_mode(inputs: AdviceInput) -> Iterator[Advice]:
     """Recommend `failsafe_mode` if a DCS problem caused the outage."""
     if inputs.root not in ("dcs_down", "dcs_slow", "leader_cut_off_from_dcs"):
@@ -387,6 +413,7 @@ ADVISERS: tuple[Adviser, ...] = (
     advise_shorter_lease,
     advise_immediate_failover,
     advise_synchronous_mode,
+    advise_cross_site,
     advise_failsafe_mode,
     advise_on_skipped_candidates,
     advise_guard,

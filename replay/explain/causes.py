@@ -108,6 +108,13 @@ CAUSES: Mapping[str, CauseDescription] = {
         "check the power, hardware, hypervisor and kernel, and whether the "
         "container was killed",
     ),
+    "site_lost": CauseDescription(
+        "the site of {member} was lost",
+        "its two or more members rebooted together, or fell silent together for "
+        "another site",
+        "check the site's power and network; synchronous_cross_site determines whether "
+        "commits wait for another site",
+    ),
     "daemon_killed": CauseDescription(
         "the daemon of {member} was killed",
         "its journal ends without a shutdown, while the host and PostgreSQL kept "

@@ -25,7 +25,7 @@ from regnal.replay.evidence.wall_clock import format_clock, parse_wall_time
 from regnal.replay.evidence.write_intervals import (
     find_write_intervals,
 )
-from regnal.replay.explain.classify import analyze_incident
+from regnal.replay.explain.classify import analyze_incident, merge_site_losses
 from regnal.replay.explain.findings import CauseAnalysis
 from regnal.replay.explain.minor_report import build_minor_report
 from regnal.replay.explain.outage_report import build_outage_report
@@ -142,7 +142,7 @@ class Investigation:
 
     @cached_property
     def _all_incidents(self) -> tuple[DetectedIncident, ...]:
-        return find_incidents(self.evidence)
+        return merge_site_losses(self.evidence, find_incidents(self.evidence))
 
     @cached_property
     def _recorded_ids(self) -> dict[str, tuple[str, ...]]:

@@ -12,7 +12,7 @@ from regnal.messages.postgres import (
 from regnal.replay.evidence.decoding import BackendCrashed
 from regnal.replay.evidence.evidence import Evidence, Timestamp, is_observed
 from regnal.replay.evidence.incidents import DetectedIncident
-from regnal.replay.evidence.minor_incident import format_names
+from regnal.replay.evidence.minor_incident import MinorIncident, format_names
 from regnal.replay.evidence.standbys import was_shut_down
 from regnal.replay.evidence.wall_clock import format_clock
 from regnal.replay.evidence.write_interval import WriteInterval
@@ -208,13 +208,19 @@ def summarize_minor_incidents(
             members=one.members,
             text=one.text,
             is_concurrent_fault=one in incident.concurrent
-            and not (
-                incident.member in one.members
-                and analysis.root.code in CAUSES_BY_FAULT.get(one.kind, ())
-            ),
+            and not _is_part_of_cause(one, incident.member, analysis.root),
         )
         for one in sorted(found, key=lambda one: one.started)
     )
+
+
+def _is_part_of_cause(
+    fault: MinorIncident, leader: MemberName, root: CauseFinding
+) -> bool:
+    if root.code == "site_lost":
+        is_effect = fault.kind in ("store_outage", "daemon_interrupted")
+        return is_effect and set(fault.members) <= set(root.facts["members"])
+    return leader in fault.members and root.code in CAUSES_BY_FAULT.get(fault.kind, ())
 
 
 CAUSES_BY_FAULT = {
