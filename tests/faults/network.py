@@ -8,6 +8,7 @@ that is not unplugged. Faults that affect only one protocol or port need nftable
 import contextlib
 import os
 import shutil
+import socket
 import subprocess
 import tempfile
 from collections.abc import Iterable
@@ -169,9 +170,11 @@ class NetworkSite:
 
         hub = Path(cleanup.enter_context(tempfile.TemporaryDirectory())) / "hub"
         start("vde_switch", "--hub", "--tap", inner, "--sock", str(hub))
-        wait_for("vde_switch", (hub / "ctl").exists)
+        wait_for("vde_switch", lambda: _is_listening(hub / "ctl"))
         delay = str(SITE_DELAY_MS / 2)
         start("wirefilter", "-v", f"{hub}:tap://{self._uplink}", "-d", delay)
+        carrier = Path("/sys/class/net", self._uplink, "carrier")
+        wait_for("wirefilter", lambda: carrier.read_text() == "1\n")
 
     def isolate(self) -> None:
         """Disconnect this site from the others. The test process still reaches it."""
@@ -264,6 +267,11 @@ class Network:
             site.heal()
         for host in self.hosts:
             host.heal(other for other in self.hosts if other is not host)
+
+
+def _is_listening(path: Path) -> bool:
+    with socket.socket(socket.AF_UNIX) as probe:
+        return probe.connect_ex(str(path)) == 0
 
 
 def _free_prefix(number: int) -> str:
