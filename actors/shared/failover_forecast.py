@@ -14,6 +14,7 @@ from regnal.actors.shared.candidates import (
     running_primary,
 )
 from regnal.actors.shared.cross_site import (
+    CROSS_SITE_PROTOCOL,
     REMOTE_MODES,
     commits_leave_site,
     effective_mode,
@@ -32,9 +33,6 @@ from regnal.messages.settings import Settings
 
 UNCONFIRMED_COMMIT_LEVELS = ("off", "local", "false", "no", "0")
 """Values of `synchronous_commit` with which commits wait for no standby."""
-
-CROSS_SITE_PROTOCOL = 5
-"""The first protocol version whose members apply `synchronous_cross_site`."""
 
 
 @frozen

@@ -307,7 +307,7 @@ def poll_again_while_commits_wait(manager: SyncManager, now: Instant) -> Optiona
     """
     if not (manager.is_observed and manager.is_primary):
         return None
-    if not (manager.holds_commits and manager.awaits_followers):
+    if not _do_first_commits_wait(manager):
         return None
     if manager.setting is not None:
         return None  # Polls would compete with that change for the session.
@@ -332,11 +332,17 @@ def watch_a_standby_that_owes(manager: SyncManager, now: Instant) -> OptionalRes
     )
 
 
+def _do_first_commits_wait(manager: SyncManager) -> bool:
+    return manager.awaits_remote_standby or (
+        manager.holds_commits and manager.awaits_followers
+    )
+
+
 def _next_poll_timer(manager: SyncManager, now: Instant) -> SetTimer:
     interval = (
         FAST_POLL_INTERVAL if manager.has_no_successor_yet(now) else POLL_INTERVAL
     )
-    if manager.holds_commits and manager.awaits_followers:
+    if _do_first_commits_wait(manager):
         # Only a fallback: the poll's result schedules the next poll.
         at = max(manager.followers_until, now + POLL_INTERVAL)
         return SetTimer(name=POLL_TIMER, at=at)

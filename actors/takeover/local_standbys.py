@@ -13,10 +13,10 @@ from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import SyncState
 from regnal.messages.takeover import TakeoverVote
 
-RESPONSE_TIMEOUT: Seconds = 0.15
+RESPONSE_TIMEOUT: Seconds = 0.25
 """Time after which a local standby without a vote is assumed to be lost with the leader."""
 
-LOCAL_TAKEOVER_TIMEOUT: Seconds = 0.8
+LOCAL_TAKEOVER_TIMEOUT: Seconds = 1.0
 """Time that a responding local standby gets to take over."""
 
 

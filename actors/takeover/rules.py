@@ -152,7 +152,7 @@ def listen_for_the_leader(
             answers=True,
             is_silent=False,
             may_try_at=None,
-            ready_at=None,
+            local_wait_since=None,
         ),
         emitted=(desired,),
     )
@@ -200,12 +200,18 @@ def promise_to_receive_nothing(
     has_other_promise = any(other.says == "promised" for other in missing)
     if state.store_lost_at is not None and not has_other_promise:
         return None
+    timers = LOCAL_TIMERS if local_votes(state, key) else {}
     return RuleResult(
-        replace(state, promise=ReplicationPromise(key.leader, key.revision)),
+        replace(
+            state,
+            promise=ReplicationPromise(key.leader, key.revision),
+            local_wait_since=now if timers else None,
+        ),
         emitted=(
             StopReceiving(
                 leader=key.leader, revision=key.revision, timeout=RECEIVER_STOP_TIMEOUT
             ),
+            *(SetTimer(name=name, at=now + after) for name, after in timers.items()),
         ),
         facts={"sync": key, "others": state.other_votes},
     )
@@ -247,28 +253,18 @@ def take_over(state: TakeoverState, now: Instant) -> RuleResult[TakeoverState] |
         return None
     if not state.can_promise or state.due == key.revision:
         return None
-    promised = _promised_votes(state)
+    promised, needed = _promised_votes(state), key
     if not key.lists(state.member):
         # Its own promise does not count.
-        key = key.model_copy(update={"quorum": key.quorum + 1})
-    if not has_enough_votes(end, promised, key) or not has_earlier_commits(
+        needed = key.model_copy(update={"quorum": key.quorum + 1})
+    if not has_enough_votes(end, promised, needed) or not has_earlier_commits(
         state, end, key
     ):
         return None
     better = [other for other in promised if _ranks_higher(other, end, state)]
-    facts = {"end": end, "promised": promised, "sync": state.key}
+    facts = {"end": end, "promised": promised, "sync": key}
     wait = _wait_for_local_standbys(state, key, end)
-    if wait and state.ready_at is None:
-        return RuleResult(
-            replace(state, ready_at=now),
-            emitted=tuple(
-                SetTimer(name=name, at=now + after)
-                for name, after in LOCAL_TIMERS.items()
-            ),
-            name="wait_for_the_local_standbys",
-            facts=facts,
-        )
-    if state.ready_at is not None and now < state.ready_at + wait:
+    if state.local_wait_since is not None and now < state.local_wait_since + wait:
         return None
     if better and state.may_try_at is None:
         # Let better-ranked standbys try first. This one is equally safe if they do not.

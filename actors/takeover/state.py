@@ -1,7 +1,7 @@
 """The state of the takeover actor on a standby."""
 
 from regnal.actors.facts import Facts
-from regnal.actors.shared.cross_site import REMOTE_MODES
+from regnal.actors.shared.cross_site import CROSS_SITE_PROTOCOL, REMOTE_MODES
 from regnal.actors.shared.sites import site_of
 from regnal.messages.base import LSN, Instant, MemberName, Timeline
 from regnal.messages.cluster import Revision, SyncState
@@ -18,8 +18,6 @@ Since version 14, the startup process reports that replay has paused, which show
 it has reread its settings.
 """
 
-LOCAL_TAKEOVER_PROTOCOL = 5
-"""First protocol version whose members take part in a takeover without being in `sync`."""
 
 RECEIVING_PHASES: tuple[Phase, ...] = ("standby", "following", "checking")
 """Phases of a running standby, including the divergence check after it loses its
@@ -120,7 +118,7 @@ class TakeoverState(Facts):
     may_try_at: Instant | None = None
     """End of the wait for better-ranked standbys, or None if this one is not waiting."""
 
-    ready_at: Instant | None = None
+    local_wait_since: Instant | None = None
     """Start of the wait for the local standbys, or None if there is no such wait."""
 
     @property
@@ -159,9 +157,7 @@ class TakeoverState(Facts):
             one.name
             for one in cluster.members
             if site and one.site == site and one.name != cluster.leader_name
-            if one.api_url
-            and one.is_running
-            and one.protocol >= LOCAL_TAKEOVER_PROTOCOL
+            if one.api_url and one.is_running and one.protocol >= CROSS_SITE_PROTOCOL
         )
 
     @property

@@ -89,7 +89,7 @@ AGE_CAPS: dict[str, float] = {
     "leader_gone_at": 0,
     "suspicious_since": 0,
     "store_lost_at": 0,
-    "ready_at": 1,
+    "local_wait_since": 1,
     "looked_at": 2,
     "peers_at": 4,
     "crashed_at": 3,
