@@ -275,6 +275,7 @@ def _is_unlisted_local(name: MemberName, view: ClusterView, settings: Settings) 
         and effective_mode(settings_as_leader(member, settings)) in REMOTE_MODES
         and member.site == site_of(view.leader_name, view.members)
         and member.replication_state == "streaming"
+        and member.tags.replicatefrom in (None, view.leader_name)
         and member.no_failover is None
         and not (view.sync and (view.sync.lists(name) or view.sync.first_standbys))
     )

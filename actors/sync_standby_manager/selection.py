@@ -178,7 +178,12 @@ def choose_standbys(
     count = max(settings.synchronous_node_count, 1)
     if status.server_version < VERSION_9_6:
         count = 1
+    successors = [s for s in eligible if s.may_lead][:1]
     eligible = _narrow_by_site(eligible, count, settings)
+    if successors and not any(s.may_lead for s in eligible):
+        # The preference for a site must not leave the leader without a successor.
+        eligible = successors + eligible[:count]
+        count = len(eligible) if status.server_version >= VERSION_9_6 else 1
     if uses_quorum(settings, status):
         promotable = [s for s in eligible if s.may_lead]
         # Include non-promotable standbys only if there are too few others

@@ -270,7 +270,7 @@ class SyncManager(Facts):
 
     # `synchronous_cross_site`.
     site_takeover: TakeoverDue | None = None
-    """The last takeover by this member, if members at the leader's site did not respond."""
+    """This member's last takeover, if its commits should wait for another site."""
 
     remote_until: Instant = 0.0
     """Like `followers_until`, for the wait for a standby at another site."""
@@ -435,10 +435,7 @@ class SyncManager(Facts):
         return.
         """
         members = self.cluster.members if self.cluster else ()
-        due, former = self.site_takeover, self.former_key
-        absent = (
-            due.absent if due and former and due.revision == former.revision else ()
-        )
+        absent = self._own_takeover.absent if self._own_takeover else ()
         return tuple(
             sorted(
                 sender_key(member.name)
@@ -481,9 +478,26 @@ class SyncManager(Facts):
         """
         if not self.wants_remote_standby or self.cluster is None:
             return False
-        request = self.cluster.failover
+        if self._former_leader_had_no_remote_standby():
+            return False
+        request = None if self._own_takeover else self.cluster.failover
         former = (sender_key(request.leader),) if request and request.leader else ()
         return not self.remote_members.isdisjoint((*self.expected_followers, *former))
+
+    def _former_leader_had_no_remote_standby(self) -> bool:
+        """Return True if the former leader and all of its standbys were at this site."""
+        key = self.former_key
+        if key is None or key.leader is None:
+            return False
+        return self.remote_members.isdisjoint(
+            map(sender_key, (key.leader, *key.standbys))
+        )
+
+    @property
+    def _own_takeover(self) -> TakeoverDue | None:
+        """Return this member's takeover from the former leader, or None if there was none."""
+        due, key = self.site_takeover, self.former_key
+        return due if due and key and due.revision == key.revision else None
 
     @property
     def awaits_remote_standby(self) -> bool:

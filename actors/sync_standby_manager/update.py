@@ -82,7 +82,7 @@ Afterward, it is found by the poll in each `loop_wait` cycle.
 FOLLOWER_TIMEOUT: Seconds = 1.0
 """Time after a promotion for which commits wait for an expected standby to stream."""
 
-REMOTE_FOLLOWER_TIMEOUT: Seconds = 5.0
+REMOTE_FOLLOWER_TIMEOUT: Seconds = 3.0
 """The same for a standby at another site, which may be the restarting former leader."""
 
 RECONNECT_WINDOW: Seconds = 30.0
@@ -145,8 +145,8 @@ def update(
                 or now < max(manager.look_until, manager.watch_until)
             )
             return replace(manager, look_due=name == POLL_TIMER and expected)
-        case TakeoverDue(absent=absent):
-            return replace(manager, site_takeover=message if absent else None)
+        case TakeoverDue() if manager.wants_remote_standby:
+            return replace(manager, site_takeover=message)
         case ShutdownRequested():
             return replace(manager, is_shutting_down=True)
         case StoreAnswered():

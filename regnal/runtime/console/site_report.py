@@ -4,9 +4,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
-from regnal.actors.shared.cross_site import REMOTE_MODES, effective_mode
-from regnal.actors.shared.failover_forecast import (
+from regnal.actors.shared.cross_site import (
     CROSS_SITE_PROTOCOL,
+    REMOTE_MODES,
+    effective_mode,
+)
+from regnal.actors.shared.failover_forecast import (
     UNCONFIRMED_COMMIT_LEVELS,
     SiteForecast,
     are_commits_remote,
@@ -108,7 +111,7 @@ def _describe_outage(forecast: SiteForecast, settings: Settings) -> str | None:
 def _describe_downtime(forecast: SiteForecast, lease: Seconds) -> str:
     if forecast.failover is None:
         if forecast.delays_commits:
-            return "commits wait until its synchronous standbys are removed"
+            return "commits pause until the leader drops its standbys there"
         return "no downtime"
     if after := forecast.failover.takeover_after:
         return f"failover after about {after:g} s"

@@ -4,8 +4,11 @@ Configurations that take minutes are explored only partially here; `regnal check
 explores them for as long as requested.
 """
 
+from dataclasses import replace
+
 import pytest
 
+from regnal.actors.takeover import rules
 from regnal.replay.model_checker.explore import (
     SearchLimits,
     build_initial_state,
@@ -65,3 +68,17 @@ def test_standby_that_stays_stalled_leaves_the_state_space_finite() -> None:
 
     assert report.broken is None
     assert report.exhausted
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_mutated", [False, True])
+def test_local_standby_needs_the_wal_of_the_remote_one(monkeypatch, is_mutated):
+    (named,) = (one for one in SCENARIOS if one.name == "site-loss")
+    if is_mutated:
+        monkeypatch.setattr(rules, "has_enough_votes", lambda *_: True)
+        monkeypatch.setattr(rules, "_rank", lambda _, name, *__: name != "gamma")
+    model = Model(replace(named.bounds, faults=0, sites=("east", "west", "east")))
+    report = explore(
+        model, build_initial_state(model, "silent"), SearchLimits(states=1000)
+    )
+    assert (report.broken is not None) == is_mutated, report.path

@@ -3,6 +3,7 @@
 import pytest
 
 from regnal.actors.registry import ACTORS
+from regnal.messages.cluster import Tags
 from regnal.messages.settings import PROTOCOL
 from regnal.messages.takeover import CrossSiteChanged
 from regnal.replay.simulation.world import SimulatedCluster
@@ -16,16 +17,24 @@ from tests.scenarios.simulated.builders import (
 
 pytestmark = pytest.mark.heavy
 
+NOFAILOVER = Tags(nofailover=True, document='{"nofailover":true}')
+
 both_modes = pytest.mark.parametrize("mode", ["on", "quorum"])
 
 
 def stretched(names, cross_site, mode="quorum", **settings):
-    """The first member leads. A name begins with its site, or with x if it has none."""
+    """The first member leads. A name begins with its site, or with x if it has none, and
+    ends with n if the member is tagged nofailover.
+    """
     leader, *others = names = names.split()
     world = SimulatedCluster(
         names,
         ACTORS,
-        overrides={name: {"site": name[0]} for name in names if name[0] != "x"},
+        overrides={
+            name: {"site": name[0], "tags": NOFAILOVER if name[-1] == "n" else Tags()}
+            for name in names
+            if name[0] != "x"
+        },
         synchronous_mode=mode,
         synchronous_cross_site=cross_site,
         takeover_after=2.0,
@@ -68,6 +77,8 @@ def time_until_commit(world, old):
         ("e1 e2 e3 w1", "prefer_remote", 2, "e2 w1", 0),
         ("e1 w1 w2", "prefer_local", 1, "w1 w2", 1),
         ("e1 e2 w1 w2", "balanced", 2, "e2 w1", 0),
+        ("e1 e2 wn", "prefer_remote", 1, "e2 wn", 0),
+        ("e1 en w1", "prefer_local", 1, "en w1", 0),
         ("x1 e1 w1", "local_only", 1, "e1 w1", 1),
     ],
 )
@@ -134,3 +145,12 @@ def test_strict_mode_blocks_commits_without_a_remote_standby():
     count = len(world.acknowledged)
     world.run(45)
     assert (len(world.acknowledged), announced(world)) == (count, [])
+
+
+def test_new_leader_does_not_wait_long_for_a_site_that_was_lost_earlier():
+    world = stretched("e1 e2 w1", "prefer_remote")
+    world.kill_host("w1")
+    world.run(5)
+    run_until(world, lambda: world.dcs.keys.sync.takeover_after, 15, "a permission")
+    world.kill_host("e1")
+    assert time_until_commit(world, "e1") < 5.5
