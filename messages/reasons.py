@@ -219,6 +219,8 @@ SENTENCES = {
     "SLOW_RESTART": "waiting for PostgreSQL to stop and start again; see the server log",
     "SLOW_CRASH_RECOVERY": "waiting for crash recovery in single-user mode",
     "SLOW_REWIND": "waiting for the rewind to finish",
+    "RECOVERY_LONG": "crash recovery would replay at least {megabytes} MB of WAL",
+    "RECOVERY_OVERDUE": "crash recovery had not finished after {seconds:.1f} s",
     "START_TIMEOUT": "PostgreSQL did not accept connections within {seconds:.0f} s",
     "START_FAILED": (
         "PostgreSQL exited during startup ({exit}); see the server log, or the daemon's "

@@ -153,6 +153,9 @@ class Settings(Value):
     check_timeline: bool = False
     max_timelines_history: int = 0
     primary_start_timeout: Seconds = DEFAULT_START_TIMEOUT
+    may_skip_recovery: bool = False
+    """True if a crashed primary is replaced whenever that is faster than its recovery."""
+
     frozen_after: Seconds = 20
     """Time for which the leader's PostgreSQL may be unusable before a failover starts.
     0 disables this.

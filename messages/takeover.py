@@ -134,6 +134,19 @@ class TakeoversJudged(Decision):
             )
 
 
+class RecoverySkipped(Decision):
+    """The crashed primary is replaced, because that is expected to be faster than its recovery."""
+
+    kind: Literal["recovery_skipped"] = "recovery_skipped"
+    report_template: ClassVar[str] = "chose a failover, because {reason}"
+    reason: Reason
+
+    def log_lines(self) -> Iterable[LogLine]:
+        yield LogLine(
+            "warning", f"Failing over to a synchronous standby, because {self.reason}"
+        )
+
+
 class CrossSiteChanged(Decision):
     """Whether the primary's commits wait for another site, as `synchronous_cross_site` asks.
 

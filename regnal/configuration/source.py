@@ -194,6 +194,11 @@ def _build_effective(
     settings, corrections = make_settings(
         merged, local.bootstrap_config, local.raw_tags
     )
+    if (
+        settings.takeover_after is not None
+        and document.get("primary_start_timeout") is None
+    ):
+        settings = settings.model_copy(update={"may_skip_recovery": True})
     if not local.may_bootstrap:
         settings = settings.model_copy(update={"may_bootstrap": False})
     return EffectiveConfiguration(
