@@ -7,6 +7,7 @@ PostgreSQL.
 
 from math import inf
 
+from regnal.actors.election.crash_recovery import recovery_deadline
 from regnal.actors.election.leader_shutdown import successor_deadline
 from regnal.actors.election.lease import FAILSAFE_TIMEOUT
 from regnal.actors.election.pitr import reason_to_leave_the_data
@@ -246,6 +247,7 @@ def next_wakeup_time(state: Election, now: Instant) -> Instant | None:
         state.reading.answer_by,
         state.leaving.until,
         successor_deadline(state),
+        recovery_deadline(state),
         state.takeover.write_until,
         state.takeover.first_standbys_by,
     ]

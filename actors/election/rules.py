@@ -52,6 +52,7 @@ from collections.abc import Mapping
 
 from regnal.actors.election import (
     bootstrap,
+    crash_recovery,
     data_directory,
     dcs_data_loss,
     dcs_refresh,
@@ -292,6 +293,7 @@ INTERRUPTION_RULES: tuple[Rule[Election], ...] = (
     replica.release_a_lease_that_found_us_waiting,
     switchover.make_way_for_a_request_while_starting,
     startup.make_way_after_a_long_start,
+    crash_recovery.stop_a_slow_recovery,
     replica.reinitialize_this_member,
     replica.reject_a_restart_during_a_long_comparison,
 )
@@ -360,6 +362,7 @@ START_RULES: tuple[Rule[Election], ...] = (
     dcs_refresh.read_the_store_before_a_start,
     dcs_refresh.wait_for_the_store_before_a_start,
     policy.wait_until_the_crash_is_counted,
+    crash_recovery.release_the_lease_instead_of_recovering,
     fencing.want_fencing_before_the_start,
     standby_cluster.start_the_standby_leader,
     startup.wait_until_nobody_may_take_over,

@@ -11,6 +11,7 @@ from regnal.actors.election.substates import (
     LeaseState,
     PendingRequests,
     PolicyRestrictions,
+    PrimaryFailure,
     RaceState,
     ReplicationState,
     Responsiveness,
@@ -106,6 +107,9 @@ class Election(Facts):
 
     starting_since: Instant | None = None
     """Time at which the primary's restart began, or None if PostgreSQL has run since."""
+
+    failure: PrimaryFailure | None = None
+    """None unless a failover may be faster than the primary's recovery (`crash_recovery.py`)."""
 
     stepping_down: bool = False
     """True if PostgreSQL was asked to stop immediately and has not stopped yet."""

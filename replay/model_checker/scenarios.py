@@ -193,6 +193,18 @@ SCENARIOS: tuple[ModelScenario, ...] = (
         "silent",
     ),
     ModelScenario(
+        "crash-failover",
+        "a crashed primary is replaced if its restart is slow; two crashes or delays",
+        _build_bounds(
+            **{
+                **TAKEOVER,
+                "settings": {**TAKEOVER["settings"], "may_skip_recovery": True},
+            },
+            faults=2,
+            kinds=("kill_postgres", "kill_backend", "late_order"),
+        ),
+    ),
+    ModelScenario(
         "site-loss",
         "two sites with prefer_remote; a site or a host loses power or is cut off at any time",
         _build_site_bounds(

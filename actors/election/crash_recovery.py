@@ -1,0 +1,167 @@
+"""Replace a crashed primary if that is faster than its recovery (`Settings.may_skip_recovery`).
+
+The lease is released only after PostgreSQL has stopped, and an ordinary election follows, as with
+a `primary_start_timeout` of 0.
+"""
+
+from regnal.actors.election.lease import demote
+from regnal.actors.election.promotion import release_and_yield
+from regnal.actors.election.startup import may_restart_primary
+from regnal.actors.election.state import Election
+from regnal.actors.election.substates import PrimaryFailure
+from regnal.actors.rule_list import RuleResult, logged_as
+from regnal.actors.shared.cross_site import is_allowed_site
+from regnal.actors.shared.failover_forecast import UNCONFIRMED_COMMIT_LEVELS
+from regnal.messages.base import Bytes, Instant, Seconds
+from regnal.messages.cluster import MemberView
+from regnal.messages.frozen import replace
+from regnal.messages.lease import ReleaseLeader
+from regnal.messages.reasons import Reason, because
+from regnal.messages.takeover import RecoverySkipped
+
+FAILOVER_TIME: Seconds = 1.0
+"""The usual duration of a failover. Recovery gets as long."""
+
+MAX_RECOVERY_WAL: Bytes = 32 << 20
+"""The WAL that a restart can be expected to replay and to checkpoint in that time."""
+
+
+def track_failure(before: Election, state: Election, now: Instant) -> Election:
+    """Update `Election.failure` after a message about PostgreSQL."""
+    failure = state.failure
+    if _is_serving(before) and not _is_serving(state) and state.busy is None:
+        failure = _build_failure(before)
+    if failure is None:
+        return state
+    control = state.control if state.phase == "stopped" else None
+    if (
+        _is_serving(state)
+        or not state.has_lease
+        or state.paused
+        or (control and not control.was_crashed_primary)
+    ):
+        return replace(state, failure=None)
+    if failure.crashed_at is None and (control or _is_recovering(state)):
+        failure = replace(failure, crashed_at=now)
+    return replace(state, failure=failure)
+
+
+def recovery_deadline(state: Election) -> Instant | None:
+    since = state.failure.crashed_at if state.failure else None
+    return None if since is None else since + FAILOVER_TIME
+
+
+@logged_as(
+    "stopping the crashed primary, because a failover is faster than its recovery"
+)
+def stop_a_slow_recovery(state: Election, now: Instant) -> RuleResult[Election] | None:
+    """Abort the recovery after a crash of the postmaster or of a backend."""
+    if state.failure is None or not _is_recovering(state) or state.stepping_down:
+        return None
+    reason = _reason_to_fail_over(state, now)
+    return reason and _announce(demote(state, "immediate", reason), reason)
+
+
+@logged_as("releasing the lease, because a failover is faster than crash recovery")
+def release_the_lease_instead_of_recovering(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Let a synchronous standby replace the crashed primary."""
+    if state.failure is None or not may_restart_primary(state, now):
+        return None
+    reason = _reason_to_fail_over(state, now)
+    if reason is None:
+        return None
+    assert state.settings is not None
+    # Unacknowledged WAL must not disqualify the standbys (`maximum_lag_on_failover`).
+    release = ReleaseLeader(
+        member=state.member,
+        last_lsn=state.failure.confirmed_lsn,
+        deadline=now + state.settings.retry_timeout,
+    )
+    return _announce(release_and_yield(state, now, release, {"reason": reason}), reason)
+
+
+def _is_serving(state: Election) -> bool:
+    return (
+        state.phase == "primary"
+        and state.postgres is not None
+        and state.postgres.is_accepting
+    )
+
+
+def _is_recovering(state: Election) -> bool:
+    if state.phase != "primary":
+        return state.busy == "start_as_primary"
+    return (
+        state.busy is None
+        and state.postgres is not None
+        and state.postgres.process == "starting"
+    )
+
+
+def _build_failure(state: Election) -> PrimaryFailure | None:
+    """Return None unless `sync` reports the standbys as ready, and commits wait for them."""
+    settings, sync = state.settings, state.cluster.sync if state.cluster else None
+    if settings is None or not settings.may_skip_recovery or state.postgres is None:
+        return None
+    if sync is None or sync.leader != state.member or sync.takeover_after is None:
+        return None
+    if settings.synchronous_commit in UNCONFIRMED_COMMIT_LEVELS:
+        return None
+    confirmed = [
+        one.flush_lsn
+        for one in state.postgres.senders
+        if one.flush_lsn and one.sync_state in ("sync", "quorum")
+    ]
+    return PrimaryFailure(min(confirmed)) if confirmed else None
+
+
+def _reason_to_fail_over(state: Election, now: Instant) -> Reason | None:
+    deadline = recovery_deadline(state)
+    if (
+        deadline is None
+        or state.paused
+        or state.shutdown.asked
+        or not state.lease_is_safe(now)
+    ):
+        return None
+    if state.store_lost_at is not None or not any(
+        _could_commit(one, state) for one in state.candidates
+    ):
+        return None
+    if state.phase == "stopped" and state.control is not None:
+        end = max(state.last_lsn or 0, *(one.position for one in state.candidates))
+        if (wal := end - state.control.redo_lsn) > MAX_RECOVERY_WAL:
+            return because("RECOVERY_LONG", megabytes=wal >> 20)
+    if now < deadline:
+        return None
+    return because("RECOVERY_OVERDUE", seconds=now - deadline + FAILOVER_TIME)
+
+
+def _could_commit(successor: MemberView, state: Election) -> bool:
+    """Return True if the member may lead now, and its commits would not wait for this one."""
+    assert state.settings is not None
+    assert state.cluster is not None
+    if successor.no_failover or successor.is_impaired:
+        return False
+    settings = state.settings.model_copy(update={"site": successor.site})
+    return not settings.synchronous_mode_strict or any(
+        one.is_running
+        and one.tags.may_be_synchronous
+        and is_allowed_site(one.site, settings)
+        for one in state.cluster.members
+        if one.name not in (state.member, successor.name)
+    )
+
+
+def _announce(result: RuleResult[Election], reason: Reason) -> RuleResult[Election]:
+    failure = result.state.failure
+    assert failure is not None
+    if failure.is_announced:
+        return result
+    return replace(
+        result,
+        state=replace(result.state, failure=replace(failure, is_announced=True)),
+        emitted=(RecoverySkipped(reason=reason), *result.emitted),
+    )
