@@ -14,6 +14,7 @@ from regnal.messages.base import Seconds
 from regnal.messages.dcs_commands import WriteSync
 from regnal.replay.fakes.postgres import get_standby_names, is_acknowledged
 from regnal.replay.model_checker.faults import (
+    MEMBER_FAULTS,
     change_settings,
     cut_off,
     generate_admin_requests,
@@ -73,6 +74,7 @@ Progress = Callable[[ExplorationResult], None]
 
 
 InitialState = Literal[
+    "recovering",
     "settled",
     "empty",
     "alone",
@@ -120,6 +122,8 @@ InitialState = Literal[
 - replaced: the DCS was backed up. The leader then outlived its daemon and guard, and its successor
   has acknowledged a row.
 - reconfigured: the DCS was backed up, and strict mode was then enabled.
+- recovering: the primary has crashed, only the first standby has the last row, and the restart is
+  delayed.
 - paused: the cluster is paused, and the leader has disarmed its guard.
 """
 
@@ -153,6 +157,8 @@ def build_initial_state(model: Model, start: InitialState) -> ModelState:
         state = _run_to_heartbeat_timeout(
             model, _append_row_to_first_standby(model, state)
         )
+    elif start == "recovering":
+        state = _run_to_restart(model, _append_row_to_first_standby(model, state))
     elif start == "handed":
         state = _run_to_lease_transfer(model, state)
     elif start == "succeeded":
@@ -224,6 +230,16 @@ def _run_to_promotion(model: Model, state: ModelState) -> ModelState:
 def _crash_standby_backend(model: Model, state: ModelState) -> ModelState:
     transition = PendingTransition(model.context, state)
     kill_backend(transition, 1)
+    return transition.finish()
+
+
+def _run_to_restart(model: Model, state: ModelState) -> ModelState:
+    """Crash the primary, and delay the command that starts it again."""
+    transition = PendingTransition(model.context, state)
+    transition.crash(0)
+    state = _run_until(model, transition.finish(), lambda s: s.hosts[0].operations)
+    transition = PendingTransition(model.context, state)
+    MEMBER_FAULTS["late_order"](transition, 0)
     return transition.finish()
 
 

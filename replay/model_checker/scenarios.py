@@ -194,15 +194,15 @@ SCENARIOS: tuple[ModelScenario, ...] = (
     ),
     ModelScenario(
         "crash-failover",
-        "a crashed primary is replaced if its restart is slow; two crashes or delays",
+        "a crashed primary is replaced if its restart is slow; one fault",
         _build_bounds(
             **{
                 **TAKEOVER,
                 "settings": {**TAKEOVER["settings"], "may_skip_recovery": True},
             },
-            faults=2,
-            kinds=("kill_postgres", "kill_backend", "late_order"),
+            kinds=TAKEOVER_FAULTS,
         ),
+        "recovering",
     ),
     ModelScenario(
         "site-loss",

@@ -82,3 +82,21 @@ def test_local_standby_needs_the_wal_of_the_remote_one(monkeypatch, is_mutated):
         model, build_initial_state(model, "silent"), SearchLimits(states=1000)
     )
     assert (report.broken is not None) == is_mutated, report.path
+
+
+@pytest.mark.slow
+def test_slow_restart_can_end_in_a_promotion():
+    (named,) = (one for one in SCENARIOS if one.name == "crash-failover")
+    model = Model(replace(named.bounds, faults=0, writes=0))
+    report = explore(
+        model,
+        build_initial_state(model, named.initial_state),
+        SearchLimits(states=8000),
+    )
+    assert report.broken is None, report.path
+    fired = {name for _, rule in report.rules for name in rule.split("+")}
+    assert {
+        "stop_a_slow_recovery",
+        "release_the_lease_instead_of_recovering",
+        "promote_with_the_lease",
+    } <= fired
