@@ -26,7 +26,7 @@ from regnal.configuration.local import LocalConfiguration, LocalSource
 from regnal.configuration.merge import merge
 from regnal.configuration.problems import ConfigurationError
 from regnal.configuration.restart_only import keep_restart_only_options
-from regnal.configuration.settings import make_settings
+from regnal.configuration.settings import make_settings, with_recovery_policy
 from regnal.configuration.tree import Document
 from regnal.messages.frozen import frozen
 from regnal.messages.masking import masked
@@ -194,11 +194,7 @@ def _build_effective(
     settings, corrections = make_settings(
         merged, local.bootstrap_config, local.raw_tags
     )
-    if (
-        settings.takeover_after is not None
-        and document.get("primary_start_timeout") is None
-    ):
-        settings = settings.model_copy(update={"may_skip_recovery": True})
+    settings = with_recovery_policy(settings, document)
     if not local.may_bootstrap:
         settings = settings.model_copy(update={"may_bootstrap": False})
     return EffectiveConfiguration(

@@ -17,6 +17,7 @@ from regnal.actors.shared.failover_forecast import UNCONFIRMED_COMMIT_LEVELS
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.postgres import PostmasterExited
 from regnal.messages.settings import ConfigurationApplied, Settings
+from regnal.messages.takeover import RecoverySkipped
 from regnal.replay.evidence.dcs_contact import find_onset
 from regnal.replay.evidence.evidence import Evidence
 from regnal.replay.evidence.member_history import StateVariable
@@ -137,6 +138,11 @@ def simulate_outcome(
         }
         cause = _reproduce_cause(report, evidence, investigation.intervals)
         _check_settings(before, after)
+        if (
+            cause.kind in ("kill_postgres", "kill_backend")
+            and report.outage is not None
+        ):
+            _check_recovery(report, evidence, before, after)
         if cause.kind == "switchover":
             _check_candidate(report.leader, before, after)
         leader = _find_leader(report)
@@ -228,6 +234,26 @@ def _check_settings(
                 raise CannotSimulate(
                     f"the effect of {name} cannot be simulated; the decisions below show it"
                 )
+
+
+def _check_recovery(
+    report: Story,
+    evidence: Evidence,
+    before: Mapping[MemberName, ConfigurationApplied],
+    after: Mapping[MemberName, ConfigurationApplied],
+) -> None:
+    """Raise CannotSimulate if the duration of crash recovery decides between a restart and a
+    failover. The simulated recovery is always short.
+    """
+    old, new = _settings_of(report.former, before), _settings_of(report.former, after)
+    was_skipped = evidence.first(
+        report.began, report.ended, RecoverySkipped, member=report.former
+    ) or (old.may_skip_recovery and report.kind == "leader_changed")
+    is_enabled = new.may_skip_recovery and not old.may_skip_recovery
+    if (was_skipped or is_enabled) and new.primary_start_timeout > 0:
+        raise CannotSimulate(
+            "the outcome depends on the duration of crash recovery, which cannot be simulated"
+        )
 
 
 def _check_candidate(

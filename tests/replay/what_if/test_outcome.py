@@ -427,3 +427,23 @@ def test_standby_does_not_act_on_a_release_that_would_not_happen():
     output = what_if(bundle, "--set", "pause=false")
     assert "release_the_lease_in_pause" in output
     assert "would request the leader key" not in output
+
+
+def test_duration_of_a_skipped_recovery_is_unknown(tmp_path):
+    settings = {
+        "synchronous_mode": "quorum",
+        "takeover_after": 2,
+        "may_skip_recovery": True,
+    }
+    cluster = RecordedCluster(tmp_path, ("pg1", "pg2", "pg3"), seed=1, **settings)
+    cluster.start_traffic()
+    cluster.start()
+    cluster.run(15)
+    (leader,) = cluster.primaries
+    cluster.postgres[leader].recovery_of_a_crash = 10
+    cluster.kill_postgres(leader)
+    cluster.run(6)
+    cluster.close()
+    outcome = outcome_of(tmp_path, "--set", "primary_start_timeout=300")
+    assert outcome["basis"] == "unknown"
+    assert "duration of crash recovery" in outcome["reason"]
