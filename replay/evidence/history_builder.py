@@ -85,6 +85,7 @@ EVENT_TYPES = frozenset(
         "leader_ended",
         "receiving_stopped",
         "takeover_due",
+        "recovery_skipped",
         "postgres_started",
         "postgres_stopped",
         "postgres_promoted",

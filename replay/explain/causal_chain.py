@@ -60,6 +60,7 @@ NOTABLE_TYPES = frozenset(
         "postgres_stopped",
         "postmaster_exited",
         "pre_promote_ended",
+        "recovery_skipped",
         "replication_ended",
         "restart_requested",
         "shutdown_completed",

@@ -168,12 +168,16 @@ def postgres_ended(exited: symptoms.PostmasterExit) -> CauseFinding:
 
 
 def postgres_restarted_itself(crash: symptoms.BackendCrash) -> CauseFinding:
+    text = "a PostgreSQL process on {member} crashed or was killed"
     if crash.killed_by == "oom_killer":
-        return shows(crash, "backend_oom_killed", "postgres_oom_killed")
-    if crash.killed_by == "sigkill":
-        return shows_partly(crash, "backend_crashed", "backend_oom_killed")
-    # A PANIC and an immediate shutdown also end all sessions.
-    return shows(crash, "backend_crashed", "disk_full", "lease_not_renewed")
+        cause = shows(crash, "backend_oom_killed", "postgres_oom_killed")
+        text = "the kernel's OOM killer killed a PostgreSQL process on {member}"
+    elif crash.killed_by == "sigkill":
+        cause = shows_partly(crash, "backend_crashed", "backend_oom_killed")
+    else:
+        # A PANIC and an immediate shutdown also end all sessions.
+        cause = shows(crash, "backend_crashed", "disk_full", "lease_not_renewed")
+    return replace(cause, headline=text) if crash.is_recovery_skipped else cause
 
 
 def it_said_why_to_the_others(published: symptoms.PublishedReason) -> CauseFinding:

@@ -165,6 +165,9 @@ def _find_failed_start(context: OutageContext) -> Symptom | None:
     )
     if failed is None:
         return None
+    skipped = context.skipped_recovery
+    if skipped is not None and skipped.timestamp <= failed.timestamp:
+        return None  # The daemon aborted the start.
     intent, reason = failed.content.intent, failed.content.reason
     is_restart = intent == "restart_in_place" and reason.code in (
         "START_FAILED",
@@ -198,15 +201,21 @@ def _find_postmaster_exit(context: OutageContext) -> Symptom | None:
 def find_backend_crash(context: OutageContext) -> Symptom | None:
     if context.crashed_backend is None or context.has_stall_ended_leadership:
         return None
-    return read_failure(context.crashed_backend)
+    return read_failure(
+        context.crashed_backend,
+        is_recovery_skipped=context.skipped_recovery is not None,
+    )
 
 
-def read_failure(event: MemberEvent[PostgresFailure]) -> Symptom:
+def read_failure(
+    event: MemberEvent[PostgresFailure], *, is_recovery_skipped: bool = False
+) -> Symptom:
     """Return the symptom for a postmaster exit or a backend crash."""
     failure = event.content
     if isinstance(failure, BackendCrashed):
         return symptoms.BackendCrash(
             killed_by="oom_killer" if failure.oom_killed else None,
+            is_recovery_skipped=is_recovery_skipped,
             facts={"pid": failure.pid},
             shown_by=(event,),
         )

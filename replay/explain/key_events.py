@@ -88,6 +88,10 @@ def _generate_key_events(
         if context.is_smart_shutdown:
             text = "PostgreSQL was found in a shutdown, and rejected new sessions"
         yield _KeyEvent(1, context.writes_ended, context.member, text)
+    if skipped := context.skipped_recovery:
+        yield _KeyEvent(
+            3, skipped.timestamp, skipped.member, describe_source_record(skipped)
+        )
     if outage.upgrade is not None:
         for shown in analysis.root.shown_by[1:]:
             yield _KeyEvent(

@@ -392,5 +392,9 @@ def _is_cut_off(context: OutageContext) -> bool:
     if context.is_observed:
         found = find_dcs_failure(context)
         return found is not None and found.scope == "member"
+    if context.demotion_reason == "STANDBYS_SILENT":
+        return (
+            True  # Its commits may have waited since the standbys stopped responding.
+        )
     others = [context.has_lost_dcs(member) for member in context.others]
     return context.ended_without_lease and False in others

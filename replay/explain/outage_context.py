@@ -16,6 +16,7 @@ from regnal.messages.lease import LeaseUnconfirmed
 from regnal.messages.operations import DemotePostgres
 from regnal.messages.postgres import PostgresPromoted, PostmasterExited
 from regnal.messages.requests import RestartRequested, SwitchoverRequested
+from regnal.messages.takeover import RecoverySkipped
 from regnal.replay.evidence.coverage import MAX_QUIET_TIME
 from regnal.replay.evidence.dcs_contact import had_no_response_since
 from regnal.replay.evidence.decoding import (
@@ -265,6 +266,13 @@ class OutageContext:
             self.writes_ended + RELATED_WINDOW,
             BackendCrashed,
             member=self.member,
+        )
+
+    @cached_property
+    def skipped_recovery(self) -> MemberEvent[RecoverySkipped] | None:
+        """The former leader's choice of a failover over its crash recovery, or None."""
+        return self.evidence.first(
+            self.writes_ended, self.end, RecoverySkipped, member=self.member
         )
 
     @cached_property

@@ -165,6 +165,8 @@ class BackendCrash(Symptom):
     killed_by: Literal["oom_killer", "sigkill"] | None = None
     """None if nothing shows that the process was killed."""
 
+    is_recovery_skipped: bool = False
+
 
 @dataclass(frozen=True, kw_only=True)
 class FailedStart(Symptom):

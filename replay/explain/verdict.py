@@ -36,7 +36,11 @@ from regnal.replay.explain.report import (
     EpisodeTold,
     Trouble,
 )
-from regnal.replay.explain.report_builder import ExplainedIncident, ReportDetails
+from regnal.replay.explain.report_builder import (
+    ExplainedIncident,
+    ReportDetails,
+    describe_source_record,
+)
 from regnal.replay.explain.timeline import build_member_timelines, build_timeline_events
 from regnal.replay.explain.upgrades import describe_pg_upgrade_time
 from regnal.replay.explain.window import IncidentRecords
@@ -158,6 +162,8 @@ def summarize_incident(
     if is_failure and not outage.is_overlap:
         parts += _describe_detection(context)
         parts += _describe_stall(context, analysis)
+        if skipped := context.skipped_recovery:
+            parts.append(f"{skipped.member} {describe_source_record(skipped)}")
     if incident.kind == "cluster_stopped":
         parts.append(
             "no member took over"

@@ -43,11 +43,17 @@ CAUSES_OF = {
 }
 """The causes that name each kind of `LastingFault`."""
 
+TAKEOVER = {
+    "synchronous_mode": "quorum",
+    "takeover_after": 2,
+    "may_skip_recovery": True,
+}
+
 MODES = (
     {},
     {"synchronous_mode": "on"},
-    {"synchronous_mode": "quorum", "takeover_after": 2},
-    {"synchronous_mode": "quorum", "takeover_after": 2, "failsafe_mode": True},
+    TAKEOVER,
+    {**TAKEOVER, "failsafe_mode": True},
 )
 
 

@@ -4,7 +4,8 @@ import pytest
 
 from regnal.messages.operations import PhaseChanged
 from regnal.replay.explain.investigation import Investigation
-from regnal.replay.simulation.run import RunSpec, build_cluster
+from regnal.replay.simulation.faults import parse_fault
+from regnal.replay.simulation.run import RunSpec, build_cluster, simulate
 from tests.replay.scenarios import Scenario
 from tests.scenarios.simulated.builders import others, primary_of
 
@@ -158,3 +159,32 @@ def test_renamed_primary_is_one_server():
     assert any(one.outage for one in scenario.incidents())
     scenario.tracks["pg2"].primaries["postgres://host", 1] = {"pg1", "db1"}
     assert not any(one.outage for one in scenario.incidents())
+
+
+@pytest.mark.parametrize(
+    ("fault", "cause"),
+    [("kill_postgres", "postgres_killed"), ("kill_backend", "backend_crashed")],
+)
+def test_skipped_recovery_is_explained(start, explain, fault, cause):
+    world, leader = start(**TAKEOVER, may_skip_recovery=True)
+    world.postgres[leader].recovery_of_a_crash = 10
+    getattr(world, fault)(leader)
+    world.run(30)
+    report = latest(explain(world))
+    assert (report.kind, report.verdict.root) == ("leader_changed", cause)
+    assert (
+        f"{leader} chose a failover, because crash recovery had not"
+        in report.verdict.sentence
+    )
+    assert "restarted itself" not in report.verdict.sentence
+    assert not report.advice
+
+
+def test_outage_of_an_unheard_leader_is_a_lower_bound(tmp_path):
+    """Its commits wait for the standbys before it steps down."""
+    simulate(
+        RunSpec(NAMES, 1, (parse_fault("35 cut_off @primary 8"),), TAKEOVER),
+        journals=tmp_path,
+    )
+    found = Investigation({name: tmp_path / name for name in NAMES})
+    assert latest(found).outage.certainty == "at_least"
