@@ -57,6 +57,9 @@ class FailoverForecast:
     missing_wal: Bytes | None = None
     """The leader's WAL that the successor has not received, or None if it is unknown."""
 
+    replay_backlog: Bytes | None = None
+    """The WAL that the successor must replay before its promotion, or None if it is unknown."""
+
 
 @frozen
 class SiteForecast:
@@ -223,6 +226,7 @@ def forecast_failover(
         and sync.leader == leader
         and settings.synchronous_commit not in UNCONFIRMED_COMMIT_LEVELS,
         missing_wal=_missing_wal(by_name.get(leader), successor),
+        replay_backlog=_replay_backlog(successor),
     )
 
 
@@ -322,3 +326,11 @@ def _missing_wal(leader: PeerStatus | None, successor: PeerStatus) -> Bytes | No
     if leader is None or leader.position is None or successor.position is None:
         return None
     return max(0, leader.position - successor.position)
+
+
+def _replay_backlog(standby: PeerStatus) -> Bytes | None:
+    if standby.position is None or standby.replayed_lsn is None:
+        return None
+    if standby.end != "known" or standby.may_be_replaying:
+        return None
+    return max(0, standby.position - standby.replayed_lsn)

@@ -69,6 +69,7 @@ _FAILOVER = _object(
         "string|null", "`none`, `possible`, or `upstream` in a standby cluster."
     ),
     missing_wal=typed("integer|null", "Bytes by which the successor was behind."),
+    replay_backlog=typed("integer|null", "Bytes that it had yet to replay."),
 )
 
 _STATUS = _object(

@@ -17,7 +17,7 @@ function showForecast(overview) {
       : failover.doubt ? `Reason: ${failover.doubt}. If the takeover succeeds:`
       : failover.alternatives.length ? `It ranks first now. Also eligible: ${abbreviate(failover.alternatives).join(", ")}.` : "No other member was found to be eligible.");
   pairs($("consequences"), failover?.successor ? [
-    ["Downtime", `${describeDelay(failover)}, plus the election, WAL replay and promotion`, failover.timing],
+    ["Downtime", `${describeDelay(failover)}, plus the election, ${describeReplay(failover)} and promotion`, failover.timing],
     ["Data loss", ...describeExpectedLoss(failover)],
   ] : []);
   setChildren($("obstacles"), failover ? [
@@ -32,6 +32,8 @@ function showForecast(overview) {
 }
 
 const abbreviate = (items) => (items.length > MAX_NAMED + 1 ? [...items.slice(0, MAX_NAMED), `and ${items.length - MAX_NAMED} more`] : items);
+
+const describeReplay = ({ replay_backlog: backlog }) => (backlog ? `WAL replay (${size(backlog)})` : "WAL replay");
 
 function describeExpectedLoss({ loss, missing_wal: missing, successor }) {
   if (loss === "none") return ["none expected", "This covers only commits that waited for a synchronous standby.", "good-word"];

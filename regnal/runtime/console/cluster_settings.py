@@ -4,7 +4,7 @@ from functools import lru_cache
 
 from regnal.configuration.dynamic import check_dynamic
 from regnal.configuration.merge import merge
-from regnal.configuration.settings import make_settings
+from regnal.configuration.settings import make_settings, with_recovery_policy
 from regnal.messages.base import JsonText
 from regnal.messages.settings import Settings
 
@@ -22,6 +22,9 @@ def cluster_settings(scope: str, config: JsonText | None) -> Settings:
         "scope": scope,
         "restapi": _PLACEHOLDER_ADDRESS,
         "postgresql": _PLACEHOLDER_ADDRESS,
+        # `takeover_after` needs a DCS. The `sync` key shows whether the real one supports it.
+        "etcd3": {"hosts": ["localhost:1"]},
     }
-    document = merge(check_dynamic(config or "{}").document, local)
-    return make_settings(document, "{}", "{}")[0]
+    dynamic = check_dynamic(config or "{}").document
+    settings, _ = make_settings(merge(dynamic, local), "{}", "{}")
+    return with_recovery_policy(settings, dynamic)

@@ -3,6 +3,7 @@
 from collections.abc import Iterator, Sequence
 from typing import Any
 
+from regnal.actors.election.crash_recovery import FAILOVER_TIME
 from regnal.actors.shared.early_takeover import early_takeover_status
 from regnal.actors.shared.failover_forecast import (
     FailoverForecast,
@@ -91,9 +92,10 @@ def _describe(
         "within": None,
         "is_early": forecast.takeover_after is not None,
         "timing": None,
-        "crash": _describe_crash(settings),
+        "crash": _describe_crash(forecast, view, settings),
         "loss": None,
         "missing_wal": forecast.missing_wal,
+        "replay_backlog": forecast.replay_backlog,
     }
     if forecast.successor is None:
         return described
@@ -112,7 +114,27 @@ def _describe(
     }
 
 
-def _describe_crash(settings: Settings) -> str:
+def _blocks_commits(
+    forecast: FailoverForecast, view: ClusterView, settings: Settings
+) -> bool:
+    # Candidates without a position did not respond or are not running.
+    responding = {c.member for c in forecast.candidates if c.position is not None}
+    return would_block_commits(forecast.successor, responding, view, settings)
+
+
+def _describe_crash(
+    forecast: FailoverForecast, view: ClusterView, settings: Settings
+) -> str:
+    if (
+        settings.may_skip_recovery
+        and forecast.takeover_after is not None
+        and forecast.keeps_commits
+        and not _blocks_commits(forecast, view, settings)
+    ):
+        return (
+            "If only PostgreSQL crashes, a failover is expected unless it can recover "
+            f"within {FAILOVER_TIME:g} s (takeover_after)."
+        )
     if settings.primary_start_timeout <= 0:
         return (
             "If only PostgreSQL crashes, a failover can follow (primary_start_timeout)."
@@ -138,9 +160,7 @@ def _warnings(
         if member.name in (view.leader_name, forecast.successor):
             for slot in member.slots_at_risk:
                 yield f"logical slot {slot.name} is at risk: {slot.why}"
-    # Candidates without a position did not respond or are not running.
-    responding = {c.member for c in forecast.candidates if c.position is not None}
-    if would_block_commits(forecast.successor, responding, view, settings):
+    if _blocks_commits(forecast, view, settings):
         yield (
             f"commits on {forecast.successor} may block, because no other member "
             "was found that could be its synchronous standby (synchronous_mode_strict)"

@@ -106,3 +106,8 @@ def test_a_quorum_election_needs_the_other_voter() -> None:
     down = PeerStatus(name="pg3", answered=False)
     found = forecast(peer("pg2"), down, keys=keys, synchronous_mode="quorum")
     assert (found.successor, found.blocker) == (None, because("TOO_FEW_VOTERS"))
+
+
+def test_replay_backlog_is_stated_only_if_known() -> None:
+    assert forecast(peer("pg2", 20, replayed_lsn=LSN - 500)).replay_backlog == 480
+    assert forecast(peer("pg2")).replay_backlog is None

@@ -8,6 +8,7 @@ import pytest
 from regnal.bridges.http.metrics import snapshot_metrics
 from regnal.bridges.metric import render_prometheus
 from regnal.messages.cluster import LeaderStatus, SlotAtRisk, SlotPosition
+from regnal.runtime.console.cluster_settings import cluster_settings
 from regnal.runtime.console.source import SURVEY_LIFETIME
 from tests.actors.builders import settings
 from tests.bridges.http.api_harness import primary
@@ -174,3 +175,20 @@ def test_a_standby_with_the_data_of_the_old_version_is_no_successor(
     failover = FixedCluster(view, systems=systems).forecast()["failover"]
     assert failover["successor"] == upgraded
     assert "pg2 cannot take over, because it is held back" in failover["ineligible"][0]
+
+
+@pytest.mark.parametrize(
+    ("options", "decisive"),
+    [
+        ({}, "takeover_after"),
+        ({"primary_start_timeout": 300}, "primary_start_timeout"),
+        ({"synchronous_mode_strict": True}, "primary_start_timeout"),
+    ],
+)
+def test_forecast_of_a_crash(options, decisive) -> None:
+    config = json.dumps({"synchronous_mode": "quorum", "takeover_after": 2, **options})
+    view = cluster_view(
+        leader(), standby("pg2"), sync=sync_key("pg2", takeover_after=2)
+    )
+    found = FixedCluster(view, cluster_settings("demo", config)).forecast()
+    assert decisive in found["failover"]["crash"]
