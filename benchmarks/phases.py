@@ -193,6 +193,7 @@ def run_cluster(checkout: Path, mode: str, backend: str) -> Iterator[ScenarioClu
         dynamic |= {"ttl": 30, "loop_wait": 10, "retry_timeout": 10}
         if mode != "off":
             dynamic |= {"synchronous_mode": mode, "takeover_after": 2}
+            dynamic["primary_start_timeout"] = 300  # the phases are those of a restart
 
     with (
         tempfile.TemporaryDirectory() as folder,
