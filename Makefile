@@ -31,7 +31,7 @@ PYTEST = $(BIN)/python -m pytest -n $(WORKERS)
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help deb packages venv check docs lint lint-types lint-style format test test-features test-release soak compare coverage servers conformance lists demo bench bench-dcs clean
+.PHONY: help deb packages venv check docs lint lint-types lint-style format test test-features test-release soak compare coverage servers conformance lists demo bench clean
 .PHONY: test-unit test-heavy test-servers test-extended test-slow test-faults test-fuzz test-pg-versions check-model release-servers
 
 help:  ## show this list
@@ -122,11 +122,8 @@ deb:  ## build a package of HEAD for this system in dist/
 packages:  ## build packages for Debian 12 and 13, Ubuntu 24.04 and Red Hat, and a single file, in dist/
 	@tools/build-packages dist debian12 debian13 ubuntu24.04 rpm file
 
-bench: servers  ## compare outages and idle cost with the last release and Patroni (about 10 minutes)
-	$(BIN)/python -m benchmarks.compare_patroni --patroni $(VENV)-peer --etcd $$(command -v etcd) $(ARGS)
-
-bench-dcs: servers  ## measure outage durations and request counts for each DCS
-	$(BIN)/python -m benchmarks.compare_dcs $(ARGS)
+bench: servers  ## compare outages and idle cost with the last release and Patroni (about 20 minutes)
+	$(BIN)/python -m benchmarks.compare_patroni --patroni $(VENV)-peer $(ARGS)
 
 # Shorthands for subsets of the suites above, which `make help` omits.
 test-unit: venv

@@ -1,12 +1,14 @@
-"""A three-member cluster of Regnal or Patroni on a three-node etcd, for benchmarks."""
+"""A three-member cluster of Regnal or Patroni, for benchmarks."""
 
 import contextlib
 import json
 import os
 import pwd
+import re
 import signal
 import subprocess
 import tempfile
+import threading
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -20,6 +22,7 @@ import urllib3
 import yaml
 
 from regnal.demo.binaries import postgres_directory
+from regnal.demo.cluster import SCOPE, Amend, DemoMember, Document, member_pids
 from regnal.demo.ports import free_ports
 from regnal.demo.writer import DemoWriter
 
@@ -45,7 +48,6 @@ class Timings:
 
 
 DEFAULT_TIMINGS = Timings("default", 30, 10, 10)
-LOWEST_TIMINGS = Timings("lowest", 20, 1, 3)
 
 
 class EtcdCluster:
@@ -73,6 +75,10 @@ class EtcdCluster:
             for i in range(3)
         ]
         wait_for("etcd", 20, self._is_healthy)
+
+    def amend(self, member: DemoMember, document: Document) -> None:
+        del document["raft"]
+        document["etcd3"] = {"hosts": self.hosts}
 
     def stop(self) -> None:
         for process in self._processes:
@@ -105,49 +111,77 @@ class Servers(ABC):
     @abstractmethod
     def kill_postmaster(self) -> None: ...
 
-    @contextlib.contextmanager
-    def writing(self) -> Iterator[DemoWriter]:
-        """Run a client that commits rows, and drop its table afterward."""
+    @property
+    def dsn(self) -> str:
+        """The connection string of whichever server is the primary."""
         hosts = ",".join(["127.0.0.1"] * 3)
         ports = ",".join(map(str, self.postgres_ports))
-        dsn = (
+        return (
             f"host={hosts} port={ports} user=postgres password=secret dbname=postgres "
             "target_session_attrs=read-write connect_timeout=2"
         )
-        writer = DemoWriter(dsn)
+
+    def sql(self, statement: str) -> list[tuple[Any, ...]]:
+        with contextlib.closing(psycopg2.connect(self.dsn)) as session:
+            session.autocommit = True
+            cursor = session.cursor()
+            cursor.execute(statement)
+            return cursor.fetchall() if cursor.description else []
+
+    def is_redundant(self) -> bool:
+        """Return True if the primary streams to two quorum standbys.
+
+        The DCS cannot tell, because a lost member's key remains until its lease expires.
+        """
+        with contextlib.suppress(psycopg2.OperationalError):
+            standbys = self.sql("SELECT state, sync_state FROM pg_stat_replication")
+            return standbys.count(("streaming", "quorum")) == 2
+        return False
+
+    @contextlib.contextmanager
+    def writing(self) -> Iterator[DemoWriter]:
+        """Run a client that commits rows, and drop its table afterward."""
+        writer = DemoWriter(self.dsn)
         writer.start()
         try:
             yield writer
         finally:
-            writer.stop()
-        with contextlib.closing(psycopg2.connect(dsn)) as session, session:
-            session.cursor().execute("DROP TABLE regnal_demo")
+            # Without a standby, the client's last commit waits until the servers stop.
+            stopping = threading.Thread(target=writer.stop, daemon=True)
+            stopping.start()
+            stopping.join(10)
+        self.sql("DROP TABLE regnal_demo")
 
 
 class BenchmarkCluster(Servers):
-    """A three-member cluster of either Regnal or Patroni."""
+    """A three-member cluster of either Regnal or Patroni, on Raft unless `amend` changes that."""
 
     def __init__(
-        self, product: Product, etcd: EtcdCluster, timings: Timings, **dynamic: Any
+        self, product: Product, amend: Amend, scope: str = SCOPE, **dynamic: Any
     ) -> None:
         self.product = product
-        self._is_quorum_mode = dynamic.get("synchronous_mode") == "quorum"
-        self.directory = Path(tempfile.mkdtemp(prefix=f"bench-{product.name}-"))
+        self.scope = scope
+        self._dynamic = dynamic
+        self.directory = Path(
+            tempfile.mkdtemp(prefix=f"bench-{product.name}-")
+        ).resolve()
         self.directory.chmod(0o755)
-        ports = free_ports(6)
-        self.postgres_ports, self.rest_ports = ports[:3], ports[3:]
+        self.postgres_ports, self.rest_ports = free_ports(3), free_ports(3)
+        self._raft_ports = free_ports(3)
         self.daemons: dict[int, subprocess.Popen[bytes]] = {}
         for i in range(3):
-            (self.directory / f"m{i}").mkdir()
-            self.config(i).write_text(
-                yaml.safe_dump(self._configuration(i, etcd, timings, dynamic))
-            )
+            self._home(i).mkdir()
+            document = self._configuration(i)
+            amend(self._member(i), document)
+            self.config(i).write_text(yaml.safe_dump(document))
         if USER is not None:
             for path in (self.directory, *self.directory.rglob("*")):
                 os.chown(path, USER.pw_uid, USER.pw_gid)
-        for i in range(3):
+
+    def start_missing(self) -> None:
+        """Start the members that are not running."""
+        for i in sorted({0, 1, 2} - self.daemons.keys()):
             self.start(i)
-        wait_for("three members", 90, self.is_complete)
 
     def config(self, i: int) -> Path:
         return self.directory / f"m{i}.yml"
@@ -158,11 +192,11 @@ class BenchmarkCluster(Servers):
                 [*self.product.daemon, str(self.config(i))],
                 stdout=log,
                 stderr=log,
-                cwd=self.directory,
+                cwd=self._home(i),
                 env={
                     **os.environ,
                     **self.product.environment,
-                    "HOME": str(self.directory),
+                    "HOME": str(self._home(i)),
                 },
                 user=USER.pw_uid if USER else None,
                 group=USER.pw_gid if USER else None,
@@ -171,12 +205,15 @@ class BenchmarkCluster(Servers):
             )
 
     def leader(self) -> int | None:
-        for i in range(3):
-            with contextlib.suppress(urllib3.exceptions.HTTPError):
-                url = f"http://127.0.0.1:{self.rest_ports[i]}/primary"
-                if HTTP.request("GET", url).status == 200:
-                    return i
-        return None
+        return next((i for i in range(3) if self.passes_check(i, "primary")), None)
+
+    def passes_check(self, i: int, path: str) -> bool:
+        with contextlib.suppress(urllib3.exceptions.HTTPError):
+            return HTTP.request("GET", self.url(i, path)).status == 200
+        return False
+
+    def url(self, i: int, path: str) -> str:
+        return f"http://127.0.0.1:{self.rest_ports[i]}/{path}"
 
     def running_leader(self) -> int:
         leader = self.leader()
@@ -189,22 +226,35 @@ class BenchmarkCluster(Servers):
         if leader is None:
             return False
         with contextlib.suppress(urllib3.exceptions.HTTPError, ValueError):
-            url = f"http://127.0.0.1:{self.rest_ports[leader]}/cluster"
+            url = self.url(leader, "cluster")
             members = json.loads(HTTP.request("GET", url).data)["members"]
             states = sorted(member["state"] for member in members)
             has_nonvoter = any(member["role"] == "replica" for member in members)
-            return states == ["running", "streaming", "streaming"] and not (
-                self._is_quorum_mode and has_nonvoter
+            is_quorum_mode = self._dynamic.get("synchronous_mode") == "quorum"
+            return (
+                states == ["running", "streaming", "streaming"]
+                and not (is_quorum_mode and has_nonvoter)
+                and not (
+                    "takeover_after" in self._dynamic and self._forbids_takeover(leader)
+                )
             )
         return False
 
-    def switchover(self) -> None:
+    def _forbids_takeover(self, leader: int) -> bool:
+        metrics = HTTP.request("GET", self.url(leader, "metrics")).data.decode()
+        return bool(re.search(r"^regnal_takeover_possible\S* 0", metrics, re.M))
+
+    def switchover(self, candidate: int | None = None) -> None:
+        """Request a switchover, and repeat the request while no standby qualifies."""
         leader = self.running_leader()
-        HTTP.request(
-            "POST",
-            f"http://127.0.0.1:{self.rest_ports[leader]}/switchover",
-            body=json.dumps({"leader": f"m{leader}"}),
-            timeout=60,
+        url, body = self.url(leader, "switchover"), {"leader": f"m{leader}"}
+        if candidate is not None:
+            body["candidate"] = f"m{candidate}"
+        wait_for(
+            "a candidate",
+            60,
+            lambda: HTTP.request("POST", url, json=body, timeout=180).status != 412,
+            pause=0.5,
         )
 
     def kill_postmaster(self) -> None:
@@ -213,52 +263,61 @@ class BenchmarkCluster(Servers):
 
     def kill_host(self) -> int:
         leader = self.running_leader()
-        self.daemons[leader].kill()
-        self._kill_postgres(leader)
-        self.daemons[leader].wait()
+        self._power_off(leader)
         return leader
 
     def stop(self) -> None:
-        for daemon in self.daemons.values():
-            daemon.kill()
-            daemon.wait()
-        for i in range(3):
-            self._kill_postgres(i)
+        for i in list(self.daemons):
+            self._power_off(i)
         subprocess.run(["rm", "-rf", str(self.directory)], check=False)
 
     def _postmaster(self, i: int) -> int:
-        text = (self.directory / f"m{i}" / "data" / "postmaster.pid").read_text()
+        text = (self._home(i) / "data" / "postmaster.pid").read_text()
         return int(text.split("\n")[0])
 
-    def _kill_postgres(self, i: int) -> None:
-        with contextlib.suppress(OSError, ValueError, psutil.Error):
-            postmaster = psutil.Process(self._postmaster(i))
-            for process in (postmaster, *postmaster.children(recursive=True)):
-                with contextlib.suppress(psutil.Error):
-                    process.kill()
+    def _home(self, i: int) -> Path:
+        return self.directory / f"m{i}"
 
-    def _configuration(
-        self, i: int, etcd: EtcdCluster, timings: Timings, dynamic: dict[str, Any]
-    ) -> dict[str, Any]:
-        home = self.directory / f"m{i}"
+    def _power_off(self, i: int) -> None:
+        """Freeze all of a member's processes before killing any, so that none of them can
+        tell the other members that another has exited.
+        """
+        frozen: set[int] = set()
+        while running := set(member_pids(self._member(i))) - frozen:
+            _send(signal.SIGSTOP, running)
+            frozen |= running
+        _send(signal.SIGKILL, frozen)
+        self.daemons.pop(i).wait()
+
+    def _member(self, i: int) -> DemoMember:
+        ports = self.postgres_ports[i], self.rest_ports[i], self._raft_ports[i]
+        return DemoMember(f"m{i}", self._home(i), *ports)
+
+    def _configuration(self, i: int) -> Document:
+        home = self._home(i)
         account = {"password": "secret"}
+        raft = [f"127.0.0.1:{port}" for port in self._raft_ports]
         return {
-            "scope": f"bench-{self.product.name}-{self.directory.name[-6:]}",
+            "scope": self.scope,
             "name": f"m{i}",
-            "etcd3": {"hosts": etcd.hosts},
+            "raft": {
+                "data_dir": str(home / "raft"),
+                "self_addr": raft[i],
+                "partner_addrs": raft[:i] + raft[i + 1 :],
+            },
             "restapi": {
                 "listen": f"127.0.0.1:{self.rest_ports[i]}",
                 "connect_address": f"127.0.0.1:{self.rest_ports[i]}",
             },
             "bootstrap": {
                 "dcs": {
-                    "ttl": timings.ttl,
-                    "loop_wait": timings.loop_wait,
-                    "retry_timeout": timings.retry_timeout,
-                    **dynamic,
+                    "ttl": DEFAULT_TIMINGS.ttl,
+                    "loop_wait": DEFAULT_TIMINGS.loop_wait,
+                    "retry_timeout": DEFAULT_TIMINGS.retry_timeout,
+                    **self._dynamic,
                     "postgresql": {
                         "use_pg_rewind": True,
-                        "parameters": POSTGRES_PARAMETERS,
+                        "parameters": dict(POSTGRES_PARAMETERS),
                     },
                 },
                 "initdb": [{"encoding": "UTF8"}, "data-checksums"],
@@ -281,6 +340,12 @@ class BenchmarkCluster(Servers):
                 "parameters": {"unix_socket_directories": str(home)},
             },
         }
+
+
+def _send(number: signal.Signals, pids: set[int]) -> None:
+    for pid in pids:
+        with contextlib.suppress(ProcessLookupError):
+            os.kill(pid, number)
 
 
 def wait_for(

@@ -1,12 +1,10 @@
-"""Compare the checkout with the last release and with Patroni, in one interleaved run.
+"""Compare the checkout with the last release and with Patroni.
 
-    python -m benchmarks.compare_patroni --patroni .venv-peer --etcd /usr/bin/etcd
+    make bench ARGS=--write
+    make bench ARGS="--parts busy --size 10 --products Regnal"
 
-Each product runs three members on a shared three-node etcd. A client inserts a row every
-5 ms through a multi-host connection string, and an outage is the longest gap between two
-acknowledged commits. The three clusters take turns in every round, so that changes in the
-machine's speed affect all of them. In the default setup, so do three servers without
-a daemon. `--write` puts the result into the manual and the README.
+docs/compare.md describes the setups and the method. Each figure is saved as soon as it is
+measured. A run with `--parts` keeps the saved figures that it does not measure again.
 """
 
 import argparse
@@ -18,136 +16,293 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import threading
 import time
+import traceback
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from functools import partial
 from operator import methodcaller
 from pathlib import Path
-from typing import Any, NamedTuple
+from typing import Any
 
 import psutil
+import pytest
 
-from benchmarks.cluster import (
-    DEFAULT_TIMINGS,
-    LOWEST_TIMINGS,
-    BenchmarkCluster,
-    EtcdCluster,
-    Product,
-    Servers,
-    Timings,
-    cpu_seconds,
-    wait_for,
+from benchmarks.busy_database import BusyDatabase
+from benchmarks.cluster import BenchmarkCluster, Product, Servers, cpu_seconds, wait_for
+from benchmarks.comparison_table import (
+    PRODUCTS,
+    Figure,
+    SavedResults,
+    format_table,
+    write_documents,
 )
-from benchmarks.comparison_table import Figure, Results, format_table, write_documents
+from benchmarks.dcs_requests import REQUEST_COUNTERS
 from benchmarks.postgres_alone import ScriptedCluster
 from regnal.cli.sample import RECOMMENDED_SETTINGS
+from regnal.demo.cluster import Amend, DemoMember, Document, leave_unchanged
 from regnal.demo.writer import DemoWriter
-from tests.released.installation import RELEASE, installed_release
+from tests.released.installation import installed_release
+from tests.servers.dcs_backends import DCS_BACKENDS
+from tests.servers.members import DCSControl, EmbeddedRaft, ExternalDCS
 
 FAULTS: Mapping[str, Callable[[Servers], object]] = {
     "switchover": methodcaller("switchover"),
     "postmaster killed": methodcaller("kill_postmaster"),
-    "host killed": methodcaller("kill_host"),
+    "host lost": methodcaller("kill_host"),
 }
+MAIN_DCS = "etcd3"
+OTHER_DCS = tuple(name for name in DCS_BACKENDS if name != MAIN_DCS)
+PARTS = ("sample", "asynchronous", "busy", *OTHER_DCS)
+CONCURRENT_CLUSTERS = 3
+SETTLE_SECONDS = 5
+"""The wait before an idle period, for the DCS writes that follow a cluster's start."""
 
 
-class Setup(NamedTuple):
-    """A configuration, and the faults that are measured with it."""
+@dataclass
+class Comparison:
+    args: argparse.Namespace
+    products: Sequence[Product]
+    results: SavedResults
+    failures: list[str] = field(default_factory=list)
+    machine: threading.Lock = field(default_factory=threading.Lock)
+    """Held while a cluster starts, stops or has a short outage that others must not disturb."""
 
-    name: str
-    timings: Timings
-    settings: Mapping[str, Any]
-    repeated: tuple[str, ...]
-    last: str
-    """The fault that is measured once, at the end, because it is slow to recover from."""
+    def run(self, parts: Sequence[str]) -> None:
+        if "sample" in parts:
+            self.attempt("sample", self.measure_sample)
+        if "asynchronous" in parts:
+            self.attempt("asynchronous", self.measure_asynchronous)
+        if "busy" in parts:
+            for product in self.products:
+                self.attempt(
+                    f"busy, {product.name}", partial(self.measure_busy, product)
+                )
+        # Patroni goes first on each DCS, because it takes longest.
+        jobs = {
+            f"{dcs}, {product.name}": partial(self.measure_dcs, dcs, product)
+            for dcs, product in itertools.product(parts, reversed(self.products))
+            if dcs in OTHER_DCS and (dcs, product.name) != ("nats_kv", "Patroni")
+        }
+        with ThreadPoolExecutor(CONCURRENT_CLUSTERS) as pool:
+            list(pool.map(self.attempt, jobs, jobs.values()))
 
-
-RECOVERABLE = ("switchover", "postmaster killed")
-SETUPS = (
-    Setup("default", DEFAULT_TIMINGS, RECOMMENDED_SETTINGS, RECOVERABLE, "host killed"),
-    Setup("asynchronous", DEFAULT_TIMINGS, {}, RECOVERABLE, "host killed"),
-    Setup(
-        "no restart",
-        DEFAULT_TIMINGS,
-        {"primary_start_timeout": 0},
-        (),
-        "postmaster killed",
-    ),
-    Setup("minimum timings", LOWEST_TIMINGS, {}, RECOVERABLE, "host killed"),
-)
-
-Measurement = tuple[Figure, Servers, float]
-
-
-def measure_outage(members: Servers, fault: str) -> float:
-    """Inject a fault, and return the longest resulting gap between commits, in seconds."""
-    wait_for("health", 90, members.is_complete)
-    with members.writing() as writer:
+    def attempt(self, name: str, measure: Callable[[], None]) -> None:
         started = time.monotonic()
-        wait_for("writes", 60, lambda: writer.commits_since(started) > 100)
-        since = time.monotonic()
-        FAULTS[fault](members)
-        wait_for("a leader", 90, lambda: members.leader() is not None)
-        wait_for("writes to resume", 90, lambda: _have_writes_resumed(writer, since))
-        return writer.longest_outage(since).seconds
+        try:
+            measure()
+        except (Exception, pytest.skip.Exception):  # noqa: BLE001 - other parts continue
+            traceback.print_exc()
+            self.failures.append(name)
+        print(f"{name} took {time.monotonic() - started:.0f} s", flush=True)
 
+    def measure_sample(self) -> None:
+        """Let the clusters take turns, so that changes in the machine's speed affect all."""
+        with contextlib.ExitStack() as cleanup:
+            clusters = self.measure_idle("sample", RECOMMENDED_SETTINGS, cleanup)
+            for one in clusters * self.args.rounds:
+                self.record(one, Figure("sample", "`ctl list`"), _time_ctl_list(one))
+                self.record(
+                    one,
+                    Figure("sample", "1,000 health checks"),
+                    _time_health_checks(one),
+                )
+            scripted = ScriptedCluster()
+            cleanup.callback(scripted.stop)
+            order = deque[Servers]([*clusters, scripted])
+            for _ in range(self.args.rounds):
+                for fault, members in itertools.product(
+                    ("switchover", "postmaster killed"), order
+                ):
+                    with self.outage(members, "sample", fault):
+                        wait_for("the standbys", 90, members.is_redundant, pause=0.25)
+                order.rotate()
+            for one in clusters:
+                with self.outage(one, "sample", "host lost"):
+                    pass
 
-def _have_writes_resumed(writer: DemoWriter, since: float) -> bool:
-    gap = writer.longest_outage(since)
-    return (
-        gap.seconds > 0.03 and writer.commits_since(gap.started_at + gap.seconds) > 100
-    )
+    def measure_asynchronous(self) -> None:
+        with contextlib.ExitStack() as cleanup:
+            self.measure_idle("asynchronous", {}, cleanup)
 
+    def measure_idle(
+        self, setup: str, settings: Mapping[str, Any], cleanup: contextlib.ExitStack
+    ) -> list[BenchmarkCluster]:
+        """Start a cluster of each product, measure them over one period, and return them."""
+        clusters = dict(
+            cleanup.enter_context(self.cluster(product, MAIN_DCS, settings))
+            for product in self.products
+        )
+        for members in clusters:
+            members.start_missing()
+        for members in clusters:
+            _wait_until_complete(members)
+        time.sleep(SETTLE_SECONDS)
+        with contextlib.ExitStack() as meters:
+            for members, dcs in clusters.items():
+                assert isinstance(dcs, ExternalDCS)
+                meters.enter_context(
+                    self.counting_requests(members, setup, MAIN_DCS, dcs)
+                )
+                meters.enter_context(self.metering_leader(members, setup))
+            time.sleep(self.args.idle)
+        return list(clusters)
 
-def measure_repeated_faults(
-    clusters: Sequence[Servers], setup: Setup, rounds: int
-) -> Iterator[Measurement]:
-    """Measure one cluster at a time, and start each round with another one.
+    def measure_busy(self, product: Product) -> None:
+        size = self.args.size
+        setup = "busy" if size == 1 else f"busy, {size:g} times the size"
+        database = BusyDatabase(size)
+        with self.cluster(product, MAIN_DCS, RECOMMENDED_SETTINGS, database.amend) as (
+            members,
+            _,
+        ):
+            database.create(members)
+            for fault in FAULTS:
+                with (
+                    database.under_load(members),
+                    self.outage(members, setup, fault) as since,
+                ):
+                    members.start_missing()
+                    wait_for("the standbys", 300, members.is_redundant, pause=0.5)
+                    figure = Figure(setup, f"{fault}, until redundant again")
+                    self.record(members, figure, time.monotonic() - since)
 
-    A member that is still rejoining its cluster would slow down the next measurement.
-    """
-    order = deque(clusters)
-    for _ in range(rounds):
-        for fault, members in itertools.product(setup.repeated, order):
-            outage = measure_outage(members, fault)
-            wait_for("all members to rejoin", 90, members.is_complete)
-            yield Figure(setup.name, fault, "s"), members, outage
-        order.rotate()
+    def measure_dcs(self, name: str, product: Product) -> None:
+        setup = f"sample on `{name}`"
+        with (
+            self.machine,
+            self.cluster(product, name, RECOMMENDED_SETTINGS) as (members, dcs),
+        ):
+            members.start_missing()
+            wait_for(
+                "PostgreSQL",
+                90,
+                lambda: all(members.passes_check(i, "health") for i in range(3)),
+                pause=0.25,
+            )
+            with self.sharing_machine():
+                _wait_until_complete(members)
+                if isinstance(dcs, ExternalDCS):
+                    time.sleep(SETTLE_SECONDS)
+                    with self.counting_requests(members, setup, name, dcs):
+                        time.sleep(self.args.idle)
+            # Patroni is idle until the lease expires.
+            waiting = (
+                self.sharing_machine()
+                if product.name == "Patroni"
+                else contextlib.nullcontext()
+            )
+            with waiting, self.outage(members, setup, "host lost"):
+                pass
 
+    @contextlib.contextmanager
+    def sharing_machine(self) -> Iterator[None]:
+        self.machine.release()
+        try:
+            yield
+        finally:
+            self.machine.acquire()
 
-def measure_last_fault(
-    clusters: Sequence[BenchmarkCluster], setup: Setup
-) -> Iterator[Measurement]:
-    """Stop each cluster after its measurement, so that it cannot slow down the next one."""
-    for members in clusters:
-        outage = measure_outage(members, setup.last)
-        members.stop()
-        yield Figure(setup.name, setup.last, "s"), members, outage
+    @contextlib.contextmanager
+    def cluster(
+        self,
+        product: Product,
+        name: str,
+        settings: Mapping[str, Any],
+        amend: Amend = leave_unchanged,
+    ) -> Iterator[tuple[BenchmarkCluster, DCSControl]]:
+        """Configure a cluster on a DCS of its own. Keep its logs next to the results."""
+        with contextlib.ExitStack() as cleanup:
+            folder = Path(cleanup.enter_context(tempfile.TemporaryDirectory()))
+            # The tests' Raft would send all of its traffic through this process.
+            dcs = (
+                EmbeddedRaft()
+                if name == "raft"
+                else cleanup.enter_context(DCS_BACKENDS[name](folder))
+            )
 
+            def configure(member: DemoMember, document: Document) -> None:
+                dcs.amend(member, document)
+                amend(member, document)
 
-def measure_idle_leaders(
-    clusters: Sequence[BenchmarkCluster], setup: Setup, seconds: int
-) -> Iterator[Measurement]:
-    """Measure the CPU time and the memory of each leader's daemon over the same period."""
-    leaders = [
-        psutil.Process(one.daemons[one.running_leader()].pid) for one in clusters
-    ]
-    before = [cpu_seconds(leader) for leader in leaders]
-    time.sleep(seconds)
-    for members, leader, used in zip(clusters, leaders, before, strict=True):
-        cpu = (cpu_seconds(leader) - used) * 60 / seconds
-        yield Figure(setup.name, "idle leader, CPU time per minute", "s"), members, cpu
+            members = BenchmarkCluster(product, configure, **settings)
+            cleanup.callback(members.stop)
+            try:
+                yield members, dcs
+            finally:
+                for log in members.directory.glob("*.log"):
+                    kept = f"{time.strftime('%H%M%S')}-{name}-{product.name}-{log.name}"
+                    shutil.copy(log, self.args.directory / kept)
+
+    @contextlib.contextmanager
+    def outage(self, members: Servers, setup: str, fault: str) -> Iterator[float]:
+        """Inject a fault, and yield its time when writes have resumed. Record the longest gap
+        between commits up to the end of the block.
+        """
+        _wait_until_complete(members)
+        with members.writing() as writer:
+            _wait_for_commits(writer)
+            since, failed = time.monotonic(), _count_failed_commits(writer)
+            FAULTS[fault](members)
+            wait_for(
+                "writes to resume", 180, lambda: _count_failed_commits(writer) > failed
+            )
+            _wait_for_commits(writer)
+            try:
+                yield since
+                _wait_for_commits(writer)
+            finally:
+                self.record(
+                    members, Figure(setup, fault), writer.longest_outage(since).seconds
+                )
+            if lost := writer.missing_rows():
+                self.failures.append(
+                    f"{setup}, {fault}, {members.product.name} lost {len(lost)} rows"
+                )
+
+    @contextlib.contextmanager
+    def counting_requests(
+        self, members: Servers, setup: str, name: str, dcs: ExternalDCS
+    ) -> Iterator[None]:
+        before = REQUEST_COUNTERS[name](dcs.servers)
+        yield
+        requests = REQUEST_COUNTERS[name](dcs.servers) - before
+        print(f"{setup}, {members.product.name}: {dict(requests)}")
+        figure = Figure(setup, "idle cluster, DCS requests per minute", "")
+        self.record(members, figure, requests.total() * 60 / self.args.idle)
+
+    @contextlib.contextmanager
+    def metering_leader(self, members: BenchmarkCluster, setup: str) -> Iterator[None]:
+        leader = psutil.Process(members.daemons[members.running_leader()].pid)
+        before = cpu_seconds(leader)
+        yield
+        cpu = (cpu_seconds(leader) - before) * 60 / self.args.idle
+        self.record(members, Figure(setup, "idle leader, CPU time per minute"), cpu)
         memory = leader.memory_info().rss / 2**20
-        yield Figure(setup.name, "idle leader, memory (RSS)", "MiB"), members, memory
+        self.record(members, Figure(setup, "idle leader, memory (RSS)", "MiB"), memory)
+
+    def record(self, members: Servers, figure: Figure, value: float) -> None:
+        product = members.product.name
+        print(f"{figure.setup}, {figure.name}, {product}: {value:.3f}", flush=True)
+        self.results.add(figure, product, value)
 
 
-def measure_requests(
-    clusters: Sequence[BenchmarkCluster], setup: Setup, rounds: int
-) -> Iterator[Measurement]:
-    for members in [*clusters] * rounds:
-        yield Figure(setup.name, "`ctl list`", "s"), members, _time_ctl_list(members)
-        figure = Figure(setup.name, "1,000 health checks", "s")
-        yield figure, members, _time_health_checks(members)
+def _wait_until_complete(members: Servers) -> None:
+    wait_for("three healthy members", 90, members.is_complete, pause=0.25)
+
+
+def _wait_for_commits(writer: DemoWriter) -> None:
+    enough = len(writer.acknowledged) + 30
+    wait_for("commits", 90, lambda: len(writer.acknowledged) >= enough)
+
+
+def _count_failed_commits(writer: DemoWriter) -> int:
+    """Count the rows missing before the last acknowledged one. Each lost session leaves one."""
+    count = len(writer.acknowledged)
+    return writer.acknowledged[count - 1] - count
 
 
 def _time_ctl_list(members: BenchmarkCluster) -> float:
@@ -163,33 +318,11 @@ def _time_ctl_list(members: BenchmarkCluster) -> float:
 
 def _time_health_checks(members: BenchmarkCluster) -> float:
     """Time `GET /primary` with a new connection per request, as load balancers send it."""
-    url = f"http://127.0.0.1:{members.rest_ports[members.running_leader()]}/primary"
+    url = members.url(members.running_leader(), "primary")
     output = subprocess.check_output(["ab", "-q", "-n1000", "-c8", url], text=True)
     duration = re.search(r"Time taken for tests:\s+([\d.]+)", output)
     assert duration is not None, output
     return float(duration[1])
-
-
-def measure(
-    products: Sequence[Product],
-    etcd: EtcdCluster,
-    setup: Setup,
-    args: argparse.Namespace,
-) -> Iterator[Measurement]:
-    with contextlib.ExitStack() as cleanup:
-        clusters = []
-        for product in products:
-            members = BenchmarkCluster(product, etcd, setup.timings, **setup.settings)
-            cleanup.callback(members.stop)
-            clusters.append(members)
-        scripted = []
-        if setup is SETUPS[0]:
-            scripted.append(ScriptedCluster())
-            cleanup.callback(scripted[0].stop)
-            yield from measure_idle_leaders(clusters, setup, args.idle)
-            yield from measure_requests(clusters, setup, args.rounds)
-        yield from measure_repeated_faults([*clusters, *scripted], setup, args.rounds)
-        yield from measure_last_fault(clusters, setup)
 
 
 @contextlib.contextmanager
@@ -199,7 +332,7 @@ def installed_products(patroni: Path) -> Iterator[tuple[Product, ...]]:
     with installed_release() as release:
         yield (
             Product("Regnal", *programs),
-            Product(RELEASE[:7], *programs, {"PYTHONPATH": str(release)}),
+            Product("Release", *programs, {"PYTHONPATH": str(release)}),
             Product("Patroni", (str(peer / "patroni"),), (str(peer / "patronictl"),)),
         )
 
@@ -213,16 +346,29 @@ def parse_arguments() -> argparse.Namespace:
         help="virtual environment in which Patroni is installed",
     )
     parser.add_argument(
-        "--etcd", type=Path, required=True, help="path to the etcd executable"
+        "--parts",
+        nargs="*",
+        choices=PARTS,
+        help="default: all; an empty list measures nothing",
     )
-    parser.add_argument("--rounds", type=int, default=5)
+    parser.add_argument("--products", nargs="+", choices=PRODUCTS, default=PRODUCTS)
+    parser.add_argument("--rounds", type=int, default=3, help="of the sample setup")
     parser.add_argument("--idle", type=int, default=60, help="seconds")
-    selection = parser.add_mutually_exclusive_group()
-    selection.add_argument("--setup", choices=[setup.name for setup in SETUPS])
-    selection.add_argument(
+    parser.add_argument(
+        "--size", type=float, default=1, help="factor for the size of the busy database"
+    )
+    parser.add_argument(
+        "--directory",
+        type=Path,
+        default=Path(tempfile.gettempdir()) / "regnal-bench",
+        help="for results and logs (default: %(default)s)",
+    )
+    parser.add_argument(
         "--write", action="store_true", help="update docs/compare.md and README.md"
     )
     args = parser.parse_args()
+    if min(args.rounds, args.idle, args.size) <= 0:
+        parser.error("--rounds, --idle and --size must be positive")
     if shutil.which("ab") is None:
         parser.error("ab is not installed; on Debian, install apache2-utils")
     return args
@@ -230,28 +376,20 @@ def parse_arguments() -> argparse.Namespace:
 
 def main() -> None:
     args = parse_arguments()
-    results: Results = {}
-    with (
-        installed_products(args.patroni) as products,
-        tempfile.TemporaryDirectory() as directory,
-    ):
-        etcd = EtcdCluster(Path(directory), args.etcd)
-        try:
-            for setup in SETUPS:
-                if args.setup not in (None, setup.name):
-                    continue
-                for figure, members, value in measure(products, etcd, setup, args):
-                    name = members.product.name
-                    results.setdefault(figure, {}).setdefault(name, []).append(value)
-                    print(
-                        f"{figure.setup}, {figure.name}, {name}: {value:.3f}",
-                        flush=True,
-                    )
-        finally:
-            etcd.stop()
-    print(f"\n{format_table(results)}")
+    args.directory.mkdir(parents=True, exist_ok=True)
+    file = args.directory / "results.jsonl"
+    if args.parts is None:
+        file.unlink(missing_ok=True)
+    results = SavedResults(file)
+    with installed_products(args.patroni) as products:
+        selected = [one for one in products if one.name in args.products]
+        comparison = Comparison(args, selected, results)
+        comparison.run(PARTS if args.parts is None else args.parts)
+    print(f"\n{format_table(results.read())}")
+    if comparison.failures:
+        sys.exit(f"Failed: {'; '.join(comparison.failures)}. See {args.directory}.")
     if args.write:
-        write_documents(results)
+        write_documents(results.read())
 
 
 if __name__ == "__main__":

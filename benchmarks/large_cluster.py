@@ -219,8 +219,9 @@ def main() -> None:
     for product in products:
         with tempfile.TemporaryDirectory() as directory:
             etcd = EtcdCluster(Path(directory), args.etcd)
-            members = BenchmarkCluster(product, etcd, DEFAULT_TIMINGS)
-            scope = f"bench-{product.name}-{members.directory.name[-6:]}"
+            members = BenchmarkCluster(product, etcd.amend)
+            scope = members.scope
+            members.start_missing()
             try:
                 for size in args.sizes:
                     wait_for("three members", 120, members.is_complete)

@@ -22,12 +22,12 @@ from pathlib import Path
 import psutil
 
 from benchmarks.cluster import (
-    DEFAULT_TIMINGS,
     USER,
     BenchmarkCluster,
     EtcdCluster,
     Product,
     cpu_seconds,
+    wait_for,
 )
 from regnal.demo.ports import free_ports
 
@@ -85,8 +85,10 @@ def main() -> None:
     with tempfile.TemporaryDirectory() as directory, contextlib.ExitStack() as cleanup:
         etcd = EtcdCluster(Path(directory), args.etcd)
         cleanup.callback(etcd.stop)
-        members = BenchmarkCluster(patroni, etcd, DEFAULT_TIMINGS)
+        members = BenchmarkCluster(patroni, etcd.amend)
         cleanup.callback(members.stop)
+        members.start_missing()
+        wait_for("three members", 90, members.is_complete)
         daemons = [daemon.pid for daemon in members.daemons.values()]
         pids = {**cleanup.enter_context(run_observers(members)), "Patroni": daemons}
         time.sleep(SETTLE_SECONDS)

@@ -33,7 +33,6 @@ import psycopg2
 import yaml
 
 from benchmarks.cluster import (
-    DEFAULT_TIMINGS,
     USER,
     BenchmarkCluster,
     EtcdCluster,
@@ -327,8 +326,12 @@ def main() -> None:
             for name, folder in folders.items():
                 ctl = (str(folder / "regnalctl"),)
                 product = Product(name, (str(folder / name),), ctl)
-                members = BenchmarkCluster(product, etcd, DEFAULT_TIMINGS, **settings)
+                members = BenchmarkCluster(
+                    product, etcd.amend, product.name, **settings
+                )
                 try:
+                    members.start_missing()
+                    wait_for("three members", 90, members.is_complete)
                     if name == "regnal":
                         measure_pgbouncer(members, etcd, args.rounds, args.rolls)
                     else:

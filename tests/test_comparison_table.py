@@ -2,10 +2,16 @@
 
 import shutil
 
-from benchmarks.comparison_table import HEADLINES, ROOT, Figure, write_documents
+from benchmarks.comparison_table import (
+    HEADLINES,
+    ROOT,
+    Figure,
+    SavedResults,
+    write_documents,
+)
 
-VALUES = {"Regnal": [0.4, 0.5, 9.0], "release": [1.0], "Patroni": [10.0]}
-RESULTS = {Figure("default", name, "s"): VALUES for name in HEADLINES.values()}
+VALUES = {"Regnal": [0.4, 0.5, 9.0], "Release": [1.0], "Patroni": [10.0]}
+RESULTS = {Figure("sample", name, "s"): VALUES for name in HEADLINES.values()}
 
 
 def test_manual_and_readme_get_the_same_medians(tmp_path):
@@ -16,8 +22,20 @@ def test_manual_and_readme_get_the_same_medians(tmp_path):
     write_documents(RESULTS, tmp_path)
 
     manual = (tmp_path / "docs/compare.md").read_text()
-    assert "| default | switchover | 0.50 s | 1.00 s | 10.0 s | 0.50 | 0.05 |" in manual
-    assert "| asynchronous | switchover |" not in manual
+    assert "| sample | switchover | 0.50 s | 1.00 s | 10.0 s |" in manual
+    assert "| 1,000 health checks |" not in manual
     assert "### By connection method" in manual
-    quoted = "| no writes for 0.50 s | no writes for 10.0 s |"
+    quoted = "| 0.50 s | 10.0 s |"
     assert (tmp_path / "README.md").read_text().count(quoted) == len(HEADLINES)
+
+
+def test_a_later_run_replaces_only_what_it_measures(tmp_path):
+    figure = Figure("busy", "switchover")
+    first, second = SavedResults(tmp_path / "saved"), SavedResults(tmp_path / "saved")
+    first.add(figure, "Regnal", 9.0)
+    first.add(figure, "Patroni", 4.0)
+
+    second.add(figure, "Regnal", 1.0)
+    second.add(figure, "Regnal", 2.0)
+
+    assert second.read() == {figure: {"Regnal": [1.0, 2.0], "Patroni": [4.0]}}

@@ -85,10 +85,10 @@ def test_the_pages_for_operators_stay_within_the_word_limit() -> None:
 def test_the_readme_has_the_figures_of_the_page_that_it_names() -> None:
     """Covers requirement OPS-12."""
     readme = (ROOT / "README.md").read_text(encoding="utf-8")
-    (table,) = re.findall(r"\| Event \|.*?\n\n", readme, re.S)
+    (table,) = re.findall(r"\| Event \|.*?\[The full comparison", readme, re.S)
     page = (ROOT / "docs" / "compare.md").read_text(encoding="utf-8")
     figures = re.findall(r"\d+\.\d+ s\b|\d+ to \d+ s\b", table)
-    assert len(figures) == 5
+    assert len(figures) >= 5
     assert [one for one in figures if one not in page] == []
 
 
