@@ -108,6 +108,8 @@ class DemotePostgres(Decision):
     """
 
     reason: Reason
+    successor: MemberName | None = None
+    """The candidate, if this is a switchover."""
 
 
 class BootstrapCluster(Decision):

@@ -527,6 +527,14 @@ class CheckpointPostgres(Command):
     immediate checkpoint. 0 disables the wait.
     """
 
+    successor: MemberName | None = None
+    """In a switchover, the candidate. After the checkpoint, the command waits for WAL replay on
+    that member and on the synchronous standbys.
+    """
+
+    catch_up_within: Seconds = 0.0
+    """Time from the start of the checkpoint after which that wait ends."""
+
 
 class RunPrePromote(Command):
     """Run the `pre_promote` hook, whose exit status determines whether the promotion
@@ -712,6 +720,7 @@ class CheckpointDone(Outcome):
     kind: Literal["checkpoint_done"] = "checkpoint_done"
     timeline: Timeline
     took: Seconds
+    """Time since the checkpoint started. Changes made in that time may not be flushed."""
 
 
 class PrePromoteEnded(Outcome):

@@ -464,7 +464,9 @@ def begin_the_switchover(state: Election, now: Instant) -> RuleResult[Election] 
         ),
         emitted=(
             DemotePostgres(
-                mode="graceful", reason=because("SWITCHOVER", candidate=best.member)
+                mode="graceful",
+                reason=because("SWITCHOVER", candidate=best.member),
+                successor=best.member,
             ),
         ),
         facts=facts,

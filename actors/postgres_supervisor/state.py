@@ -45,10 +45,17 @@ UPSTREAM_PATIENCE = 3.0
 starts without an upstream. The checks during an ordinary failover are decided sooner.
 """
 
-LONG_CHECKPOINT = 1.0
-"""Checkpoint duration, in seconds, above which a second checkpoint precedes the stop.
+LONG_CHECKPOINT = 0.3
+"""Checkpoint duration, in seconds, above which another checkpoint precedes the stop.
 
-The second one flushes what was written during the first.
+Each one flushes what was written during the previous one. They are repeated only while their
+duration halves, which limits the total.
+"""
+
+CATCH_UP_TIME = 10.0
+"""Seconds that a switchover gives the standbys to replay their WAL before the primary stops.
+
+This is half the time for which `POST /switchover` waits at least.
 """
 
 
@@ -142,6 +149,9 @@ class Supervisor(Facts):
     reload_wanted: bool = False
     checkpoints: int = 0
     """Checkpoints done before the current clean stop: 0, 1, or -1 if another is needed."""
+
+    checkpoint_took: float = 0.0
+    """Duration of the last of these checkpoints in seconds, if another is needed."""
 
     pre_promote_passed: bool = False
     silences: int = 0
@@ -421,9 +431,7 @@ def primary_may_yet_start(supervisor: Supervisor) -> bool:
 
 
 def checkpoint_was_long(supervisor: Supervisor) -> bool:
-    """Return True if the first checkpoint took so long that a second one will shorten
-    the stop.
-    """
+    """Return True if the last checkpoint took so long that another will shorten the stop."""
     return supervisor.checkpoints < 0
 
 

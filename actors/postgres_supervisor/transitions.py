@@ -11,6 +11,7 @@ from collections.abc import Callable
 
 from regnal.actors.postgres_supervisor import state as when
 from regnal.actors.postgres_supervisor.state import (
+    CATCH_UP_TIME,
     STABLE_PHASES,
     Supervisor,
     effective_upstream,
@@ -189,6 +190,17 @@ def stop_immediately(supervisor: Supervisor) -> Command:
 
 def checkpoint(supervisor: Supervisor) -> Command:
     return CheckpointPostgres(timeout=_settings(supervisor).pg_ctl_timeout)
+
+
+def checkpoint_and_catch_up(supervisor: Supervisor) -> Command:
+    intent = supervisor.intent
+    if not isinstance(intent, DemotePostgres) or intent.successor is None:
+        return checkpoint(supervisor)
+    return CheckpointPostgres(
+        timeout=_settings(supervisor).pg_ctl_timeout,
+        successor=intent.successor,
+        catch_up_within=CATCH_UP_TIME,
+    )
 
 
 def run_hook(supervisor: Supervisor) -> Command:
@@ -446,7 +458,7 @@ TRANSITIONS: tuple[Transition, ...] = (
         DemotePostgres,
         "checkpointing",
         when=when.graceful,
-        emit=checkpoint,
+        emit=checkpoint_and_catch_up,
     ),
     Transition(("primary",), DemotePostgres, "stopping", emit=stop_immediately),
     Transition(("standby",), DemotePostgres, "standby", done=True),

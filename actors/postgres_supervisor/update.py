@@ -168,11 +168,12 @@ def _apply_status(supervisor: Supervisor, status: PostgresStatus) -> Supervisor:
 def _apply_checkpoint(supervisor: Supervisor, took: float) -> Supervisor:
     if supervisor.background == "checkpoint_postgres":
         return replace(supervisor, background=None)
-    # A negative count means that a second checkpoint is needed.
-    first = supervisor.checkpoints == 0
-    return replace(
-        supervisor, checkpoints=-1 if first and took > LONG_CHECKPOINT else 1
+    is_converging = (
+        supervisor.checkpoints == 0 or took <= supervisor.checkpoint_took / 2
     )
+    if is_converging and took > LONG_CHECKPOINT:
+        return replace(supervisor, checkpoints=-1, checkpoint_took=took)
+    return replace(supervisor, checkpoints=1, checkpoint_took=0.0)
 
 
 def _apply_divergence_check(

@@ -713,3 +713,10 @@
   records:
     38cfe64/host_lost_and_back/0001: { 662: null }
     ef7dc73/host_lost_and_back/0001: { 512: null }
+
+- why: A switchover names the successor in its demotion, which waits for that member's WAL replay.
+  actor: election
+  records:
+    38cfe64/switchover_rest/0002: { 343: begin_the_switchover }
+    db97242/switchover_rest/0002: { 280: begin_the_switchover }
+    ef7dc73/manual_failover_rest/0001: { 332: begin_the_switchover }

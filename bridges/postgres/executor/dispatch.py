@@ -22,6 +22,7 @@ from regnal.bridges.postgres.provision.clone_cleanup import (
 )
 from regnal.bridges.postgres.provision.divergence import check_divergence
 from regnal.bridges.postgres.provision.rewind import rewind
+from regnal.bridges.postgres.replication.catch_up import wait_for_catch_up
 from regnal.bridges.postgres.replication.crash_recovery import (
     check_not_running,
     recover_crashed,
@@ -173,6 +174,9 @@ def checkpoint(
     session = operation.sessions.get_separate(operation.cancel)
     started_at = time.monotonic()
     write_checkpoint(session, command.timeout, operation.cancel)
+    if command.successor is not None:
+        deadline = started_at + command.catch_up_within
+        wait_for_catch_up(session, command.successor, deadline, operation.cancel)
     duration = time.monotonic() - started_at
     rows = session.query(
         "SELECT timeline_id FROM pg_control_checkpoint()",

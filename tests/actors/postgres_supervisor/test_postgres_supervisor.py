@@ -1344,3 +1344,25 @@ def test_a_server_that_cannot_be_queried_is_adopted_in_its_role_on_disk(
         configured("pg1"), PostgresObserved(status=status)
     )
     assert harness.state.phase == (role or "unknown")
+
+
+@pytest.mark.parametrize(
+    "durations", [(0.2,), (0.8, 0.1), (12.0, 3.0, 0.8, 0.2), (4.0, 1.5, 1.2)]
+)
+def test_checkpoints_precede_a_switchover_while_they_get_much_shorter(
+    durations: tuple[float, ...],
+) -> None:
+    server = FakeServer(**PRIMARY)
+    server.receive(configured("pg1"))
+    server.observe()
+    server.settle()
+    server.receive(DemotePostgres(mode="graceful", reason=REASON, successor="pg2"))
+
+    for index, duration in enumerate(durations):
+        (command,) = server.queue
+        assert isinstance(command, CheckpointPostgres)
+        assert command.successor == (None if index else "pg2")
+        server.checkpoint_takes = duration
+        server.complete("well")
+
+    assert [command.kind for command in server.queue] == ["stop_postgres"]
