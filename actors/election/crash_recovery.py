@@ -59,7 +59,11 @@ def stop_a_slow_recovery(state: Election, now: Instant) -> RuleResult[Election] 
     if state.failure is None or not _is_recovering(state) or state.stepping_down:
         return None
     reason = _reason_to_fail_over(state, now)
-    return reason and _announce(demote(state, "immediate", reason), reason)
+    return (
+        None
+        if reason is None
+        else _announce(demote(state, "immediate", reason), reason)
+    )
 
 
 @logged_as("releasing the lease, because a failover is faster than crash recovery")
