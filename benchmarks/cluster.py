@@ -235,14 +235,17 @@ class BenchmarkCluster(Servers):
                 states == ["running", "streaming", "streaming"]
                 and not (is_quorum_mode and has_nonvoter)
                 and not (
-                    "takeover_after" in self._dynamic and self._forbids_takeover(leader)
+                    "takeover_after" in self._dynamic
+                    and self.allows_takeover(leader) is False
                 )
             )
         return False
 
-    def _forbids_takeover(self, leader: int) -> bool:
+    def allows_takeover(self, leader: int) -> bool | None:
+        """Return None if the product or its settings have no early takeover."""
         metrics = HTTP.request("GET", self.url(leader, "metrics")).data.decode()
-        return bool(re.search(r"^regnal_takeover_possible\S* 0", metrics, re.M))
+        value = re.search(r"^regnal_takeover_possible(?:\{.*\})? (\d)", metrics, re.M)
+        return value[1] == "1" if value else None
 
     def switchover(self, candidate: int | None = None) -> None:
         """Request a switchover, and repeat the request while no standby qualifies."""

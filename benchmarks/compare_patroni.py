@@ -43,6 +43,7 @@ from benchmarks.comparison_table import (
 from benchmarks.dcs_requests import REQUEST_COUNTERS
 from benchmarks.postgres_alone import ScriptedCluster
 from regnal.cli.sample import RECOMMENDED_SETTINGS
+from regnal.configuration.dcs_types import DCS_TYPES
 from regnal.demo.cluster import Amend, DemoMember, Document, leave_unchanged
 from regnal.demo.writer import DemoWriter
 from tests.released.installation import installed_release
@@ -172,9 +173,12 @@ class Comparison:
 
     def measure_dcs(self, name: str, product: Product) -> None:
         setup = f"sample on `{name}`"
+        settings = dict(RECOMMENDED_SETTINGS)
+        if not DCS_TYPES[name].supports_takeover:
+            del settings["takeover_after"]  # `is_complete` would wait for it in vain.
         with (
             self.machine,
-            self.cluster(product, name, RECOMMENDED_SETTINGS) as (members, dcs),
+            self.cluster(product, name, settings) as (members, dcs),
         ):
             members.start_missing()
             wait_for(
@@ -189,12 +193,9 @@ class Comparison:
                     time.sleep(SETTLE_SECONDS)
                     with self.counting_requests(members, setup, name, dcs):
                         time.sleep(self.args.idle)
-            # Patroni is idle until the lease expires.
-            waiting = (
-                self.sharing_machine()
-                if product.name == "Patroni"
-                else contextlib.nullcontext()
-            )
+            # Without an early takeover, the cluster is idle until the lease expires.
+            is_brief = members.allows_takeover(members.running_leader())
+            waiting = contextlib.nullcontext() if is_brief else self.sharing_machine()
             with waiting, self.outage(members, setup, "host lost"):
                 pass
 
