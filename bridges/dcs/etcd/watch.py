@@ -45,6 +45,11 @@ IDLE_PROBE_AFTER: Seconds = 10.0
 connections open.
 """
 
+CONFIRMATION_GRACE: Seconds = 1.0
+"""Additional time before a probe for the next confirmation to arrive. The leader's lease renewals
+provide one every `loop_wait`, which equals `IDLE_PROBE_AFTER` by default.
+"""
+
 MIN_BACKOFF: Seconds = 0.1
 MAX_BACKOFF: Seconds = 2.0
 """Upper limit of the exponential backoff between consecutive gaps, which protects a
@@ -66,6 +71,11 @@ class WatchFeed(Protocol):
     @property
     def snapshot(self) -> KeySnapshot:
         """The latest known snapshot of all keys."""
+        ...
+
+    @property
+    def confirmed_at(self) -> Instant:
+        """Time of the last request that made a probe unnecessary, or minus infinity."""
         ...
 
     def read(self, deadline: Instant) -> KeySnapshot:
@@ -186,7 +196,7 @@ class EtcdWatch:
             while not self._closing.is_set():
                 if self._receive(stream, report, self._read_timeout(idle_since)):
                     idle_since = self._clock()
-                elif self._clock() >= idle_since + IDLE_PROBE_AFTER:
+                elif self._clock() >= self._probe_due_at(idle_since):
                     # If no server responds, there is no better server to switch to.
                     with contextlib.suppress(DCSUnavailable):
                         self._feed.probe(self._clock() + self._timeout.seconds)
@@ -237,7 +247,11 @@ class EtcdWatch:
         now = self._clock()
         if now < self._last_request_at + LAG_CHECK_WINDOW:
             return LAG_CHECK_INTERVAL
-        return idle_since + IDLE_PROBE_AFTER - now
+        return self._probe_due_at(idle_since) - now
+
+    def _probe_due_at(self, idle_since: Instant) -> Instant:
+        confirmed_at = self._feed.confirmed_at + CONFIRMATION_GRACE
+        return max(idle_since, confirmed_at) + IDLE_PROBE_AFTER
 
     def _receive(
         self, stream: LineStream, report: SnapshotCallback, timeout: Seconds

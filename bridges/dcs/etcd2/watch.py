@@ -5,6 +5,7 @@ This avoids watching from an index that etcd has discarded: it retains only the 
 1000 changes of the whole key space (errors 400 and 401).
 """
 
+import math
 from typing import Any
 from urllib.parse import quote
 
@@ -35,6 +36,10 @@ class Etcd2Feed:
     def snapshot(self) -> KeySnapshot:
         self._reported = self._cache.snapshot
         return self._reported
+
+    @property
+    def confirmed_at(self) -> Instant:
+        return -math.inf
 
     def read(self, deadline: Instant) -> KeySnapshot:
         tree = self._client.read_prefix(self._prefix, deadline)

@@ -1,5 +1,6 @@
 """Cache of the cluster's keys in etcd API v3, with detection of a lagging watch."""
 
+import math
 import threading
 from collections.abc import Iterable, Mapping
 from types import MappingProxyType
@@ -34,6 +35,8 @@ class WatchCache:
         self._is_alive = False
         self._expected = 0
         self._expected_since: Instant = 0.0
+        self.confirmed_at: Instant = -math.inf
+        """Time of the last read of one key that showed that no change is missing."""
 
     @property
     def revision(self) -> int:
@@ -98,6 +101,15 @@ class WatchCache:
             if keys == self._keys:
                 self._revision = max(self._revision, revision)
         self.expect(revision, now)
+
+    def confirm(self, revision: int, asked_at: Instant) -> None:
+        """Record etcd's revision from a quorum read of one key.
+
+        Every change raises the revision, so none is missing if the cache has reached it.
+        """
+        with self._lock:
+            if self._is_alive and revision == self._revision:
+                self.confirmed_at = asked_at
 
     def expect(self, revision: int, now: Instant) -> None:
         """Record that the watch must deliver a change made at or before `revision`."""

@@ -53,6 +53,7 @@ class Etcd3Keys:
         self, path: str, deadline: Instant
     ) -> tuple[KeyValue | None, Etcd3Response]:
         response = self._client.call("/kv/range", key_range(path), deadline)
+        self._cache.confirm(response.header.revision, response.asked_at)
         return next(iter(parse_key_values(response.body)), None), response
 
     def transact(

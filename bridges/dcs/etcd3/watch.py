@@ -41,6 +41,10 @@ class Etcd3Feed:
     def snapshot(self) -> KeySnapshot:
         return self.cache.snapshot
 
+    @property
+    def confirmed_at(self) -> Instant:
+        return self.cache.confirmed_at
+
     def read(self, deadline: Instant) -> KeySnapshot:
         # The gateway's reads are linearizable by default.
         response = self._client.call("/kv/range", prefix_range(self._prefix), deadline)
