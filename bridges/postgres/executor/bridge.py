@@ -93,6 +93,7 @@ class PostgresBridge:
         )
         self._server.on_postmaster = self._on_postmaster_found
         self._monitor.on_accepting = self._operation_executor.connect
+        self._monitor.on_status = self._upstream_check.note_status
         self._monitor.on_upstream_lost = self._operation_executor.wake_standby
 
     @property

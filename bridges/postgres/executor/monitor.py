@@ -150,6 +150,9 @@ class Monitor:
         self.on_upstream_lost: Callable[[], None] = lambda: None
         """Callback for when a standby stops streaming."""
 
+        self.on_status: Callable[[PostgresStatus], None] = lambda status: None
+        """Callback for each new value of `last_status`."""
+
     def start(self) -> None:
         self._wal_scanner.start()
         self._thread.start()
@@ -219,6 +222,7 @@ class Monitor:
         if status.is_standby and status.receiver is None:
             self._server.on_login_rejected()  # a rejected replication login shows only in the server log
         self._last = status
+        self.on_status(status)
         return status
 
     def _was_child_oom_killed(self, status: PostgresStatus) -> bool | None:

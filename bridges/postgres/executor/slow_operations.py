@@ -57,7 +57,10 @@ class SlowOperationCheck(PeriodicCheck):
         self._reported: Reason | None = None
 
     def _tick(self) -> Seconds:
-        return TICK
+        # A command that has yet to start cannot be slow before `REPORT_AFTER` has passed.
+        return (
+            REPORT_AFTER if self._running() is None and self._reported is None else TICK
+        )
 
     def _check_if_due(self) -> None:
         reason = _find_reason(self._running())

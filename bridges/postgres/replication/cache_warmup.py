@@ -72,6 +72,16 @@ class CacheWarmup(PeriodicCheck):
         """The session of the last warm-up, or None before the first."""
 
         self._due_at = 0.0
+        self._has_found_session = False
+        server.shared_session.on_returned = self._note_session
+
+    def _note_session(self, session: PostgresSession) -> None:
+        if session is not self._session:
+            self._has_work.set()
+
+    def _idle_time(self) -> Seconds:
+        remaining = self._due_at - time.monotonic()
+        return max(0.0, remaining) if self._has_found_session else 0.0
 
     def _tick(self) -> Seconds:
         return TICK * self._server.options.pace
@@ -79,6 +89,7 @@ class CacheWarmup(PeriodicCheck):
     def _check_if_due(self) -> None:
         shared = self._server.shared_session
         session = shared.take_open()
+        self._has_found_session = session is not None
         if session is None:
             return
         try:

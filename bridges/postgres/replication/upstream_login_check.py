@@ -74,6 +74,14 @@ class UpstreamLoginCheck(PeriodicCheck):
         self._position: LSN | None = None
         """The local WAL position at the previous check, or None if there was none."""
 
+    def note_status(self, status: PostgresStatus) -> None:
+        """Resume the checks if a new observation calls for them. Any thread may call this."""
+        if status.is_standby and status.replication_state != "streaming":
+            self._has_work.set()
+
+    def _idle_time(self) -> Seconds:
+        return 0.0 if self._due_at is not None else CHECK_INTERVAL - TICK
+
     def _tick(self) -> Seconds:
         return TICK
 

@@ -12,6 +12,8 @@ from regnal.messages.base import Seconds
 class PeriodicCheck(ABC):
     """A thread that calls `_check_if_due` after every tick until it is stopped.
 
+    While there is nothing to check, it sleeps for `_idle_time` first, or until `_has_work` is set.
+
     Unlike an attempt of a `PeriodicProbe`, a check must end when `_cancel` is canceled,
     because `stop` waits for it.
     """
@@ -23,6 +25,7 @@ class PeriodicCheck(ABC):
         self._logger = logger
         self._error_text = error_text
         self._cancel = CancelToken()
+        self._has_work = threading.Event()
         self._thread = threading.Thread(target=self._run, name=thread_name, daemon=True)
 
     def start(self) -> None:
@@ -30,8 +33,13 @@ class PeriodicCheck(ABC):
 
     def stop(self) -> None:
         self._cancel.cancel("the daemon is shutting down")
+        self._has_work.set()
         self._thread.join()
         self._cancel.close()
+
+    def _idle_time(self) -> Seconds:
+        """Return how long no tick is needed, unless `_has_work` is set."""
+        return 0.0
 
     @abstractmethod
     def _tick(self) -> Seconds:
@@ -43,6 +51,8 @@ class PeriodicCheck(ABC):
     def _run(self) -> None:
         while True:
             try:
+                self._has_work.wait(self._idle_time())
+                self._has_work.clear()
                 self._cancel.wait(self._tick())
                 self._check_if_due()
             except Cancelled:

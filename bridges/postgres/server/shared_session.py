@@ -41,6 +41,9 @@ class SharedSession:
         self._borrowed: dict[PostgresSession, object] = {}
         """The sessions in use, each with its postmaster."""
 
+        self.on_returned: Callable[[PostgresSession], None] = lambda session: None
+        """Callback for each session that was given back. It must not block."""
+
     @property
     def is_missing(self) -> bool:
         """Return True if no session is idle or borrowed."""
@@ -115,6 +118,7 @@ class SharedSession:
             else:
                 session.close()
             self._returned.notify_all()
+        self.on_returned(session)
 
     def close(self) -> None:
         """Close the session that is not borrowed."""
