@@ -12,7 +12,7 @@ from regnal.bridges.host.pidfd import open_process
 from regnal.bridges.interface import Emitter
 from regnal.bridges.postgres.pgdata.control_data import read_control_data
 from regnal.bridges.postgres.pgdata.wal import wal_directory
-from regnal.bridges.postgres.server.postmaster import PostmasterHandle, kill_orphans
+from regnal.bridges.postgres.server.postmaster import PostmasterHandle, killing_orphans
 from regnal.bridges.postgres.server.shared_state import LocalServer
 from regnal.messages.postgres import PostmasterExited
 
@@ -105,23 +105,24 @@ class ExitWatcher:
         # or released by the children.
         disks = tuple(measure_free_space((data_dir, wal_directory(data_dir))))
         killed_by = -status if status is not None and status < 0 else None
-        # The postmaster's children can still write until they exit.
-        if not kill_orphans(data_dir):
-            logger.error(
-                "Children of the dead postmaster have not exited; check for processes "
-                "that hang in the kernel (state D).",
-                extra={"pid": postmaster.pid},
+        # The postmaster's children can write until they are killed.
+        with killing_orphans(data_dir) as are_killed:
+            if not are_killed:
+                logger.error(
+                    "Children of the dead postmaster have not exited; check for processes "
+                    "that hang in the kernel (state D).",
+                    extra={"pid": postmaster.pid},
+                )
+            self._server.record_change()
+            self._emitter.emit(
+                PostmasterExited(
+                    pid=postmaster.pid,
+                    exit_status=None if killed_by is not None else status,
+                    signal=killed_by,
+                    expected=postmaster.stop_expected or postmaster.is_single_user,
+                    control=read_control_data(self._server.options),
+                    oom_killed=kills.was_killed(counts, status),
+                    disks=disks,
+                )
             )
-        self._server.record_change()
-        self._emitter.emit(
-            PostmasterExited(
-                pid=postmaster.pid,
-                exit_status=None if killed_by is not None else status,
-                signal=killed_by,
-                expected=postmaster.stop_expected or postmaster.is_single_user,
-                control=read_control_data(self._server.options),
-                oom_killed=kills.was_killed(counts, status),
-                disks=disks,
-            )
-        )
-        self._on_exit()
+            self._on_exit()

@@ -12,7 +12,7 @@ import signal
 import threading
 import time
 import weakref
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 
 from regnal.bridges.host.files import path_exists
@@ -53,6 +53,9 @@ recovery can be long.
 
 CHILDREN_TIMEOUT: Seconds = 5.0
 """Time allowed for the children of a dead postmaster to exit after SIGKILL."""
+
+_ORPHAN_LOCKS: dict[Path, threading.Lock] = {}
+"""For each data directory, a lock that is held until the killed children have exited."""
 
 
 class PostmasterHandle:
@@ -281,17 +284,33 @@ def kill_orphans(data_dir: Path, timeout: Seconds = CHILDREN_TIMEOUT) -> bool:
 
     They could still write WAL, and a new postmaster refuses to start while they exist.
     """
+    with killing_orphans(data_dir, timeout) as are_killed:
+        return are_killed
+
+
+@contextlib.contextmanager
+def killing_orphans(
+    data_dir: Path, timeout: Seconds = CHILDREN_TIMEOUT
+) -> Iterator[bool]:
+    """Kill the orphans, yield True as soon as none of them can run, and then wait for their exit.
+
+    The last one frees the shared memory, which takes seconds if that is large. It has no address
+    space by then, and thus no title. A failover need not wait for that memory, but a start must.
+    """
     if not path_exists(data_dir / PID_FILE):
-        return True  # a clean shutdown waits for all children
+        yield True  # a clean shutdown waits for all children
+        return
     deadline = time.monotonic() + timeout
-    remaining = find_orphans(data_dir)
-    while remaining and time.monotonic() < deadline:
-        for process in remaining:
-            kill(process)
-        for process in remaining:
-            _wait_for_exit(process.pid, deadline - time.monotonic())
-        remaining = find_orphans(data_dir)
-    return not remaining
+    with _ORPHAN_LOCKS.setdefault(data_dir, threading.Lock()):
+        killed = set[int]()
+        while (remaining := find_orphans(data_dir)) and time.monotonic() < deadline:
+            for process in remaining:
+                kill(process)
+                killed.add(process.pid)
+            _wait_for_exit(remaining[-1].pid, MAX_POLL_INTERVAL)
+        yield not remaining
+        for pid in killed:
+            _wait_for_exit(pid, deadline - time.monotonic())
 
 
 def _wait_for_exit(pid: int, seconds: Seconds) -> None:
