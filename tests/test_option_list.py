@@ -10,7 +10,7 @@ def test_options_page_is_up_to_date() -> None:
 
 
 def test_the_parameters_that_regnal_controls_are_listed_with_their_defaults() -> None:
-    reference = PAGE.parent / "configuration-reference.md"
+    reference = PAGE.parent / "configuration.md"
     rows = reference.read_text(encoding="utf-8").splitlines()
     lost = [
         parameter.name
