@@ -34,15 +34,10 @@ Path_ = tuple[str, ...]
 HEAD = """\
 # Options
 
-This page lists every option that Regnal reads, with its default and its effect on outages and data
-loss. If no such effect is stated, the option has none. `make lists` generates this page from the
-code. [configuration.md](configuration.md) describes where options can be set and how invalid values
-are handled.
-
-A *member* is one PostgreSQL server with its Regnal daemon. The members coordinate through a
-distributed configuration store (DCS), such as etcd. The *leader* is the member that holds the
-*lease* in the DCS, and only the leader may run a primary. The *scope* is the name of the cluster.
-[The glossary](concepts.md) defines the other terms.
+This page lists every option that Regnal reads. Its values are in parentheses, with the default first.
+*Effect* is its effect on outages and data loss; if none is stated, the option has none. `make lists`
+generates this page from the code. [The configuration guide](configuration.md) describes where options
+can be set and how invalid values are handled.
 
 - Times are in seconds unless they have a unit (`us`, `ms`, `s`, `min`, `h`, `d`). Sizes are in
   bytes unless they have a unit (`B`, `kB`, `MB`, `GB`, `TB`; multiples of 1024).
@@ -50,7 +45,9 @@ distributed configuration store (DCS), such as etcd. The *leader* is the member 
 - Cluster options are stored in the DCS. All other options are set in each member's configuration
   file or in an environment variable, which takes precedence.
 - A variable's name ends with the option's name in uppercase. For example, `PATRONI_LOG_...` means
-  that the variable for `log.level` is `PATRONI_LOG_LEVEL`.
+  that the variable for `log.level` is `PATRONI_LOG_LEVEL`. An empty variable is treated as unset.
+- In a variable, a list is YAML or separated by commas, and a mapping is a YAML flow mapping whose braces
+  are optional. `log.format` is a list unless it contains `%(`.
 - These options are specific to Regnal, and Patroni 4.1.5 ignores them: {ours}.
 - Patroni 4.1.5 also ignores {unreleased}.
 """
@@ -146,14 +143,14 @@ TABLES = (
     _section_table(
         "tags",
         "`tags`",
-        "Custom tags are also published, and health checks can filter on them "
-        "([contracts.md](contracts.md#42-health-checks)).",
+        "Custom tags are also published, and "
+        "[health checks](api.md#health-checks-for-load-balancers) can filter on them.",
     ),
     _section_table("fencing", "`fencing`"),
     _section_table(
         "watchdog",
         "`watchdog`",
-        "[fencing.md](fencing.md#the-hardware-watchdog) describes the details.",
+        "See [the hardware watchdog](fencing.md#the-hardware-watchdog).",
     ),
     _section_table(
         "bootstrap",
@@ -169,9 +166,8 @@ TABLES = (
     _section_table(
         "journal",
         "`journal`",
-        "[The journal](journal.md) is the daemon's record of what it observed and "
-        "decided. It is stored in files called segments. A sealed segment is complete "
-        "and is no longer written to.",
+        "[The journal](contracts.md#journals) is stored in files called segments. "
+        "A sealed segment is complete.",
     ),
     _section_table(
         "incidents",
@@ -206,8 +202,7 @@ TABLES = (
         _section_table(
             name,
             f"`{name}`" if name != "etcd" else "`etcd3` and `etcd`",
-            "This section selects and configures a DCS; see [the DCS "
-            "guide](stores.md)."
+            "This section selects [a DCS](stores.md)."
             + (
                 " The variables for `etcd3` are `PATRONI_ETCD3_...`."
                 if name == "etcd"
@@ -242,23 +237,16 @@ def table_of(table: Table) -> str:
         for name, node in described(table.section, table.path)
         if name[len(table.path)] not in table.without
     ]
-    risks = [node.risk for _, node in rows if node.risk]
-    has_column = len(risks) * 5 > len(rows)
-    head = ["option", "values (default first)", "description"]
-    lines = [[*head, *(["effect on outages and data loss"] if has_column else [])]]
-    lines.append(["---"] * len(lines[0]))
+    lines = []
     for name, node in rows:
         shown = ".".join(name[len(table.path) :]).replace("*", "NAME")
-        tail = [node.risk] if has_column else []
-        does = (
-            node.description
-            if has_column
-            else f"{node.description} {node.risk}".strip()
+        effect = f" *Effect:* {node.risk}" if node.risk else ""
+        lines.append(
+            f"- **`{shown}`** ({_value(node, name)}): {node.description}{effect}"
         )
-        lines.append([f"`{shown}`", _value(node, name), does, *tail])
     text = "\n".join(filter(None, (table.text, _variables(table, rows))))
-    cells = "\n".join(f"| {' | '.join(line)} |" for line in lines)
-    return f"\n## {table.title}\n\n{text}\n\n{cells}\n".replace("\n\n\n", "\n")
+    parts = filter(None, (f"## {table.title}", text, "\n".join(lines)))
+    return "".join(f"\n{part}\n" for part in parts)
 
 
 def described(node: Node, path: Path_) -> Iterator[tuple[Path_, Node]]:

@@ -1,4 +1,4 @@
-"""The public Python API, and the examples of docs/python-api.md."""
+"""The public Python API, and the examples of docs/api.md."""
 
 import json
 import runpy
@@ -30,7 +30,7 @@ from tests.waiting import wait_for
 
 DEMO = ROOT / "tests" / "journals" / "0.1.0-demo"
 SUBSCRIBE, EXPLAIN, OPERATE = (
-    block.text for block in blocks(ROOT / "docs" / "python-api.md", "python")
+    block.text for block in blocks(ROOT / "docs" / "api.md", "python")
 )
 LONG_AGO = datetime(2000, 1, 1, tzinfo=UTC)
 

@@ -29,6 +29,6 @@ def test_schema_entry_defines_validation_with_path_and_remedy() -> None:
 def test_schema_entry_defines_the_json_schema_and_documentation() -> None:
     shown = section_schema(SECTION, ())["properties"]["kept"]
     assert (shown["default"], shown["description"]) == (20, "How many are kept.")
-    assert "| `kept` | `20` | How many are kept. |" in table_of(
+    assert "- **`kept`** (`20`): How many are kept.\n" in table_of(
         Table("Things", "", SECTION, ("things",))
     )
