@@ -27,9 +27,14 @@ LIST = "regnalctl -c /etc/regnal/regnal.yml list"
 SKIPPED_SECTIONS = {
     "Preventive checks": "doctor reports warnings in a container",
     "Save data that exists on only one member": "needs a member that has such rows",
+    "waiting for leader to bootstrap": "removes the cluster",
+    "etcdserver: mvcc: database space exceeded": "needs etcd's current revision",
+    "system ID mismatch, node belongs to a different cluster": "needs foreign data",
     "Replace a host": "needs a lost host and its etcd member ID",
 }
-"""Sections of docs/operate.md whose commands are not run, with the reason."""
+"""Sections of the runbooks whose commands are not run, with the reason."""
+
+RUNBOOKS = ("troubleshoot.md", "operate.md", "logical-slots.md")
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500), *needs_machines]
 
@@ -453,7 +458,7 @@ def test_runbook_commands_work(
     (incident,) = blocks_under("start.md", "6. A switchover")
     leader(group).run(with_exports(incident))
     failures = []
-    for block in blocks(ROOT / "docs" / "operate.md", "sh"):
+    for block in (b for page in RUNBOOKS for b in blocks(ROOT / "docs" / page, "sh")):
         if block.heading in SKIPPED_SECTIONS:
             continue
         wait_until_complete(group)
