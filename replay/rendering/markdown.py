@@ -24,7 +24,7 @@ def render_markdown(report: Story, *, is_full: bool = False) -> str:
 
 
 def render_causes_table() -> str:
-    """Render the table of cause codes that appears in docs/causes.md."""
+    """Render the table of cause codes with their evidence and remedies."""
     lines = [
         "| code | what happened, and how it shows | remedy |",
         "| --- | --- | --- |",

@@ -93,7 +93,7 @@ def test_published_asyncapi_document_is_up_to_date() -> None:
 
 
 def test_the_table_in_docs_has_every_event() -> None:
-    page = (DOCS / "event-reference.md").read_text()
+    page = (DOCS / "events.md").read_text()
     rows = [line.split("`")[1] for line in page.splitlines() if line.startswith("| `")]
     assert [name for name in rows if name in NAMES] == NAMES, "make lists"
 

@@ -4,12 +4,11 @@ from pathlib import Path
 
 from regnal.events.spans import semantic_attributes
 
-DOCS = Path(__file__).parents[3] / "docs"
-PAGES = (DOCS / "traces.md", DOCS / "event-reference.md")
+PAGE = Path(__file__).parents[3] / "docs" / "events.md"
 
 
 def test_every_name_is_in_the_documentation() -> None:
-    text = "".join(page.read_text(encoding="utf-8") for page in PAGES)
+    text = PAGE.read_text(encoding="utf-8")
     attributes = {
         value
         for name, value in vars(semantic_attributes).items()

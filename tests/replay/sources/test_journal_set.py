@@ -341,7 +341,7 @@ def test_only_the_requested_time_range_is_read(tmp_path: Path) -> None:
 
 
 def test_every_problem_code_is_documented() -> None:
-    text = Path("docs/journal.md").read_text()
+    text = Path("docs/explain.md").read_text()
     for code, meaning in PROBLEMS.items():
         assert f"| `{code}` | {meaning} |" in text
 

@@ -171,7 +171,18 @@ def test_cause_list_contains_no_placeholders() -> None:
 def test_cause_list_and_schema_match_the_documentation() -> None:
     """Run `make lists` when this fails."""
     page = (ROOT / "docs" / "causes.md").read_text(encoding="utf-8")
-    assert run("-f", "markdown", "--causes").output in page
+    rows = [(code, *cause.for_member("_member_")) for code, cause in CAUSES.items()]
+    assert [line for line in page.splitlines() if line.startswith("| `")] == [
+        f"| `{code}` | {text} | {remedy} |" for code, text, _, remedy in rows
+    ]
+    assert run("-f", "markdown", "--causes").output.splitlines() == [
+        "| code | what happened, and how it shows | remedy |",
+        "| --- | --- | --- |",
+        *(
+            f"| `{code}` | {text}: {proof} | {remedy} |"
+            for code, text, proof, remedy in rows
+        ),
+    ]
     schema = (ROOT / "docs" / "schemas" / "story.json").read_text(encoding="utf-8")
     assert run("--schema").output == schema
     assert set(json.loads(run("-f", "json", "--causes").output)) == set(CAUSES)
