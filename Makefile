@@ -104,7 +104,7 @@ coverage: servers  ## measure the coverage of the tests that `make test` runs
 	$(BIN)/coverage run -m pytest -m "not slow" $(ARGS)
 	$(BIN)/coverage report
 
-conformance: servers  ## run the DCS conformance tests and regenerate their table in docs/store-promises.md
+conformance: servers  ## run the DCS conformance tests and regenerate their table in tests/reference/dcs.md
 	$(BIN)/python -m pytest tests/bridges/dcs/test_conformance.py --junitxml=$(VENV)/conformance.xml $(ARGS)
 	$(BIN)/python tools/write-conformance $(VENV)/conformance.xml
 

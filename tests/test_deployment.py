@@ -98,7 +98,8 @@ def test_the_image_copies_only_what_the_build_context_has() -> None:
 
 def test_the_operator_image_installs_only_what_the_build_context_has() -> None:
     allowed = (ROOT / ".dockerignore").read_text().splitlines()
-    guide = (ROOT / "docs" / "operators.md").read_text()
+    page = (ROOT / "docs" / "install.md").read_text()
+    _, _, guide = page.partition("## Kubernetes operators")
     sources = re.findall(r"/usr/src/regnal/(\S+)", guide)
     assert sources
     assert [one for one in sources if f"!{one}" not in allowed] == []

@@ -1,11 +1,11 @@
-"""Checks that the table in docs/store-promises.md matches the conformance tests."""
+"""Checks that the table in tests/reference/dcs.md matches the conformance tests."""
 
 import re
 from pathlib import Path
 
 from tests.bridges.dcs import test_conformance
 
-PAGE = Path(__file__).parents[3] / "docs" / "store-promises.md"
+PAGE = Path(__file__).parents[3] / "tests" / "reference" / "dcs.md"
 
 
 def test_the_table_names_every_test_of_the_contract() -> None:
