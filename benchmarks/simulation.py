@@ -3,7 +3,7 @@
     python -m benchmarks.simulation [HOURS [PROFILE...]]
 
 The cluster has three members with default settings. Idle hours are counted but not
-simulated (docs/trials.md), so both the total and the simulated hours are printed.
+simulated (docs/architecture.md), so both the total and the simulated hours are printed.
 """
 
 import sys

@@ -4,7 +4,7 @@
 
 Each run has three members in quorum mode on etcd, and a client that writes throughout. The
 result is its longest time without a commit. The manual procedure is that of
-docs/upgrade-reference.md on Regnal's daemons, scripted, with the standbys cloned afterward.
+docs/upgrade.md on Regnal's daemons, scripted, with the standbys cloned afterward.
 """
 
 import argparse

@@ -1,4 +1,4 @@
-"""The layout of journals in a NATS JetStream stream; see docs/journal.md.
+"""The layout of journals in a NATS JetStream stream; see docs/contracts.md.
 
 All clusters share one stream, and each member has one subject. Each record is one
 message, published in chain order. The payload is the record's line without its newline.

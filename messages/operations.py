@@ -230,7 +230,7 @@ class PhaseChanged(Decision):
     phase: Phase
     previous: Phase
     state: str
-    """The published state of docs/contracts.md 1.1."""
+    """The published state of tests/reference/wire-contract.md 1.1."""
 
     intent: str | None
     """The `kind` of the intent in progress, or None if there is none."""

@@ -1,5 +1,5 @@
 """The public Python API: subscribe to events, read and explain journals, and query or
-operate a cluster. docs/python-api.md has examples.
+operate a cluster. docs/api.md has examples.
 
 A *place* is what the `regnal` command accepts: a journal directory or a parent of
 several, a bundle, `http(s)://HOST:PORT` for any member, or `nats://HOST:PORT/CLUSTER`.
@@ -97,7 +97,7 @@ class Record:
     time: datetime
     kind: str
     fields: Mapping[str, Any]
-    """The record as docs/journal.md specifies it, with secrets masked."""
+    """The record as docs/contracts.md specifies it, with secrets masked."""
 
 
 @dataclass(frozen=True)
@@ -132,7 +132,7 @@ def subscribe(
 
     `types` are patterns such as `failover.*`; the default is all events. Without `since`,
     the subscription starts shortly after the iteration does. A lost connection is logged
-    and resumed. docs/python-api.md states the limits.
+    and resumed. docs/api.md states the limits.
     """
     with _as_regnal_error():
         sources = _sources(places, since, None, config_file)

@@ -1,6 +1,6 @@
-"""Map requirements to tests: `python -m tests.catalogue` writes docs/shown.md.
+"""Map requirements to tests: `python -m tests.catalogue` writes tests/reference/shown.md.
 
-A test covers the requirements in docs/behaviours.md that its name, docstring, parameters
+A test covers the requirements in tests/reference/behaviours.md that its name, docstring, parameters
 or comments cite. A requirement cited only outside a test is attributed to the file.
 """
 
@@ -10,7 +10,7 @@ from collections import defaultdict
 from pathlib import Path
 
 TESTS = Path(__file__).parent
-DOCS = TESTS.parent / "docs"
+DOCS = TESTS / "reference"
 PAGE = DOCS / "shown.md"
 ROW = re.compile(
     r"^\| ((?:P-)?[A-Z0-9]+(?:-[A-Z0-9]+)?-\d{2}) \|.*?\*\*(.+?)\*\*", re.M

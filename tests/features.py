@@ -9,12 +9,12 @@ LOST_HOST = "test_a_killed_host_is_replaced_and_rejoins_by_rewind"
 PAGES_BY_TEST = {
     "scenarios/test_failover.py": {
         f"{LOST_HOST}[etcd3]": "stores causes",
-        f"{LOST_HOST}[etcd]": "stores store-promises",
-        f"{LOST_HOST}[zookeeper]": "stores store-promises",
-        f"{LOST_HOST}[consul]": "stores store-promises",
-        f"{LOST_HOST}[kubernetes]": "stores store-promises operators",
-        f"{LOST_HOST}[raft]": "stores store-promises",
-        f"{LOST_HOST}[nats_kv]": "stores store-promises",
+        f"{LOST_HOST}[etcd]": "stores",
+        f"{LOST_HOST}[zookeeper]": "stores",
+        f"{LOST_HOST}[consul]": "stores",
+        f"{LOST_HOST}[kubernetes]": "stores install",
+        f"{LOST_HOST}[raft]": "stores",
+        f"{LOST_HOST}[nats_kv]": "stores",
     },
     "faults/test_rounds.py": {
         "test_nothing_acknowledged_is_lost_in_synchronous_mode[partition]": "safety",
@@ -27,33 +27,29 @@ PAGES_BY_TEST = {
     },
     "scenarios/test_package_upgrade.py": {
         "test_a_cluster_stays_available_during_an_upgrade_in_place[last]": (
-            "install contracts journal"
+            "install contracts explain"
         ),
     },
     "scenarios/test_upgrade.py": {
-        "test_commands_of_the_manual": "upgrade upgrade-reference",
+        "test_commands_of_the_manual": "upgrade",
     },
     "scenarios/test_events.py": {
-        "test_nothing_is_lost_while_everything_is_killed": "events event-reference",
+        "test_nothing_is_lost_while_everything_is_killed": "events",
     },
-    "contract/test_observing.py": {"test_crash_under_patroni_is_explained": "observe"},
+    "contract/test_observing.py": {"test_crash_under_patroni_is_explained": "migrate"},
     "contract/test_tls.py": {
         "test_ctl_presents_its_client_certificate[required]": "start"
     },
     "contract/test_tools.py": {"test_haproxy_follows_the_roles": "start"},
     "scenarios/test_disaster_recovery.py": {
-        "test_cluster_is_recovered_with_an_empty_dcs[barman]": (
-            "disaster-recovery backup-tools"
-        ),
+        "test_cluster_is_recovered_with_an_empty_dcs[barman]": ("restore backups"),
     },
     "scenarios/test_restores.py": {
-        "test_a_dropped_table_is_back_on_all_members[pgbackrest-True]": (
-            "backups backup-tools"
-        ),
+        "test_a_dropped_table_is_back_on_all_members[pgbackrest-True]": ("backups"),
     },
     "scenarios/test_slots.py": {
         "test_a_consumer_misses_nothing_through_two_switchovers": "logical-slots",
-        "test_only_required_slots_exist": "configuration-reference",
+        "test_only_required_slots_exist": "configuration",
     },
     "scenarios/test_poolers.py": {
         "test_all_members_are_restarted_and_no_client_notices": (
@@ -61,13 +57,13 @@ PAGES_BY_TEST = {
         ),
     },
     "scenarios/test_fencing.py": {
-        "test_nothing_is_lost_in_synchronous_mode[True]": "fencing safety",
+        "test_nothing_is_lost_in_synchronous_mode[True]": "safety",
     },
     "scenarios/test_takeover.py": {
-        "test_standbys_do_not_return_to_a_primary_that_outlives_its_guard": "takeover",
+        "test_standbys_do_not_return_to_a_primary_that_outlives_its_guard": "safety",
     },
     "scenarios/test_takeover_availability.py": {
-        "test_standbys_take_over_soon_after_failsafe_mode": "takeover stores",
+        "test_standbys_take_over_soon_after_failsafe_mode": "safety stores",
     },
     "scenarios/test_restored_dcs.py": {
         "test_standby_that_only_the_backup_lists_is_not_promoted": "stores safety",
@@ -80,19 +76,17 @@ PAGES_BY_TEST = {
     },
     "scenarios/test_equal_timelines.py": {
         "test_diverged_member_on_the_same_timeline_number_is_not_started": (
-            "irreversible-actions operations-reference"
+            "troubleshoot"
         ),
     },
     "scenarios/test_incidents.py": {
-        "test_incident_stays_open_until_acknowledged": (
-            "explain explain-reference regnalctl"
-        ),
+        "test_incident_stays_open_until_acknowledged": ("explain regnalctl"),
     },
     "scenarios/test_telemetry.py": {
-        "test_a_switchover_arrives_from_all_members_as_one_trace": "traces events",
+        "test_a_switchover_arrives_from_all_members_as_one_trace": "events",
     },
     "scenarios/test_python_api.py": {
-        "test_a_switchover_is_requested_observed_and_explained": "python-api",
+        "test_a_switchover_is_requested_observed_and_explained": "api",
     },
     "scenarios/test_console.py": {"test_console_follows_a_switchover": "console"},
     "scenarios/test_citus.py": {
@@ -110,8 +104,6 @@ SCENARIOS = {
 NO_FEATURE = {
     "index.md": "lists the other pages",
     "concepts.md": "defines terms",
-    "stored-names.md": "lists names",
     "compare.md": "reports measurements",
-    "benchmarks.md": "reports measurements",
 }
 """The pages outside the section Internals that need no scenario, with the reason."""

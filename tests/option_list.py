@@ -150,7 +150,7 @@ TABLES = (
     _section_table(
         "watchdog",
         "`watchdog`",
-        "See [the hardware watchdog](fencing.md#the-hardware-watchdog).",
+        "See [the hardware watchdog](safety.md#the-hardware-watchdog).",
     ),
     _section_table(
         "bootstrap",

@@ -7,8 +7,8 @@ from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parent.parent
-PAGES = (*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").glob("*.md")))
+from tests.pages import PAGES, REFERENCE_PAGES, ROOT
+
 SOURCES = ("actors", "bridges", "deploy", "events", "examples", "journal", "messages")
 SOURCES = (*SOURCES, "regnal/cli", "regnal/configuration", "regnal/runtime", "replay")
 FENCE = re.compile(r"^( *)(```|~~~).*?^\1\2 *$", re.M | re.S)
@@ -38,7 +38,7 @@ def anchors(page: Path) -> frozenset[str]:
     return frozenset([*found, *EXPLICIT_ANCHOR.findall(text)])
 
 
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+@pytest.mark.parametrize("page", [*PAGES, *REFERENCE_PAGES], ids=lambda page: page.name)
 def test_every_link_to_a_heading_finds_it(page: Path) -> None:
     text = FENCE.sub("", page.read_text(encoding="utf-8"))
     lost = [

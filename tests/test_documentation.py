@@ -10,14 +10,15 @@ import yaml
 from regnal.configuration.dcs_types import DCS_TYPES
 from regnal.configuration.source import ConfigurationSource
 from tests.catalogue import PAGE, page
-from tests.pages import PAGES, ROOT, configurations
+from tests.pages import PAGES, REFERENCE_PAGES, ROOT, configurations
 
 LINK = re.compile(r"\[[^\]]+\]\((?!https?://)([^)#]+)(?:#[^)]*)?\)")
-OPERATOR_WORD_LIMIT = 25_000
+MANUAL_WORD_LIMIT = 80_000
+CHANGELOG_WORD_LIMIT = 4_000
 ROW = re.compile(r"^\| ((?:P-)?[A-Z0-9]+(?:-[A-Z0-9]+)?)-(\d{2}) \|", re.M)
 
 
-@pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
+@pytest.mark.parametrize("page", [*PAGES, *REFERENCE_PAGES], ids=lambda page: page.name)
 def test_every_link_leads_somewhere(page: Path) -> None:
     links = LINK.findall(page.read_text(encoding="utf-8"))
     assert [link for link in links if not (page.parent / link).exists()] == []
@@ -65,21 +66,11 @@ def test_the_readme_and_the_index_link_to_every_page() -> None:
     assert {page.resolve() for page in PAGES if page != readme} <= linked
 
 
-def test_the_pages_for_operators_stay_within_the_word_limit() -> None:
-    """If this fails, remove repetition or move details to a reference page."""
-    navigation = yaml.safe_load((ROOT / "mkdocs.yml").read_text(encoding="utf-8"))[
-        "nav"
-    ]
-    words = {
-        name: len((ROOT / "docs" / name).read_text(encoding="utf-8").split())
-        for section in navigation
-        for title, entries in section.items()
-        if title not in ("Reference", "Internals")
-        for entry in entries
-        for name in entry.values()
-    }
-    assert {"concepts.md", "safety.md", "start.md", "operate.md"} <= words.keys()
-    assert sum(words.values()) < OPERATOR_WORD_LIMIT, words
+def test_the_manual_and_the_changelog_stay_within_their_word_limits() -> None:
+    words = {page: len(page.read_text(encoding="utf-8").split()) for page in PAGES}
+    manual = {page.name: count for page, count in words.items() if page.parent != ROOT}
+    assert sum(manual.values()) <= MANUAL_WORD_LIMIT, manual
+    assert words[ROOT / "CHANGELOG.md"] <= CHANGELOG_WORD_LIMIT
 
 
 def test_the_readme_has_the_figures_of_the_page_that_it_names() -> None:
@@ -117,5 +108,5 @@ def test_requirement_coverage_page_is_up_to_date() -> None:
 
 
 def behaviours() -> tuple[str, ...]:
-    text = (ROOT / "docs" / "behaviours.md").read_text(encoding="utf-8")
+    text = (ROOT / "tests" / "reference" / "behaviours.md").read_text(encoding="utf-8")
     return tuple(f"{area}-{number}" for area, number in ROW.findall(text))

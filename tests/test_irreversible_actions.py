@@ -1,10 +1,10 @@
-"""Every row of docs/irreversible-actions.md names a test that exists."""
+"""Every row of tests/reference/irreversible-actions.md names a test that exists."""
 
 import re
 
 from tests.pages import ROOT
 
-PAGE = ROOT / "docs" / "irreversible-actions.md"
+PAGE = ROOT / "tests" / "reference" / "irreversible-actions.md"
 LINK = re.compile(r"\[(test_\w+)\]\(([^)]+)\)")
 
 

@@ -1,4 +1,4 @@
-"""MkDocs hooks that make links to files outside docs/ work in the built site.
+"""MkDocs hooks that make links to moved pages and to files outside docs/ work in the built site.
 
 The manual links to source files, tests and deployment examples by relative path, which
 works in a checkout. For the site, each such file is copied to `repository/` as plain
@@ -12,13 +12,20 @@ from pathlib import Path
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.structure.files import File, Files
 
+from regnal.cli.manual import MOVED_PAGES
+
 ROOT = Path(__file__).resolve().parent.parent
 INLINE_CODE = re.compile(r"`[^`\n]+`")
 OUTSIDE_LINK = re.compile(r"\]\(\.\./([^)#\s]+)(?:#[^)\s]*)?\)")
+REDIRECT = (
+    '<!doctype html><meta charset="utf-8"><title>Moved</title>'
+    '<script>location.replace("{0}.html" + location.hash)</script>'
+    'This page is now part of <a href="{0}.html">{0}</a>.'
+)
 
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
-    """Add a copy of every linked file to the site."""
+    """Add a copy of every linked file to the site, and a redirect for every moved page."""
     linked = {
         path
         for page in files.documentation_pages()
@@ -27,6 +34,10 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
     }
     for path in sorted(linked):
         files.append(File.generated(config, _copy(path), abs_src_path=str(ROOT / path)))
+    for old, new in MOVED_PAGES.items():
+        files.append(
+            File.generated(config, f"{old}.html", content=REDIRECT.format(new))
+        )
     return files
 
 

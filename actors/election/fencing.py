@@ -2,7 +2,7 @@
 expires.
 
 The `watchdog` actor arms the guard, activates the hardware watchdog, and reports
-whether this fencing works (docs/fencing.md). The rules do not apply during a pause or
+whether this fencing works (docs/safety.md). The rules do not apply during a pause or
 in a standby cluster, where writes do not depend on the lease.
 """
 

@@ -1,7 +1,7 @@
 """Track the state and role that this member publishes to other members and clients.
 
 This module makes no decisions. The values of `role` and `state` are those of
-docs/contracts.md, section 1.
+tests/reference/wire-contract.md, section 1.
 """
 
 from typing import Literal, TypeVar

@@ -11,7 +11,7 @@ from regnal.messages.probes import PeerStatus
 
 
 def parse_status(name: MemberName, body: bytes) -> PeerStatus:
-    """Parse the body of `GET /patroni` (docs/contracts.md, section 4.3).
+    """Parse the body of `GET /patroni` (tests/reference/wire-contract.md, section 4.3).
 
     Raise ValueError if it is not a JSON object.
     """

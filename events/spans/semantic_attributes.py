@@ -2,7 +2,7 @@
 
 Attributes follow the OpenTelemetry conventions where these exist
 (https://opentelemetry.io/docs/specs/semconv/), and otherwise start with `regnal.`.
-docs/traces.md lists them.
+docs/events.md lists them.
 """
 
 from typing import Final, Literal, TypeAlias, get_args

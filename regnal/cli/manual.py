@@ -11,6 +11,33 @@ from regnal.cli.lazy_group import suggest_command
 from regnal.cli.main import regnal
 from regnal.cli.man_pages import render_man_page
 
+MOVED_PAGES = {
+    "backup-tools": "backups",
+    "behaviours": "architecture",
+    "benchmarks": "compare",
+    "configuration-reference": "configuration",
+    "disaster-recovery": "restore",
+    "event-reference": "events",
+    "explain-reference": "explain",
+    "fencing": "safety",
+    "flows": "architecture",
+    "house-style": "architecture",
+    "irreversible-actions": "safety",
+    "journal": "explain",
+    "observe": "migrate",
+    "operations-reference": "operate",
+    "operators": "install",
+    "python-api": "api",
+    "shown": "architecture",
+    "store-promises": "stores",
+    "stored-names": "contracts",
+    "takeover": "safety",
+    "traces": "events",
+    "trials": "architecture",
+    "upgrade-reference": "upgrade",
+}
+"""The pages of earlier releases, and the pages that replace them."""
+
 
 @click.command(
     "manual", epilog="Examples:  regnal manual  |  regnal manual docs/safety.md"
@@ -40,6 +67,7 @@ def manual_command(page: str | None, man_directory: Path | None) -> None:
             click.echo(f"  {name:<26}{title.removeprefix('# ')}")
         return
     name = Path(page.partition("#")[0]).name.removesuffix(".md")
+    name = MOVED_PAGES.get(name, name)
     if name not in pages:
         close = suggest_command(name, pages)
         remedy = f"did you mean {close!r}?" if close else "`regnal manual` lists them"

@@ -26,7 +26,7 @@ from regnal.messages.settings import (
 
 PATRONI_VERSION = "4.1.6"
 """The Patroni version that Regnal advertises, because Patroni members enable features
-based on it (docs/contracts.md 11).
+based on it (tests/reference/wire-contract.md 11).
 """
 
 

@@ -504,7 +504,7 @@ CAUSES: Mapping[str, CauseDescription] = {
         "the cluster was paused or another program promoted or started it, and another member "
         "held the key",
         "keep clients away from {member} and save what they wrote there, because its rewind "
-        "discards it; only a pause delays the rewind; see docs/operate.md",
+        "discards it; only a pause delays the rewind; see docs/troubleshoot.md",
     ),
     "replica_rebuilt": CauseDescription(
         "{member} was rewound or cloned",

@@ -29,7 +29,7 @@ REGNAL_ONLY_FIELDS = {
     "synchronous_standby_names",
     "term",
 }
-"""Additional fields that Regnal members publish (docs/contracts.md 2.1 and 2.3)."""
+"""Additional fields that Regnal members publish (tests/reference/wire-contract.md 2.1 and 2.3)."""
 
 
 def etcd_v2(dcs: EtcdCluster) -> KeyReader:
@@ -105,7 +105,9 @@ def documents(keys: Mapping[str, str]) -> dict[str, Any]:
     found = {
         key: _document(text)
         for key, text in keys.items()
-        if not key.startswith("leader-")  # on ZooKeeper, docs/contracts.md 3.4
+        if not key.startswith(
+            "leader-"
+        )  # on ZooKeeper, tests/reference/wire-contract.md 3.4
         and not key.endswith("/annotations/term")
     }
     if "sync" in found and not found["sync"].get("leader"):

@@ -30,6 +30,10 @@ SKIPPED_SECTIONS = {
     "waiting for leader to bootstrap": "removes the cluster",
     "etcdserver: mvcc: database space exceeded": "needs etcd's current revision",
     "system ID mismatch, node belongs to a different cluster": "needs foreign data",
+    "Stop and start the whole cluster": "needs commands on every host",
+    "Add a member": "needs a fourth host",
+    "Change a member's IP address or host name": "needs another address",
+    "Move to another DCS": "needs a second DCS",
     "Replace a host": "needs a lost host and its etcd member ID",
 }
 """Sections of the runbooks whose commands are not run, with the reason."""

@@ -1,5 +1,5 @@
 """Fencing on real members: PostgreSQL stops before another member becomes the leader,
-whatever happens to its daemon (docs/fencing.md).
+whatever happens to its daemon (docs/safety.md).
 
 The guard also kills the WAL senders, so asynchronous commits that were not sent yet are
 lost. Rows may be missing after a test only if a member was fenced, only if they were

@@ -2,7 +2,7 @@
 
 A lost host closes no connection, so a request to it fails only at its timeout, which
 takes seconds. A leader whose standby was on that host has less than a second to reach
-the DCS (docs/takeover.md).
+the DCS (docs/safety.md).
 
 When a response is late, all servers are therefore probed at once with a quorum read.
 The request is abandoned in two cases:

@@ -56,7 +56,7 @@ class LiveFiles:
             raise RestoreError(
                 f"backup.commands.restore could overwrite {external[0]}, and Landlock is not "
                 "available to prevent that. Nothing was changed. Make the command restore "
-                "tablespaces into %t and WAL into %p (see docs/backup-tools.md)"
+                "tablespaces into %t and WAL into %p (see docs/backups.md)"
             )
 
     def restore(

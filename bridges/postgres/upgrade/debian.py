@@ -21,7 +21,7 @@ def find_uninstall_hazard(data_dir: Path, new_version: int) -> str | None:
                 f"Debian knows the data directory as the cluster {version}/{name}, so "
                 f"`pg_dropcluster {version} {name}` and purging postgresql-{version} would "
                 "delete the upgraded data. First move that cluster's configuration on "
-                "every member (docs/upgrade-reference.md#removing-the-old-version)"
+                "every member (docs/upgrade.md#removing-the-old-version)"
             )
     return None
 

@@ -86,7 +86,7 @@ def check_model_command(
     """Check the safety invariants by exploring every order of events in small models.
 
     The decision logic is the daemon's own, unmodified. The DCS, PostgreSQL, the network
-    and time are modeled; see docs/trials.md. WORLD is the name of a model from --list.
+    and time are modeled; see docs/architecture.md. WORLD is the name of a model from --list.
     By default, all models are checked.
 
     If an invariant is violated, the shortest counterexample is printed and the exit

@@ -48,7 +48,7 @@ writes would be unavailable.
 
 The simulation runs the daemon's unmodified decision logic in virtual time, with the
 settings of FILE. The DCS, the network, PostgreSQL, the hosts and the clients are modeled;
-docs/trials.md lists the assumptions. The same seed produces the same run. The report
+docs/architecture.md lists the assumptions. The same seed produces the same run. The report
 includes an explanation of the longest outage.
 
 The exit status is 1 if a safety invariant was violated or a cluster did not recover. In that

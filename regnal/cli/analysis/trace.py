@@ -43,7 +43,7 @@ TraceFormat: TypeAlias = Literal["otlp-json", "json", "waterfall", "svg"]
 HELP = f"""\
 Export an incident as a trace that shows each member's actions, their timing and their rules.
 
-The spans of all members share one trace ID per incident; docs/traces.md lists the span names.
+The spans of all members share one trace ID per incident; docs/events.md lists the span names.
 
 {SOURCES_HELP}
 -f otlp-json writes one line per trace, in the format that a collector's file receiver reads.

@@ -59,7 +59,7 @@ def _check_leader(view: ClusterView, document: Document) -> Iterator[DoctorFindi
             "critical",
             "cluster",
             "the cluster has no leader: the database does not accept writes",
-            "regnalctl list shows why no member is promoted; see docs/operate.md",
+            "regnalctl list shows why no member is promoted; see docs/troubleshoot.md",
         )
 
 

@@ -31,7 +31,7 @@ once a week.
 
 LOOP_WAIT, RETRY_TIMEOUT = 2, 5
 """The values of `loop_wait` and `retry_timeout` that permit a short lease
-(docs/fencing.md).
+(docs/safety.md).
 """
 
 CANDIDATE_LEASES = (8, 10, 15, 20)

@@ -20,7 +20,7 @@ def manual(*arguments: str) -> Result:
 
 
 @pytest.mark.parametrize(
-    "page", ["safety", "docs/safety.md", "docs/safety.md#guarantees"]
+    "page", ["safety", "docs/safety.md", "docs/safety.md#guarantees", "fencing"]
 )
 def test_a_page_is_found_by_name_or_by_path(page: str) -> None:
     assert manual(page).stdout == (ROOT / "docs" / "safety.md").read_text()

@@ -1,4 +1,4 @@
-"""Journals are published to a NATS stream as docs/journal.md describes, and read back."""
+"""Journals are published to a NATS stream as docs/explain.md describes, and read back."""
 
 import importlib.util
 import random

@@ -91,7 +91,7 @@ def test_the_new_primary_of_the_remote_is_followed() -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", range(5))
 def test_standby_cluster_never_accepts_writes_under_random_faults(seed: int) -> None:
-    """The invariants are checked after every event (docs/trials.md)."""
+    """The invariants are checked after every event (docs/architecture.md)."""
     sites = stable_sites(seed, **REBUILT)
     rng = sites.east.scheduler.rng
     source, target = sites.both

@@ -50,5 +50,5 @@ def archiving_problems(local: LocalMember, last_listed: str | None) -> Iterator[
     if row is not None and set(row[0]) <= set(map(sender_name, local.member_names)):
         yield (
             "WARNING: archive_mode is off, and no backup tool streams from the leader. Unless "
-            "the tool streams from a standby, new WAL is not archived. See docs/backup-tools.md"
+            "the tool streams from a standby, new WAL is not archived. See docs/backups.md"
         )

@@ -1,4 +1,4 @@
-"""The `patronictl` commands that Crunchy Data's operator runs (docs/operators.md)."""
+"""The `patronictl` commands that Crunchy Data's operator runs (docs/install.md)."""
 
 import json
 from collections.abc import Iterator
