@@ -59,6 +59,7 @@ from regnal.bridges.postgres.provision.rewind_wal import check_wal_available
 from regnal.bridges.postgres.provision.source_files import (
     REWIND_QUERY,
     check_source_readable,
+    without_jit,
 )
 from regnal.bridges.postgres.provision.target_files import (
     prepare_new_tablespaces,
@@ -415,7 +416,7 @@ def _run(
             timeout=command.timeout,
             env={
                 **environment,
-                "PGOPTIONS": "-c statement_timeout=0",
+                "PGOPTIONS": without_jit(options, "-c statement_timeout=0"),
                 "LC_ALL": "C",
             },
             on_output=progress.read,

@@ -7,6 +7,8 @@ file that root has left there.  By then the old data have been deleted or modifi
 import contextlib
 
 from regnal.bridges.postgres.errors import OperationError
+from regnal.bridges.postgres.options import PostgresOptions
+from regnal.bridges.postgres.pgdata.binary_version import major_version
 from regnal.bridges.postgres.pgdata.conninfo import Account
 from regnal.bridges.postgres.replication.remote_connections import (
     account_for_rewinds,
@@ -23,6 +25,7 @@ from regnal.messages.postgres import Upstream
 from regnal.messages.reasons import because
 
 QUERY_TIMEOUT: Seconds = 5.0
+JIT_SINCE = 110000
 
 INSUFFICIENT_PRIVILEGE = "42501"
 """SQLSTATE for a missing SQL privilege, and also for a file that the server is not
@@ -60,6 +63,14 @@ SELECT count(pg_read_binary_file(path, 0, 1, true)) FROM found WHERE NOT isdir
 directory, so this query can do the same.  It omits the databases, for their size."""
 
 
+def without_jit(options: PostgresOptions, arguments: str) -> str:
+    """Return a session's `arguments` with JIT disabled. The planner overestimates a recursive
+    file listing, whose compilation then takes far longer than its execution.
+    """
+    has_jit = major_version(options) >= JIT_SINCE
+    return f"{arguments} -c jit=off" if has_jit else arguments
+
+
 def check_source_readable(
     operation: OperationContext, source: Upstream, account: Account, query: str
 ) -> None:
@@ -68,7 +79,8 @@ def check_source_readable(
     A clone needs only the replication account, so nothing is checked if `account` cannot
     connect or lacks the privileges.  Raises Cancelled.
     """
-    cancel, settings = operation.cancel, {"options": "-c search_path=pg_catalog"}
+    cancel = operation.cancel
+    settings = {"options": without_jit(operation.options, "-c search_path=pg_catalog")}
     with contextlib.suppress(SessionFailed, StatementFailed):
         session = connect_upstream(
             operation.options, source, account, settings, cancel=cancel

@@ -70,7 +70,7 @@ from tests.bridges.postgres.servers import (
     options_for,
     sql,
 )
-from tests.servers.postgres import needs_every_program, needs_postgres
+from tests.servers.postgres import needs_every_program, needs_postgres, postgres_major
 from tests.waiting import TIMEOUT
 
 figures = logging.getLogger("figures")
@@ -561,6 +561,7 @@ def test_a_rewind_recovers_a_crashed_server_itself(
 
     assert arguments_file.read_text().startswith("-c statement_timeout=0 ")
     assert "dbname=postgres" in arguments_file.read_text()
+    assert ("jit=off" in arguments_file.read_text()) == (postgres_major() >= 11)
     primary.do(start_standby(standby), PostgresStarted)
     primary.observe_until(is_streaming, "streamed")
 
