@@ -143,6 +143,7 @@ from regnal.messages.takeover import (
     RecoverySkipped,
     StanceHeard,
     StandbysHeard,
+    TakeoverDue,
     TakeoversJudged,
     TakeoverVote,
 )
@@ -276,6 +277,7 @@ ANYTHING: tuple[Message, ...] = (
     CitusProblemsChanged(problems=(because("CITUS_PASSWORD_DIFFERS"),), new=()),
     CrossSiteChanged(site="east", is_cross_site=False, standbys=()),
     RecoverySkipped(reason=because("RECOVERY_LONG", megabytes=64)),
+    TakeoverDue(leader="pg2", revision=7, absent=("pg3",)),
     TakeoversJudged(after=2.0, reason=because("TAKEOVER_VOTERS")),
     ServerKilled(postmaster_pid=1),
     ReloadChecked(error="syntax error"),
