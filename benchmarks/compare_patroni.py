@@ -175,7 +175,9 @@ class Comparison:
         setup = f"sample on `{name}`"
         settings = dict(RECOMMENDED_SETTINGS)
         if not DCS_TYPES[name].supports_takeover:
-            del settings["takeover_after"]  # `is_complete` would wait for it in vain.
+            del settings[
+                "takeover_after"
+            ]  # `is_complete` would wait for it unsuccessfully.
         with (
             self.machine,
             self.cluster(product, name, settings) as (members, dcs),

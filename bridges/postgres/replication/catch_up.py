@@ -17,7 +17,7 @@ NEGLIGIBLE_BACKLOG: Bytes = 4 << 20
 """WAL that a standby typically replays while the primary shuts down."""
 
 MAX_GROWTH: Bytes = 16 << 20
-"""Growth of the backlog that ends the wait, because waiting then prolongs the outage."""
+"""Growth of the backlog that ends the wait, because waiting then lengthens the outage."""
 
 POLL_INTERVAL: Seconds = 0.05
 QUERY_TIMEOUT: Seconds = 5.0
