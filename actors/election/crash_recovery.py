@@ -4,6 +4,7 @@ The lease is released only after PostgreSQL has stopped, and an ordinary electio
 a `primary_start_timeout` of 0.
 """
 
+from regnal.actors.election.dcs_refresh import read_dcs_since
 from regnal.actors.election.lease import demote
 from regnal.actors.election.promotion import release_and_yield
 from regnal.actors.election.startup import may_restart_primary
@@ -59,11 +60,11 @@ def stop_a_slow_recovery(state: Election, now: Instant) -> RuleResult[Election] 
     if state.failure is None or not _is_recovering(state) or state.stepping_down:
         return None
     reason = _reason_to_fail_over(state, now)
-    return (
-        None
-        if reason is None
-        else _announce(demote(state, "immediate", reason), reason)
-    )
+    if reason is None or state.failure.crashed_at is None:
+        return None
+    # Without the DCS, no standby could replace this primary.
+    reading = read_dcs_since(state, state.failure.crashed_at, now)
+    return reading or _announce(demote(state, "immediate", reason), reason)
 
 
 @logged_as("releasing the lease, because a failover is faster than crash recovery")
@@ -74,7 +75,7 @@ def release_the_lease_instead_of_recovering(
     if state.failure is None or not may_restart_primary(state, now):
         return None
     reason = _reason_to_fail_over(state, now)
-    if reason is None:
+    if reason is None or not (state.reading.is_answered or state.failure.is_announced):
         return None
     assert state.settings is not None
     # Unacknowledged WAL must not disqualify the standbys (`maximum_lag_on_failover`).

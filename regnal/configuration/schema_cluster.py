@@ -261,7 +261,7 @@ CLUSTER: dict[str, Node] = {
         description=(
             "The time that a crashed primary is given to recover before a failover. "
             "With 0, an eligible replica takes over immediately. If it is not set and "
-            "`takeover_after` is, the faster of recovery and failover is chosen."
+            "both `takeover_after` and `use_pg_rewind` are, the faster of recovery and failover is chosen."
         ),
         risk="A crash stops writes for up to this long.",
     ),

@@ -88,6 +88,10 @@ def with_recovery_policy(settings: Settings, dynamic: Document) -> Settings:
     may_skip = (
         settings.takeover_after is not None
         and dynamic.get("primary_start_timeout") is None
+        and (
+            settings.use_pg_rewind
+            or settings.remove_data_directory_on_diverged_timelines
+        )
     )
     return settings.model_copy(update={"may_skip_recovery": may_skip})
 

@@ -42,6 +42,11 @@ def wait_for_catch_up(
     """
     backlog = _largest_backlog(session, successor, cancel)
     limit = backlog + MAX_GROWTH
+    if backlog > NEGLIGIBLE_BACKLOG:
+        logger.info(
+            "Waiting for a standby to replay %d MB of WAL before the switchover.",
+            backlog >> 20,
+        )
     while NEGLIGIBLE_BACKLOG < backlog <= limit and time.monotonic() < deadline:
         cancel.wait(POLL_INTERVAL)
         backlog = _largest_backlog(session, successor, cancel)

@@ -279,8 +279,8 @@ def find_orphans(data_dir: Path) -> tuple[Process, ...]:
 
 
 def kill_orphans(data_dir: Path, timeout: Seconds = CHILDREN_TIMEOUT) -> bool:
-    """Kill the processes that a dead postmaster left behind. Return True if all have
-    exited.
+    """Kill the processes that a dead postmaster left behind. Return True if none of them
+    can still run.
 
     They could still write WAL, and a new postmaster refuses to start while they exist.
     """
@@ -300,8 +300,8 @@ def killing_orphans(
     if not path_exists(data_dir / PID_FILE):
         yield True  # a clean shutdown waits for all children
         return
-    deadline = time.monotonic() + timeout
     with _ORPHAN_LOCKS.setdefault(data_dir, threading.Lock()):
+        deadline = time.monotonic() + timeout
         killed = set[int]()
         while (remaining := find_orphans(data_dir)) and time.monotonic() < deadline:
             for process in remaining:
