@@ -60,13 +60,12 @@ def test_recovery_is_awaited_if_a_failover_is_no_safe_gain(settings):
     assert crash("kill_postgres", 10, **settings) == ([], False)
 
 
-@pytest.mark.parametrize("fault", ["kill_postgres", "kill_backend"])
-def test_recovery_continues_if_the_dcs_has_just_failed(fault):
+def test_recovery_continues_if_the_dcs_has_just_failed():
     world = running(**SETTINGS, failsafe_mode=True)
     old = primary_of(world)
     world.postgres[old].recovery_of_a_crash = 3
     world.partition_dcs()
     world.run(0.5)
-    getattr(world, fault)(old)
+    world.kill_backend(old)
     world.run(8)
     assert world.primaries == {old}

@@ -186,7 +186,14 @@ def test_a_standby_with_the_data_of_the_old_version_is_no_successor(
     ],
 )
 def test_forecast_of_a_crash(options, decisive) -> None:
-    config = json.dumps({"synchronous_mode": "quorum", "takeover_after": 2, **options})
+    config = json.dumps(
+        {
+            "synchronous_mode": "quorum",
+            "takeover_after": 2,
+            "postgresql": {"use_pg_rewind": True},
+            **options,
+        }
+    )
     view = cluster_view(
         leader(), standby("pg2"), sync=sync_key("pg2", takeover_after=2)
     )
