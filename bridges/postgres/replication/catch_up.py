@@ -17,7 +17,7 @@ NEGLIGIBLE_BACKLOG: Bytes = 4 << 20
 """WAL that a standby typically replays while the primary shuts down."""
 
 MAX_GROWTH: Bytes = 16 << 20
-"""Growth of the backlog that ends the wait, because waiting then prolongs the outage."""
+"""Growth of the backlog that ends the wait, because waiting then lengthens the outage."""
 
 POLL_INTERVAL: Seconds = 0.05
 QUERY_TIMEOUT: Seconds = 5.0
@@ -42,6 +42,11 @@ def wait_for_catch_up(
     """
     backlog = _largest_backlog(session, successor, cancel)
     limit = backlog + MAX_GROWTH
+    if backlog > NEGLIGIBLE_BACKLOG:
+        logger.info(
+            "Waiting for a standby to replay %d MB of WAL before the switchover.",
+            backlog >> 20,
+        )
     while NEGLIGIBLE_BACKLOG < backlog <= limit and time.monotonic() < deadline:
         cancel.wait(POLL_INTERVAL)
         backlog = _largest_backlog(session, successor, cancel)
