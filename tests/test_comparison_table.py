@@ -24,7 +24,7 @@ def test_manual_and_readme_get_the_same_medians(tmp_path):
     manual = (tmp_path / "docs/compare.md").read_text()
     assert "| sample | switchover | 0.50 s | 1.00 s | 10.0 s |" in manual
     assert "| 1,000 health checks |" not in manual
-    assert "### By connection method" in manual
+    assert "## Loss of a site" in manual
     quoted = "| 0.50 s | 10.0 s |"
     assert (tmp_path / "README.md").read_text().count(quoted) == len(HEADLINES)
 
