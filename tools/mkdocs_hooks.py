@@ -1,4 +1,4 @@
-"""MkDocs hooks that make links to moved pages and to files outside docs/ work in the built site.
+"""MkDocs hooks for links to moved pages and to files outside docs/, and for the search.
 
 The manual links to source files, tests and deployment examples by relative path, which
 works in a checkout. For the site, each such file is copied to `repository/` as plain
@@ -10,6 +10,7 @@ import re
 from pathlib import Path
 
 from mkdocs.config.defaults import MkDocsConfig
+from mkdocs.exceptions import PluginError
 from mkdocs.structure.files import File, Files
 
 from regnal.cli.manual import MOVED_PAGES
@@ -22,6 +23,30 @@ REDIRECT = (
     '<script>location.replace("{0}.html" + location.hash)</script>'
     'This page is now part of <a href="{0}.html">{0}</a>.'
 )
+LUNR_SEARCH = "index.search(query)"
+WORD_SEARCH = """
+var SYNONYMS = new Map([
+  ["node", "member"], ["master", "primary"], ["slave", "replica"], ["ssl", "tls"],
+  ["patronictl", "regnalctl"], ["rebuild", "reinitialize"], ["reinit", "reinitialize"],
+]);
+
+function searchWords(query) {
+  var words = lunr.tokenizer(query).map(lunr.trimmer).filter(lunr.stopWordFilter);
+  var hits = new Map();
+  for (const word of new Set(words.map(String).filter(Boolean))) {
+    const terms = SYNONYMS.has(word) ? [word, SYNONYMS.get(word)] : [word];
+    for (const {ref, score, matchData} of index.query(q => q.term(terms))) {
+      const hit = hits.get(ref) || {ref, score: 0, matches: 0};
+      hit.score += score;
+      hit.matches += Object.values(matchData.metadata).some(field => field.title) ? 2 : 1;
+      hits.set(ref, hit);
+    }
+  }
+  // A whole page matches more words than the section that has the answer.
+  var rank = hit => hit.score * hit.matches * (hit.ref.includes("#") ? 1 : 0.3);
+  return [...hits.values()].sort((a, b) => rank(b) - rank(a));
+}
+"""
 
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
@@ -51,6 +76,22 @@ def on_page_markdown(markdown: str, files: Files, **_: object) -> str:
     # In a table, GitHub needs a backslash before a pipe in code; MkDocs would display it.
     markdown = INLINE_CODE.sub(lambda code: code[0].replace(r"\|", "|"), markdown)
     return OUTSIDE_LINK.sub(redirect, markdown)
+
+
+def on_post_build(config: MkDocsConfig) -> None:
+    """Make the search treat a query as plain words, so that log lines can be pasted.
+
+    In Lunr's query syntax, `FATAL:` is an unknown field and `-p` excludes a word. Sections
+    rank higher the more of the words they have, above all in their heading.
+    """
+    worker = Path(config.site_dir, "search", "worker.js")
+    script = worker.read_text(encoding="utf-8")
+    if WORD_SEARCH in script:  # A build with --dirty keeps the file.
+        return
+    if LUNR_SEARCH not in script:
+        raise PluginError(f"{worker} no longer calls {LUNR_SEARCH}")
+    script = script.replace(LUNR_SEARCH, "searchWords(query)")
+    worker.write_text(script + WORD_SEARCH, encoding="utf-8")
 
 
 def _copy(path: str) -> str:
