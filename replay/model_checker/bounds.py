@@ -32,7 +32,7 @@ Fault = Literal[
     "wipe_store",
     "restore_store",
     "kill_site",
-    "cut_site",
+    "cut_off_site",
 ]
 """A fault kind. Kinds that the simulator also supports have the same names as in
 `regnal simulate --fault`.

@@ -39,7 +39,10 @@ def generate_faults(
         yield from _generate_partitions(context, remaining)
     for site in dict.fromkeys(bounds.sites):
         lost = [index for index, one in enumerate(bounds.sites) if one == site]
-        for kind, inject in (("kill_site", _kill_site), ("cut_site", _cut_site)):
+        for kind, inject in (
+            ("kill_site", _kill_site),
+            ("cut_off_site", _cut_off_site),
+        ):
             if kind in bounds.kinds:
                 transition = PendingTransition(context, remaining)
                 inject(transition, lost)
@@ -155,7 +158,7 @@ def _kill_site(transition: PendingTransition, lost: list[int]) -> None:
         _kill_host(transition, index)
 
 
-def _cut_site(transition: PendingTransition, lost: list[int]) -> None:
+def _cut_off_site(transition: PendingTransition, lost: list[int]) -> None:
     for index in lost:
         cut_off(transition, index, together=lost)
 

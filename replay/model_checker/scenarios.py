@@ -209,7 +209,7 @@ SCENARIOS: tuple[ModelScenario, ...] = (
         "two sites with prefer_remote; a site or a host loses power or is cut off at any time",
         _build_site_bounds(
             "prefer_remote",
-            kinds=("kill_site", "cut_site", "kill_host", "cut_off"),
+            kinds=("kill_site", "cut_off_site", "kill_host", "cut_off"),
             repairs=(),
         ),
     ),

@@ -8,10 +8,15 @@ from dataclasses import replace
 
 import pytest
 
+from regnal.actors.election import crash_recovery
 from regnal.actors.election import startup as rules
 from regnal.actors.election.promotion import YIELDED_REASON
 from regnal.actors.election.state import Election
-from regnal.actors.election.substates import PendingRestart, SwitchoverState
+from regnal.actors.election.substates import (
+    PendingRestart,
+    PrimaryFailure,
+    SwitchoverState,
+)
 from regnal.messages.candidacy import CandidacyJudged
 from regnal.messages.cluster import ClusterObserved, StoreAnswered
 from regnal.messages.dcs_commands import WriteFailover
@@ -27,6 +32,7 @@ from regnal.messages.operations import (
 from regnal.messages.postgres import PostmasterExited, Upstream
 from regnal.messages.reasons import because
 from regnal.messages.settings import StandbyCluster
+from regnal.messages.takeover import RecoverySkipped
 from tests.actors.builders import member
 from tests.actors.election.views import (
     CRASHED,
@@ -110,6 +116,14 @@ def stopped_in_pause(given: Election) -> Election:
 
 STOPPED_PRIMARY = stopped_in_pause(replace(CRASHED, control=control("shut down")))
 
+
+def recovering_for(state, seconds):
+    reading = replace(state.reading, answer_by=NOW + 2, is_answered=True)
+    return replace(
+        state, failure=PrimaryFailure(1, NOW - seconds), reading=reading, last_lsn=None
+    )
+
+
 FIRING_CASES = {
     "PAUSE-02: a standby that was stopped in pause starts on request": RuleCase(
         rules.start_on_request,
@@ -152,6 +166,16 @@ FIRING_CASES = {
         with_cluster(
             HANDED_OVER, member("pg2", role="primary", checkpoint_after_promote=False)
         ),
+    ),
+    "recovery has lasted as long as a failover": RuleCase(
+        crash_recovery.stop_a_slow_recovery,
+        recovering_for(STARTING, 1),
+        (RecoverySkipped, DemotePostgres),
+    ),
+    "recovery has not begun in time": RuleCase(
+        crash_recovery.release_the_lease_instead_of_recovering,
+        recovering_for(CRASHED, 1),
+        (RecoverySkipped, CandidacyJudged, ReleaseLeader),
     ),
     "PG-35: another could lead before recovery ends": RuleCase(
         rules.make_way_after_a_long_start, STARTING, (DemotePostgres,)
@@ -276,6 +300,13 @@ NON_FIRING_CASES = {
     ),
     "the promotion takes long": RuleCase(
         rules.wait_for_the_promotion_of_the_successor, HANDED_OVER, at=NOW + 1
+    ),
+    "recovery has just begun": RuleCase(
+        crash_recovery.stop_a_slow_recovery, recovering_for(STARTING, 0.5)
+    ),
+    "no standby could replace the crashed primary": RuleCase(
+        crash_recovery.release_the_lease_instead_of_recovering,
+        with_cluster(recovering_for(CRASHED, 1), "pg1"),
     ),
     "PG-35: no other member could lead": RuleCase(
         rules.make_way_after_a_long_start, with_cluster(STARTING, "pg1")
