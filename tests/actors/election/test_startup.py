@@ -120,7 +120,11 @@ STOPPED_PRIMARY = stopped_in_pause(replace(CRASHED, control=control("shut down")
 def recovering_for(state, seconds):
     reading = replace(state.reading, answer_by=NOW + 2, is_answered=True)
     return replace(
-        state, failure=PrimaryFailure(1, NOW - seconds), reading=reading, last_lsn=None
+        state,
+        failure=PrimaryFailure(1, NOW - seconds),
+        reading=reading,
+        last_lsn=None,
+        starting_since=NOW - seconds,
     )
 
 
