@@ -22,7 +22,7 @@ from regnal.actors.shared.cross_site import (
     is_remote,
 )
 from regnal.actors.shared.early_takeover import early_takeover_status
-from regnal.actors.shared.sites import site_of
+from regnal.actors.shared.sites import known_sites, site_of
 from regnal.actors.shared.votes import is_not_ahead, required_votes
 from regnal.messages.base import Bytes, MemberName, Seconds
 from regnal.messages.cluster import ClusterView, MemberView, SyncState
@@ -121,10 +121,6 @@ def forecast_sites(
             )
         )
     return tuple(forecasts)
-
-
-def known_sites(view: ClusterView) -> list[str]:
-    return sorted({one.site for one in view.members if one.site})
 
 
 def are_commits_remote(view: ClusterView, settings: Settings) -> bool:

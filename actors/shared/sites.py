@@ -11,6 +11,10 @@ def site_of(name: MemberName | None, members: Iterable[MemberView]) -> str | Non
     return next((member.site for member in members if member.name == name), None)
 
 
+def known_sites(view: ClusterView) -> list[str]:
+    return sorted({one.site for one in view.members if one.site})
+
+
 def best_at_site(
     cluster: ClusterView, site: str, sync: SyncState | None
 ) -> MemberName | None:
@@ -43,8 +47,7 @@ def describe_missing_candidate(action: str, cluster: ClusterView, site: str) -> 
     """Return the error message for a request that names a site without an eligible
     member.
     """
-    sites = sorted({one.site for one in cluster.members if one.site})
-    named = ", ".join(sites) or "none"
+    named = ", ".join(known_sites(cluster)) or "none"
     return (
         f"{action} is not possible: no member at site {site} can become the leader "
         f"(known sites: {named})"

@@ -1,7 +1,7 @@
 """The takeover actor, by which a standby replaces a leader before its lease expires.
 
 Every rule that applies fires, in order, each on the state left by the previous ones.
-`rules.py` and docs/safety.md describe the protocol.
+`rules.py` and docs/architecture.md describe the protocol.
 """
 
 from regnal.actors.rule_list import all_that_apply

@@ -436,6 +436,18 @@ def format_round(one: FaultRound) -> str:
     return "\n".join([text, *marked])
 
 
+def add_evidence_options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument(
+        "--evidence",
+        type=Path,
+        default=EVIDENCE,
+        help="directory for the logs of failed rounds",
+    )
+    parser.add_argument(
+        "--keep", action="store_true", help="also save the logs of rounds that pass"
+    )
+
+
 def main() -> int:
     signal.signal(
         signal.SIGTERM, signal.default_int_handler
@@ -481,15 +493,7 @@ def main() -> int:
         metavar="NAME",
         help="omit this variation from `all` (repeatable)",
     )
-    parser.add_argument(
-        "--evidence",
-        type=Path,
-        default=EVIDENCE,
-        help="directory for the logs of failed rounds",
-    )
-    parser.add_argument(
-        "--keep", action="store_true", help="also save the logs of rounds that pass"
-    )
+    add_evidence_options(parser)
     parser.add_argument("--json", type=Path, help="also write the results to this file")
     options = parser.parse_args()
     possible = [fault for fault in FAULTS if options.store in fault.dcs_backends]

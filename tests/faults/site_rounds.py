@@ -27,10 +27,10 @@ from tests.faults.context import FaultContext, InjectedFault
 from tests.faults.disks import MemberDisks
 from tests.faults.lab import TTL, Lab, running_lab
 from tests.faults.rounds import (
-    EVIDENCE,
     TABLE_HEADER,
     FaultRound,
     FaultRun,
+    add_evidence_options,
     amend,
     format_round,
 )
@@ -228,15 +228,7 @@ def _parse_arguments() -> argparse.Namespace:
     parser.add_argument(
         "--program", type=Path, help="run another daemon, such as Patroni"
     )
-    parser.add_argument(
-        "--evidence",
-        type=Path,
-        default=EVIDENCE,
-        help="directory for the logs of failed rounds",
-    )
-    parser.add_argument(
-        "--keep", action="store_true", help="also save the logs of rounds that pass"
-    )
+    add_evidence_options(parser)
     return parser.parse_args()
 
 

@@ -14,9 +14,9 @@ from regnal.actors.shared.failover_forecast import (
     SiteForecast,
     are_commits_remote,
     forecast_sites,
-    known_sites,
     settings_as_leader,
 )
+from regnal.actors.shared.sites import known_sites
 from regnal.configuration.dynamic import check_dynamic
 from regnal.configuration.problems import ConfigurationError
 from regnal.messages.base import MemberName, Seconds
