@@ -35,6 +35,7 @@ Examples:
   regnal certificates pg1=10.0.0.11 pg2=10.0.0.12 pg3=10.0.0.13
   regnal certificates pg4=10.0.0.14,pg4.example.com    add a host, with the same CA
   regnal certificates --renew                          renew all host certificates
+  regnal certificates --renew pg1=10.0.0.21            change a host's address
 """
 
 NEXT_STEPS = """
@@ -180,7 +181,9 @@ def _hosts_to_renew(
     if not names:
         raise click.ClickException(f"{directory} has no certificates to renew")
     return tuple(
-        CertificateHost(name, _read_alt_names(directory / f"{name}.tar"))
+        _parse_host(name)
+        if "=" in name
+        else CertificateHost(name, _read_alt_names(directory / f"{name}.tar"))
         for name in names
     )
 

@@ -129,6 +129,17 @@ def test_renewed_certificates_keep_their_names_and_ca(
     assert contents(directory)["pg1.tar"] != before["pg1.tar"]
 
 
+def test_renewal_changes_an_address(directory):
+    run(directory, "pg1=10.0.0.11", "pg2=10.0.0.12")
+    renewal = run(directory, "--renew", "pg1=10.0.0.21")
+    assert "pg1.tar: for pg1, 10.0.0.21; until" in renewal.output
+    handshake(
+        UnpackedArchive(directory, "pg1"),
+        UnpackedArchive(directory, "pg2"),
+        "10.0.0.21",
+    )
+
+
 @pytest.mark.parametrize(
     ("words", "reason"),
     [
