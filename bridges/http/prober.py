@@ -4,6 +4,7 @@ It runs one event loop in one thread.
 """
 
 import asyncio
+import logging
 from collections.abc import Callable
 from typing import TypeAlias
 
@@ -35,6 +36,8 @@ CheckPostgres: TypeAlias = Callable[[str, Seconds], bool | None]
 """A function of a `conn_url` and a timeout that returns True if that PostgreSQL server
 accepts writes, or None if it cannot find out.
 """
+
+logger = logging.getLogger(__name__)
 
 
 class Prober:
@@ -157,6 +160,7 @@ class Prober:
                 )
             error = f"{response.status} {text[:200]}"
             break
+        logger.warning("%s did not accept the failsafe request: %r", target.name, error)
         return FailsafeVote(name=target.name, accepted=False, error=error)
 
     async def _call(

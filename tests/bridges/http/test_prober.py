@@ -444,7 +444,7 @@ def test_chunked_response_is_parsed(api: RunningApi) -> None:
 # Failsafe.
 
 
-def test_failsafe_votes_are_collected(api: RunningApi) -> None:
+def test_failsafe_votes_are_collected(api: RunningApi, caplog) -> None:
     """Covers requirements P-FSAFE-04, P-FSAFE-05, P-FSAFE-08."""
     accepting = respond_with(
         200, "Accepted", headers=(ResponseHeader(name="lsn", value="900"),)
@@ -463,6 +463,9 @@ def test_failsafe_votes_are_collected(api: RunningApi) -> None:
     assert (yes.accepted, yes.lsn) == (True, 900)
     assert (no.accepted, no.error) == (False, "500 Running as a leader")
     assert not silent.accepted
+    assert f"{no.name} did not accept the failsafe request: '500 Running" in caplog.text
+    assert f"{silent.name} did not accept" in caplog.text
+    assert f"{yes.name} did not accept" not in caplog.text
 
 
 @pytest.mark.parametrize(
