@@ -11,8 +11,10 @@ from regnal.actors.election.startup import may_restart_primary
 from regnal.actors.election.state import Election
 from regnal.actors.election.substates import PrimaryFailure
 from regnal.actors.rule_list import RuleResult, logged_as
-from regnal.actors.shared.cross_site import is_allowed_site
-from regnal.actors.shared.failover_forecast import UNCONFIRMED_COMMIT_LEVELS
+from regnal.actors.shared.failover_forecast import (
+    UNCONFIRMED_COMMIT_LEVELS,
+    would_block_commits,
+)
 from regnal.messages.base import Bytes, Instant, Seconds
 from regnal.messages.cluster import MemberView
 from regnal.messages.frozen import replace
@@ -150,13 +152,9 @@ def _could_commit(successor: MemberView, state: Election) -> bool:
     assert state.cluster is not None
     if successor.no_failover or successor.is_impaired:
         return False
-    settings = state.settings.model_copy(update={"site": successor.site})
-    return not settings.synchronous_mode_strict or any(
-        one.is_running
-        and one.tags.may_be_synchronous
-        and is_allowed_site(one.site, settings)
-        for one in state.cluster.members
-        if one.name not in (state.member, successor.name)
+    others = {one.name for one in state.cluster.members} - {state.member}
+    return not would_block_commits(
+        successor.name, others, state.cluster, state.settings
     )
 
 

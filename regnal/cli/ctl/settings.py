@@ -20,7 +20,6 @@ class ClusterSettings(NamedTuple):
     synchronous_mode: bool
     is_quorum_mode: bool
     is_standby_cluster: bool
-    primary_start_timeout: Seconds
     is_early_takeover_enabled: bool
     """True if early takeover is enabled, so that standbys can replace the leader before
     its lease expires.
@@ -42,14 +41,12 @@ class ClusterSettings(NamedTuple):
         is_standby = defines_standby_cluster(cluster.config)
         given_mode = config.get("synchronous_mode")
         mode = "off" if given_mode is None else str(given_mode).strip().lower()
-        start = config.get("primary_start_timeout", config.get("master_start_timeout"))
         return cls(
             paused=str(config.get("pause", "")).lower() in _TRUE,
             loop_wait=_seconds(config.get("loop_wait"), default_of("loop_wait")),
             synchronous_mode=not is_standby and mode not in _FALSE,
             is_quorum_mode=not is_standby and mode == "quorum",
             is_standby_cluster=is_standby,
-            primary_start_timeout=_seconds(start, default_of("primary_start_timeout")),
             is_early_takeover_enabled=not is_standby
             and config.get("takeover_after") is not None,
             is_strict=str(config.get("synchronous_mode_strict", "")).lower() in _TRUE,
