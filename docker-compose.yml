@@ -13,7 +13,7 @@ x-etcd: &etcd
   build:
     context: .
     target: etcd
-  image: regnal-etcd:0.2.0
+  image: regnal-etcd:0.3.0
   restart: unless-stopped
   networks: [cluster]
 
@@ -30,7 +30,7 @@ x-member: &member
   build:
     context: .
     target: member
-  image: regnal:0.2.0
+  image: regnal:0.3.0
   restart: unless-stopped
   stop_grace_period: 60s # the shutdown checkpoint must reach a standby
   networks: [cluster]
