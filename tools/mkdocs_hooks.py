@@ -28,6 +28,12 @@ WORD_SEARCH = """
 var SYNONYMS = new Map([
   ["node", "member"], ["master", "primary"], ["slave", "replica"], ["ssl", "tls"],
   ["patronictl", "regnalctl"], ["rebuild", "reinitialize"], ["reinit", "reinitialize"],
+  ["nodes", "member"], ["slaves", "replica"], ["secondary", "replica"],
+  ["patroni", "daemon"], ["postgres", "postgresql"], ["config", "configuration"],
+  ["sync", "synchronous"], ["async", "asynchronous"], ["datacenter", "site"],
+  ["datacenters", "site"], ["dc", "site"], ["pg_xlog", "pg_wal"], ["xlog", "wal"],
+  ["hook", "callback"], ["cert", "certificate"], ["https", "tls"], ["turn", "convert"],
+  ["multiple", "several"], ["rotate", "change"], ["resync", "reinitialize"],
 ]);
 
 function searchWords(query) {
