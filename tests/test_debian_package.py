@@ -42,6 +42,8 @@ regnal version | grep -x "regnal ${VERSION%+*}"
 regnal generate-sample-config sample.yml
 regnalctl --help > /dev/null
 regnal manual docs/safety.md > /dev/null
+regnal demo > demo.txt
+grep "^Rows acknowledged" demo.txt
 dpkg-deb --contents regnal_*_amd64.deb | grep -c "/man1/regnal.*1.gz" | grep -x 2
 systemd-analyze verify /lib/systemd/system/regnal.service /lib/systemd/system/regnal@.service /lib/systemd/system/regnal-observe.service /lib/systemd/system/regnal-pooler.service /lib/systemd/system/regnal-verify-backup.service /lib/systemd/system/regnal-verify-backup.timer
 grep -x "ExecStart=/usr/bin/regnal run /etc/regnal/%i.yml" /lib/systemd/system/regnal@.service
