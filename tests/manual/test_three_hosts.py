@@ -30,7 +30,7 @@ SKIPPED_SECTIONS = {
     "waiting for leader to bootstrap": "removes the cluster",
     "etcdserver: mvcc: database space exceeded": "needs etcd's current revision",
     "system ID mismatch, node belongs to a different cluster": "needs foreign data",
-    "Stop and start the whole cluster": "needs commands on every host",
+    "Stop and start the whole cluster": "has its own test",
     "Add a member": "needs a fourth host",
     "Change a member's IP address or host name": "needs another address",
     "Move to another DCS": "needs a second DCS",
@@ -474,3 +474,37 @@ def test_runbook_commands_work(
             failures.append(str(failure))
     assert not failures, "\n".join(failures)
     client.is_writing()
+
+
+def test_a_standby_changes_its_port_and_directories(group):
+    wait_until_complete(group)
+    standby = member_with_role(group, "Quorum Standby")
+    standby.run(
+        """systemctl stop regnal
+        install -d -o postgres /wal /data
+        mv /var/lib/postgresql/15/main /var/lib/postgresql/15/main.journal /data
+        cd /data/main
+        runuser -u postgres -- sh -c 'mv pg_wal /wal/main && ln -s /wal/main pg_wal'
+        sed -i -e 's|:5432|:5433|; s|/var/lib/postgresql/15/main|/data/main|' \\
+            -e '/^postgresql:/a\\  basebackup: [{waldir: /wal/main}]' /etc/regnal/regnal.yml
+        systemctl start regnal"""
+    )
+    wait_for("the new port", lambda: re.search(":5433.*streaming", standby.run(LIST)))
+    standby.run(with_exports(f"regnalctl reinit main {standby.name} --force --wait"))
+    wait_until_complete(group)
+    assert standby.run("readlink /data/main/pg_wal") == "/wal/main\n"
+
+
+def test_the_whole_cluster_is_stopped_and_started(group):
+    stop, start = blocks_under("operate.md", "Stop and start the whole cluster")
+    wait_until_complete(group)
+    first = leader(group)
+    standbys = [one for one in members(group) if one is not first]
+    for member in (*standbys, first):
+        member.run(stop)
+        member.run("! pgrep -x postgres")
+    first.run(with_exports(start))
+    assert leader(group) is first
+    on_all(standbys, lambda member: member.run(with_exports(start)))
+    wait_until_complete(group)
+    assert leader(group) is first
