@@ -294,8 +294,8 @@ CLUSTER: dict[str, Node] = {
         ),
         risk=(
             "With `off`, a failover loses commits that the new leader had not "
-            "received. Otherwise it loses none, and a hung standby delays commits for "
-            "about a second."
+            "received. Otherwise an automatic failover loses none that waited for a "
+            "standby, and a hung standby delays commits for about a second."
         ),
     ),
     "synchronous_mode_strict": setting(
