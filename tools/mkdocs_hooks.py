@@ -24,35 +24,7 @@ REDIRECT = (
     'This page is now part of <a href="{0}.html">{0}</a>.'
 )
 LUNR_SEARCH = "index.search(query)"
-WORD_SEARCH = """
-var SYNONYMS = new Map([
-  ["node", "member"], ["master", "primary"], ["slave", "replica"], ["ssl", "tls"],
-  ["patronictl", "regnalctl"], ["rebuild", "reinitialize"], ["reinit", "reinitialize"],
-  ["nodes", "member"], ["slaves", "replica"], ["secondary", "replica"],
-  ["patroni", "daemon"], ["postgres", "postgresql"], ["config", "configuration"],
-  ["sync", "synchronous"], ["async", "asynchronous"], ["datacenter", "site"],
-  ["datacenters", "site"], ["dc", "site"], ["pg_xlog", "pg_wal"], ["xlog", "wal"],
-  ["hook", "callback"], ["cert", "certificate"], ["https", "tls"], ["turn", "convert"],
-  ["multiple", "several"], ["rotate", "change"], ["resync", "reinitialize"],
-]);
-
-function searchWords(query) {
-  var words = lunr.tokenizer(query).map(lunr.trimmer).filter(lunr.stopWordFilter);
-  var hits = new Map();
-  for (const word of new Set(words.map(String).filter(Boolean))) {
-    const terms = SYNONYMS.has(word) ? [word, SYNONYMS.get(word)] : [word];
-    for (const {ref, score, matchData} of index.query(q => q.term(terms))) {
-      const hit = hits.get(ref) || {ref, score: 0, matches: 0};
-      hit.score += score;
-      hit.matches += Object.values(matchData.metadata).some(field => field.title) ? 2 : 1;
-      hits.set(ref, hit);
-    }
-  }
-  // A whole page matches more words than the section that has the answer.
-  var rank = hit => hit.score * hit.matches * (hit.ref.includes("#") ? 1 : 0.3);
-  return [...hits.values()].sort((a, b) => rank(b) - rank(a));
-}
-"""
+SEARCH_SCRIPT = ROOT / "tools" / "manual_search.js"
 
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
@@ -85,19 +57,16 @@ def on_page_markdown(markdown: str, files: Files, **_: object) -> str:
 
 
 def on_post_build(config: MkDocsConfig) -> None:
-    """Make the search treat a query as plain words, so that log lines can be pasted.
-
-    In Lunr's query syntax, `FATAL:` is an unknown field and `-p` excludes a word. Sections
-    rank higher the more of the words they have, above all in their heading.
-    """
+    """Replace Lunr's query syntax and ranking with those of manual_search.js."""
+    ranking = SEARCH_SCRIPT.read_text(encoding="utf-8")
     worker = Path(config.site_dir, "search", "worker.js")
     script = worker.read_text(encoding="utf-8")
-    if WORD_SEARCH in script:  # A build with --dirty keeps the file.
+    if ranking in script:  # A build with --dirty keeps the file.
         return
     if LUNR_SEARCH not in script:
         raise PluginError(f"{worker} no longer calls {LUNR_SEARCH}")
     script = script.replace(LUNR_SEARCH, "searchWords(query)")
-    worker.write_text(script + WORD_SEARCH, encoding="utf-8")
+    worker.write_text(script + ranking, encoding="utf-8")
 
 
 def _copy(path: str) -> str:
