@@ -21,7 +21,8 @@ Time is counted while no member accepts writes, some member is able to lead, and
 lease holder is not starting PostgreSQL after a crash, shutting it down cleanly, or
 promoting it. If a promotion is aborted other than by a fault, its duration is counted
 afterwards. If a fault hits the member that acquired or renewed the lease, that lease
-must expire first, so the count restarts.
+must expire first, so the count restarts. A member that has missed the end of a pause does not
+restart its PostgreSQL, and the election may wait another `ttl` for its WAL.
 """
 
 from typing import Protocol
@@ -95,6 +96,7 @@ class LeaderlessCheck:
         self._checked_at: Instant | None = None
         self._counted: Seconds = 0.0
         self._promoting: Seconds = 0.0
+        self._awaits_paused_member = False
         self._promoted: MemberName | None = None
         """The member that was last seen promoting."""
 
@@ -113,7 +115,11 @@ class LeaderlessCheck:
         able = find_able_to_lead(cluster)
         if cluster.primaries or not able:
             self._counted = self._promoting = 0.0
+            self._awaits_paused_member = False
             return ""
+        self._awaits_paused_member |= any(
+            _is_stopped_and_paused(cluster, name) for name in cluster.members
+        )
         holder = cluster.dcs.keys.holder
         hangs = holder is not None and cluster.hosts[holder].replay_hangs
         if self._has_holder_failed() or (
@@ -130,7 +136,7 @@ class LeaderlessCheck:
             self._promoting = 0.0
         ttl = max(cluster.settings_of(name).ttl for name in cluster.members)
         upgrade = cluster.upgrades.record
-        limit = ttl + ELECTION_ALLOWANCE
+        limit = ttl + ELECTION_ALLOWANCE + (ttl if self._awaits_paused_member else 0)
         if upgrade is not None and upgrade.step in ("switching", "failed"):
             limit += (
                 ttl  # the election waits for a leader that has the WAL of pg_upgrade
@@ -169,6 +175,14 @@ def find_able_to_lead(cluster: LivenessState) -> list[MemberName]:
     if any(_may_have_promised(cluster, name) for name in healthy):
         return []
     return [name for name in healthy if _may_lead(cluster, name, healthy)]
+
+
+def _is_stopped_and_paused(cluster: LivenessState, name: MemberName) -> bool:
+    daemon = cluster.members[name].daemon
+    settings = daemon.member.facts.settings if daemon else None
+    return (
+        settings is not None and settings.paused and not cluster.postgres[name].running
+    )
 
 
 def _may_have_promised(cluster: LivenessState, name: MemberName) -> bool:
