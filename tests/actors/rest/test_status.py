@@ -398,7 +398,7 @@ def test_the_role_stays_primary_until_it_has_stopped() -> None:
 
 
 def test_a_promotion_is_shown_in_the_same_step() -> None:
-    """docs/architecture.md, flow 3: a load balancer must not wait for the next poll of PostgreSQL."""
+    """tests/reference/internals.md, flow 3: a load balancer must not wait for the next poll of PostgreSQL."""
     harness = replica(acquired(130.0, "pg2"), phase("promoting", "standby")).receive()
     assert document(harness)["role"] == "promoted"
     assert not snapshot(harness).accepts_writes
