@@ -118,13 +118,15 @@ def _kill_site(
 def _replace_host(
     cluster: FaultTarget, names: tuple[str, ...], amount: float
 ) -> UndoFault:
-    """Kill the host and wipe its disk. The disk is kept if no other member has data,
-    because the cluster could not recover otherwise.
+    """Kill the host and wipe its disk. The disk is kept if no other member has data or may
+    lead according to `sync`, because the cluster could not recover by itself otherwise.
     """
     (name,) = names
     cluster.kill_host(name)
     others = (server for server in cluster.postgres.values() if server.member != name)
-    if any(other.exists for other in others):
+    sync = cluster.dcs.keys.sync
+    is_only_candidate = sync is not None and sync.leader == name and not sync.standbys
+    if not is_only_candidate and any(other.exists for other in others):
         cluster.postgres[name].lose_disk()
     return lambda: _start(cluster, name)
 
