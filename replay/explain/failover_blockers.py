@@ -115,14 +115,19 @@ def _find_manual_failover(context: OutageContext) -> CauseFinding | None:
 
 
 def _find_pause(context: OutageContext) -> Iterator[CauseFinding]:
-    members, at = (*context.others, context.member), context.writes_ended
-    # A daemon that was down may have missed the end of the pause.
-    running = [member for member in members if context.evidence.covers(member, at)]
-    for member in running or members:
-        if context.evidence.state(member, "paused", at) == "paused":
-            duration = _measure_state(context, member, "paused", "paused", at)
-            yield CauseFinding("paused", {"member": member}, duration=duration)
-            return
+    """Yield a pause that was in effect when writes ended or when the leader key became free."""
+    members, term = (*context.others, context.member), context.outage.term
+    times = [context.writes_ended]
+    if term and term.ended and context.writes_ended < term.ended < context.end:
+        times.append(term.ended)
+    for at in times:
+        # A daemon that was down may have missed the end of the pause.
+        running = [member for member in members if context.evidence.covers(member, at)]
+        for member in running or members:
+            if context.evidence.state(member, "paused", at) == "paused":
+                duration = _measure_state(context, member, "paused", "paused", at)
+                yield CauseFinding("paused", {"member": member}, duration=duration)
+                return
 
 
 def _measure_state(
