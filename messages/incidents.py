@@ -45,7 +45,8 @@ IncidentType: TypeAlias = Literal[
 
 - `reign_ended`: The leader key disappeared or passed to another member.
 - `primary_interrupted`: The primary exited unexpectedly.
-- `primary_stopped`: Something other than the daemon shut down the primary.
+- `primary_stopped`: Something other than the daemon shut down the primary, or the leader
+  stepped down and resumed in the same term.
 - `backend_crashed`: A child process of the primary crashed, and PostgreSQL restarted
   itself. This does not count toward `crash_loop_limit`.
 - `primary_unresponsive`: The primary was running, but did not serve clients.

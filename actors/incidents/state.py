@@ -135,6 +135,9 @@ class Incidents(Facts):
     released_term: OwnTerm | None = None
     """The term that ended with the previous run's shutdown, until the DCS has been read."""
 
+    stepped_down_at: Instant | None = None
+    """Time at which the daemon stopped its primary unplanned, until any member leads again."""
+
     left_primary_at: Instant | None = None
     """Time at which the previous run ended while it led with a running primary, until both
     PostgreSQL and the DCS have been observed.

@@ -71,7 +71,7 @@ def update(
     resumed_at = _find_resume_time(state, message, now)
     state = replace(state, hearing=context, resumed_at=resumed_at)
     updated = _track_commits(_apply_message(before, state, message, now), now)
-    updated = _check_left_primary(updated, now)
+    updated = _track_step_down(_check_left_primary(updated, now), message, now)
     if not updated.is_healthy:
         return replace(updated, well_since=None)
     since = now if updated.well_since is None else updated.well_since
@@ -93,6 +93,31 @@ def _check_left_primary(state: Incidents, now: Instant) -> Incidents:
     text = "the daemon ended unexpectedly, and found the primary down when it started again"
     trigger = IncidentTrigger("primary_interrupted", text, lasted=now - since)
     return replace(state, hearing=replace(state.context, happening=trigger))
+
+
+def _track_step_down(state: Incidents, message: Message, now: Instant) -> Incidents:
+    """Report a primary that stepped down and resumed, unless another incident covers that.
+
+    If it has kept the leader key, no term ends.
+    """
+    match message:
+        case PhaseChanged(
+            previous="primary", phase="stopping", intent="demote_postgres"
+        ):
+            state = replace(state, stepped_down_at=now)
+    since = state.stepped_down_at
+    if since is None:
+        return state
+    is_covered = any(one.is_open for one in state.memory.unsettled)
+    if is_covered or state.leader not in (None, state.member):
+        return replace(state, stepped_down_at=None)
+    if state.phase != "primary":
+        return state
+    text = "the daemon stopped the primary as a precaution, and then resumed as leader"
+    trigger = IncidentTrigger("primary_stopped", text, lasted=now - since)
+    return replace(
+        state, stepped_down_at=None, hearing=replace(state.context, happening=trigger)
+    )
 
 
 def _track_commits(state: Incidents, now: Instant) -> Incidents:

@@ -67,6 +67,11 @@ def test_reports_of_a_primary_that_outlives_its_guard_are_true(mode):
     assert check_run(run_of(mode, "35 kill_daemon_and_guard @primary 50")) == []
 
 
+@pytest.mark.parametrize("seconds", [1.3, 1.5, 1.7, 1.9])
+def test_reports_of_a_leader_that_steps_down_and_resumes_are_true(seconds):
+    assert check_run(run_of(MODES[2], f"35 cut_off @primary {seconds}")) == []
+
+
 def test_each_check_notices_another_truth(tmp_path):
     _, truth = observe(run_of(MODES[-1], "40 kill_host @primary 10"), tmp_path)
     (gap,) = truth.without_primary
