@@ -20,6 +20,8 @@ def test_replaced_primary_does_not_lead_during_a_pause(dcs):
         guard_of(former).kill()
         cluster.cluster.kill_daemon(former)
         successor = cluster.wait_for_another_leader(former)
+        # The client measures the outages, so it must not commit on the replaced primary.
+        cluster.sql(former, "DROP TABLE regnal_demo")
         cluster.sql(successor, "CREATE TABLE kept AS SELECT 1 AS id")
         cluster.ctl("pause", "--wait")
         os.kill(postmaster_pid(successor), signal.SIGINT)
