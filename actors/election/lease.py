@@ -210,9 +210,14 @@ def find_standby_ahead(state: Election) -> MemberName | None:
     timeline = state.postgres.end_timeline
     if state.control is not None:
         timeline = max(timeline, state.control.timeline)
+    # The data can predate the promotion that began this member's term.
+    newest = max(timeline, state.term.timeline if state.term else 0)
     for peer in state.race.peers:
         is_ahead = (peer.replayed_lsn or 0) > state.position
-        if is_ahead and peer.timeline == timeline and not peer.diverged:
+        is_own_history = (
+            timeline <= (peer.timeline or 0) <= newest and not peer.diverged
+        )
+        if is_ahead and is_own_history:
             return peer.name
     return None
 

@@ -23,6 +23,7 @@ from tests.scenarios.simulated.builders import (
     step_until,
     wait_for_another_primary,
 )
+from tests.scenarios.simulated.test_explained import request_change
 
 pytestmark = pytest.mark.heavy
 
@@ -381,12 +382,19 @@ def test_a_restarted_primary_commits_without_standbys_that_do_not_reconnect(
 
 
 @MODES
-def test_leader_that_returns_with_older_data_gives_up_its_key(mode: str) -> None:
-    """Its host is reverted to a disk snapshot, and is back before the lease expires."""
+@pytest.mark.parametrize("since", ["commits", "reboot", "switchover"])
+def test_leader_that_returns_with_older_data_gives_up_its_key(mode, since):
+    """Its host is reverted to a disk snapshot, which may be of an earlier timeline."""
     world = synchronous(mode)
-    leader = primary_of(world)
+    leader = standbys_of(world)[0] if since == "switchover" else primary_of(world)
     snapshot = copy.deepcopy(world.postgres[leader])
-    world.run(5)
+    if since == "reboot":
+        world.kill_host(leader)
+        world.start(leader)
+    elif since == "switchover":
+        request_change(world, "switchover", primary_of(world), leader)
+    world.run(15)
+    assert primary_of(world) == leader
     world.kill_host(leader)
     snapshot.crash()
     world.postgres[leader] = snapshot
