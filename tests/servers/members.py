@@ -346,7 +346,12 @@ def running_cluster(
         cleanup.enter_context(in_operation(cluster, variations))
         running.writer.start()
         cleanup.callback(running.writer.stop)
-        yield running
+        try:
+            yield running
+        except Exception as error:
+            running.keep_files = True
+            error.add_note(f"The cluster's files are in {directory}")
+            raise
         # A variation can give a member another clock than the client's.
         findings = (
             [] if variations else list(check_reports(cluster.members, running.writer))
