@@ -118,7 +118,9 @@ class SimulationState(Protocol):
     def authority_of(self, name: MemberName) -> Authority | None: ...
 
     def is_link_healthy(self, one: MemberName, other: MemberName) -> bool:
-        """Return True if no fault has affected the members' connection for `QUERIED_WITHIN`."""
+        """Return True if no fault has affected the members' connection since `QUERIED_WITHIN`
+        before `one` acquired the lease.
+        """
         ...
 
     def reports_primary(self, name: MemberName) -> bool: ...

@@ -156,6 +156,7 @@ class SimulatedCluster:
         self.unfenced: set[MemberName] = set()
         """Members whose PostgreSQL has survived its guard (see `fakes.invariants`)."""
 
+        self._acquired_at: dict[MemberName, Instant] = {}
         self.left_by_pause: set[MemberName] = set()
         """Those of `unfenced` whose guard a pause has disarmed."""
 
@@ -700,7 +701,10 @@ class SimulatedCluster:
 
     def is_link_healthy(self, one: MemberName, other: MemberName) -> bool:
         disturbed_at = self._disturbed_at.get(frozenset((one, other)), -math.inf)
-        return self.now > disturbed_at + invariants.QUERIED_WITHIN
+        return (
+            self._acquired_at.get(one, self.now)
+            > disturbed_at + invariants.QUERIED_WITHIN
+        )
 
     def _update_health(self) -> None:
         for name, other in product(self.left_by_pause, self.members):
@@ -783,6 +787,8 @@ class SimulatedCluster:
 
     def on_lease_granted(self, name: MemberName, until: Instant) -> None:
         self.first_lease_at = min(self.first_lease_at, self.scheduler.now)
+        if self.now >= self.lease_until.get(name, 0.0):
+            self._acquired_at[name] = self.now
         self.lease_until[name] = max(until, self.lease_until.get(name, until))
 
     def on_following(self, name: MemberName, upstream: MemberName) -> None:
