@@ -306,6 +306,17 @@ def _apply_revocation(state: Election, message: Message) -> Election:
     return replace(state, takeover=takeover)
 
 
+def _is_another_write(state: Election, outcome: KeyUnconfirmed) -> bool:
+    """Return True if the outcome is not that of the running primary's pending claim.
+
+    Repeating the claim for each such outcome would fill the queue of a slow DCS.
+    """
+    return state.phase == "primary" and state.claim.request not in (
+        None,
+        outcome.request,
+    )
+
+
 def _apply_key_result(state: Election, message: Message, now: Instant) -> Election:
     match message:
         case KeyWritten(key="initialize") if state.creation.initialize == "asked":
@@ -347,7 +358,7 @@ def _apply_key_result(state: Election, message: Message, now: Instant) -> Electi
             race = replace(state.race, claiming_sync=False, sync_is_claimed=is_claimed)
             return replace(state, race=race)
         # A rejected write is retried when the watch delivers the conflicting value.
-        case KeyUnconfirmed(key="sync"):
+        case KeyUnconfirmed(key="sync") if not _is_another_write(state, message):
             return replace(state, race=replace(state.race, claiming_sync=False))
         case KeyUnconfirmed(key="failover"):
             return replace(

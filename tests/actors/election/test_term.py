@@ -6,10 +6,11 @@ import pytest
 
 from regnal.actors.election import term as rules
 from regnal.actors.election.state import Election
-from regnal.actors.shared.claim import Claim
+from regnal.actors.election.update import _apply_key_result
+from regnal.actors.shared.claim import Claim, update_claim
 from regnal.actors.shared.dcs_memory import DCSMemory
 from regnal.actors.shared.last_dcs_state import update_memory
-from regnal.messages.cluster import SyncState
+from regnal.messages.cluster import KeyUnconfirmed, SyncState
 from regnal.messages.dcs_commands import WriteSync
 from regnal.messages.lease import AcquireLeader, ReleaseLeader
 from regnal.messages.operations import DemotePostgres
@@ -156,3 +157,16 @@ def test_returned_claim_restores_the_standbys_in_a_later_term() -> None:
     assert (write.leader, write.standbys, write.quorum) == ("pg2", ("pg1", "pg3"), 1)
     assert write.term.holder == "pg2"
     assert write.term.is_later_than(UNUSED)
+
+
+@pytest.mark.parametrize(
+    ("failed", "is_repeated"),
+    [("claim:sync@3", True), ("claim:sync@2", False), ("sync@3", False)],
+)
+def test_claim_is_repeated_only_if_it_has_failed_itself(failed, is_repeated):
+    changed = with_settings(HOLDER, protocol=TERM_PROTOCOL, ttl=60)
+    first = rules.claim_the_term_of_the_primary(changed, NOW)
+    pending = replace(first.state, claim=update_claim(changed.claim, *first.emitted))
+    outcome = KeyUnconfirmed(key="sync", error="timeout", request=failed)
+    after = _apply_key_result(pending, outcome, NOW)
+    assert (rules.claim_the_term_of_the_primary(after, NOW) is not None) == is_repeated
