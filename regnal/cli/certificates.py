@@ -180,12 +180,14 @@ def _hosts_to_renew(
     names = tuple(arguments) or sorted(path.stem for path in directory.glob("*.tar"))
     if not names:
         raise click.ClickException(f"{directory} has no certificates to renew")
-    return tuple(
-        _parse_host(name)
-        if "=" in name
-        else CertificateHost(name, _read_alt_names(directory / f"{name}.tar"))
-        for name in names
-    )
+    return tuple(_host_to_renew(directory, argument) for argument in names)
+
+
+def _host_to_renew(directory: Path, argument: str) -> CertificateHost:
+    """Return an existing host with the given addresses, or else with its present ones."""
+    name, _, addresses = argument.partition("=")
+    present = CertificateHost(name, _read_alt_names(directory / f"{name}.tar"))
+    return _parse_host(argument) if addresses else present
 
 
 def _read_alt_names(archive: Path) -> tuple[str, ...]:

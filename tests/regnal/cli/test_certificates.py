@@ -145,6 +145,7 @@ def test_renewal_changes_an_address(directory):
     [
         (["pg3", "pg1=10.0.0.11"], "`--renew pg1` replaces it"),
         (["--renew", "pg3"], "pg3.tar"),
+        (["--renew", "pg3=10.0.0.13"], "pg3.tar"),
         (["pg3=10.0.0.13:2379"], "without a port"),
         (["pg3", "pg3"], "more than once"),
         (["../pg3"], "neither a host name nor an IP address"),
