@@ -321,4 +321,4 @@ def _is_still_primary(state: Election) -> bool:
         return False
     if state.standing == "foreign":
         return all((one.timeline or 0) <= control.timeline for one in others)
-    return not state.is_replaced
+    return not state.is_replaced and not state.has_older_data

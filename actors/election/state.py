@@ -171,6 +171,20 @@ class Election(Facts):
             not postgres.is_standby and control is not None and not control.was_standby
         )
 
+    @property
+    def has_older_data(self) -> bool:
+        """Return True if the local WAL ends before the timeline on which this member has led, as
+        after a return to a snapshot. This is not final while the end of the WAL is unknown.
+        """
+        record, postgres = self.term, self.postgres
+        if record is None or postgres is None or record.holder != self.member:
+            return False
+        if record.before is not None or not record.belongs_to(
+            postgres.system_identifier
+        ):
+            return False
+        return 0 < self.own_timeline < record.timeline
+
     def is_unused_claim(self, record: Term) -> bool:
         """Return True if `record` is this member's claim, and the WAL shows no promotion since."""
         before = record.before

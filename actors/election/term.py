@@ -97,7 +97,7 @@ def release_a_lease_without_a_claim(
         return None
     later = _find_later_leader(state, record)
     ahead = None if state.is_writable else find_standby_ahead(state)
-    if later is None and ahead is None:
+    if later is None and ahead is None and not state.has_older_data:
         return None
     facts = {"later": later, "ahead": ahead, "lsn": state.position}
     return _give_up(state, now, because("LEADER_REPLACED"), facts)
@@ -136,9 +136,9 @@ def _awaits_evidence(state: Election, now: Instant) -> bool:
     if not state.peers_are_fresh(now):
         return True
     is_scanning = state.postgres is not None and state.postgres.end_is_unknown
-    return (
-        is_scanning and not state.is_writable and find_standby_ahead(state) is not None
-    )
+    if not is_scanning or state.is_writable:
+        return False
+    return state.has_older_data or find_standby_ahead(state) is not None
 
 
 def _lacks_claim(state: Election, now: Instant) -> bool:
@@ -195,7 +195,7 @@ def _why_not_standby(state: Election, record: Term) -> Reason | None:
 
 def _why_not_primary(state: Election) -> Reason | None:
     """Return why the local server may not continue as the primary, or None if it may."""
-    if state.is_replaced:
+    if state.is_replaced or (state.is_writable and state.has_older_data):
         return because("LEADER_REPLACED")
     if not state.is_writable and state.dcs_memory.lost_at is not None:
         return because("LEADER_REPLACED")  # only an election can tell (KNOW-06)

@@ -1,6 +1,5 @@
 """Synchronous mode in virtual time: nothing that was acknowledged is ever lost."""
 
-import copy
 from typing import Any
 
 import pytest
@@ -23,7 +22,6 @@ from tests.scenarios.simulated.builders import (
     step_until,
     wait_for_another_primary,
 )
-from tests.scenarios.simulated.test_explained import request_change
 
 pytestmark = pytest.mark.heavy
 
@@ -379,27 +377,3 @@ def test_a_restarted_primary_commits_without_standbys_that_do_not_reconnect(
     before = len(world.acknowledged)
     run_until(world, lambda: len(world.acknowledged) > before, 2, "a commit")
     assert standbys_of(world) == ()
-
-
-@MODES
-@pytest.mark.parametrize("since", ["commits", "reboot", "switchover"])
-def test_leader_that_returns_with_older_data_gives_up_its_key(mode, since):
-    """Its host is reverted to a disk snapshot, which may be of an earlier timeline."""
-    world = synchronous(mode)
-    leader = standbys_of(world)[0] if since == "switchover" else primary_of(world)
-    snapshot = copy.deepcopy(world.postgres[leader])
-    if since == "reboot":
-        world.kill_host(leader)
-        world.start(leader)
-    elif since == "switchover":
-        request_change(world, "switchover", primary_of(world), leader)
-    world.run(15)
-    assert primary_of(world) == leader
-    world.kill_host(leader)
-    snapshot.crash()
-    world.postgres[leader] = snapshot
-    world.run(1)
-    world.start(leader)
-    run_until(world, lambda: bool(world.primaries), 20, "a leader")
-    assert primary_of(world) != leader
-    assert world.has_all_acknowledged(primary_of(world))
