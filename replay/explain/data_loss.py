@@ -308,6 +308,12 @@ def _get_fork_lsn(promoted: MemberEvent[PostgresPromoted] | None) -> LSN | None:
 
 
 def _was_handed_over(context: OutageContext) -> bool:
+    # A successor that lacks the last record releases the key, and may be elected later.
+    if any(
+        context.writes_ended < one.started and (one.ended or context.end) < context.end
+        for one in find_terms(context.evidence)
+    ):
+        return False
     transfer = context.evidence.last(
         context.outage.started,
         context.end + 1,

@@ -47,7 +47,9 @@ def revert(world, snapshot, *, is_running=False):
 
 
 def assert_replaced(world, snapshot):
-    run_until(world, lambda: bool(world.primaries - {snapshot.member}), 25, "a successor")
+    run_until(
+        world, lambda: bool(world.primaries - {snapshot.member}), 25, "a successor"
+    )
     assert world.has_all_acknowledged(primary_of(world))
 
 
