@@ -10,6 +10,7 @@ import logging
 import queue
 import random
 import threading
+from collections import deque
 from collections.abc import Callable
 from typing import cast, get_args
 
@@ -39,7 +40,7 @@ from regnal.messages.cluster import (
     KeyWritten,
     StoreUnreachable,
 )
-from regnal.messages.dcs_commands import KeyCommand, ReadCluster
+from regnal.messages.dcs_commands import KeyCommand, ReadCluster, WriteFailover
 from regnal.messages.envelope import Envelope, PartName
 from regnal.messages.lease import LeaseCommand, LeaseUnconfirmed
 
@@ -73,6 +74,23 @@ QueuedCommand = Envelope[Command] | None
 """A queue item: a command, or None to make the thread exit."""
 
 
+class _KeyQueue(queue.Queue[QueuedCommand]):
+    """A queue in which a request in the `failover` key overtakes the writes of other keys.
+
+    With a slow DCS, periodic writes would otherwise use up the deadline of a switchover request.
+    """
+
+    def _get(self) -> QueuedCommand:
+        items: deque[QueuedCommand] = self.queue
+        for item in items:
+            if item is not None and isinstance(item.message, WriteFailover):
+                if not (item.message.leader or item.message.candidate):
+                    break
+                items.remove(item)
+                return item
+        return items.popleft()
+
+
 class DcsBridge:
     def __init__(
         self,
@@ -90,7 +108,7 @@ class DcsBridge:
         self._admitting = threading.Lock()
         self._stopping = threading.Event()
         self._lease_commands: queue.Queue[QueuedCommand] = queue.Queue(QUEUE_LIMIT)
-        self._key_commands: queue.Queue[QueuedCommand] = queue.Queue(QUEUE_LIMIT)
+        self._key_commands = _KeyQueue(QUEUE_LIMIT)
         self._pending = PendingWrites()
         self._latency = LatencyMeter()
         self._views = SnapshotEmitter(dcs, emitter, clock, read_timeout)

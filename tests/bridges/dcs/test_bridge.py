@@ -445,7 +445,7 @@ def test_write_that_needed_no_request_does_not_end_an_outage() -> None:
     assert member.emitter.count(StoreAnswered) == 0
 
 
-def test_slow_dcs_receives_only_the_newest_of_the_waiting_member_documents() -> None:
+def test_slow_dcs_receives_requests_first_and_only_the_newest_member_document() -> None:
     """A backlog of periodic writes would make every write miss its deadline."""
     is_blocked, gate = threading.Event(), threading.Event()
     written: list[str] = []
@@ -461,6 +461,10 @@ def test_slow_dcs_receives_only_the_newest_of_the_waiting_member_documents() -> 
             written.append("history")
             return KeyResult(True)
 
+        def write_failover(self, draft, *_):
+            written.append(f"failover to {draft.candidate}")
+            return KeyResult(True)
+
     member = BridgeMember("ours", cast(DCS, SlowDCS()))
 
     def touch(document: str) -> str:
@@ -474,11 +478,27 @@ def test_slow_dcs_receives_only_the_newest_of_the_waiting_member_documents() -> 
     assert is_blocked.wait(TIMEOUT)
     sent += [touch("2"), member.send(WriteHistory(lines=(), deadline=deadline_in()))]
     sent += [touch("3"), touch("4")]
+    for candidate in ("a", None, "b"):
+        request = WriteFailover(
+            leader=None,
+            candidate=candidate,
+            scheduled_at=None,
+            if_revision=None,
+            deadline=deadline_in(),
+        )
+        sent.append(member.send(request))
     gate.set()
     for cause in sent:
         member.emitter.wait_for_message(KeyWritten, cause=cause)
     member.bridge.stop()
-    assert written == ["1", "4", "history"]
+    assert written == [
+        "1",
+        "failover to a",
+        "4",
+        "history",
+        "failover to None",
+        "failover to b",
+    ]
 
 
 def test_bridge_declares_its_commands(join: JoinCluster) -> None:
