@@ -291,7 +291,7 @@ def _needs_claim(state: Election, now: Instant) -> bool:
         return state.phase == "stopped" and record.before is not None
     if now < (state.last_promotion_at or -SETTLING_TIME) + SETTLING_TIME:
         return False
-    is_settled = record.before is None and record.timeline == state.own_timeline
+    is_settled = record.before is None and state.own_timeline in (0, record.timeline)
     return not is_settled or record != with_published_values(state, record)
 
 

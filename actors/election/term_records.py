@@ -64,7 +64,7 @@ def primary_claim(state: Election, now: Instant) -> WriteSync:
         and state.standing != "forked"
     ):
         term = _next_write(state, record).model_copy(
-            update={"timeline": state.own_timeline, "before": None}
+            update={"timeline": state.own_timeline or record.timeline, "before": None}
         )
     else:
         term = _new_term(state, now, state.own_timeline)

@@ -170,3 +170,13 @@ def test_claim_is_repeated_only_if_it_has_failed_itself(failed, is_repeated):
     outcome = KeyUnconfirmed(key="sync", error="timeout", request=failed)
     after = _apply_key_result(pending, outcome, NOW)
     assert (rules.claim_the_term_of_the_primary(after, NOW) is not None) == is_repeated
+
+
+def test_record_keeps_its_timeline_while_that_of_the_primary_is_unknown():
+    unknown = replace(
+        HOLDER, postgres=HOLDER.postgres.model_copy(update={"timeline": 0})
+    )
+    assert rules.claim_the_term_of_the_primary(unknown, NOW) is None
+    changed = with_settings(unknown, protocol=TERM_PROTOCOL, ttl=60)
+    (write,) = rules.claim_the_term_of_the_primary(changed, NOW).emitted
+    assert write.term.timeline == OWN.timeline
