@@ -308,7 +308,8 @@ def _find_wait_end(
         if timestamp > seen_at + STANDBY_REMOVAL_TIME:
             break
         before, needed = needed, _find_blocking_standbys(names.value, unresponsive)
-        if timestamp > seen_at and before and not needed:
+        # A standby that is added later blocked nothing at `seen_at`.
+        if timestamp > seen_at and not (before and needed):
             return before, timestamp
     return needed, seen_at
 

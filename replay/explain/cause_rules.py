@@ -139,6 +139,11 @@ def postgres_could_not_be_started_again(start: symptoms.FailedStart) -> CauseFin
     if start.was_restart_requested:
         return shows(start, "restart_failed")
     cause = shows(start, "start_failed_after_crash")
+    if start.was_shut_down:
+        return replace(
+            cause,
+            headline="PostgreSQL on {member} was shut down and could not be restarted",
+        )
     text = "PostgreSQL on {member} exited without a clean shutdown and could not be restarted"
     return cause if start.is_exit_status_known else replace(cause, headline=text)
 

@@ -179,6 +179,7 @@ def _find_failed_start(context: OutageContext) -> Symptom | None:
         return None
     return symptoms.FailedStart(
         was_restart_requested=is_restart,
+        was_shut_down=exited.content.exit_status == 0,
         facts={
             "ended_by": _describe_exit(exited.content),
             "reason": reason.model_dump(mode="json"),

@@ -55,9 +55,11 @@ def may_have_begun_earlier(context: OutageContext) -> bool:
         case "observed":
             return _is_failure_noticed_after_stall(context)
         case "standbys":
-            return _may_have_stopped_before_streams(
-                context
-            ) or _may_have_hung_before_streams(context)
+            return (
+                _is_stream_end_noticed_after_stall(context)
+                or _may_have_stopped_before_streams(context)
+                or _may_have_hung_before_streams(context)
+            )
         case "silent":
             # A member publishes a hang late if it has stalled or lacks the DCS.
             if context.run is None and context.outage.successor == context.member:
@@ -221,6 +223,16 @@ def _is_failure_noticed_after_stall(context: OutageContext) -> bool:
     if stall is None or not (context.exit or context.crashed_backend):
         return False
     return abs(stall.timestamp - context.writes_ended) <= MAX_FENCING_DELAY
+
+
+def _is_stream_end_noticed_after_stall(context: OutageContext) -> bool:
+    """Return True if the standby that dates the outage had just resumed from a stall."""
+    evidence, at = context.evidence, context.writes_ended
+    ended = evidence.first(at, at, ReplicationEnded)
+    since, until = at - MAX_FENCING_DELAY, at + MAX_FENCING_DELAY
+    return bool(
+        ended and evidence.first(since, until, StallNoticed, member=ended.member)
+    )
 
 
 def _find_stall_before_resumption(context: OutageContext) -> Timestamp | None:

@@ -174,6 +174,7 @@ class FailedStart(Symptom):
 
     was_restart_requested: bool
     is_exit_status_known: bool = True
+    was_shut_down: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)

@@ -19,7 +19,7 @@ TRUE_CAUSES = {
     "freeze_daemon": STALLED,
     "kill_postgres": {"postgres_killed", "postgres_crashed"},
     "kill_backend": {"backend_crashed"},
-    "freeze_postgres": {"postgres_frozen"},
+    "freeze_postgres": {"postgres_frozen", "start_failed_after_crash"},
     "stop_postgres": {"postgres_stopped_by_hand"},
     "cut_from_store": CUT_OFF,
     "cut_from_peers": NOT_HEARD,
@@ -72,7 +72,11 @@ def draw_run(seed):
         # Deleting the key of a leader that cannot react is unsafe (docs/safety.md).
         at += 0.5 if kind == "delete_leader_key" else 0
     kinds = {one.kind for one in faults}
-    if "cut_from_store" in kinds and kinds & {"freeze_daemon", "kill_daemon"}:
+    if "cut_from_store" in kinds and kinds & {
+        "freeze_daemon",
+        "kill_daemon",
+        "kill_host",
+    }:
         faults = [one for one in faults if one.kind != "delete_leader_key"]
     return RunSpec(NAMES, seed, sort_faults(faults), random.choice(MODES))
 

@@ -92,14 +92,19 @@ def observe(spec, journals):
             truth.failovers.append(Failover(cluster.now, name, len(missing)))
             lost.update(missing)
         samples.append((cluster.now, cluster.primaries, set(list_faults(cluster))))
-        cluster.scheduler.after(SAMPLE_INTERVAL, sample)
+
+    def sample_periodically():
+        sample()
+        cluster.scheduler.after(SAMPLE_INTERVAL, sample_periodically)
 
     def periods(condition):
         groups = groupby(samples, lambda one: condition(*one[1:]))
         spans = [[at for at, *_ in group] for holds, group in groups if holds]
         return [Period(span[0], span[-1] + SAMPLE_INTERVAL) for span in spans]
 
-    sample()
+    sample_periodically()
+    for fault in spec.schedule:  # A fault can end a primary that has only just started.
+        cluster.scheduler.after(fault.at - cluster.now - 1e-6, sample)
     result = run_schedule(cluster, spec.schedule)
     truth.without_primary = periods(lambda primaries, _: not primaries)[1:]
     truth.two_primaries = periods(lambda primaries, _: len(primaries) > 1)

@@ -15,7 +15,11 @@ import pytest
 from regnal.messages.frozen import replace
 from regnal.messages.reasons import because
 from regnal.replay.explain import symptoms
-from regnal.replay.explain.cause_rules import CAUSE_RULES, find_root_cause
+from regnal.replay.explain.cause_rules import (
+    CAUSE_RULES,
+    find_root_cause,
+    postgres_could_not_be_started_again,
+)
 from regnal.replay.explain.causes import CAUSES
 from regnal.replay.explain.classify import analyze_incident, extract_symptoms
 from regnal.replay.explain.failover_blockers import find_blockers
@@ -763,3 +767,8 @@ def test_every_rule_is_tested() -> None:
 
 def test_every_cause_that_a_rule_finds_is_published() -> None:
     assert {case.code for case in CASES} <= set(CAUSES)
+
+
+def test_failed_start_after_a_clean_shutdown_is_called_no_crash():
+    start = symptoms.FailedStart(was_restart_requested=False, was_shut_down=True)
+    assert "was shut down" in postgres_could_not_be_started_again(start).headline
