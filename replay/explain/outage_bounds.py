@@ -230,9 +230,9 @@ def _is_stream_end_noticed_after_stall(context: OutageContext) -> bool:
     evidence, at = context.evidence, context.writes_ended
     ended = evidence.first(at, at, ReplicationEnded)
     since, until = at - MAX_FENCING_DELAY, at + MAX_FENCING_DELAY
-    return bool(
-        ended and evidence.first(since, until, StallNoticed, member=ended.member)
-    )
+    if ended is None:
+        return False
+    return evidence.first(since, until, StallNoticed, member=ended.member) is not None
 
 
 def _find_stall_before_resumption(context: OutageContext) -> Timestamp | None:
