@@ -7,9 +7,8 @@ their clients, which a report counts as part of the outage.
 
 import time
 from datetime import datetime
-from itertools import takewhile
 
-from regnal.journal.reader import JournalRecord, follow
+from regnal.journal.reader import JournalRecord, scan
 from regnal.replay.explain.investigation import Investigation
 from tests.oracle.agreement import compare_lists
 from tests.oracle.checks import TOLERANCE
@@ -49,7 +48,7 @@ def check_reports(members, writer):
 
 
 def _pooler_holds(journal):
-    for item in takewhile(lambda item: not isinstance(item, int), follow(journal)):
+    for item in scan(journal):
         if isinstance(item, JournalRecord) and b'"type":"poolers_held"' in item.line:
             until = datetime.fromisoformat(
                 item.fields["hlc"].partition("+")[0]

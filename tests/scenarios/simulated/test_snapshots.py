@@ -4,9 +4,9 @@ import copy
 
 import pytest
 
-from regnal.messages.requests import RestartRequested
+from regnal.replay.simulation.fault_effects import INJECTORS
 from tests.scenarios.simulated.builders import primary_of, run_until
-from tests.scenarios.simulated.test_explained import ANN, request_change
+from tests.scenarios.simulated.test_explained import request_change
 from tests.scenarios.simulated.test_synchronous import MODES, standbys_of, synchronous
 
 pytestmark = pytest.mark.heavy
@@ -96,17 +96,7 @@ def test_restart_in_a_pause_starts_older_data_as_a_standby():
     world.run(40)
     world.start(snapshot.member)
     world.run(5)
-    restart = RestartRequested(
-        request=world.next_request(),
-        caller=ANN,
-        schedule=None,
-        role=None,
-        postgres_version=None,
-        timeout=None,
-        restart_pending=False,
-        unknown_filter=None,
-    )
-    world.deliver(snapshot.member, restart)
+    INJECTORS["restart_postgres"](world, (snapshot.member,), 0)
     world.run(10)
     assert (snapshot.running, snapshot.role) == (True, "standby")
     world.configure(paused=False)
