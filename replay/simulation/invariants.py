@@ -90,6 +90,9 @@ class SimulationState(Protocol):
     unfenced: set[MemberName]
     """Members whose PostgreSQL has survived its guard."""
 
+    reachable_in_election: dict[MemberName, set[MemberName]]
+    """For each member, those that it had reached for `QUERIED_WITHIN` when it acquired the lease."""
+
     left_by_pause: set[MemberName]
     first_lease_at: Instant
     """The time at which the first lease was granted, or infinity if none was. A new
@@ -116,12 +119,6 @@ class SimulationState(Protocol):
         ...
 
     def authority_of(self, name: MemberName) -> Authority | None: ...
-
-    def is_link_healthy(self, one: MemberName, other: MemberName) -> bool:
-        """Return True if no fault has affected the members' connection since `QUERIED_WITHIN`
-        before `one` acquired the lease.
-        """
-        ...
 
     def reports_primary(self, name: MemberName) -> bool: ...
 
@@ -213,7 +210,8 @@ def verify_promotion(
     running = [
         other
         for other in sorted(state.left_by_pause - {name})
-        if state.postgres[other].accepts_writes and state.is_link_healthy(name, other)
+        if state.postgres[other].accepts_writes
+        and other in state.reachable_in_election.get(name, ())
     ]
     _raise_if_violated(state, find_resume_violation(name, running))
     restricts = settings.is_synchronous and not is_manual

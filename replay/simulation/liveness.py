@@ -117,8 +117,10 @@ class LeaderlessCheck:
             self._counted = self._promoting = 0.0
             self._awaits_paused_member = False
             return ""
+        best = max(cluster.postgres[name].lsn for name in able)
         self._awaits_paused_member |= any(
-            _is_stopped_and_paused(cluster, name) for name in cluster.members
+            _is_stopped_and_paused(cluster, name) and server.lsn >= best
+            for name, server in cluster.postgres.items()
         )
         holder = cluster.dcs.keys.holder
         hangs = holder is not None and cluster.hosts[holder].replay_hangs

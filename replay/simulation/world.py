@@ -156,7 +156,7 @@ class SimulatedCluster:
         self.unfenced: set[MemberName] = set()
         """Members whose PostgreSQL has survived its guard (see `fakes.invariants`)."""
 
-        self._acquired_at: dict[MemberName, Instant] = {}
+        self.reachable_in_election: dict[MemberName, set[MemberName]] = {}
         self.left_by_pause: set[MemberName] = set()
         """Those of `unfenced` whose guard a pause has disarmed."""
 
@@ -699,12 +699,9 @@ class SimulatedCluster:
         """
         return self._healthy_since.get(name, math.inf)
 
-    def is_link_healthy(self, one: MemberName, other: MemberName) -> bool:
+    def _is_link_healthy(self, one: MemberName, other: MemberName) -> bool:
         disturbed_at = self._disturbed_at.get(frozenset((one, other)), -math.inf)
-        return (
-            self._acquired_at.get(one, self.now)
-            > disturbed_at + invariants.QUERIED_WITHIN
-        )
+        return self.now > disturbed_at + invariants.QUERIED_WITHIN
 
     def _update_health(self) -> None:
         for name, other in product(self.left_by_pause, self.members):
@@ -788,7 +785,9 @@ class SimulatedCluster:
     def on_lease_granted(self, name: MemberName, until: Instant) -> None:
         self.first_lease_at = min(self.first_lease_at, self.scheduler.now)
         if self.now >= self.lease_until.get(name, 0.0):
-            self._acquired_at[name] = self.now
+            self.reachable_in_election[name] = {
+                other for other in self.members if self._is_link_healthy(name, other)
+            }
         self.lease_until[name] = max(until, self.lease_until.get(name, until))
 
     def on_following(self, name: MemberName, upstream: MemberName) -> None:
