@@ -36,7 +36,8 @@ def exclude_published_hangs(
             is_lasting = (
                 whole.end_evidence == "open" or whole.until - at >= MIN_RECOVERY
             )
-            if status.state == "running" and is_lasting:
+            has_responded = status.state == "running" and status.lsn is not None
+            if has_responded and is_lasting:
                 since = at
     if since is not None:
         yield replace(whole, since=since)
