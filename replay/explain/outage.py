@@ -72,6 +72,7 @@ _START_DESCRIPTIONS = {
         "for a while)"
     ),
     "key": "its leader key disappeared (writes may have stopped earlier)",
+    "probe": "other members no longer found its primary (writes may have stopped earlier)",
     "open": "writes have not stopped",
 }
 

@@ -5,14 +5,17 @@ needs evidence that there was none at both of its ends.
 """
 
 from functools import partial
-from typing import NamedTuple
+from itertools import pairwise
+from typing import Literal, NamedTuple
 
+from regnal.messages.base import MemberName
 from regnal.messages.dcs_changes import LeaderElected
 from regnal.messages.host import StallNoticed
 from regnal.messages.postgres import (
     PostgresPromoted,
     ReplicationEnded,
 )
+from regnal.messages.probes import PeersProbed
 from regnal.replay.evidence.coverage import find_end_of_watch
 from regnal.replay.evidence.evidence import Timestamp
 from regnal.replay.evidence.inferred_terms import (
@@ -42,7 +45,7 @@ class KnownStop(NamedTuple):
     """A time by which writes had stopped."""
 
     at: Timestamp
-    evidence: EndEvidence
+    evidence: EndEvidence | Literal["probe"]
 
 
 def may_have_begun_earlier(context: OutageContext) -> bool:
@@ -154,6 +157,8 @@ def find_known_stop(context: OutageContext) -> KnownStop:
         if context.outage.successor == context.member or context.was_paused:
             down = (at for at in _list_published_downtimes(context) if at >= stop.at)
             return KnownStop(next(down, end), "observed")
+        if (missed := _find_probed_stop(context, stop.at)) is not None:
+            return KnownStop(missed, "probe")
     elif stop.evidence == "standbys" and context.run is None and term is not None:
         # Streams also end in a crash recovery, after which writes resume until a shutdown.
         stopping = find_stopping_time(evidence, term)
@@ -165,6 +170,18 @@ def find_known_stop(context: OutageContext) -> KnownStop:
         ):
             return KnownStop(stopping, "observed")
     return stop
+
+
+def _find_probed_stop(context: OutageContext, since: Timestamp) -> Timestamp | None:
+    """Return when probes ceased to find the former leader a primary, if one did after `since`."""
+    probes = (
+        (probe.timestamp, (peer.role, peer.state) == ("primary", "running"))
+        for probe in context.evidence.between(since, context.end, PeersProbed)
+        for peer in probe.content.peers
+        if peer.name == context.member
+    )
+    stops = (at for (_, ran), (at, runs) in pairwise(probes) if ran and not runs)
+    return max(stops, default=None)
 
 
 def find_known_end(context: OutageContext) -> Timestamp:
@@ -227,21 +244,23 @@ def _is_failure_noticed_after_stall(context: OutageContext) -> bool:
 
 def _is_stream_end_noticed_after_stall(context: OutageContext) -> bool:
     """Return True if the standby that dates the outage had just resumed from a stall."""
-    evidence, at = context.evidence, context.writes_ended
-    ended = evidence.first(at, at, ReplicationEnded)
-    since, until = at - MAX_FENCING_DELAY, at + MAX_FENCING_DELAY
-    if ended is None:
-        return False
-    return evidence.first(since, until, StallNoticed, member=ended.member) is not None
+    at = context.writes_ended
+    ended = context.evidence.first(at, at, ReplicationEnded)
+    return ended is not None and _find_stall(context, ended.member, at) is not None
 
 
 def _find_stall_before_resumption(context: OutageContext) -> Timestamp | None:
     """Return the start of a stall at whose end the successor saw writes resume, or None."""
-    since, until = context.end - MAX_FENCING_DELAY, context.end + MAX_FENCING_DELAY
     successor = context.outage.successor
-    if successor is None:
-        return None
-    stall = context.evidence.first(since, until, StallNoticed, member=successor)
+    return None if successor is None else _find_stall(context, successor, context.end)
+
+
+def _find_stall(
+    context: OutageContext, member: MemberName, ended: Timestamp
+) -> Timestamp | None:
+    """Return the start of the member's stall that ended at about that time, or None."""
+    since, until = ended - MAX_FENCING_DELAY, ended + MAX_FENCING_DELAY
+    stall = context.evidence.first(since, until, StallNoticed, member=member)
     return None if stall is None else stall.timestamp - get_stall_duration(stall)
 
 

@@ -72,11 +72,7 @@ def draw_run(seed):
         # Deleting the key of a leader that cannot react is unsafe (docs/safety.md).
         at += 0.5 if kind == "delete_leader_key" else 0
     kinds = {one.kind for one in faults}
-    if "cut_from_store" in kinds and kinds & {
-        "freeze_daemon",
-        "kill_daemon",
-        "kill_host",
-    }:
+    if "cut_from_store" in kinds and kinds & {"freeze_daemon", "kill_daemon"}:
         faults = [one for one in faults if one.kind != "delete_leader_key"]
     return RunSpec(NAMES, seed, sort_faults(faults), random.choice(MODES))
 
