@@ -20,7 +20,12 @@ TOLERANCE = 1.0
 TAKEOVER_AFTER = 2.0
 """Seconds for which a disconnected leader runs but confirms no commits. Only events count them."""
 
-REQUESTED_STOPS = ("cluster_restored", "major_upgrade", "upgrade_abandoned")
+REQUESTED_STOPS = (
+    "cluster_restored",
+    "major_upgrade",
+    "upgrade_abandoned",
+    "upgrade_interrupted",
+)
 """Causes for which the daemons record an incident only if the term ends."""
 
 COMPLETIONS = ("failover.completed/", "switchover.completed/")
