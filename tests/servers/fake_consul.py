@@ -103,6 +103,7 @@ class ConsulAgent:
 
         class Handler(BaseHTTPRequestHandler):
             protocol_version = "HTTP/1.1"
+            disable_nagle_algorithm = True  # or the body waits 40 ms for an ACK
 
             def respond(self) -> None:
                 agent._handle(self)

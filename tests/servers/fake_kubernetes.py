@@ -62,6 +62,7 @@ class KubernetesApi:
 
         class Handler(BaseHTTPRequestHandler):
             protocol_version = "HTTP/1.1"
+            disable_nagle_algorithm = True  # or the body waits 40 ms for an ACK
 
             def respond(self) -> None:
                 api._handle(self)
