@@ -91,6 +91,9 @@ def kubernetes(account: ServiceAccount) -> KeyReader:
             query = f"{kind}?labelSelector=cluster-name%3D{scope}"
             for item in account.request_as_admin("GET", query)["items"]:
                 metadata = item["metadata"]
+                leader = (metadata.get("annotations") or {}).get("leader")
+                if metadata["name"] == f"{scope}-sync" and not leader:
+                    continue  # empty, except for the term record
                 for part in ("annotations", "labels"):
                     for name, text in (metadata.get(part) or {}).items():
                         if name not in ("session", "replaces"):
