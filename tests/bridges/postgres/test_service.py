@@ -162,7 +162,8 @@ def test_expected_wait_event_names_exist(primary: MemberHarness) -> None:
     """WAIT-05: PostgreSQL occasionally renames wait events."""
     waits = sql(primary.options, "SELECT name FROM pg_wait_events")
     lowercase = {name.lower() for (name,) in waits}
-    names = set(re.findall(r"'(\w+)'", PROBE_QUERY))
+    (listed,) = re.findall(r"wait_event\) IN\s+\((.*?)\)", PROBE_QUERY)
+    names = set(re.findall(r"\w+", listed))
     assert names - lowercase == {"walwritelock"}  # the name up to version 12
     assert set(WAL_WAIT_EVENTS) - {name for (name,) in waits} == {"RecoveryWalAll"}
 
