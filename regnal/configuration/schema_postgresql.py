@@ -221,7 +221,7 @@ _SHARED: dict[str, Node] = {
         Text(),
         is_critical=True,
         description=(
-            "A command that runs before a promotion. If it fails, another member "
+            "A command that runs before a promotion. If it fails, another member with as much WAL "
             "becomes the leader."
         ),
         risk="Its run time extends the write outage.",

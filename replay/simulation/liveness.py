@@ -13,7 +13,7 @@ other healthy members must allow it. There are some special cases:
   No member is while a restarted daemon may have allowed the leader to continue before
   its restart.
 - A member whose promotion is bound to fail is not able to lead, and its claim of `sync` does not
-  count against the others.
+  count against the others. In asynchronous mode, they must not discard its WAL.
 - In synchronous mode, a majority must be healthy after the DCS has lost its data.
 - A member whose data are obsolete after a major version upgrade is not able to lead.
 
@@ -234,7 +234,11 @@ def _may_lead(
     if not settings.is_synchronous:
         status = cluster.dcs.keys.status
         lag = (status.optime if status else 0) - server.lsn
-        return lag <= settings.maximum_lag_on_failover
+        return lag <= settings.maximum_lag_on_failover and not any(
+            cluster.hosts[one].has_failing_hook
+            and cluster.postgres[one].lsn > server.lsn
+            for one in others
+        )
     if not cluster.has_all_acknowledged(name):
         return False
     sync = cluster.dcs.keys.sync
