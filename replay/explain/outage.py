@@ -25,6 +25,7 @@ from regnal.replay.evidence.decoding import BackendCrashed
 from regnal.replay.evidence.evidence import Timestamp
 from regnal.replay.evidence.history_postgres import SHUTDOWN_DETECTION_TIME
 from regnal.replay.explain.outage_bounds import (
+    KnownStop,
     find_known_end,
     find_known_stop,
     find_possible_joint_stall,
@@ -93,7 +94,7 @@ def measure_outage(context: OutageContext) -> Outage:
             certainty="at_least",
             how="the next primary accepted writes before the former one stopped",
         )
-    since, evidence = min(before.until, context.end), before.end_evidence
+    since, evidence = KnownStop(min(before.until, context.end), before.end_evidence)
     certainty, known_end = _choose_certainty(context), context.end
     if certainty == "at_least":
         since, evidence = find_known_stop(context)

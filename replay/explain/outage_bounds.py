@@ -42,7 +42,7 @@ _LAST_SIGNS: tuple[EndEvidence, ...] = ("still", "last_record", "last_sign")
 
 
 class KnownStop(NamedTuple):
-    """A time by which writes had stopped."""
+    """The time from which an outage is counted, and the evidence for it."""
 
     at: Timestamp
     evidence: EndEvidence | Literal["probe"]
