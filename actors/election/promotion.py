@@ -31,6 +31,11 @@ A host that loses power, or is cut off in one direction, does not close its conn
 WAL receivers then appear to stream from it until wal_receiver_timeout (60 s).
 """
 
+HANDOVER_STREAM_TIMEOUT = 5.0
+"""The same for an open stream after a handover. The former leader was running a moment
+ago, so a busy disk or network is the likely cause, and giving up fails the switchover.
+"""
+
 YIELDED_REASON = because("GAVE_WAY")
 
 
@@ -159,15 +164,18 @@ def wait_for_the_last_record(
     target_lsn = state.cluster.status.optime if state.cluster.status else 0
     if state.position >= target_lsn:
         return None
-    if state.postgres.replication_state != "streaming" and not _was_handed_over(state):
+    streams = state.postgres.replication_state == "streaming"
+    if not streams and not _was_handed_over(state):
         return None
+    is_expected = streams and _was_handed_over(state)
+    timeout = HANDOVER_STREAM_TIMEOUT if is_expected else LAST_RECORD_TIMEOUT
     awaited = state.race.awaited
     if awaited is None or (awaited.wanted, awaited.position) != (
         target_lsn,
         state.position,
     ):
         awaited = AwaitedRecord(wanted=target_lsn, position=state.position, since=now)
-    if state.observed_at >= awaited.since + LAST_RECORD_TIMEOUT:
+    if state.observed_at >= awaited.since + timeout:
         return None
     assert state.settings is not None
     if now >= awaited.since + state.settings.retry_timeout:

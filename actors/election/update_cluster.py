@@ -156,8 +156,8 @@ def _update_unclaimed_lease(
 
     The right ends when `sync` changes, and in a pause, during which an administrator may
     promote any member. A successor that acquires the lease has shown that it is running,
-    so its time to claim `sync` starts again. Its own waits before the claim do not count
-    toward that time (TAKE-14).
+    so its time to claim `sync` starts again. Its usual waits before the claim do not count
+    toward that time, but a stalled WAL stream does (TAKE-14).
     """
     unclaimed, sync = state.takeover.unclaimed, cluster.sync
     if unclaimed is None:

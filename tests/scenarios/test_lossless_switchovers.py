@@ -5,12 +5,20 @@ import os
 import signal
 import subprocess
 import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
 from regnal.demo.cluster import SCOPE, DemoMember
 from tests.servers.etcd import needs_etcd
-from tests.servers.members import ScenarioCluster, postmaster_pid
+from tests.servers.members import (
+    ScenarioCluster,
+    backends,
+    journal_messages,
+    last_record,
+    postmaster_pid,
+)
 
 pytestmark = [
     pytest.mark.server,
@@ -20,6 +28,8 @@ pytestmark = [
 ]
 
 ROUNDS = 6
+DISK_STALL = 1.5
+"""Seconds for which the candidate writes no WAL after it has acquired the lease."""
 
 
 @pytest.fixture(scope="module")
@@ -66,6 +76,29 @@ def test_switchover_loses_no_rows_when_the_candidate_stops_streaming(
         cluster.wait("a leader", lambda: cluster.cluster.leader() is not None)
         cluster.wait_for_commits()
         assert cluster.writer.missing_rows() == []
+
+
+def test_switchover_waits_for_a_candidate_whose_disk_is_busy(
+    cluster: ScenarioCluster,
+) -> None:
+    """SYNC-20: the last WAL is late, but the connection that delivers it is open."""
+    cluster.ctl("edit-config", SCOPE, "--force", "-s", "synchronous_mode=off")
+    candidate = cluster.replicas()[0]
+    (receiver,), start = backends(candidate, "walreceiver"), last_record(candidate)
+    words = ("switchover", SCOPE, "--candidate", candidate.name, "--force")
+    receiver.suspend()
+    with ThreadPoolExecutor() as pool:
+        switchover = pool.submit(cluster.ctl, *words)
+        cluster.wait(
+            "the handover",
+            lambda: bool(journal_messages(candidate, "leader_acquired", start)),
+        )
+        time.sleep(DISK_STALL)
+        receiver.resume()
+        switchover.result()
+    assert journal_messages(candidate, "release_leader", start) == []
+    assert cluster.leader() is candidate
+    assert cluster.writer.missing_rows() == []
 
 
 def test_scheduled_switchover_promotes_no_member_during_a_pause(

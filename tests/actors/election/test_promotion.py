@@ -90,6 +90,8 @@ TRANSFERRED = with_postgres(
 last WAL records.
 """
 
+STILL_STREAMING = replace(TRANSFERRED, postgres=STUCK.postgres)
+
 NO_FIRST_STANDBYS = replace(
     SYNC_CHOSEN,
     observed_at=NOW - 0.5,
@@ -206,6 +208,20 @@ FIRING_CASES = {
         rules.wait_for_the_last_record,
         replace(TRANSFERRED, observed_at=NOW - 1.9),
         (ObservePostgres,),
+    ),
+    "SYNC-20: the stream is open, and the disk may be busy": RuleCase(
+        rules.wait_for_the_last_record, STILL_STREAMING, (ObservePostgres,)
+    ),
+    "SYNC-20: the open stream has delivered nothing for 5 s": RuleCase(
+        rules.leave_a_lease_without_the_last_record,
+        replace(
+            STILL_STREAMING,
+            race=replace(
+                STUCK.race,
+                awaited=AwaitedRecord(wanted=950, position=900, since=NOW - 5),
+            ),
+        ),
+        (ReleaseLeader,),
     ),
     "SYNC-20: the former leader has more WAL": RuleCase(
         rules.leave_a_lease_without_the_last_record, TRANSFERRED, (ReleaseLeader,)
