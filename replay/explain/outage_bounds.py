@@ -172,14 +172,21 @@ def find_known_stop(context: OutageContext) -> KnownStop:
     return stop
 
 
+def _list_probed_roles(
+    evidence: Evidence, member: MemberName, since: Timestamp, until: Timestamp
+) -> list[tuple[Timestamp, bool]]:
+    """Return the time of each probe of a member, and whether it found a running primary."""
+    return [
+        (probe.timestamp, (peer.role, peer.state) == ("primary", "running"))
+        for probe in evidence.between(since, until, PeersProbed)
+        for peer in probe.content.peers
+        if peer.name == member
+    ]
+
+
 def _find_probed_stop(context: OutageContext, since: Timestamp) -> Timestamp | None:
     """Return when probes ceased to find the former leader a primary, if one did after `since`."""
-    probes = (
-        (probe.timestamp, (peer.role, peer.state) == ("primary", "running"))
-        for probe in context.evidence.between(since, context.end, PeersProbed)
-        for peer in probe.content.peers
-        if peer.name == context.member
-    )
+    probes = _list_probed_roles(context.evidence, context.member, since, context.end)
     stops = (at for (_, ran), (at, runs) in pairwise(probes) if ran and not runs)
     return max(stops, default=None)
 
