@@ -21,7 +21,10 @@ from regnal.replay.evidence.heartbeats import (
     find_final_heartbeat,
     was_taken_over_in_silence,
 )
-from regnal.replay.evidence.polled_roles import find_polled_interruptions
+from regnal.replay.evidence.polled_roles import (
+    find_polled_interruptions,
+    list_probed_roles,
+)
 from regnal.replay.evidence.published_hangs import exclude_published_hangs
 from regnal.replay.evidence.terms import LeadershipTerm
 from regnal.replay.evidence.write_interval import WriteInterval
@@ -258,11 +261,8 @@ def _date_final_loss(
     if not lost:
         return None
     last = max(lost)
-    if any(
-        (peer.name, peer.role, peer.state) == (leader, "primary", "running")
-        for probe in evidence.between(last + JOINT_EXIT_TOLERANCE, until, PeersProbed)
-        for peer in probe.content.peers
-    ):
+    probes = list_probed_roles(evidence, leader, last + JOINT_EXIT_TOLERANCE, until)
+    if any(is_primary for _, is_primary in probes):
         return None
     return min(one for one in lost if one > last - KEY_EXPIRY_TOLERANCE)
 

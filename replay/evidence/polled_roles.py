@@ -1,6 +1,6 @@
-"""Read from observers' polls of the REST API whether a member was a running primary.
+"""Read from polls and probes of the REST API whether a member was a running primary.
 
-During a DCS outage a member cannot publish its state, so only these polls show a demotion.
+During a DCS outage a member cannot publish its state, so only these show a demotion.
 """
 
 from collections.abc import Iterator
@@ -8,6 +8,7 @@ from collections.abc import Iterator
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.observer import DaemonsAsked
 from regnal.messages.postgres import ReplicationEnded
+from regnal.messages.probes import PeersProbed
 from regnal.replay.evidence.evidence import Evidence, Timestamp
 from regnal.replay.evidence.write_interval import WriteInterval
 
@@ -29,6 +30,18 @@ def list_polled_roles(
                 yield poll.timestamp, False
             elif daemon.role in ("primary", "master") and daemon.state == "running":
                 yield poll.timestamp, True
+
+
+def list_probed_roles(
+    evidence: Evidence, member: MemberName, since: Timestamp, until: Timestamp
+) -> list[tuple[Timestamp, bool]]:
+    """Return the time of each probe of a member, and whether it found a running primary."""
+    return [
+        (probe.timestamp, (peer.role, peer.state) == ("primary", "running"))
+        for probe in evidence.between(since, until, PeersProbed)
+        for peer in probe.content.peers
+        if peer.name == member
+    ]
 
 
 def find_polled_interruptions(

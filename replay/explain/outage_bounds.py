@@ -15,7 +15,6 @@ from regnal.messages.postgres import (
     PostgresPromoted,
     ReplicationEnded,
 )
-from regnal.messages.probes import PeersProbed
 from regnal.replay.evidence.coverage import find_end_of_watch
 from regnal.replay.evidence.evidence import Timestamp
 from regnal.replay.evidence.inferred_terms import (
@@ -27,7 +26,7 @@ from regnal.replay.evidence.inferred_terms import (
     find_stopping_time,
 )
 from regnal.replay.evidence.outages import RELATED_WINDOW
-from regnal.replay.evidence.polled_roles import list_polled_roles
+from regnal.replay.evidence.polled_roles import list_polled_roles, list_probed_roles
 from regnal.replay.evidence.write_interval import EndEvidence
 from regnal.replay.evidence.write_intervals import (
     MAX_FENCING_DELAY,
@@ -172,21 +171,9 @@ def find_known_stop(context: OutageContext) -> KnownStop:
     return stop
 
 
-def _list_probed_roles(
-    evidence: Evidence, member: MemberName, since: Timestamp, until: Timestamp
-) -> list[tuple[Timestamp, bool]]:
-    """Return the time of each probe of a member, and whether it found a running primary."""
-    return [
-        (probe.timestamp, (peer.role, peer.state) == ("primary", "running"))
-        for probe in evidence.between(since, until, PeersProbed)
-        for peer in probe.content.peers
-        if peer.name == member
-    ]
-
-
 def _find_probed_stop(context: OutageContext, since: Timestamp) -> Timestamp | None:
     """Return when probes ceased to find the former leader a primary, if one did after `since`."""
-    probes = _list_probed_roles(context.evidence, context.member, since, context.end)
+    probes = list_probed_roles(context.evidence, context.member, since, context.end)
     stops = (at for (_, ran), (at, runs) in pairwise(probes) if ran and not runs)
     return max(stops, default=None)
 
