@@ -43,6 +43,8 @@ from tests.actors.election.views import (
     with_settings,
 )
 
+OVERDUE = AwaitedRecord(wanted=950, position=900, since=NOW - 5)
+
 
 def steps_towards_promotion(view: Election) -> list[type]:
     steps = (AcquireLeader, TakeOverLeader, BecomePrimary)
@@ -131,10 +133,9 @@ def test_no_promotion_in_a_switchover_without_the_shutdown_checkpoint() -> None:
 
     assert steps_towards_promotion(left_at(900)) == [BecomePrimary]
     behind = left_at(950)
-    overdue = AwaitedRecord(wanted=950, position=900, since=NOW - 2)
     assert_nothing_happens(
         still_on_its_way=behind,
-        never_arrives=replace(behind, race=replace(behind.race, awaited=overdue)),
+        never_arrives=replace(behind, race=replace(behind.race, awaited=OVERDUE)),
     )
 
 
@@ -147,8 +148,7 @@ def test_switchover_in_a_pause_needs_the_shutdown_checkpoint_too() -> None:
         return with_request(given, leader="pg2", candidate="pg1")
 
     def overdue(given: Election) -> Election:
-        awaited = AwaitedRecord(wanted=950, position=900, since=NOW - 2)
-        return replace(given, race=replace(given.race, awaited=awaited))
+        return replace(given, race=replace(given.race, awaited=OVERDUE))
 
     assert steps_towards_promotion(left_at(900)) == [BecomePrimary]
     assert steps_towards_promotion(overdue(left_at(950, "off"))) == [BecomePrimary]
@@ -390,9 +390,8 @@ def test_votes_of_a_lost_election_do_not_count_in_a_later_switchover() -> None:
         given = decide(given, message).state
 
     final = LeaderStatus(optime=950, left_by="pg3")
-    overdue = AwaitedRecord(wanted=950, position=900, since=NOW - 2)
     given = with_lease_until(with_cluster(given, leader="pg1", status=final), NOW + 30)
-    given = replace(given, race=replace(given.race, awaited=overdue))
+    given = replace(given, race=replace(given.race, awaited=OVERDUE))
     assert WriteSync not in emitted_types(given)
     assert ReleaseLeader in emitted_types(given)
 
