@@ -4,7 +4,12 @@ They do not pass through the DCS, so they remain evidence while it is down.
 """
 
 from regnal.messages.base import MemberName, Seconds
-from regnal.messages.takeover import LeaderFellSilent, LeaderHeardAgain, TakeoverDue
+from regnal.messages.takeover import (
+    LeaderEnded,
+    LeaderFellSilent,
+    LeaderHeardAgain,
+    TakeoverDue,
+)
 from regnal.replay.evidence.evidence import Evidence, Timestamp
 from regnal.replay.evidence.terms import LeadershipTerm
 
@@ -37,7 +42,17 @@ def find_final_heartbeat(evidence: Evidence, term: LeadershipTerm) -> Timestamp 
     status = evidence.last_status(term.holder, until)
     has_published = status is not None and status.timestamp > beat + PUBLISH_TOLERANCE
     is_back = has_published or evidence.first(beat, until, LeaderHeardAgain)
-    return None if is_back else beat
+    return None if is_back or _was_heard_to_its_end(evidence, beat, until) else beat
+
+
+def _was_heard_to_its_end(
+    evidence: Evidence, since: Timestamp, until: Timestamp
+) -> bool:
+    """Return True if a standby noticed no silence before the guard reported the primary's end."""
+    return any(
+        evidence.first(since, until, LeaderFellSilent, member=ended.member) is None
+        for ended in evidence.between(since + PUBLISH_TOLERANCE, until, LeaderEnded)
+    )
 
 
 def was_taken_over_in_silence(

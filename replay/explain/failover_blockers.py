@@ -357,7 +357,7 @@ def _find_no_eligible_candidate(context: OutageContext) -> Iterator[CauseFinding
             ]
         },
         tuple(last.values()),
-        detail=", ".join(reasons),
+        detail=", ".join(dict.fromkeys(reasons)),
         certainty="probable" if unjudged else "shown",
         missing=tuple(f"the journal of {name}" for name in unjudged),
         duration=duration,

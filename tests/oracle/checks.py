@@ -169,8 +169,9 @@ def check_concurrent(report, view, truth):
     for fault in truth.lasting if view.name == "all" else ():
         if fault.period.overlap(period_of(report)) < 2 * TOLERANCE:
             continue
-        if fault.kind == "store_outage" and fault.period.seconds < 2 * DETECTION_TIME:
-            continue
+        lasted = min(fault.period.until, period_of(report).until) - fault.period.since
+        if fault.kind == "store_outage" and lasted < 2 * DETECTION_TIME:
+            continue  # No request need have failed by the end of the report.
         later = [one.period for one in truth.lasting if one.member == fault.member]
         if fault.kind == "stall" and any(
             abs(one.since - fault.period.until) < 0.1
