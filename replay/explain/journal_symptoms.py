@@ -9,6 +9,7 @@ from typing import Literal
 
 from regnal.messages.base import MemberName
 from regnal.messages.cluster import FailoverRequest
+from regnal.messages.fencing import GuardFenced
 from regnal.messages.frozen import replace
 from regnal.messages.host import StallNoticed
 from regnal.messages.lease import LeaseRefused, LeaseUnconfirmed
@@ -168,6 +169,10 @@ def _find_failed_start(context: OutageContext) -> Symptom | None:
     skipped = context.skipped_recovery
     if skipped is not None and skipped.timestamp <= failed.timestamp:
         return None  # The daemon aborted the start.
+    if context.evidence.first(
+        since, failed.timestamp, GuardFenced, member=context.member
+    ):
+        return None  # The guard killed a server that may have started.
     intent, reason = failed.content.intent, failed.content.reason
     is_restart = intent == "restart_in_place" and reason.code in (
         "START_FAILED",

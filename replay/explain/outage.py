@@ -29,6 +29,7 @@ from regnal.replay.explain.outage_bounds import (
     find_known_end,
     find_known_stop,
     find_possible_joint_stall,
+    find_possible_recovery,
     is_dated_by_announcement,
     is_last_sign_unseen,
     is_restart_seen_in_dcs,
@@ -113,6 +114,8 @@ def measure_outage(context: OutageContext) -> Outage:
     )
     if context.outage.unseen_successors:
         end = "the last time that these journals show the leader key"
+    elif find_possible_recovery(context) is not None:
+        end = "the first time at which the primary may have recovered"
     # The daemon sees a backend crash and the end of its recovery only by polling.
     crash = context.evidence.first(
         before.until, before.until, BackendCrashed, member=context.member

@@ -193,7 +193,7 @@ def find_known_end(context: OutageContext) -> Timestamp:
         polled = (at for at, is_primary in polls if not is_primary)
         return max((*down, *polled), default=since)
     if (successor := context.outage.successor) is None:
-        return end
+        return find_possible_recovery(context) or end
     if _may_have_missed_a_leader(context):
         return since
     if not evidence.covers(successor, end):
@@ -207,6 +207,24 @@ def find_known_end(context: OutageContext) -> Timestamp:
         return acquired if _was_key_watched(context, acquired) else since
     stalled_at = _find_stall_before_resumption(context)
     return min(stalled_at, end) if stalled_at and stalled_at > since else end
+
+
+def find_possible_recovery(context: OutageContext) -> Timestamp | None:
+    """Return from when a leader that kept its key may have accepted writes again, although the
+    journals end without showing that. Return None if nothing suggests it.
+    """
+    if context.outage.ended is not None or context.has_term_ended:
+        return None
+    if (run := context.run) is not None:
+        is_unwatched = context.next_run is None and _may_have_started_unwatched(context)
+        return run.last if is_unwatched else None
+    withdrawn_at = None
+    for before, status in pairwise(context.evidence.published.get(context.member, ())):
+        if status.is_unresponsive or status.state != "running":
+            withdrawn_at = None
+        elif before.is_unresponsive and status.timestamp > context.writes_ended:
+            withdrawn_at = status.timestamp
+    return withdrawn_at
 
 
 def _list_published_downtimes(context: OutageContext) -> list[Timestamp]:

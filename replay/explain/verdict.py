@@ -30,7 +30,10 @@ from regnal.replay.explain.data_loss import calculate_loss
 from regnal.replay.explain.findings import CauseAnalysis, CauseFinding
 from regnal.replay.explain.minor_causes import DEFAULT_CAUSES
 from regnal.replay.explain.outage import measure_outage, split_into_phases
-from regnal.replay.explain.outage_bounds import was_resumed_manually
+from regnal.replay.explain.outage_bounds import (
+    find_possible_recovery,
+    was_resumed_manually,
+)
 from regnal.replay.explain.outage_context import OutageContext
 from regnal.replay.explain.report import (
     EpisodeTold,
@@ -181,12 +184,11 @@ def summarize_incident(
         parts += _describe_restarted_standbys(context)
         parts.append(_describe_takeover(context, analysis))
         measured = measure_outage(context)
-        more = f", and still were at {format_clock(context.end)}, when the journals end"
         parts.append(
             describe_duration(measured)
             + describe_caveats(measured, outage.member)
             + describe_pg_upgrade_time(context)
-            + (more if outage.ended is None else "")
+            + (_describe_open_end(context) if outage.ended is None else "")
         )
         if (wait := measured.commit_wait) is not None:
             parts.append(
@@ -346,6 +348,12 @@ def _describe_takeover(context: OutageContext, analysis: CauseAnalysis) -> str:
         if was_resumed_manually(context):
             why = " by a manual promotion during a pause"
     return describe_successor(outage.member, outage.successor, timeline) + why
+
+
+def _describe_open_end(context: OutageContext) -> str:
+    if (at := find_possible_recovery(context)) is not None:
+        return f", and may have resumed after {format_clock(at)}"
+    return f", and still were at {format_clock(context.end)}, when the journals end"
 
 
 def _describe_blocker(analysis: CauseAnalysis) -> str:

@@ -78,9 +78,16 @@ def compare_events(found, journals):
         )
         is_long = bound != "at_least" and seconds > reported + waited + TOLERANCE
         is_short = bound != "at_most" and seconds < reported - TOLERANCE
-        # A standby has no symptom of a hang that the leader could not publish.
-        is_hang = incident.outage and incident.outage.before.end_evidence == "silent"
-        if is_long or (is_short and not is_hang):
+        # A standby has no symptom of a hang or a stop that the leader could not publish.
+        last = incident.outage and incident.outage.before
+        is_unseen = last and (
+            last.end_evidence == "silent"
+            or (
+                event.id.startswith("switchover.")
+                and evidence.state(last.member, "store", last.until) == "unreachable"
+            )
+        )
+        if is_long or (is_short and not is_unseen):
             source = f"{event.id} of {event.reporter} ({event.data.get('symptom')})"
             yield f"{source} has {seconds} s, but the report {reported:.2f} s ({bound})"
 
