@@ -557,7 +557,7 @@ def _convert_fencing_time(
 def _find_first_stream_end(
     evidence: Evidence, span: StateSpan, run: RunSpan, until: Timestamp
 ) -> Timestamp | None:
-    """Return when the first standby lost its stream from this primary, or None.
+    """Return when the first standby lost its stream from this primary for good, or None.
 
     Streams that end after the leader key changed are ignored, because they belong to
     another leader. So are streams that end after `until`: a host without power closes
@@ -573,11 +573,14 @@ def _find_first_stream_end(
         ),
         default=run.last + STREAM_END_WINDOW,
     )
+    since, until = max(span.since, run.last - 1), min(key_gone, until)
     ended = [
         event.timestamp
-        for event in evidence.between(
-            max(span.since, run.last - 1), min(key_gone, until), ReplicationEnded
-        )
+        for event in evidence.between(since, until, ReplicationEnded)
         if event.member != span.member
+        and not any(
+            one.state == "streaming" and event.timestamp < one.since < until
+            for one in evidence.spans_of(event.member, "replication")
+        )
     ]
     return min(ended, default=None)

@@ -61,7 +61,7 @@ def select(found, name):
         return None
 
 
-def compare_events(found, journals):
+def compare_events(found, journals, was_dcs_down):
     """Yield a description of each event whose outage contradicts the report."""
     evidence = found.evidence
     promotions = evidence.between(evidence.start, evidence.end, PostgresPromoted)
@@ -84,7 +84,10 @@ def compare_events(found, journals):
             last.end_evidence == "silent"
             or (
                 event.id.startswith("switchover.")
-                and evidence.state(last.member, "store", last.until) == "unreachable"
+                and (
+                    was_dcs_down(last.until)
+                    or evidence.state(last.member, "store", last.until) == "unreachable"
+                )
             )
         )
         if is_long or (is_short and not is_unseen):

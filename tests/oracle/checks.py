@@ -1,5 +1,6 @@
 """Find the statements of reports that the truth contradicts."""
 
+from functools import partial
 from math import inf
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -68,7 +69,7 @@ def check_view(journals, view, truth):
         directories = {name: journals / name for name in view.members}
         for text in (
             *compare_lists(found, directories, found.list_incidents()),
-            *compare_events(found, directories),
+            *compare_events(found, directories, partial(was_dcs_down, truth)),
         ):
             yield Finding("disagreement", text)
     for one in found.problems:
@@ -84,6 +85,11 @@ def check_view(journals, view, truth):
         and view.name == "all"
     ):
         yield Finding("missed primary", str(truth.two_primaries[0]))
+
+
+def was_dcs_down(truth, timestamp):
+    outages = (one.period for one in truth.lasting if one.kind == "store_outage")
+    return any(one.since <= timestamp - EPOCH <= one.until for one in outages)
 
 
 def period_of(report):
