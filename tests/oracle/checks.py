@@ -87,8 +87,12 @@ def check_view(journals, view, truth):
         yield Finding("missed primary", str(truth.two_primaries[0]))
 
 
+def list_dcs_outages(truth):
+    return [one.period for one in truth.lasting if one.kind == "store_outage"]
+
+
 def was_dcs_down(truth, timestamp):
-    outages = (one.period for one in truth.lasting if one.kind == "store_outage")
+    outages = list_dcs_outages(truth)
     return any(one.since <= timestamp - EPOCH <= one.until for one in outages)
 
 
@@ -254,7 +258,7 @@ def time_to_notice(gap, view, truth):
     is_unwatched = kinds & UNWATCHED or {"pause", "stop_daemon"} <= kinds
     if view.name == "down" or (is_unwatched and len(kinds) > 1):
         # No key expires while the DCS is down.
-        outages = (one.period for one in truth.lasting if one.kind == "store_outage")
+        outages = list_dcs_outages(truth)
         return TTL + DETECTION_TIME + sum(max(0, gap.overlap(one)) for one in outages)
     if view.name == "cut":
         return 2 * DETECTION_TIME

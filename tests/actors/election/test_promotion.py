@@ -107,6 +107,11 @@ PROMOTED_AND_DOWN = replace(
     FAILED_PROMOTION, phase="stopped", control=control("in production")
 )
 
+
+def awaiting(given, record):
+    return replace(given, race=replace(given.race, awaited=record))
+
+
 FIRING_CASES = {
     "SYNC-15: another standby was chosen before the lease request": RuleCase(
         rules.leave_a_lease_that_sync_does_not_allow, NOT_IN_SYNC, (ReleaseLeader,)
@@ -166,24 +171,12 @@ FIRING_CASES = {
     ),
     "ELEC-27, P-ELEC-20: the last records come nearer": RuleCase(
         rules.wait_for_the_last_record,
-        replace(
-            STUCK,
-            race=replace(
-                STUCK.race,
-                awaited=AwaitedRecord(wanted=950, position=890, since=NOW - 9),
-            ),
-        ),
+        awaiting(STUCK, AwaitedRecord(wanted=950, position=890, since=NOW - 9)),
         (ObservePostgres,),
     ),
     "ELEC-27: a wait for another leader's WAL does not apply": RuleCase(
         rules.wait_for_the_last_record,
-        replace(
-            STUCK,
-            race=replace(
-                STUCK.race,
-                awaited=AwaitedRecord(wanted=940, position=900, since=NOW - 9),
-            ),
-        ),
+        awaiting(STUCK, AwaitedRecord(wanted=940, position=900, since=NOW - 9)),
         (ObservePostgres,),
     ),
     "ELEC-27: the stream appears active but delivers nothing": RuleCase(
@@ -214,12 +207,8 @@ FIRING_CASES = {
     ),
     "SYNC-20: the open stream has delivered nothing for 5 s": RuleCase(
         rules.leave_a_lease_without_the_last_record,
-        replace(
-            STILL_STREAMING,
-            race=replace(
-                STUCK.race,
-                awaited=AwaitedRecord(wanted=950, position=900, since=NOW - 5),
-            ),
+        awaiting(
+            STILL_STREAMING, AwaitedRecord(wanted=950, position=900, since=NOW - 5)
         ),
         (ReleaseLeader,),
     ),
