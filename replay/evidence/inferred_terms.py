@@ -258,13 +258,27 @@ def _date_final_loss(
     """Return when the last streams began to end together, or None if none ended or a later
     probe found a running primary.
     """
-    if not lost:
+    if not lost or _has_outlived_stream(evidence, leader, max(lost), until):
         return None
-    last = max(lost)
-    probes = list_probed_roles(evidence, leader, last + JOINT_EXIT_TOLERANCE, until)
-    if any(is_primary for _, is_primary in probes):
-        return None
-    return min(one for one in lost if one > last - KEY_EXPIRY_TOLERANCE)
+    return min(one for one in lost if one > max(lost) - KEY_EXPIRY_TOLERANCE)
+
+
+def find_final_stream_end(
+    evidence: Evidence, leader: MemberName, since: Timestamp, until: Timestamp
+) -> Timestamp | None:
+    """Return the first end of a stream after which no probe found a running primary, or None."""
+    ends = (one.timestamp for one in evidence.between(since, until, ReplicationEnded))
+    return next(
+        (at for at in ends if not _has_outlived_stream(evidence, leader, at, until)),
+        None,
+    )
+
+
+def _has_outlived_stream(
+    evidence: Evidence, leader: MemberName, ended: Timestamp, until: Timestamp
+) -> bool:
+    probes = list_probed_roles(evidence, leader, ended + JOINT_EXIT_TOLERANCE, until)
+    return any(is_primary for _, is_primary in probes)
 
 
 def _find_stream_loss_after(
@@ -292,8 +306,7 @@ def _find_stream_loss_after(
         for elected in evidence.between(key_lost, promoted, LeaderElected)
     ):
         return None  # The promotion ended a later term.
-    ended = evidence.first(key_lost, promoted, ReplicationEnded)
-    return None if ended is None else ended.timestamp
+    return find_final_stream_end(evidence, leader, key_lost, promoted)
 
 
 def _split_at_restarts(

@@ -22,6 +22,7 @@ from regnal.replay.evidence.inferred_terms import (
     KEY_EXPIRY_TOLERANCE,
     MAX_PUBLISH_DELAY,
     estimate_last_alive,
+    find_final_stream_end,
     find_late_wal,
     find_stopping_time,
 )
@@ -151,8 +152,8 @@ def find_known_stop(context: OutageContext) -> KnownStop:
             stop = KnownStop(min(context.next_run.started, end), "observed")
     if stop.evidence == "key":
         # A primary can outlive its key.
-        if streams := evidence.first(stop.at, end, ReplicationEnded):
-            return KnownStop(streams.timestamp, "standbys")
+        if lost := find_final_stream_end(evidence, context.member, stop.at, end):
+            return KnownStop(lost, "standbys")
         if context.outage.successor == context.member or context.was_paused:
             down = (at for at in _list_published_downtimes(context) if at >= stop.at)
             return KnownStop(next(down, end), "observed")
