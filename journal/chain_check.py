@@ -81,12 +81,14 @@ class Damage(NamedTuple):
         return self.what == "unfinished" and self.segment.name == COALESCE_FILE
 
     def __str__(self) -> str:
+        # The text can quote a damaged line, which must not control the terminal.
+        text = "".join(c if c.isprintable() else "?" for c in self.text)
         if not self.first:
-            return f"{self.segment.name}, byte {self.offset}: {self.text}"
+            return f"{self.segment.name}, byte {self.offset}: {text}"
         records = f"record {self.first}"
         if self.last > self.first:
             records = f"records {self.first} to {self.last}"
-        return f"{self.segment.name}, byte {self.offset}: {records} {self.text}"
+        return f"{self.segment.name}, byte {self.offset}: {records} {text}"
 
 
 class CheckedLine(NamedTuple):

@@ -191,3 +191,11 @@ def test_huge_record_does_not_prevent_a_report(tmp_path: Path) -> None:
         )
         found = render_all(write_journals({"pg2": forged}, str(tmp_path / str(size))))
         assert found.incidents
+
+
+@pytest.mark.parametrize("command", ["show", "verify"])
+def test_unreadable_line_is_quoted_without_control_characters(tmp_path, command):
+    (tmp_path / "journal-000000000001.jsonl").write_bytes(b'{"n":1,\x1bc}\n' * 2)
+    result = CliRunner().invoke(regnal, ["journal", command, str(tmp_path)])
+    assert '{"n":1,?c}' in result.output
+    assert "\x1b" not in result.output
