@@ -19,6 +19,7 @@ from regnal.journal.encoding import (
     chain_hash,
 )
 from regnal.journal.paths import COALESCE_FILE, RecordNumber, parse_segment_path
+from regnal.journal.printable import replace_unprintable
 from regnal.messages.base import Bytes
 
 DamageKind = Literal[
@@ -82,7 +83,7 @@ class Damage(NamedTuple):
 
     def __str__(self) -> str:
         # The text can quote a damaged line, which must not control the terminal.
-        text = "".join(c if c.isprintable() else "?" for c in self.text)
+        text = replace_unprintable(self.text)
         if not self.first:
             return f"{self.segment.name}, byte {self.offset}: {text}"
         records = f"record {self.first}"

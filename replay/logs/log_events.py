@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from itertools import chain, islice
 
+from regnal.journal.printable import replace_unprintable
 from regnal.messages.base import Seconds
 from regnal.messages.masking import masked_text
 from regnal.replay.logs.error_lines import classify_error_line
@@ -561,6 +562,4 @@ def sanitize_text(text: str) -> str:
     safe for a terminal and for a report that is passed on.
     """
     shown = masked_text(text[: 2 * MAX_TEXT_LENGTH])[:MAX_TEXT_LENGTH].rstrip("\r\n")
-    if shown.isprintable():
-        return shown
-    return "".join(c if c.isprintable() else "�" for c in shown)
+    return replace_unprintable(shown, "�")

@@ -10,6 +10,7 @@ from regnal.bridges.http.options import ClientOptions
 from regnal.bridges.nats.options import NatsOptions
 from regnal.journal.appender import ChainHead
 from regnal.journal.metadata import RecordedConfiguration
+from regnal.journal.printable import replace_unprintable
 from regnal.journal.progress import Progress
 from regnal.messages.base import MemberName
 from regnal.messages.frozen import frozen
@@ -81,7 +82,7 @@ class CollectedSources:
         """Record a problem. Unprintable characters are replaced, because the text is
         untrusted.
         """
-        shown = "".join(c if c.isprintable() else "?" for c in text)
+        shown = replace_unprintable(text)
         self.problems.append(SourceProblem(code, subject, shown))
 
 
