@@ -7,6 +7,7 @@ from pydantic_core import to_json
 
 from regnal.events.text import round_floats
 from regnal.journal.chain_check import Damage
+from regnal.journal.printable import replace_unprintable
 from regnal.journal.reader import JournalRecord
 
 MAXIMUM_VALUE_LENGTH = 160
@@ -34,7 +35,8 @@ def format_record(record: JournalRecord, *, is_full: bool) -> str:
     if repeats and isinstance(repeats, int):
         label += f" x{repeats + 1}"
     text = " ".join(_format_values(values, is_full=is_full))
-    return f"{number:>8}  {timestamp}  {source:<20}  {label:<32}  {text}".rstrip()
+    line = f"{number:>8}  {timestamp}  {source:<20}  {label:<32}  {text}"
+    return replace_unprintable(line.rstrip())
 
 
 def format_damage(damage: Damage) -> str:
@@ -67,7 +69,8 @@ def _summarize(fields: Mapping[str, Any]) -> tuple[str, str, Mapping[str, Any]]:
 def _format_values(values: Mapping[str, Any], *, is_full: bool) -> Iterator[str]:
     for name, value in values.items():
         shown = value if is_full else round_floats(value)
-        text = shown if isinstance(shown, str) else to_json(shown).decode()
+        is_plain = isinstance(shown, str) and shown.isprintable()
+        text = shown if is_plain else to_json(shown).decode()
         if not is_full and len(text) > MAXIMUM_VALUE_LENGTH:
             text = f"{text[:MAXIMUM_VALUE_LENGTH]}…"
         yield f"{name}={text}"
