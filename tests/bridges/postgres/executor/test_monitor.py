@@ -522,7 +522,8 @@ def test_a_standby_that_starts_with_more_than_configured_is_pending(
     primary.do(
         RestartPostgres(role="primary", upstream=None, timeout=60.0), PostgresStarted
     )
-    standby.do(start_standby(primary), PostgresStarted)
+    # Before PostgreSQL 14, the standby exits at the change, possibly during its start.
+    standby.outcome_of(standby.send(start_standby(primary)))
     sql(primary.options, "CHECKPOINT")
     # After replaying the change, the standby cannot start with a lower value.
     standby.observe_until(

@@ -828,10 +828,12 @@ def test_standby_with_an_incomplete_record_eventually_follows(
     third.observe_until(is_streaming, "streamed")
     crash_within_a_record(primary, third, standby)
     standby.do(PROMOTE, PostgresPromoted)
+    # PostgreSQL 12 restarts to follow, and then has no receive position until it connects.
+    received = third.observe().received_lsn
+    assert received is not None
     # A standby that has an upstream gets too little time to read a record of this size.
     for upstream in (None, upstream_of(standby)):
         third.do(FollowUpstream(upstream=upstream, timeout=30.0), UpstreamFollowed)
-    received = third.observe().received_lsn or 0
     while (standby.observe().write_lsn or 0) < received + WAL_FILE:
         sql(standby.options, BULK)
 
