@@ -1,6 +1,7 @@
 """Hypothesis strategies for every message type, derived from its pydantic fields."""
 
 import types
+from functools import partial
 from typing import Annotated, Any, Literal, Union, get_args, get_origin
 
 from hypothesis import strategies as st
@@ -22,7 +23,6 @@ _SIMPLE: dict[object, st.SearchStrategy[Any]] = {
     str: st.text(max_size=20).filter(_has_no_secret),
     bool: st.booleans(),
     int: st.integers(min_value=-(2**63), max_value=2**64),
-    float: st.floats(allow_nan=False),
     type(None): st.none(),
 }
 
@@ -31,14 +31,18 @@ _COMMANDS = st.sampled_from([None, "", "fetch %f %p"])
 """Shell commands without arguments that the journal would mask."""
 
 
-def values(annotation: Any) -> st.SearchStrategy[Any]:
+_ANY_FLOATS = st.floats(allow_nan=False)
+
+
+def values(annotation: Any, floats=_ANY_FLOATS) -> st.SearchStrategy[Any]:
     """Values of a field with this annotation."""
-    simple = _SIMPLE.get(annotation)
+    values_of = partial(values, floats=floats)
+    simple = floats if annotation is float else _SIMPLE.get(annotation)
     if simple is not None:
         return simple
     origin, arguments = get_origin(annotation), get_args(annotation)
     if origin is Annotated:
-        return values(arguments[0])
+        return values_of(arguments[0])
     if origin is Literal:
         return st.sampled_from(arguments)
     if origin in (Union, types.UnionType):
@@ -46,24 +50,28 @@ def values(annotation: Any) -> st.SearchStrategy[Any]:
             # In a `float | str` field, infinity is indistinguishable from "Infinity".
             finite = st.floats(allow_nan=False, allow_infinity=False)
             return st.one_of(
-                [finite if one is float else values(one) for one in arguments]
+                [finite if one is float else values_of(one) for one in arguments]
             )
-        return st.one_of([values(one) for one in arguments])
+        return st.one_of([values_of(one) for one in arguments])
     if origin is tuple and arguments[-1] is Ellipsis:
-        return st.lists(values(arguments[0]), max_size=3).map(tuple)
+        return st.lists(values_of(arguments[0]), max_size=3).map(tuple)
     if origin is tuple:
-        return st.tuples(*map(values, arguments))
+        return st.tuples(*map(values_of, arguments))
     if issubclass(annotation, tuple):
-        return st.builds(annotation, *map(values, annotation.__annotations__.values()))
+        return st.builds(
+            annotation, *map(values_of, annotation.__annotations__.values())
+        )
     assert issubclass(annotation, BaseModel), annotation
-    return models(annotation)
+    return models(annotation, floats)
 
 
-def models(model_type: type[BaseModel]) -> st.SearchStrategy[Any]:
+def models(model_type: type[BaseModel], floats=_ANY_FLOATS) -> st.SearchStrategy[Any]:
     return st.builds(
         model_type,
         **{
-            name: _COMMANDS if name.endswith("_command") else values(field.annotation)
+            name: _COMMANDS
+            if name.endswith("_command")
+            else values(field.annotation, floats)
             for name, field in model_type.model_fields.items()
         },
     )

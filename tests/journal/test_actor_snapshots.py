@@ -46,9 +46,10 @@ def test_actor_state_round_trips_through_snapshot(
     actor: ActorDefinition[Any], data: st.DataObject
 ) -> None:
     message_types = [w for w in MESSAGE_TYPES.values() if issubclass(w, actor.handles)]
-    received = data.draw(
-        st.lists(st.sampled_from(message_types).flatmap(models), max_size=5)
-    )
+    # Actors quote timers in reasons, where infinity reads back as text. No timer is infinite.
+    finite = st.floats(-1e18, 1e18)
+    messages = st.sampled_from(message_types).flatmap(lambda one: models(one, finite))
+    received = data.draw(st.lists(messages, max_size=5))
     state = actor.initial("pg1")
     assert restored(actor, state) == state
     for number, message in enumerate(received, 1):
