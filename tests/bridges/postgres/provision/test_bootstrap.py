@@ -519,6 +519,8 @@ def test_a_cluster_is_recovered_from_a_backup_and_its_archive(
     assert not (member.options.data_dir / "recovery.signal").exists()
     # Archiving starts only after the bootstrap is complete.
     assert (sandbox / "archived").read_text().strip() == "0"
+    # After a reload, the archiver of PostgreSQL 12 sleeps until the next segment or minute.
+    sql(member.options, "SELECT pg_switch_wal()")
     member.wait_until((archive / "00000002.history").exists)
     assert (
         "restore_command"
