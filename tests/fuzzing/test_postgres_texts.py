@@ -248,6 +248,7 @@ def test_any_synchronous_standby_names_is_parsed_or_rejected(text: str) -> None:
 
 @many_examples
 @given(TEXTS, NUMERALS)
+@example("0B", "0B")
 def test_other_program_output_raises_no_error(text: str, number: str) -> None:
     parse_output(f"postgres (PostgreSQL) {number}")
     parse_postmaster_options(f'/bin/postgres "-c" "{text}={number}" --{text}')

@@ -188,7 +188,7 @@ def _factor(unit: str) -> tuple[str, int] | None:
 
 def _base_factor(unit: str) -> tuple[str, int] | None:
     """Return the kind and factor of a base unit, which can be a multiple such as `8kB`."""
-    match = re.fullmatch(r"(\d*)([A-Za-z]+)", unit)
+    match = re.fullmatch(r"([1-9][0-9]{0,8})?([A-Za-z]+)", unit)
     if match is None:
         return None
     factor = _factor(match[2])
