@@ -12,10 +12,8 @@ from regnal.messages.cluster import FailoverRequest
 from regnal.messages.fencing import GuardFenced
 from regnal.messages.frozen import replace
 from regnal.messages.host import StallNoticed
-from regnal.messages.lease import LeaseRefused, LeaseUnconfirmed
 from regnal.messages.operations import DemotePostgres, IntentFailed
 from regnal.messages.postgres import PostmasterExited
-from regnal.messages.takeover import TakeoverDue
 from regnal.replay.evidence.decoding import (
     BackendCrashed,
     DataLossNoticed,
@@ -29,8 +27,8 @@ from regnal.replay.evidence.write_intervals import has_adopted_primary
 from regnal.replay.explain import symptoms
 from regnal.replay.explain.cause_rules import SIGKILL
 from regnal.replay.explain.certificates import find_certificate_error
-from regnal.replay.explain.dcs_data_loss import detect_dcs_restore, detect_dcs_wipe
 from regnal.replay.explain.dcs_scope import determine_scope
+from regnal.replay.explain.key_loss import find_key_losses
 from regnal.replay.explain.message_text import describe_reason
 from regnal.replay.explain.missing_leader import (
     JOINT_FAILURE_TOLERANCE,
@@ -62,7 +60,7 @@ def extract_journal_symptoms(context: OutageContext) -> Iterator[Symptom | None]
     yield find_upgrade_request(context)
     yield from _find_requests(context)
     yield from _find_demotions(context)
-    yield from _find_key_losses(context)
+    yield from find_key_losses(context)
     yield find_hang(context)
     yield find_disk_shortage(context)
     yield _find_failed_start(context)
@@ -294,34 +292,6 @@ def read_stall(stall: MemberEvent[StallNoticed]) -> Symptom:
         facts={"missing": stall.content.missing, "diagnosis": diagnosis.code},
         shown_by=(stall,),
     )
-
-
-def _find_key_losses(context: OutageContext) -> Iterator[Symptom | None]:
-    """Yield the signs that the leader lost its key before the lease expired."""
-    failures = context.renewal_failures
-    rejections = [
-        (failure, failure.content.holder)
-        for failure in failures
-        if isinstance(failure.content, LeaseRefused)
-        and failure.content.action == "renew"
-    ]
-    if rejections:
-        yield detect_dcs_wipe(context) or detect_dcs_restore(context)
-    # After an early takeover, another holder is no fault of the DCS.
-    takeover = context.evidence.first(context.outage.started, context.end, TakeoverDue)
-    for failure, holder in rejections:
-        if holder is None:
-            yield symptoms.KeyLoss(shown_by=(failure,))
-        elif holder != context.member and takeover is None:
-            yield symptoms.KeyLoss(
-                holder=holder, facts={"holder": holder}, shown_by=(failure,)
-            )
-    may_have_expired = any(
-        isinstance(one.content, LeaseUnconfirmed) for one in failures
-    )
-    retake = context.key_retake_step
-    if retake and context.demotion_reason == "LEASE_GONE" and not may_have_expired:
-        yield symptoms.KeyLoss(shown_by=(retake,))
 
 
 def _find_dcs_failure(context: OutageContext) -> Symptom | None:

@@ -37,7 +37,8 @@ def check_run(spec):
     """Simulate the run, and return a line for each finding in any of its views."""
     with TemporaryDirectory() as directory:
         result, truth = observe(spec, Path(directory))
-        assert not result.has_failed, result.reason
+        if result.has_failed:
+            return [f"failed simulation: {result.reason}"]
         return [
             f"{finding.kind} in {view}: {finding.text}"
             for view in draw_views(spec.seed, truth)

@@ -65,11 +65,17 @@ def draw_run(seed):
         target = random.choice(["@primary", "@primary", "@primary", "@standby"])
         targets = ("@standby" if kind == "switchover" else target,)
         duration = round(random.uniform(3, 50), 1) if KINDS[kind].lasts else 0.0
+        # Deleting the key of a leader that cannot react is unsafe (docs/safety.md). The
+        # simulator omits such a deletion, but only if the other fault comes first.
+        if kind == "delete_leader_key" and any(
+            one.at == round(at, 1) and one.kind in {"freeze_daemon", "kill_daemon"}
+            for one in faults
+        ):
+            at += 0.1
         faults.append(
             Fault(round(at, 1), kind, targets[: KINDS[kind].targets], duration)
         )
         at += random.choice([0, random.uniform(0, duration or 5)])
-        # Deleting the key of a leader that cannot react is unsafe (docs/safety.md).
         at += 0.5 if kind == "delete_leader_key" else 0
     kinds = {one.kind for one in faults}
     if "cut_from_store" in kinds and kinds & {"freeze_daemon", "kill_daemon"}:

@@ -2,6 +2,7 @@
 
 import pytest
 
+from regnal.replay.explain.investigation import Investigation
 from regnal.replay.simulation.faults import parse_fault
 from regnal.replay.simulation.run import RunSpec
 from tests.oracle.checks import check_run, check_view
@@ -30,7 +31,7 @@ ONCE_FAILED = (
     *(1798890055, 1798890124, 1798890132, 1798890159, 1798890194),
     *(1798890020, 1798897993007, 1798915996002, 1798915996056),
     *(1798915996111, 1798915996137, 1798915996177, 1798918807163, 1798918807167),
-    1798929715005,
+    *(1798929715005, 1798946595046, 1798946595100),
 )
 
 
@@ -74,6 +75,22 @@ def test_reports_of_a_primary_that_outlives_its_guard_are_true(mode):
 @pytest.mark.parametrize("seconds", [1.3, 1.5, 1.7, 1.9])
 def test_reports_of_a_leader_that_steps_down_and_resumes_are_true(seconds):
     assert check_run(run_of(MODES[2], f"35 cut_off @primary {seconds}")) == []
+
+
+@pytest.mark.parametrize(
+    ("faults", "cause"),
+    [
+        (("35 cut_from_store @primary 20", "36 delete_leader_key"), "dcs_key_deleted"),
+        (("35 delete_leader_key", "36 cut_off @primary 20"), "leader_not_heard"),
+    ],
+    ids=["unnoticed", "acquired again"],
+)
+@pytest.mark.parametrize("after", [2, 10])
+def test_cause_of_silent_standbys_after_a_deleted_key(tmp_path, faults, cause, after):
+    observe(run_of({**MODES[2], "takeover_after": after}, *faults), tmp_path)
+    found = Investigation({name: tmp_path / name for name in NAMES})
+    (incident,) = (one for one in found.incidents if one.outage)
+    assert found.build_report(incident).verdict.root == cause
 
 
 def test_each_check_notices_another_truth(tmp_path):
