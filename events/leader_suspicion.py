@@ -267,7 +267,8 @@ def _add(
         and request.is_due(envelope.wall_us)
     ):
         # A requested change of leader stops it on purpose, but does not silence its guard.
-        if term.stopping_at is None and is_dated:
+        # The guard's final packet can precede the stop by a whole checkpoint.
+        if term.stopping_at is None and is_dated and symptom != "postgres_exited":
             sign = "failed_at" if symptom in _HEARTBEAT_SYMPTOMS else "stopping_at"
             term = term.model_copy(update={sign: since})
         return _with(memory, term, None), []
