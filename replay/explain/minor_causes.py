@@ -426,15 +426,20 @@ def _explain_lost_key(
     evidence: Evidence, minor_incident: MinorIncident
 ) -> CauseFinding:
     """Determine whether the leader key was deleted, or expired while the daemon was
-    down or could not reach the DCS.
+    down, was stalled or could not reach the DCS.
     """
     member, at = minor_incident.member, minor_incident.started
     settings = evidence.settings(member, at)
-    needed = settings.get("ttl", DEFAULT_TTL)
-    if evidence.state(member, "store", at) == "unreachable":
-        # The last renewal can precede the last response by one cycle.
-        needed -= settings.get("loop_wait", DEFAULT_LOOP_WAIT)
+    ttl = settings.get("ttl", DEFAULT_TTL)
+    # The last renewal can precede the fault by one cycle.
+    shortest = ttl - settings.get("loop_wait", DEFAULT_LOOP_WAIT)
     since = at - RELATED_WINDOW
+    for stall in evidence.between(
+        since, minor_incident.ended, StallNoticed, member=member
+    ):
+        if stall.content.missing - max(0.0, stall.timestamp - at) >= shortest:
+            return find_cause(read_stall(stall))
+    needed = shortest if evidence.state(member, "store", at) == "unreachable" else ttl
     for span in evidence.overlapping(member, "store", "unreachable", since, at):
         if min(span.until or at, at) - find_onset(evidence, span) >= needed:
             return _explain_span_without_dcs(evidence, minor_incident, span)
