@@ -49,9 +49,17 @@ def compare_lists(found, journals, listed):
         if one.weight != "outage" or one.outage is None or one.cause in REQUESTED_STOPS:
             continue
         if recorded.keys().isdisjoint(one.recorded_as):
-            yield f"not recorded: {one.sentence}"
+            if not has_daemon_ended_in_crash_recovery(found, one):
+                yield f"not recorded: {one.sentence}"
         elif traced.isdisjoint(one.recorded_as) and one.name not in selected:
             yield f"no trace of {one.recorded_as}: {one.sentence}"
+
+
+def has_daemon_ended_in_crash_recovery(found, listed):
+    """A daemon records a backend crash as an incident only at the end of the recovery."""
+    outage = found.find(listed.name).outage
+    run = found.evidence.run_at(outage.member, outage.before.until)
+    return listed.cause == "backend_crashed" and run.last < (outage.ended or 0)
 
 
 def select(found, name):
