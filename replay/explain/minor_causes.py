@@ -27,6 +27,7 @@ from regnal.replay.evidence.inferred_terms import DEFAULT_TTL
 from regnal.replay.evidence.minor_incident import MinorIncident, has_found_shutdown
 from regnal.replay.evidence.standby_clusters import DEMOTION_WINDOW, find_request
 from regnal.replay.evidence.standbys import find_unexpected_exit
+from regnal.replay.evidence.write_intervals import get_stall_duration
 from regnal.replay.explain import symptoms
 from regnal.replay.explain.cause_rules import find_cause
 from regnal.replay.explain.certificates import find_certificate_error
@@ -437,7 +438,7 @@ def _explain_lost_key(
     for stall in evidence.between(
         since, minor_incident.ended, StallNoticed, member=member
     ):
-        if stall.content.missing - max(0.0, stall.timestamp - at) >= shortest:
+        if get_stall_duration(stall) - max(0.0, stall.timestamp - at) >= shortest:
             return find_cause(read_stall(stall))
     needed = shortest if evidence.state(member, "store", at) == "unreachable" else ttl
     for span in evidence.overlapping(member, "store", "unreachable", since, at):
