@@ -15,7 +15,7 @@ from regnal.messages.cluster import (
     StoreUnreachable,
     StoreWentBack,
 )
-from regnal.messages.dcs_commands import ReadCluster
+from regnal.messages.dcs_commands import ReadCluster, WriteConfig
 from regnal.messages.envelope import Envelope
 from regnal.messages.lease import (
     AcquireLeader,
@@ -68,6 +68,11 @@ class SimulatedDCSBridge:
         """
 
         self._next_delay: Seconds | None = None
+        self._config_writes: list[Envelope[Command]] = []
+        """The writes of `config` that have neither reached the DCS nor timed out, oldest first.
+
+        The upgrade rules send several at a time, and the production bridge keeps their order.
+        """
 
     def delay_next_request(self, seconds: Seconds) -> None:
         """Make the DCS apply the next write this much later, without a response."""
@@ -237,6 +242,10 @@ class SimulatedDCSBridge:
             if self._cluster.dcs.is_down or not network.can_deliver(me, DCS_ENDPOINT):
                 scheduler.after(RETRY_INTERVAL, retry)
                 return
+            if envelope in self._config_writes[1:]:
+                retry()
+                return
+            leave_queue()
             if delay is not None:
                 scheduler.after(delay, arrive_late)
                 return
@@ -247,6 +256,10 @@ class SimulatedDCSBridge:
                 return
             outcome = act()
             self._send_from_dcs(lambda: respond(outcome))
+
+        def leave_queue() -> None:
+            if envelope in self._config_writes:
+                self._config_writes.remove(envelope)
 
         def retry() -> None:
             if self._daemon.frozen:
@@ -273,6 +286,7 @@ class SimulatedDCSBridge:
             if done:
                 return
             done = True
+            leave_queue()
             if isinstance(command, ReleaseLeader | HandOverLeader):
                 # The request may still be applied, so use a new session, as
                 # bridges/dcs/etcd3 does.
@@ -286,6 +300,8 @@ class SimulatedDCSBridge:
             # The command is not sent, so it shows nothing about the DCS.
             self._member.emit(self._daemon, "dcs", build_unconfirmed(command), envelope)
             return
+        if isinstance(command, WriteConfig):
+            self._config_writes.append(envelope)
         self._send_to_dcs(arrive)
         scheduler.at(deadline, time_out)
 

@@ -381,6 +381,29 @@ def test_a_stuck_write_does_not_hold_up_the_lease(join: JoinCluster) -> None:
     local.emitter.wait_for_message(KeyWritten, cause=history)
 
 
+def test_a_write_of_the_configuration_does_not_overtake_a_stuck_one(join, monkeypatch):
+    """A restored DCS uses revisions twice, so the commit of an upgrade could otherwise replace
+    the record that abandons it.
+    """
+    local = join("ours")
+    write, released, written = local.bridge._dcs.write_config, threading.Event(), []
+    documents = [f'{{"ttl":{ttl}}}' for ttl in (30, 40, 50)]
+
+    def delay_the_first(document, revision, deadline):
+        if document == documents[0]:
+            released.wait(TIMEOUT)
+        written.append(document)
+        return write(document, revision, deadline)
+
+    monkeypatch.setattr(local.bridge._dcs, "write_config", delay_the_first)
+    for one in documents:
+        local.send(WriteConfig(document=one, if_revision=None, deadline=deadline_in()))
+    local.acquire()
+    released.set()
+    local.view(lambda view: view.config == documents[-1])
+    assert written == documents
+
+
 def test_unexpected_exception_gives_an_unknown_outcome_and_the_bridge_survives(
     join: JoinCluster,
 ) -> None:
