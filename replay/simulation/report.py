@@ -254,10 +254,10 @@ def _fault_lines(rows: Sequence[FaultStatistics]) -> list[str]:
 def _format_losses(report: CampaignReport, style: Style) -> list[str]:
     lines = []
     if report.lost:
-        lines.append(
-            f"{report.lost} of {report.acknowledged} acknowledged rows were lost: "
-            "asynchronous replication allows it (synchronous_mode does not)."
-        )
+        text = f"{report.lost} of {report.acknowledged} acknowledged rows were lost"
+        if not any(episode.result.lost for episode in report.failed):
+            text += ": asynchronous replication allows it (synchronous_mode does not)"
+        lines.append(f"{text}.")
     else:
         lines.append(f"None of {report.acknowledged} acknowledged rows was lost.")
     if report.stranded:

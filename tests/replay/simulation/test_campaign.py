@@ -144,6 +144,16 @@ def test_report_shows_frequency_and_duration_of_outages() -> None:
     assert "No safety invariant was violated" in text
 
 
+def test_loss_is_called_permitted_only_in_a_run_that_passed() -> None:
+    def describe(result):
+        episode = CampaignEpisode(RunSpec(NAMES, 7, ()), replace(result, lost=3))
+        report = CampaignReport(1.0, (episode,))
+        return format_campaign_report(report, lambda text, kind: text)
+
+    assert "were lost: asynchronous replication allows it" in describe(SUCCESS)
+    assert "were lost.\n" in describe(safety_violation("x"))
+
+
 def test_campaign_without_outages_is_reported_as_such() -> None:
     report = CampaignReport(5.0, ())
     text = format_campaign_report(report, lambda text, kind: text)
