@@ -3,6 +3,7 @@ effect is undone.
 """
 
 from collections.abc import Callable, Mapping
+from itertools import product
 from typing import Any, Protocol
 
 from regnal.messages.base import Command, MemberName, Message, Seconds
@@ -83,8 +84,8 @@ class FaultTarget(Protocol):
 
 
 RECHECK_INTERVAL: Seconds = 5.0
-"""Interval at which the simulated administrator checks whether to resume the cluster or
-restart a daemon that is still stopping.
+"""Interval at which the simulated administrator checks whether to resume the cluster, start a
+restored DCS or restart a daemon that is still stopping.
 """
 
 UndoFault = Callable[[], None]
@@ -505,7 +506,8 @@ def _restore_dcs(
     cluster: FaultTarget, names: tuple[str, ...], amount: float
 ) -> UndoFault:
     """Back up the DCS, and restore it when the fault ends. As the manual requires, a backup
-    is discarded if it predates the data from which the latest upgrade began.
+    is discarded if it predates the data from which the latest upgrade began, and the DCS stays
+    down while only members that cannot notice the restore would use it.
     """
     backup, system = cluster.dcs.keys, cluster.dcs.view().initialize
     upgraded_system = cluster.upgrade_operator.old_system
@@ -515,9 +517,33 @@ def _restore_dcs(
             return
         cluster.protect_configuration()
         cluster.dcs.go_down(backup)
-        cluster.scheduler.after(amount, lambda: _bring_dcs_up(cluster))
+        cluster.scheduler.after(amount, bring_up)
+
+    def bring_up() -> None:
+        if _could_revive_a_term(cluster):
+            cluster.scheduler.after(RECHECK_INTERVAL, bring_up)
+        else:
+            _bring_dcs_up(cluster)
 
     return end
+
+
+def _could_revive_a_term(cluster: FaultTarget) -> bool:
+    """Return True if a member has missed the last term, and no other can tell it or the DCS."""
+    terms = {
+        name: server.saved_view.term.number
+        for name, server in cluster.postgres.items()
+        if server.saved_view and server.saved_view.term
+    }
+    informed = {name for name in terms if terms[name] == max(terms.values())}
+    witnesses = list(filter(cluster.is_daemon_responsive, informed))
+    return not all(
+        any(
+            cluster.can_reach(*pair)
+            for pair in product(witnesses, (name, DCS_ENDPOINT))
+        )
+        for name in terms.keys() - informed
+    )
 
 
 def _bring_dcs_up(cluster: FaultTarget) -> None:

@@ -94,6 +94,7 @@ class SimulationState(Protocol):
     """For each member, those that it had reached for `QUERIED_WITHIN` when it acquired the lease."""
 
     left_by_pause: set[MemberName]
+    last_promoted: MemberName | None
     first_lease_at: Instant
     """The time at which the first lease was granted, or infinity if none was. A new
     cluster's first primary runs before that.
@@ -207,10 +208,12 @@ def verify_promotion(
     if _is_paused(state, name):
         return
     settings = state.settings_of(name)
+    # An election does not wait for a primary that an earlier one has replaced.
     running = [
         other
         for other in sorted(state.left_by_pause - {name})
         if state.postgres[other].accepts_writes
+        and state.last_promoted in (None, other)
         and other in state.reachable_in_election.get(name, ())
     ]
     _raise_if_violated(state, find_resume_violation(name, running))

@@ -158,6 +158,7 @@ class SimulatedCluster:
 
         self.reachable_in_election: dict[MemberName, set[MemberName]] = {}
         self.left_by_pause: set[MemberName] = set()
+        self.last_promoted: MemberName | None = None
         """Those of `unfenced` whose guard a pause has disarmed."""
 
         self.sync_of_last_primary: SyncState | None = None
@@ -771,6 +772,7 @@ class SimulatedCluster:
             self.clients.acknowledged = [r for r in self.acknowledged if r in rows]
             self._complete.clear()
         invariants.verify_promotion(self, name, is_manual=is_manual)
+        self.last_promoted = name
 
     def on_starting_primary(self, name: MemberName) -> None:
         invariants.verify_start(self, name)
