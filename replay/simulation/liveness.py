@@ -14,7 +14,8 @@ other healthy members must allow it. There are some special cases:
   its restart.
 - A member whose promotion is bound to fail is not able to lead, and its claim of `sync` does not
   count against the others. In asynchronous mode, they must not discard its WAL.
-- In synchronous mode, a majority must be healthy after the DCS has lost its data.
+- In synchronous mode, a majority must be healthy after the DCS has lost its data, and no member
+  that `sync` omits may have more WAL.
 - A member whose data are obsolete after a major version upgrade is not able to lead.
 
 Time is counted while no member accepts writes, some member is able to lead, and the
@@ -25,6 +26,7 @@ must expire first, so the count restarts. A member that has missed the end of a 
 restart its PostgreSQL, and the election may wait another `ttl` for its WAL.
 """
 
+from collections.abc import Collection
 from typing import Protocol
 
 from regnal.actors.shared.authority import Authority
@@ -179,6 +181,24 @@ def find_able_to_lead(cluster: LivenessState) -> list[MemberName]:
     return [name for name in healthy if _may_lead(cluster, name, healthy)]
 
 
+def find_omitted_member(
+    cluster: LivenessState, names: Collection[MemberName]
+) -> MemberName | None:
+    """Return the member with the most WAL if a `sync` key that was written back omits it.
+
+    It may have been synchronous last, so the others wait for it (KNOW-04).
+    """
+    sync = cluster.dcs.keys.sync
+    if sync is None or not is_recovered(sync):
+        return None
+    servers = cluster.postgres
+    best = max(
+        names,
+        key=lambda name: (servers[name].timeline, servers[name].lsn, sync.allows(name)),
+    )
+    return None if sync.allows(best) else best
+
+
 def _is_stopped_and_paused(cluster: LivenessState, name: MemberName) -> bool:
     daemon = cluster.members[name].daemon
     settings = daemon.member.facts.settings if daemon else None
@@ -247,6 +267,8 @@ def _may_lead(
     if sync is None or sync.leader is None:
         return len(others) == len(cluster.postgres) - 1
     if is_recovered(sync) and 2 * (len(others) + 1) <= len(cluster.postgres):
+        return False
+    if find_omitted_member(cluster, [name, *others]) not in (None, name):
         return False
     if settings.synchronous_mode != "quorum" or sync.leader == name:
         return sync.allows(name)

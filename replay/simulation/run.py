@@ -19,7 +19,11 @@ from regnal.bridges.dcs.etcd.backend import ETCD3
 from regnal.messages.base import Instant, MemberName, Seconds
 from regnal.replay.simulation.faults import Schedule, last_end
 from regnal.replay.simulation.invariants import InvariantViolation
-from regnal.replay.simulation.liveness import LeaderlessCheck
+from regnal.replay.simulation.liveness import (
+    LeaderlessCheck,
+    find_able_to_lead,
+    find_omitted_member,
+)
 from regnal.replay.simulation.scheduler import Livelock
 from regnal.replay.simulation.world import SimulatedCluster
 
@@ -130,6 +134,8 @@ def run_schedule(cluster: SimulatedCluster, schedule: Schedule) -> RunResult:
             cluster.repair_all()
             _acknowledge(cluster)
             reason = _run_until_recovered(cluster, leaderless)
+            if reason and _fail_over_manually(cluster):
+                reason = _run_until_recovered(cluster, leaderless)
         if reason:
             failure = "liveness"
     except InvariantViolation as error:
@@ -173,6 +179,17 @@ def _acknowledge(cluster: SimulatedCluster) -> None:
         settings = cluster.settings_of(name)
         if settings.crash_loop_limit or settings.min_time_between_failovers:
             cluster.acknowledge(name)
+
+
+def _fail_over_manually(cluster: SimulatedCluster) -> bool:
+    """Request the failover that docs/safety.md prescribes if no member may lead after data loss
+    in the DCS. Return True if that was the case.
+    """
+    candidate = find_omitted_member(cluster, cluster.members)
+    if candidate is None or cluster.primaries or find_able_to_lead(cluster):
+        return False
+    cluster.request_switchover(None, candidate)
+    return True
 
 
 def _run_until_recovered(cluster: SimulatedCluster, leaderless: LeaderlessCheck) -> str:

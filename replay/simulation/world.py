@@ -158,9 +158,9 @@ class SimulatedCluster:
 
         self.reachable_in_election: dict[MemberName, set[MemberName]] = {}
         self.left_by_pause: set[MemberName] = set()
-        self.last_promoted: MemberName | None = None
         """Those of `unfenced` whose guard a pause has disarmed."""
 
+        self.last_promoted: MemberName | None = None
         self.sync_of_last_primary: SyncState | None = None
         """The last `sync` key whose leader accepted writes."""
 
@@ -753,7 +753,9 @@ class SimulatedCluster:
         if server.role == "standby":
             # A promotion that the killed daemon has requested can still complete.
             return name not in self.guards
-        is_guarded = name in self.guards and invariants.has_time_left(self, name)
+        # A daemon that has not reached the DCS arms its guard without knowing the lease.
+        is_in_time = self.guards.get(name, math.inf) <= self.lease_until.get(name, 0.0)
+        is_guarded = is_in_time and invariants.has_time_left(self, name)
         granted = self.authority_of(name)
         return not is_fenced_again(name, self.dcs.keys, granted, is_guarded=is_guarded)
 
