@@ -1,5 +1,6 @@
 """The bridge between a simulated member and the simulated DCS."""
 
+from collections import defaultdict
 from collections.abc import Callable
 from functools import partial
 
@@ -15,8 +16,8 @@ from regnal.messages.cluster import (
     StoreUnreachable,
     StoreWentBack,
 )
-from regnal.messages.dcs_commands import ReadCluster, WriteConfig
-from regnal.messages.envelope import Envelope
+from regnal.messages.dcs_commands import ReadCluster
+from regnal.messages.envelope import Envelope, MessageId
 from regnal.messages.lease import (
     AcquireLeader,
     HandOverLeader,
@@ -68,10 +69,9 @@ class SimulatedDCSBridge:
         """
 
         self._next_delay: Seconds | None = None
-        self._config_writes: list[Envelope[Command]] = []
-        """The writes of `config` that have neither reached the DCS nor timed out, oldest first.
-
-        The upgrade rules send several at a time, and the production bridge keeps their order.
+        self._pending_writes: defaultdict[str, list[MessageId]] = defaultdict(list)
+        """For each key, the IDs of the writes that have neither reached the DCS nor timed out,
+        oldest first. The production bridge keeps their order.
         """
 
     def delay_next_request(self, seconds: Seconds) -> None:
@@ -236,13 +236,16 @@ class SimulatedDCSBridge:
         fault = scheduler.rng.choice(("lost", "late", "unanswered"))
         delay, self._next_delay = self._next_delay, None
         done = False
+        queue: list[MessageId] = []
+        if isinstance(command, WriteCommand):
+            queue = self._pending_writes[key_name_of(command)]
 
         def arrive() -> None:
             # A request that was sent arrives even if its sender has since died.
             if self._cluster.dcs.is_down or not network.can_deliver(me, DCS_ENDPOINT):
                 scheduler.after(RETRY_INTERVAL, retry)
                 return
-            if envelope in self._config_writes[1:]:
+            if envelope.id in queue[1:]:
                 retry()
                 return
             leave_queue()
@@ -258,8 +261,8 @@ class SimulatedDCSBridge:
             self._send_from_dcs(lambda: respond(outcome))
 
         def leave_queue() -> None:
-            if envelope in self._config_writes:
-                self._config_writes.remove(envelope)
+            if envelope.id in queue:
+                queue.remove(envelope.id)
 
         def retry() -> None:
             if self._daemon.frozen:
@@ -300,8 +303,7 @@ class SimulatedDCSBridge:
             # The command is not sent, so it shows nothing about the DCS.
             self._member.emit(self._daemon, "dcs", build_unconfirmed(command), envelope)
             return
-        if isinstance(command, WriteConfig):
-            self._config_writes.append(envelope)
+        queue.append(envelope.id)
         self._send_to_dcs(arrive)
         scheduler.at(deadline, time_out)
 
