@@ -321,7 +321,7 @@ def _was_handed_over(context: OutageContext) -> bool:
         member=context.member,
     )
     if transfer is not None:
-        return True
+        return transfer.content.to == context.outage.successor
     # The former leader's journal may be missing. On a clean shutdown, PostgreSQL sends
     # all its WAL to the connected standbys.
     term = context.outage.term

@@ -162,11 +162,8 @@ def _find_failed_start(context: OutageContext) -> Symptom | None:
     failed = context.evidence.first(
         since, context.end, IntentFailed, member=context.member
     )
-    if failed is None:
-        return None
-    skipped = context.skipped_recovery
-    if skipped is not None and skipped.timestamp <= failed.timestamp:
-        return None  # The daemon aborted the start.
+    if failed is None or failed.content.reason.code == "IN_PROGRESS":
+        return None  # A start that the daemon has aborted did not fail.
     if context.evidence.first(
         since, failed.timestamp, GuardFenced, member=context.member
     ):

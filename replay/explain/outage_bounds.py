@@ -117,7 +117,7 @@ def _may_have_missed_a_leader(context: OutageContext) -> bool:
 def may_have_begun_later(context: OutageContext) -> bool:
     """Return True if writes may have continued after `context.writes_ended`."""
     run, following = context.run, context.next_run
-    if _may_have_started_unwatched(context):
+    if _find_unwatched_start(context) is not None:
         return True
     if context.outage.before.end_evidence == "last_beat" and run and following:
         return run.run.boot == following.run.boot  # PostgreSQL can outlive its guard.
@@ -125,18 +125,25 @@ def may_have_begun_later(context: OutageContext) -> bool:
     return is_last_sign and not is_dated_by_announcement(context)
 
 
-def _may_have_started_unwatched(context: OutageContext) -> bool:
-    """Return True if the daemon ended during a start or a crash recovery of the primary, which
-    PostgreSQL finishes without it.
+def _find_unwatched_start(context: OutageContext) -> Timestamp | None:
+    """Return when the daemon ended or stalled during a start or a crash recovery of the primary,
+    which PostgreSQL finishes without it. Return None if it did not.
     """
-    run = context.run
-    if run is None or run.last >= context.end - RELATED_WINDOW:
-        return False
-    state = partial(context.evidence.state, context.member, timestamp=run.last)
-    is_starting = (
-        state("phase") in ("starting", "restarting") and state("lease") == "held"
+    if context.run is None:
+        return None
+    evidence, member = context.evidence, context.member
+    stalls = evidence.between(
+        context.writes_ended, context.run.last, StallNoticed, member=member
     )
-    return is_starting or state("postgres") == "starting"
+    absences = (one.timestamp - get_stall_duration(one) for one in stalls)
+    for at in (*absences, context.run.last):
+        state = partial(evidence.state, member, timestamp=at)
+        is_starting = state("postgres") == "starting" or (
+            state("phase") in ("starting", "restarting") and state("lease") == "held"
+        )
+        if is_starting and at < context.end - RELATED_WINDOW:
+            return at
+    return None
 
 
 def find_known_stop(context: OutageContext) -> KnownStop:
@@ -216,9 +223,8 @@ def find_possible_recovery(context: OutageContext) -> Timestamp | None:
     """
     if context.outage.ended is not None or context.has_term_ended:
         return None
-    if (run := context.run) is not None:
-        is_unwatched = context.next_run is None and _may_have_started_unwatched(context)
-        return run.last if is_unwatched else None
+    if context.run is not None:
+        return _find_unwatched_start(context) if context.next_run is None else None
     withdrawn_at = None
     for before, status in pairwise(context.evidence.published.get(context.member, ())):
         if status.is_unresponsive or status.state != "running":

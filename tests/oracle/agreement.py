@@ -20,6 +20,9 @@ TOLERANCE = 1.0
 TAKEOVER_AFTER = 2.0
 """Seconds for which a disconnected leader runs but confirms no commits. Only events count them."""
 
+SUSPICION_POLL_INTERVAL = 3.0
+"""Seconds between the polls of a standby that has lost its stream."""
+
 REQUESTED_STOPS = (
     "cluster_restored",
     "major_upgrade",
@@ -84,7 +87,10 @@ def compare_events(found, journals, was_dcs_down):
         waited = (
             TAKEOVER_AFTER if event.data.get("symptom") == "heartbeat_timeout" else 0
         )
-        is_long = bound != "at_least" and seconds > reported + waited + TOLERANCE
+        unseen = measure_unseen_restarts(found, incident.outage)
+        is_long = (
+            bound != "at_least" and seconds > reported + waited + unseen + TOLERANCE
+        )
         is_short = bound != "at_most" and seconds < reported - TOLERANCE
         # A standby has no symptom of a hang or a stop that the leader could not publish.
         last = incident.outage and incident.outage.before
@@ -101,6 +107,18 @@ def compare_events(found, journals, was_dcs_down):
         if is_long or (is_short and not is_unseen):
             source = f"{event.id} of {event.reporter} ({event.data.get('symptom')})"
             yield f"{source} has {seconds} s, but the report {reported:.2f} s ({bound})"
+
+
+def measure_unseen_restarts(found, outage):
+    """Return the time from the start of the earlier outages that a standby may take for this one."""
+    if outage is None:
+        return 0
+    last = outage.before
+    for earlier in reversed([one.outage for one in found.incidents if one.outage]):
+        is_brief = last.until - last.since < SUSPICION_POLL_INTERVAL
+        if is_brief and earlier.after == last and earlier.member == last.member:
+            last = earlier.before
+    return outage.before.until - last.until
 
 
 def list_completions(journals):
