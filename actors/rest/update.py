@@ -2,6 +2,7 @@
 decisions.
 """
 
+from regnal.actors.foreign.provisional_lease import has_leased_as_replaced_primary
 from regnal.actors.rest.state import RestState
 from regnal.actors.shared import member_status
 from regnal.actors.shared.lease import (
@@ -65,7 +66,7 @@ def update(
         rest = replace(rest, dcs_last_seen=envelope.wall_us // 1_000_000)
     rest = _update_served_lease(rest, message, envelope.at)
     if rest.awaits_claim and rest.authority(envelope.at) in ("holder", "foreign"):
-        rest = replace(rest, awaits_claim=False)
+        rest = replace(rest, awaits_claim=has_leased_as_replaced_primary(rest))
     match message:
         case ClusterObserved() | StoreAnswered():
             return _mark_dcs_reachable(rest, envelope.at)
