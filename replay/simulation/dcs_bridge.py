@@ -39,6 +39,9 @@ RETRY_INTERVAL = 0.5
 RECONNECTED_WITHIN = (0.1, 0.5)
 """Minimum and maximum seconds to reestablish a watch once the DCS is reachable again."""
 
+QUEUE_DELAY = 0.002
+"""Seconds by which a write is held back while an earlier one to its key is pending."""
+
 MAX_LATE_DELAY = 20.0
 """Maximum delay, in seconds, of a late request. It is long enough for the sender to
 have timed out.
@@ -246,7 +249,7 @@ class SimulatedDCSBridge:
                 scheduler.after(RETRY_INTERVAL, retry)
                 return
             if envelope.id in queue[1:]:
-                retry()
+                scheduler.after(QUEUE_DELAY, arrive)
                 return
             leave_queue()
             if delay is not None:

@@ -273,7 +273,7 @@ def test_host_whose_observer_stalled_during_the_failover_was_frozen() -> None:
         "the host of b was frozen (the observer on it did not run for 28.4 s)" in output
     )
     # A frozen daemon alone would cost Regnal about 3 s.
-    assert "in a simulation, 19.6 s without writes" in output
+    assert "in a simulation, 19.8 s without writes" in output
 
 
 @pytest.mark.parametrize(("end", "count"), [("20:38:15", 0), ("20:38:34", 1)])
