@@ -259,11 +259,14 @@ def _find_published_reason(context: OutageContext) -> Symptom | None:
     unavailable or was on the disk that filled up.
     """
     reason: symptoms.FullDisk | symptoms.PostmasterExit | symptoms.DaemonStop
+    fenced = context.fenced or context.evidence.first(
+        context.just_before, context.end, GuardFenced, member=context.member
+    )
     match context.step_down_reason:
         case StepDownReason(code="DISK_FULL", directory=directory):
             reason = symptoms.FullDisk(facts={"disk": {"path": directory}})
         # The leader also publishes this reason if its own guard killed PostgreSQL.
-        case StepDownReason(code="POSTGRES_CRASHED") as crash if context.fenced is None:
+        case StepDownReason(code="POSTGRES_CRASHED") as crash if fenced is None:
             reason = symptoms.PostmasterExit(
                 signal=crash.signal,
                 status=crash.status,

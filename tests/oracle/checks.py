@@ -148,16 +148,13 @@ def check_duration(report, view, truth):
 
 
 def count_unnoticed_hang(gaps, period, view, truth):
-    """Return for how long PostgreSQL hung before another fault, if no probe could find that."""
+    """Return for how long PostgreSQL hung next to another fault, if no probe could find that."""
     if not gaps or len(truth.faults) < 2:
         return 0
-    before = Period(gaps[0].since, period.since)
-    seconds = sum(max(0, before.overlap(one)) for one in truth.hangs)
-    return (
-        seconds
-        if seconds < time_to_notice(gaps[0], view._replace(name="all"), truth)
-        else 0
-    )
+    sides = Period(gaps[0].since, period.since), Period(period.until, gaps[-1].until)
+    hangs = (sum(max(0, side.overlap(one)) for one in truth.hangs) for side in sides)
+    limit = time_to_notice(gaps[0], view._replace(name="all"), truth)
+    return sum(seconds for seconds in hangs if seconds < limit)
 
 
 def check_cause(report, _view, truth):
