@@ -186,15 +186,22 @@ def install_the_upgraded_data(
 def release_the_lease_with_obsolete_data(
     state: Election, now: Instant
 ) -> RuleResult[Election] | None:
-    """Release the lease of a stopped server whose data are obsolete (UPG-04)."""
-    if state.obsolete_data is None or has_postmaster(state) or state.busy is not None:
+    """Release the lease of a stopped server whose data are obsolete (UPG-04).
+
+    An undo needs the lease for the held-back member, also from a leader that has not yet
+    installed the upgraded data (UPG-07).
+    """
+    reason, record = state.obsolete_data, state.upgrade.record
+    if record is not None and record.step == "undoing" and record.held != state.member:
+        reason = reason or because("UPGRADE_UNDO", held=record.held)
+    if reason is None or has_postmaster(state) or state.busy is not None:
         return None
     if not state.has_lease or state.lease.asking:
         return None
     return RuleResult(
         replace(state, lease=replace(state.lease, asking="release")),
         emitted=(release_lease_command(state, now),),
-        facts={"reason": state.obsolete_data},
+        facts={"reason": reason},
     )
 
 

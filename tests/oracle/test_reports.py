@@ -38,7 +38,6 @@ ONCE_FAILED = (
 
 KNOWN_ERRORS = {
     1798915996111: "too short in View(name='one'",
-    1798967000029: "too short in View(name='one'",
     1798967000532: "too long in View(name='down'",
 }
 """Seeds with three faults whose duration is wrong without the former leader's journal."""

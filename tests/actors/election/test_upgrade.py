@@ -201,6 +201,11 @@ FIRING_CASES = {
         during(CRASHED, BY_PG2),
         (ReleaseLeader,),
     ),
+    "the undo precedes the installation": RuleCase(
+        upgrade.release_the_lease_with_obsolete_data,
+        during(CRASHED, UNDOING.changed(held="pg3")),
+        (ReleaseLeader,),
+    ),
     "cannot be linked": RuleCase(
         upgrade.clone_over_obsolete_data, UNLINKABLE, (ReinitializeMember,)
     ),
@@ -287,6 +292,9 @@ NON_FIRING_CASES = {
     ),
     "not committed": RuleCase(upgrade.install_the_upgraded_data, READY),
     "has no lease": RuleCase(upgrade.release_the_lease_with_obsolete_data, OLD_STANDBY),
+    "held back for the undo": RuleCase(
+        upgrade.release_the_lease_with_obsolete_data, during(CRASHED, UNDOING)
+    ),
     "can be linked": RuleCase(upgrade.clone_over_obsolete_data, OLD_STANDBY),
     "abandoned": RuleCase(upgrade.keep_obsolete_data_stopped, during(STOPPED, FAILED)),
     "the new version has stopped": RuleCase(
