@@ -239,9 +239,8 @@ class SimulatedDCSBridge:
         fault = scheduler.rng.choice(("lost", "late", "unanswered"))
         delay, self._next_delay = self._next_delay, None
         done = False
-        queue: list[MessageId] = []
-        if isinstance(command, WriteCommand):
-            queue = self._pending_writes[key_name_of(command)]
+        key = key_name_of(command) if isinstance(command, WriteCommand) else "leader"
+        queue = self._pending_writes[key]
 
         def arrive() -> None:
             # A request that was sent arrives even if its sender has since died.
