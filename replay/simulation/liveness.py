@@ -257,7 +257,9 @@ def _may_lead(
         return lag <= settings.maximum_lag_on_failover and not any(
             cluster.hosts[one].has_failing_hook
             and cluster.postgres[one].lsn > server.lsn
-            for one in others
+            and cluster.is_caught_up(one)
+            and _can_communicate(cluster, name, one)
+            for one in cluster.members
         )
     if not cluster.has_all_acknowledged(name):
         return False
