@@ -15,7 +15,8 @@ from regnal.messages.frozen import replace
 def remember_upgrade(manager: SyncManager, view: ClusterView) -> SyncManager:
     """Adopt the snapshot's record, unless a DCS rollback has lost the known one (UPG-08).
 
-    Another leader ends the wait, so that a later promotion of this member is an ordinary one.
+    Another primary ends the wait, so that a later promotion of this member is an ordinary one. The
+    key alone does not, because a standby that has missed the commit can hold it briefly.
     """
     if has_lost_record(manager.upgrade, view):
         return manager
@@ -28,8 +29,12 @@ def remember_upgrade(manager: SyncManager, view: ClusterView) -> SyncManager:
         return replace(
             manager, upgrade=None, upgrade_wait_until=None, is_upgrade_wait_over=False
         )
-    has_other_leader = view.leader_name not in (None, manager.member)
-    is_over = manager.is_upgrade_wait_over or has_other_leader
+    leader = view.leader_member
+    is_over = manager.is_upgrade_wait_over or (
+        leader is not None
+        and leader.name != manager.member
+        and leader.role == "primary"
+    )
     return replace(manager, upgrade=record, is_upgrade_wait_over=is_over)
 
 

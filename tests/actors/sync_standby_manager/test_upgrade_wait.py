@@ -27,9 +27,13 @@ WAITING = UPGRADED.changed(standby_wait=30.0)
 
 
 def seen(
-    record: UpgradeRecord = WAITING, state: str = "stopped", leader: str = "pg1"
+    record: UpgradeRecord = WAITING,
+    state: str = "stopped",
+    leader: str = "pg1",
+    role: str = "replica",
 ) -> Message:
-    members = ("pg1", member("pg2", state=state), member("pg3", state="stopped"))
+    other = member("pg2", state=state, role=role)
+    members = ("pg1", other, member("pg3", state="stopped"))
     return cluster_observed(
         *members, leader=leader, sync=key(), config=config_of(record)
     )
@@ -56,7 +60,12 @@ def started(value: str = PLACEHOLDER) -> ActorHarness[SyncManager]:
         pytest.param(seen(), True, id="the standby is being upgraded"),
         pytest.param(seen(SWITCHING), True, id="the DCS loses the commit"),
         pytest.param(seen(state="creating replica"), False, id="it is being cloned"),
-        pytest.param(seen(leader="pg2"), False, id="another member leads"),
+        pytest.param(seen(leader="pg2"), True, id="a standby has the key"),
+        pytest.param(
+            seen(state="running", leader="pg2", role="primary"),
+            False,
+            id="another member leads",
+        ),
     ],
 )
 def test_end_of_the_wait(change: Message, waits: bool) -> None:
