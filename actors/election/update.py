@@ -127,7 +127,7 @@ def _apply_message(
                 state.takeover, write_until=until, is_heard=heard != "few"
             )
             return replace(state, takeover=takeover)
-        case WriteSync(takeover_after=None, first_standbys=None):
+        case WriteSync(takeover_after=None, first_standbys=None, purpose=None):
             request = message.request
             return replace(state, takeover=replace(state.takeover, revocation=request))
         case WriteSync():
@@ -295,7 +295,7 @@ def _apply_revocation(state: Election, message: Message) -> Election:
     """Drop the deadline for writes once the DCS confirms that no standby may take over.
 
     The release of the guard follows from the same confirmation, but on a busy host it can
-    be queued until after the deadline (TAKE-23).
+    be queued until after the deadline (TAKE-23). A claim does not release the guard.
     """
     request = state.takeover.revocation
     if not isinstance(message, KeyWritten) or request is None:
