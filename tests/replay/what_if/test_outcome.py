@@ -102,7 +102,8 @@ def test_loss_of_the_successor_after_its_promotion_is_not_simulated(survivors):
 def test_longer_takeover_delay_lengthens_the_outage(quorum):
     outcome = outcome_of(quorum, "--set", "takeover_after=5")
     assert (outcome["basis"], outcome["loss"]) == ("simulated", "none")
-    assert 5 < outcome["outage"]["shortest"] <= outcome["outage"]["longest"] < 7
+    # The delay counts from the last heartbeat, which precedes the loss of the host.
+    assert 4.5 < outcome["outage"]["shortest"] <= outcome["outage"]["longest"] < 7
     baseline = outcome["baseline_outage"]
     assert baseline["longest"] == pytest.approx(outcome["recorded_outage"], abs=1)
 
