@@ -26,9 +26,12 @@ pytestmark = pytest.mark.heavy
 
 RUNS = len(OUTAGE_SCENARIOS)
 
+SEEDS = range(1, 31)
+"""Some mutants must also win a race, so each schedule is tried with several seeds."""
+
 
 class FaultSchedule(NamedTuple):
-    """Faults and a seed that expose a mutant."""
+    """The faults, the seed and the settings of a run."""
 
     faults: tuple[str, ...]
     seed: int = 1
@@ -39,7 +42,7 @@ ONE_IS_BEHIND = ("44 cut_pair @primary,@standby 9", "45 kill_host @primary 30")
 ONLY_GUARD_RUNS = ("44 freeze_daemon @primary 30", "44.2 cut_off @primary 30")
 
 SCHEDULE_BY_MUTANT = {
-    "take over with one vote less": FaultSchedule(ONE_IS_BEHIND, seed=2),
+    "take over with one vote less": FaultSchedule(ONE_IS_BEHIND),
     "take over with the votes of those that are ahead": FaultSchedule(
         (*ONE_IS_BEHIND, "44:take_over_leader kill_host @sender 40")
     ),
@@ -58,7 +61,7 @@ SCHEDULE_BY_MUTANT = {
         )
     ),
     "let an initial standby take over without the start of the term": FaultSchedule(
-        (*ONE_IS_BEHIND, "44:promote_postgres kill_host @sender 40"), seed=1
+        (*ONE_IS_BEHIND, "44:promote_postgres kill_host @sender 40")
     ),
     "stay primary while only one required standby responds": FaultSchedule(
         ("44 cut_from_store @primary 30", "44.2 cut_pair @primary,@standby 30"),
@@ -100,10 +103,14 @@ def simulate_takeover(scenario: FaultSchedule) -> RunResult:
 @pytest.mark.parametrize("name", SCHEDULE_BY_MUTANT)
 def test_simulator_detects_takeover_mutant(name: str) -> None:
     """Invariants 1, 2 and 4 (TAKE-01, TAKE-03, TAKE-06, TAKE-13)."""
-    unmodified = simulate_takeover(SCHEDULE_BY_MUTANT[name])
-    assert not unmodified.has_failed, unmodified.reason
-    with patched(*PATCHES[name]):
-        assert simulate_takeover(SCHEDULE_BY_MUTANT[name]).failure == "safety"
+    for seed in SEEDS:
+        schedule = SCHEDULE_BY_MUTANT[name]._replace(seed=seed)
+        unmodified = simulate_takeover(schedule)
+        assert not unmodified.has_failed, unmodified.reason
+        with patched(*PATCHES[name]):
+            if simulate_takeover(schedule).failure == "safety":
+                return
+    pytest.fail(f"the mutant was not detected with {len(SEEDS)} seeds")
 
 
 @pytest.mark.slow
