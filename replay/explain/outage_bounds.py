@@ -66,7 +66,9 @@ def may_have_begun_earlier(context: OutageContext) -> bool:
         case "silent":
             # A member publishes a hang late if it has stalled or lacks the DCS.
             if context.run is None and context.outage.successor == context.member:
-                return context.has_another_lost_dcs(context.writes_ended, context.end)
+                return not _was_status_watched(context) or context.has_another_lost_dcs(
+                    context.writes_ended, context.end
+                )
             return context.run is None or context.stall is not None
         case "last_sign" if is_dated_by_announcement(context):
             return _may_be_announced_late(context)
@@ -74,6 +76,19 @@ def may_have_begun_earlier(context: OutageContext) -> bool:
             return is_last_sign_unseen(context)
         case evidence:
             return evidence in ("late", "key")
+
+
+def _was_status_watched(context: OutageContext) -> bool:
+    """Return True if a daemon ran from the leader's last status before the outage until its start.
+
+    One that started in between can take a repeated report of a hang for the first.
+    """
+    evidence, at = context.evidence, context.writes_ended
+    status = evidence.last_status(context.member, at)
+    runs = (evidence.run_at(member, at) for member in context.others)
+    return status is not None and any(
+        run and run.started <= status.timestamp and run.last >= at for run in runs
+    )
 
 
 def _may_be_announced_late(context: OutageContext) -> bool:
@@ -410,13 +425,24 @@ def _may_have_stopped_before_streams(context: OutageContext) -> bool:
     if (
         context.run is None
         and term is not None
-        and context.outage.successor != context.member
+        and (context.outage.successor != context.member or _may_have_rebooted(context))
         and estimate_last_alive(context.evidence, term) is None
     ):
         return True
     since = max(until - DEFAULT_TTL, context.outage.before.since)
     noticed_by = min(until + DEFAULT_TTL, context.end)
     return context.has_another_lost_dcs(since, noticed_by)
+
+
+def _may_have_rebooted(context: OutageContext) -> bool:
+    """Return True if the leader gave up its key, and had not published a running server for a
+    cycle. The streams from a host that lost power end only when it is back.
+    """
+    since, until = context.writes_ended - MAX_PUBLISH_DELAY, context.writes_ended
+    return context.has_term_ended and not any(
+        status.state == "running" and since <= status.timestamp <= until
+        for status in context.evidence.published.get(context.member, ())
+    )
 
 
 def _may_have_hung_before_streams(context: OutageContext) -> bool:
