@@ -51,7 +51,7 @@ def compare_lists(found, journals, listed):
     for one in listed:
         if one.weight != "outage" or one.outage is None or one.cause in REQUESTED_STOPS:
             continue
-        if recorded.keys().isdisjoint(one.recorded_as):
+        if {*recorded, *merged}.isdisjoint(one.recorded_as):
             if not has_daemon_ended_in_crash_recovery(found, one):
                 yield f"not recorded: {one.sentence}"
         elif traced.isdisjoint(one.recorded_as) and one.name not in selected:
