@@ -28,9 +28,10 @@ from regnal.runtime.client_options import DCSOptions
 
 T = TypeVar("T")
 
-CALL_TIMEOUT: Seconds = 5.0
+CALL_TIMEOUT: Seconds = 10.0
 """Minimum timeout for one DCS call, within which the client tries all endpoints. It
-covers a leader election within the DCS (a second or two).
+covers a leader election within the DCS, or the four round trips of a first call to a
+slow etcd.
 """
 
 GRACE: Seconds = 2.0

@@ -6,6 +6,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterator
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -14,6 +15,7 @@ import yaml
 from tests.regnal.cli.ctl.test_list import DATA, keys_of
 from tests.servers.etcd import EtcdCluster, needs_etcd
 from tests.servers.ports import free_port
+from tests.servers.tcp_proxy import TcpProxy
 from tests.waiting import TIMEOUT
 
 pytestmark = [pytest.mark.server, needs_etcd]
@@ -162,6 +164,29 @@ def test_dcs_without_quorum_is_reported(tmp_path: Path) -> None:
 
     assert result.returncode == 1
     assert "No response from the DCS etcd3" in result.stderr
+
+
+@pytest.mark.slow
+def test_slow_dcs_is_read_despite_a_short_retry_timeout(tmp_path: Path) -> None:
+    """A member adapts its timeouts to a slow DCS, but regnalctl has only one call."""
+    with EtcdCluster(tmp_path, size=3) as cluster, ExitStack() as stack:
+        put(cluster, "plain", "demo")
+        ports = [int(host.rpartition(":")[2]) for host in cluster.hosts]
+        proxies = [stack.enter_context(TcpProxy(port)) for port in ports]
+        for proxy in proxies:
+            proxy.delay = 1.3
+        file = tmp_path / "member.yml"
+        document = {
+            "scope": "demo",
+            "etcd3": {"hosts": [one.host for one in proxies], "use_proxies": True},
+            "bootstrap": {"dcs": {"retry_timeout": 5}},
+        }
+        file.write_text(yaml.safe_dump(document))
+
+        result = regnalctl("--config-file", str(file), "show-config")
+
+    assert (result.returncode, result.stderr) == (0, "")
+    assert "\nttl: " in result.stdout
 
 
 def test_closed_stdout_causes_no_traceback(etcd: EtcdCluster) -> None:

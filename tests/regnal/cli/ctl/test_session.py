@@ -227,7 +227,7 @@ def test_hanging_dcs_client_does_not_hang_regnalctl(
         (None, 10),
         ({"dcs": None}, 10),
         ({"dcs": {"retry_timeout": "1min"}}, 60),
-        ({"dcs": {"retry_timeout": 3}}, 5),
+        ({"dcs": {"retry_timeout": 3}}, 10),
     ],
 )
 def test_a_slow_dcs_gets_as_long_as_the_members_allow_it(
