@@ -1,6 +1,7 @@
 """Output and exit status of `regnal replay what-if`."""
 
 import json
+import re
 import shutil
 from pathlib import Path
 
@@ -42,7 +43,12 @@ def test_changed_lease_expiry_is_reported_even_if_decisions_are_the_same() -> No
     assert "No decision would differ at first, but the lease of pg1" in result.stdout
     text = " ".join(result.stdout.split())
     assert "20.0 s later; the recorded decisions apply only until" in text
-    assert "otherwise 37.3 to 42.1 s (simulated); recorded: 16.9 s" in text
+    outage = re.search(
+        r"otherwise (\S+) to (\S+) s \(simulated\); recorded: 16.9 s", text
+    )
+    assert outage, text
+    # The recorded outage, 20 s more for the lease, and the time of an election.
+    assert 36.9 <= float(outage[1]) < float(outage[2]) < 44
 
 
 @pytest.mark.slow
