@@ -11,7 +11,11 @@ import pytest
 from regnal.bridges.observer.server_watch import ServerWatch
 from regnal.bridges.postgres.process.pid_file import find_postmaster
 from regnal.messages.observer import ServerStopping
-from regnal.messages.postgres import PostgresObserved, PostgresStopped
+from regnal.messages.postgres import (
+    BackendCrashSurvived,
+    PostgresObserved,
+    PostgresStopped,
+)
 from tests.bridges.postgres.recorder import (
     STOP_FAST,
     MemberHarness,
@@ -48,12 +52,7 @@ def test_backend_crash_is_detected_even_if_recovery_is_fast(
     before = len(seen.emitted)
     query = "SELECT pid FROM pg_stat_activity WHERE backend_type = 'checkpointer'"
     os.kill(int(sql(primary.options, query)[0][0]), signal.SIGKILL)
-    seen.wait_for(
-        PostgresObserved,
-        lambda entry: process_state(entry) == "starting",
-        "crash",
-        before,
-    )
+    seen.wait_for(BackendCrashSurvived, lambda _: True, "crash", before)
     again, _ = seen.wait_for(
         PostgresObserved,
         lambda entry: process_state(entry) == "accepting",
