@@ -183,6 +183,9 @@ def test_restored_configuration_does_not_end_strict_mode(dcs, etcd, tmp_path, da
         cluster.wait(
             "the repair", lambda: read_key(etcd, "sync").get("sync_standby") is not None
         )
+        # A standby may have written that key back, before any primary ran.
+        cluster.wait_until_healthy()
+        wait_for_both_voters(cluster)
 
         assert any(
             "DCS has lost data" in one.log.read_text() for one in cluster.members

@@ -23,6 +23,11 @@ def test_replaced_primary_does_not_lead_during_a_pause(dcs):
         # The client measures the outages, so it must not commit on the replaced primary.
         cluster.sql(former, "DROP TABLE regnal_demo")
         cluster.sql(successor, "CREATE TABLE kept AS SELECT 1 AS id")
+        # Its member key can outlast its lease, and it cannot confirm the pause.
+        cluster.wait(
+            "the expiry of the member key",
+            lambda: former.name not in cluster.ctl("list", "--format", "json"),
+        )
         cluster.ctl("pause", "--wait")
         os.kill(postmaster_pid(successor), signal.SIGINT)
         cluster.wait("a free lease", lambda: "Leader" not in cluster.ctl("list"))
