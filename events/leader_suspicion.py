@@ -147,6 +147,22 @@ def hang_events(
     return memory, []
 
 
+def withdrawal_events(
+    memory: TranslatorState, view: ClusterView, now: Instant
+) -> tuple[TranslatorState, list[EventDraft]]:
+    """End a suspicion that rests only on a final packet which `view` shows to be outdated.
+
+    The packet of a running leader can arrive before the change of `sync` that caused it.
+    """
+    term, before = memory.current_term, memory.facts.cluster
+    if term is None or before is None or _symptoms(memory) != ("postgres_exited",):
+        return memory, []
+    is_running = view.leader_name == term.leader and _is_leading(view.leader_member)
+    if not is_running or view.sync == before.sync:
+        return memory, []
+    return _conclude(_remove(memory, term.leader, _STREAM_SYMPTOMS), now)
+
+
 def note_working_leader(memory: TranslatorState, view: ClusterView) -> TranslatorState:
     """Record that the leader works if it has just published that."""
     before, leader = memory.facts.cluster, view.leader_member

@@ -35,6 +35,7 @@ from regnal.events.leader_suspicion import (
     hang_events,
     note_working_leader,
     suspicion_events,
+    withdrawal_events,
 )
 from regnal.events.leadership_changes import (
     completion_events,
@@ -161,10 +162,11 @@ def _draft_events(
         case ClusterObserved(view=view):
             now = envelope.at
             memory = note_working_leader(memory, view)
+            memory, recovered = withdrawal_events(memory, view, now)
             memory, steps = upgrade_events(check_suspicion(memory, view, now), view)
             memory, elected = apply_snapshot(memory, view, now)
             memory, suspected = hang_events(memory, envelope, view, reporter)
-            return memory, [*steps, *elected, *suspected]
+            return memory, [*recovered, *steps, *elected, *suspected]
         case dcs_changes.LeaderElected(member=member, previous=previous):
             return elected_events(memory, member, previous)
         case dcs_changes.LeaderLost(previous=former):

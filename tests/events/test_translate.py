@@ -297,6 +297,23 @@ def test_a_stop_notice_counts_only_for_the_current_sync_key(
     assert len(translate_all(seen, LeaderEnded(leader="pg1", revision=5))) == count
 
 
+@pytest.mark.parametrize(
+    ("meanwhile", "expected"),
+    [
+        ((), ["leader.suspected", "leader.recovered"]),
+        ((STREAM_ENDED,), ["leader.suspected"]),
+    ],
+)
+def test_a_stop_notice_is_withdrawn_by_a_later_sync_key(meanwhile, expected):
+    def seen(revision):
+        sync = SyncState(leader="pg1", standbys=("pg2",), quorum=0, revision=revision)
+        return ClusterObserved(view=WROTE.view.model_copy(update={"sync": sync}))
+
+    notice = (seen(5), LeaderEnded(leader="pg1", revision=5), *meanwhile)
+    assert names(translate_all(*notice, seen(5))) == ["leader.suspected"]
+    assert names(translate_all(*notice, seen(6))) == expected
+
+
 def test_a_suspicion_ends_with_its_last_symptom() -> None:
     symptoms = (LED, STREAM_ENDED, SILENT, WROTE, STREAMING)
     assert names(translate_all(*symptoms)) == ["leader.suspected"]
