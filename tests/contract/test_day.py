@@ -234,8 +234,11 @@ def run_planned_operations(day: ClusterComparison) -> None:
     day.settle("a parameter that needs a restart", "a1")
     day.run_command("restart", SCOPE, "a2", "--force")
     day.settle("restart of a2", "a1", called="a2 on_restart replica")
+    # Before the primary, after whose restart a standby may restart itself.
+    day.run_command("restart", SCOPE, "a3", "--pending", "--force")
+    day.settle("restart of a3", "a1", called="a3 on_restart replica")
     day.run_command("restart", SCOPE, "--pending", "--force")
-    day.settle("restart of the others", "a1", called="a1 on_restart primary")
+    day.settle("restart of the primary", "a1", called="a1 on_restart primary")
     day.run_command("reload", SCOPE, "--force")
     day.settle("reload", "a1")
     day.run_command("pause", "--wait")
