@@ -57,5 +57,5 @@ def test_large_log_is_read_quickly_and_with_little_memory(
         check=False,
     )
     used = resource.getrusage(resource.RUSAGE_CHILDREN)
-    assert used.ru_utime - before.ru_utime < 20  # CPU seconds, independent of load
+    assert used.ru_utime - before.ru_utime < 20  # CPU seconds
     assert int(re.findall(r"VmHWM:\s*(\d+) kB", result.stdout)[-1]) < 150_000
