@@ -40,8 +40,11 @@ ONCE_FAILED = (
 KNOWN_ERRORS = {
     1798915996111: "too short in View(name='one'",
     1798967000532: "too long in View(name='down'",
+    1799035214149: "disagreement in View(name='all'",
 }
-"""Seeds with three faults whose duration is wrong without the former leader's journal."""
+"""Seeds with three faults. The first two have a wrong duration without the former leader's journal.
+In the third, the daemon records its demotion as part of an earlier stall.
+"""
 
 
 def run_of(settings, *faults):
