@@ -190,16 +190,21 @@ def _start(cluster: FaultTarget, name: MemberName) -> None:
     """
     if cluster.members[name].daemon is not None or cluster.hosts[name].is_suspended:
         return
-    with_data = [other for other, server in cluster.postgres.items() if server.exists]
     has_keys = not cluster.dcs.is_down and cluster.dcs.view().is_initialized
+    if has_keys or not _could_miss_the_data(cluster, name):
+        cluster.start(name)
+    else:
+        cluster.scheduler.after(1.0, lambda: _start(cluster, name))
+
+
+def _could_miss_the_data(cluster: FaultTarget, name: MemberName) -> bool:
+    """Return True if only other members have data, and none of them can tell the DCS."""
+    with_data = [other for other, server in cluster.postgres.items() if server.exists]
     is_announced = any(
         cluster.is_daemon_responsive(other) and cluster.can_reach(other, DCS_ENDPOINT)
         for other in with_data
     )
-    if has_keys or is_announced or name in with_data or not with_data:
-        cluster.start(name)
-    else:
-        cluster.scheduler.after(1.0, lambda: _start(cluster, name))
+    return bool(with_data) and name not in with_data and not is_announced
 
 
 def _kill_postgres(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
@@ -498,8 +503,18 @@ def _slow_reads(
 def _empty_dcs(
     cluster: FaultTarget, names: tuple[str, ...], amount: float
 ) -> UndoFault:
+    """Take the DCS down and discard its keys. As the manual requires, it stays down while a
+    running member without data would take it for the DCS of a new cluster.
+    """
+
+    def could_bootstrap() -> bool:
+        return any(
+            member.daemon is not None and _could_miss_the_data(cluster, name)
+            for name, member in cluster.members.items()
+        )
+
     cluster.dcs.go_down(ClusterKeys())
-    return lambda: _bring_dcs_up(cluster)
+    return lambda: _bring_dcs_up_unless(cluster, could_bootstrap)
 
 
 def _restore_dcs(
@@ -517,13 +532,12 @@ def _restore_dcs(
             return
         cluster.protect_configuration()
         cluster.dcs.go_down(backup)
-        cluster.scheduler.after(amount, bring_up)
-
-    def bring_up() -> None:
-        if _could_revive_a_term(cluster):
-            cluster.scheduler.after(RECHECK_INTERVAL, bring_up)
-        else:
-            _bring_dcs_up(cluster)
+        cluster.scheduler.after(
+            amount,
+            lambda: _bring_dcs_up_unless(
+                cluster, lambda: _could_revive_a_term(cluster)
+            ),
+        )
 
     return end
 
@@ -544,6 +558,16 @@ def _could_revive_a_term(cluster: FaultTarget) -> bool:
         )
         for name in terms.keys() - informed
     )
+
+
+def _bring_dcs_up_unless(cluster: FaultTarget, must_wait: Callable[[], bool]) -> None:
+    """Bring the DCS up as soon as `must_wait` returns False."""
+    if must_wait():
+        cluster.scheduler.after(
+            RECHECK_INTERVAL, lambda: _bring_dcs_up_unless(cluster, must_wait)
+        )
+    else:
+        _bring_dcs_up(cluster)
 
 
 def _bring_dcs_up(cluster: FaultTarget) -> None:

@@ -2,6 +2,9 @@
 
 import contextlib
 import shutil
+import signal
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -158,6 +161,51 @@ def test_members_keep_their_commits_if_an_empty_one_bootstraps_from_a_backup(
             ),
         )
         assert cluster.leader() is leader
+        assert cluster.writer.missing_rows() == []
+
+
+def test_data_survive_a_second_cluster_of_an_empty_member(tmp_path: Path) -> None:
+    """The limit of KNOW-05 in docs/safety.md, and the recovery in docs/troubleshoot.md."""
+    with contextlib.ExitStack() as stack:
+        etcd = stack.enter_context(EtcdCluster(tmp_path, size=1, syncs=True))
+        back_up(etcd, tmp_path / "empty")
+        dcs = ExternalDCS("etcd3", lambda _: {"hosts": etcd.hosts}, etcd.servers)
+        cluster = stack.enter_context(running_cluster(dcs, synchronous=True))
+        leader, (emptied, standby) = cluster.leader(), cluster.replicas()
+        cluster.wait_for_commits()
+        cluster.writer.stop()
+        cluster.cluster.stop_daemon(emptied)
+        shutil.rmtree(emptied.data)
+        cluster.cluster.kill(standby)
+        cluster.cluster.signal_daemon(leader, signal.SIGSTOP)
+        restore(etcd, tmp_path / "empty")
+        etcd.wait_until_ready()
+
+        cluster.cluster.start(emptied)
+        cluster.wait(
+            "the second cluster",
+            lambda: cluster.cluster.status(emptied, "primary") == 200,
+        )
+        cluster.cluster.signal_daemon(leader, signal.SIGCONT)
+        cluster.wait(
+            "the end of the former primary", lambda: not cluster.accepts_writes(leader)
+        )
+        cluster.wait(
+            "its report", lambda: "system ID mismatch" in leader.log.read_text()
+        )
+
+        cluster.cluster.stop_daemon(emptied)
+        cluster.cluster.stop_daemon(leader)
+        regnalctl = Path(sys.executable).with_name("regnalctl")
+        subprocess.run(
+            [regnalctl, "-c", leader.configuration, "remove", "demo"],
+            input="demo\nYes I am aware\n",
+            text=True,
+            check=True,
+        )
+        cluster.cluster.start(leader)
+        cluster.cluster.start(standby)
+        cluster.leader()
         assert cluster.writer.missing_rows() == []
 
 

@@ -8,6 +8,8 @@ import pytest
 from regnal.actors.registry import ACTORS
 from regnal.replay.fakes.keys import ClusterKeys
 from regnal.replay.simulation.faults import parse_fault, sort_faults
+from regnal.replay.simulation.invariants import InvariantViolation
+from regnal.replay.simulation.network import DCS_ENDPOINT
 from regnal.replay.simulation.run import RunSpec, simulate
 from regnal.replay.simulation.world import SimulatedCluster
 from tests.scenarios.simulated.builders import (
@@ -169,6 +171,36 @@ def test_empty_member_does_not_bootstrap_after_dcs_data_loss() -> None:
     world.run(60)
     assert_stable(world)
     assert world.has_all_acknowledged("c")
+
+
+def empty_member_alone_with_an_empty_dcs(**settings_of_b) -> SimulatedCluster:
+    world = SimulatedCluster(("a", "b"), ACTORS, overrides={"b": settings_of_b})
+    world.start("a")
+    world.start_traffic()
+    world.run(30)
+    restart_dcs_with(world, EMPTY, after=0)
+    world.partition("a", DCS_ENDPOINT)
+    world.start("b")
+    return world
+
+
+def test_empty_member_bootstraps_if_no_other_reaches_the_empty_dcs() -> None:
+    """The limit of KNOW-05, which docs/safety.md describes."""
+    world = empty_member_alone_with_an_empty_dcs()
+    with pytest.raises(InvariantViolation, match="b creates a second database cluster"):
+        world.run(10)
+    assert world.postgres["a"].accepts_writes
+
+
+def test_empty_member_without_a_bootstrap_section_waits_for_the_data() -> None:
+    """KNOW-05: this is the remedy that docs/safety.md gives."""
+    world = empty_member_alone_with_an_empty_dcs(may_bootstrap=False)
+    world.run(90)
+    assert not world.postgres["b"].exists
+    world.heal()
+    world.run(60)
+    assert_stable(world)
+    assert world.has_all_acknowledged("b")
 
 
 @pytest.mark.slow
