@@ -45,6 +45,8 @@ def test_wal_that_the_source_wrote_during_a_rewind_is_no_divergence(
     copied_early = original.read_bytes()
     sql(source.options, "INSERT INTO t SELECT generate_series(1, 500)")
     member.do(rewind_command(source), PostgresRewound)
+    # The minimum recovery point is the source's insert position. A commit flushes up to it.
+    sql(source.options, "INSERT INTO t VALUES (0)")
     complete = local.read_bytes()
 
     def verdict(content: bytes) -> str:

@@ -538,8 +538,9 @@ def test_a_standby_follows_another_upstream(
     )
 
     figures.info(f"follow until streaming: {milliseconds_since(started_at):.0f} ms")
-    assert now() - started_at < within
     assert followed.restarted is (postgres_major() < 13)
+    # The shutdown of PostgreSQL 12 itself sometimes lasts for that interval.
+    assert now() - started_at < (TIMEOUT if followed.restarted else within)
     assert (third.postmaster_pid() == pid) is not followed.restarted
     assert third.observe().primary_conninfo_port == standby.options.port
 
