@@ -38,6 +38,7 @@ from tests.servers.members import (
 )
 from tests.servers.scratch import SCRATCH
 from tests.servers.watchdog_device import DeviceTraits, WatchdogDevice
+from tests.waiting import wait_for
 
 pytestmark = [
     pytest.mark.server,
@@ -360,8 +361,9 @@ def test_a_host_that_hangs_with_its_guard_is_reset_by_the_watchdog(
     resets: list[float] = []
 
     def reset() -> None:
-        resets.append(time.time())
+        reset_at = time.time()
         running[0].cluster.kill(watchdog_member(running[0]))
+        resets.append(reset_at)
 
     device = WatchdogDevice(open_folder, DeviceTraits(), reset)
     device.allow_all_users()
@@ -387,8 +389,9 @@ def test_a_host_that_hangs_with_its_guard_is_reset_by_the_watchdog(
         assert device.operations[:2] == ["open", "timeout 15"]
         guard_of(member).suspend()
         cluster.cluster.signal_daemon(member, signal.SIGSTOP)
+        # Not `cluster.wait`, which polls the daemons while the device's thread kills one.
+        wait_for("the reset", lambda: resets)
         successor = cluster.wait_for_another_leader(member)
-        assert device.was_reset
         assert resets[0] < acquired_at(successor, 0)
         cluster.cluster.start(member)
         cluster.wait_until_healthy()
