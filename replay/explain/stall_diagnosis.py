@@ -174,11 +174,15 @@ def check_busy_and_starved(
 def check_stopped(stall: StallNoticed, counters: KernelCounters) -> CheckResult:
     """Diagnose a stopped process by elimination: it was not running, runnable or
     blocked.
+
+    A starved daemon can read its counters long before the stall ends. Time that they
+    do not cover is no evidence of a stop.
     """
-    if counters.waited is None:
+    if counters.waited is None or counters.major_faults:
         return None
     active = counters.ran + _cpu_wait(counters) + (counters.blocked_on_io or 0.0)
-    if active >= NEGLIGIBLE_FRACTION * _awake_time(stall) or counters.major_faults:
+    uncovered = max(0.0, _awake_time(stall) - counters.over)
+    if active + uncovered >= NEGLIGIBLE_FRACTION * _awake_time(stall):
         return None
     return Diagnosis(
         "stopped",

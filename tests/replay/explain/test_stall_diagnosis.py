@@ -45,7 +45,7 @@ def stall(
     zeros: dict[str, Any] = {
         name: 0 for name in KernelCounters.model_fields if name not in ("over", "cpus")
     }
-    account = KernelCounters(over=missing + 4.0, cpus=4, **(zeros | counted))
+    account = KernelCounters(cpus=4, **(zeros | {"over": missing + 4.0} | counted))
     return StallNoticed(
         missing=missing,
         suspended=asleep,
@@ -106,6 +106,10 @@ CASES: dict[str, tuple[StallNoticed, StallCode]] = {
         "starved",
     ),
     "only a third is accounted for": (stall(ran=10.0), "unknown"),
+    "starved for most of the stall after it read the counters": (
+        stall(over=4.5, waited=3.9, ran=0.05),
+        "unknown",
+    ),
 }
 
 
