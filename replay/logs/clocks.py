@@ -19,7 +19,7 @@ from typing import Literal, NamedTuple
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.frozen import frozen, replace
 from regnal.replay.logs.members import LogSource
-from regnal.replay.logs.timestamps import MAX_ZONE, QUARTER_HOUR
+from regnal.replay.logs.timestamps import MAX_ZONE, QUARTER_HOUR, UTC_OFFSETS
 
 ORDER_TOLERANCE: Seconds = 2.0
 """Time by which an effect may appear to precede its cause without implying clock skew."""
@@ -222,8 +222,9 @@ def _vote_for_zones(
     step = QUARTER_HOUR if is_same_host else 2 * QUARTER_HOUR
     tolerance = SAME_EVENT_TOLERANCE if is_same_host else MAX_REACTION
     for _, difference in _pair(first, second):
-        if abs(difference) < MAX_ZONE and abs(remainder(difference, step)) < tolerance:
-            yield round(difference / step) * step
+        zone = round(difference / step) * step
+        if abs(zone) in UTC_OFFSETS and abs(difference - zone) < tolerance:
+            yield zone
 
 
 def _vote_by_position(first: LogSource, second: LogSource) -> Iterator[Seconds]:

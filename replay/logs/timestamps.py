@@ -14,6 +14,11 @@ QUARTER_HOUR: Seconds = 900.0
 MAX_ZONE: Seconds = 14.25 * 3600
 """An upper bound for the UTC offset of a time zone."""
 
+UTC_OFFSETS: frozenset[Seconds] = frozenset(
+    quarters * QUARTER_HOUR for quarters in (*range(0, 57, 2), 23, 35, 51, 55)
+)
+"""The sizes that a UTC offset can have: half hours, and 5:45, 8:45, 12:45 and 13:45."""
+
 MONTHS = (
     "Jan",
     "Feb",

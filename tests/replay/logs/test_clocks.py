@@ -44,6 +44,11 @@ def write_shifted_logs(
         pytest.param(
             {"pg2.log": timedelta(hours=-5)}, "ZONE_ASSUMED", id="one host in New York"
         ),
+        pytest.param(
+            {f"pg{n}.log": timedelta(hours=5, minutes=45) for n in (1, 2, 3)},
+            "ZONE_ASSUMED",
+            id="daemons in Kathmandu",
+        ),
         pytest.param({"pg2": timedelta(seconds=40)}, "CLOCK_SKEW", id="ahead"),
         pytest.param({"pg2": timedelta(seconds=-8)}, "CLOCK_SKEW", id="behind"),
     ],
@@ -60,6 +65,15 @@ def test_report_is_independent_of_clock_and_time_zone_offsets(
     assert report.outage.seconds == pytest.approx(21.2, abs=2.5)
     codes = {one.code for one in report.troubles}
     assert (codes & {"ZONE_ASSUMED", "CLOCK_SKEW"}) == ({code} if code else set())
+
+
+def test_events_a_quarter_of_an_hour_apart_imply_no_time_zone(tmp_path):
+    write_shifted_logs("host-killed", {"pg2.log": timedelta(minutes=15)}, tmp_path)
+    for file in tmp_path.glob("pg[13]*"):
+        file.unlink()
+    found = investigate(tmp_path)
+    troubles = found.build_report(found.find("latest")).troubles
+    assert not [one.text for one in troubles if "UTC+0.25" in one.text]
 
 
 def write_switchover(target, start, local_time):
