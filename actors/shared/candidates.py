@@ -9,7 +9,7 @@ from typing import TypeAlias
 from regnal.actors.shared.divergence import lineage_of
 from regnal.actors.shared.pitr import parse_restore
 from regnal.actors.shared.sites import site_of
-from regnal.messages.base import LSN, MemberName, Timeline
+from regnal.messages.base import LSN, Bytes, MemberName, Timeline
 from regnal.messages.cluster import ClusterView, SyncState
 from regnal.messages.frozen import frozen, replace
 from regnal.messages.probes import PeerStatus
@@ -412,8 +412,7 @@ def _verdict(
             timeline=peer.timeline,
             wanted=required_timeline,
         )
-    status = cluster.status
-    lag = ((status.switch_lsn or status.optime) if status else 0) - peer.position
+    lag = failover_lag(cluster, peer.position)
     if lag > settings.maximum_lag_on_failover and not is_forced:
         return because(
             "CANDIDATE_LAG",
@@ -422,6 +421,12 @@ def _verdict(
             limit=settings.maximum_lag_on_failover,
         )
     return because("BEST")
+
+
+def failover_lag(cluster: ClusterView, position: LSN) -> Bytes:
+    """Return how far `position` is behind the WAL that the leader last published."""
+    status = cluster.status
+    return ((status.switch_lsn or status.optime) if status else 0) - position
 
 
 def _sync_allows(

@@ -37,6 +37,7 @@ the leader key returned.
 """
 
 from regnal.actors.rule_list import RuleResult
+from regnal.actors.shared.candidates import failover_lag
 from regnal.actors.shared.sites import site_of
 from regnal.actors.shared.upstreams import upstream_to_follow
 from regnal.actors.takeover.local_standbys import (
@@ -251,7 +252,7 @@ def take_over(state: TakeoverState, now: Instant) -> RuleResult[TakeoverState] |
     key, end = state.key, state.final_lsn
     if key is None or key.leader is None or key.takeover_after is None or end is None:
         return None
-    if not state.can_promise or state.due == key.revision:
+    if not state.can_promise or state.due == key.revision or _lags_too_far(state, end):
         return None
     promised, needed = _promised_votes(state), key
     if not key.lists(state.member):
@@ -285,6 +286,16 @@ def take_over(state: TakeoverState, now: Instant) -> RuleResult[TakeoverState] |
         emitted=(TakeoverDue(leader=key.leader, revision=key.revision, absent=absent),),
         facts=facts,
     )
+
+
+def _lags_too_far(state: TakeoverState, end: LSN) -> bool:
+    """Return True if `maximum_lag_on_failover` rules this standby out, as in an election.
+
+    The WAL that it lacks can contain commits that did not wait for a standby.
+    """
+    assert state.cluster is not None
+    assert state.settings is not None
+    return failover_lag(state.cluster, end) > state.settings.maximum_lag_on_failover
 
 
 def _wait_for_local_standbys(state: TakeoverState, key: SyncState, end: LSN) -> Seconds:

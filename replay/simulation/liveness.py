@@ -2,9 +2,9 @@
 lead.
 
 A member is *able to lead* if its host, daemon, PostgreSQL and DCS connection are
-healthy, the DCS responds, and its data is eligible. In asynchronous mode, that means
-that its lag is within the limit. In synchronous mode, the `sync` key and the votes of
-other healthy members must allow it. There are some special cases:
+healthy, the DCS responds, and its data is eligible. Its lag must be within the limit.
+In synchronous mode, the `sync` key and the votes of other healthy members must also
+allow it. There are some special cases:
 
 - If the `sync` key is lost, all members must be healthy.
 - A `sync` key restored from a backup can name a member that lacks acknowledged rows.
@@ -248,13 +248,14 @@ def _may_lead(
     listed = cluster.dcs.keys.failsafe if settings.failsafe_mode else None
     if listed and all(one.name != name for one in listed):
         return False  # the leader may continue without its consent (P-FSAFE-03)
+    status = cluster.dcs.keys.status
+    if (status.optime if status else 0) - server.lsn > settings.maximum_lag_on_failover:
+        return False
     others = [
         one for one in healthy if one != name and _can_communicate(cluster, name, one)
     ]
     if not settings.is_synchronous:
-        status = cluster.dcs.keys.status
-        lag = (status.optime if status else 0) - server.lsn
-        return lag <= settings.maximum_lag_on_failover and not any(
+        return not any(
             cluster.hosts[one].has_failing_hook
             and cluster.postgres[one].lsn > server.lsn
             and cluster.is_caught_up(one)

@@ -18,6 +18,7 @@ from tests.servers.members import (
     last_record,
     postmaster_pid,
     running_cluster,
+    stop_sending,
     synchronous_standbys,
 )
 from tests.servers.tcp_proxy import TcpProxy
@@ -198,4 +199,38 @@ def test_shorter_timeout_does_not_fence_a_healthy_primary(proxied):
         proxied.wait_for_commits(400)  # The first heartbeats follow each other quickly.
         change_timeout(2)
     assert postmaster_pid(leader) == postmaster
+    assert proxied.writer.missing_rows() == []
+
+
+def test_standbys_beyond_maximum_lag_on_failover_wait_for_the_leader(proxied):
+    """TAKE-03"""
+    leader, standbys = proxied.leader(), proxied.replicas()
+    before = {member: last_record(member) for member in standbys}
+
+    def listed(field):
+        members = proxied.cluster.get(standbys[0], "cluster")["members"]
+        return [one[field] for one in members if field in one]
+
+    def is_recorded(kind):
+        return any(journal_messages(m, kind, before[m]) for m in standbys)
+
+    proxied.sql(leader, "CREATE TABLE bulk (body text)")
+    proxied.sql(leader, "ALTER TABLE bulk ALTER body SET STORAGE EXTERNAL")
+    stop_sending(leader)
+    proxied.sql(
+        leader,
+        "SET synchronous_commit = local; INSERT INTO bulk VALUES (repeat('x', 4 << 20))",
+    )
+    proxied.wait("the published lag", lambda: min(listed("lag")) > 2 << 20)
+    proxied.cluster.kill(leader)
+    proxied.wait(
+        "a takeover or the expiry of the lease",
+        lambda: is_recorded("take_over_leader") or "leader" not in listed("role"),
+    )
+    assert is_recorded("receiving_stopped")
+    assert not is_recorded("take_over_leader")
+
+    proxied.cluster.start(leader)
+    proxied.wait_until_healthy()
+    assert proxied.sql(proxied.leader(), "SELECT count(*) FROM bulk") == [(1,)]
     assert proxied.writer.missing_rows() == []

@@ -15,6 +15,7 @@ from regnal.messages.base import Message
 from regnal.messages.cluster import (
     ClusterObserved,
     FirstStandbys,
+    LeaderStatus,
     StoreAnswered,
     StoreUnreachable,
     SyncState,
@@ -266,6 +267,17 @@ def test_lagging_standby_never_takes_over() -> None:
     )
     late = harness.receive(TimerFired(name="takeover:try", due_at=0), at=1000)
     assert not [m for m in late.all_emitted if isinstance(m, TakeoverDue)]
+
+
+@pytest.mark.parametrize(("excess", "is_due"), [(0, True), (1, False)])
+def test_takeover_respects_maximum_lag_on_failover(excess, is_due):
+    status = LeaderStatus(optime=900 + ON.settings.maximum_lag_on_failover + excess)
+    harness = promised(900).receive(
+        cluster_observed(*MEMBERS, sync=key(), status=status),
+        vote_received("pg3", "promised", 800),
+        vote_received("pg4", "promised", 800),
+    )
+    assert bool(harness.of(TakeoverDue)) == is_due
 
 
 def test_standby_at_same_lsn_waits_for_higher_priority() -> None:
