@@ -4,14 +4,19 @@ import contextlib
 from collections.abc import Iterator
 
 import pytest
+import yaml
 
 from regnal.demo.cluster import DemoMember, Document
+from regnal.messages.cluster import LeaderStatus
+from regnal.runtime.open_dcs import open_dcs
+from tests.bridges.dcs.members import deadline_in
 from tests.scenarios.test_takeover import (
     let_standbys_take_over,
     wait_until_takeover_is_possible,
 )
 from tests.servers.etcd import EtcdCluster, needs_etcd
 from tests.servers.members import (
+    TTL,
     ExternalDCS,
     ScenarioCluster,
     journal_messages,
@@ -202,34 +207,50 @@ def test_shorter_timeout_does_not_fence_a_healthy_primary(proxied):
     assert proxied.writer.missing_rows() == []
 
 
-def test_standbys_beyond_maximum_lag_on_failover_wait_for_the_leader(proxied):
+def publish_position(member, lsn):
+    """Write the `status` key through the DCS connection of `member`."""
+    document = yaml.safe_load(member.configuration.read_text())
+    where = {"namespace": "service", "scope": document["scope"]}
+    dcs = open_dcs("etcd3", document["etcd3"], **where, member=None, ttl=TTL)
+    with contextlib.closing(dcs):
+        dcs.write_status(LeaderStatus(optime=lsn), False, deadline_in())
+
+
+def test_standbys_beyond_maximum_lag_on_failover_wait_for_the_leader(proxied, proxies):
     """TAKE-03"""
     leader, standbys = proxied.leader(), proxied.replicas()
     before = {member: last_record(member) for member in standbys}
 
-    def listed(field):
-        members = proxied.cluster.get(standbys[0], "cluster")["members"]
-        return [one[field] for one in members if field in one]
+    def last_view(member):
+        return journal_messages(member, "cluster_observed", 0)[-1]["data"]["view"]
 
     def is_recorded(kind):
         return any(journal_messages(m, kind, before[m]) for m in standbys)
 
     proxied.sql(leader, "CREATE TABLE bulk (body text)")
     proxied.sql(leader, "ALTER TABLE bulk ALTER body SET STORAGE EXTERNAL")
+    # Otherwise the leader may drop the standbys from `sync` before it publishes its position.
+    proxies[leader.name].pause()
     stop_sending(leader)
     proxied.sql(
         leader,
         "SET synchronous_commit = local; INSERT INTO bulk VALUES (repeat('x', 4 << 20))",
     )
-    proxied.wait("the published lag", lambda: min(listed("lag")) > 2 << 20)
+    [(lsn,)] = proxied.sql(leader, "SELECT (pg_current_wal_lsn() - '0/0')::bigint")
+    publish_position(standbys[0], lsn)
+    proxied.wait(
+        "that position in the status key",
+        lambda: all(last_view(m)["status"]["optime"] >= lsn for m in standbys),
+    )
     proxied.cluster.kill(leader)
     proxied.wait(
         "a takeover or the expiry of the lease",
-        lambda: is_recorded("take_over_leader") or "leader" not in listed("role"),
+        lambda: is_recorded("take_over_leader") or not last_view(standbys[0])["leader"],
     )
     assert is_recorded("receiving_stopped")
     assert not is_recorded("take_over_leader")
 
+    proxies[leader.name].resume()
     proxied.cluster.start(leader)
     proxied.wait_until_healthy()
     assert proxied.sql(proxied.leader(), "SELECT count(*) FROM bulk") == [(1,)]
