@@ -62,7 +62,8 @@ class ConfigurationProblem:
 
     def __str__(self) -> str:
         text = f"{self.path}: {self.reason}; {self.remedy}"
-        return f"{text} ({self.origin})" if self.origin else text
+        text = f"{text} ({self.origin})" if self.origin else text
+        return text.replace("\n", "\\n")  # a file name can contain a line break
 
 
 class ConfigurationError(Exception):

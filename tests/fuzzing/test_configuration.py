@@ -12,7 +12,7 @@ from typing import Any
 import click
 import pytest
 import yaml
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from regnal.bridges.dcs.interface import DCSMisconfigured
@@ -188,6 +188,7 @@ VARIABLE_VALUES = {name: TEXTS | PLAUSIBLE | NUMBERS.map(str) for name in VARIAB
     ),
     st.none() | YAML,
 )
+@example(environ={"PATRONI_RESTAPI_KEYFILE_PASSWORD_FILE": "a\nb"}, whole=None)
 def test_any_environment_is_accepted_or_its_problems_are_described(
     folder: Path, environ: dict[str, str], whole: str | None
 ) -> None:
