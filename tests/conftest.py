@@ -36,8 +36,8 @@ def pytest_report_to_serializable() -> Generator[None, Any, Any]:
 def _encodable(value: Any) -> Any:
     if isinstance(value, dict):
         return {name: _encodable(inner) for name, inner in value.items()}
-    if isinstance(value, list):
-        return [_encodable(inner) for inner in value]
+    if isinstance(value, list | tuple):
+        return type(value)(_encodable(inner) for inner in value)
     if isinstance(value, str):
         return value.encode(errors="backslashreplace").decode()
     return value
