@@ -4,7 +4,7 @@ import random
 from typing import Any
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
 from regnal.messages.base import Message
@@ -99,6 +99,13 @@ HOOKED = {
 
 
 @given(machine=machines, inputs=st.lists(events, max_size=25))
+@example(
+    machine=FakeServer(running=True, role="primary"),
+    inputs=[
+        ("want", BecomePrimary(reason=REASON)),
+        ("want", CloneMember(source=PG2, upstream=PG2, reason=REASON)),
+    ],
+)
 @examples(100)
 def test_commands_are_serialized_and_writes_require_an_intent(
     machine: FakeServer, inputs: list[tuple[str, Any]]
@@ -113,6 +120,7 @@ def test_commands_are_serialized_and_writes_require_an_intent(
     for event, argument in inputs:
         apply_event(machine, event, argument)
     machine.settle()
+    machine.observe()  # the last observation may have been used to end an intent
     assert machine.pending_intents == set()
     supervisor = machine.harness.state
     assert supervisor.intent is None
