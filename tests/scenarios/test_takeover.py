@@ -66,6 +66,13 @@ def wait_until_takeover_is_possible(
     cluster.wait("standbys that may take over", may_be)
 
 
+def open_etcd(member):
+    """Connect to etcd as `member` does, for use in a `with` statement."""
+    document = yaml.safe_load(member.configuration.read_text())
+    where = {"namespace": "service", "scope": document["scope"]}
+    return closing(open_dcs("etcd3", document["etcd3"], **where, member=None, ttl=TTL))
+
+
 def test_lost_leader_is_replaced_before_its_lease_expires(
     cluster: ScenarioCluster,
 ) -> None:
@@ -163,10 +170,7 @@ def test_cluster_key_is_restored_in_the_dcs_and_appears_nowhere_else(
 ) -> None:
     leader = cluster.leader()
     wait_until_takeover_is_possible(cluster, leader, 0)
-    document = yaml.safe_load(leader.configuration.read_text())
-    where = {"namespace": "service", "scope": document["scope"]}
-    dcs = open_dcs("etcd3", document["etcd3"], **where, member=None, ttl=TTL)
-    with closing(dcs):
+    with open_etcd(leader) as dcs:
         assert isinstance(dcs, Etcd3DCS)
         before = dcs.read(deadline_in(), consistent=True).cluster_key_fingerprint
         key = dcs.share_cluster_key("not stored", deadline_in())
@@ -278,10 +282,7 @@ def test_the_guard_of_an_earlier_daemon_does_not_end_a_primary_that_starts_again
 
 def forbid_the_takeover(leader: DemoMember) -> None:
     """Disable early takeover in the DCS only."""
-    document = yaml.safe_load(leader.configuration.read_text())
-    where = {"namespace": "service", "scope": document["scope"]}
-    dcs = open_dcs("etcd3", document["etcd3"], **where, member=None, ttl=TTL)
-    with closing(dcs):
+    with open_etcd(leader) as dcs:
         sync = dcs.read(deadline_in()).sync
         draft = SyncDraft(sync.leader, sync.standbys, sync.quorum)
         assert dcs.write_sync(draft, sync.revision, deadline_in()).written

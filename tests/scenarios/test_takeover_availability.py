@@ -4,19 +4,17 @@ import contextlib
 from collections.abc import Iterator
 
 import pytest
-import yaml
 
 from regnal.demo.cluster import DemoMember, Document
 from regnal.messages.cluster import LeaderStatus
-from regnal.runtime.open_dcs import open_dcs
 from tests.bridges.dcs.members import deadline_in
 from tests.scenarios.test_takeover import (
     let_standbys_take_over,
+    open_etcd,
     wait_until_takeover_is_possible,
 )
 from tests.servers.etcd import EtcdCluster, needs_etcd
 from tests.servers.members import (
-    TTL,
     ExternalDCS,
     ScenarioCluster,
     journal_messages,
@@ -207,15 +205,6 @@ def test_shorter_timeout_does_not_fence_a_healthy_primary(proxied):
     assert proxied.writer.missing_rows() == []
 
 
-def publish_position(member, lsn):
-    """Write the `status` key through the DCS connection of `member`."""
-    document = yaml.safe_load(member.configuration.read_text())
-    where = {"namespace": "service", "scope": document["scope"]}
-    dcs = open_dcs("etcd3", document["etcd3"], **where, member=None, ttl=TTL)
-    with contextlib.closing(dcs):
-        dcs.write_status(LeaderStatus(optime=lsn), False, deadline_in())
-
-
 def test_standbys_beyond_maximum_lag_on_failover_wait_for_the_leader(proxied, proxies):
     """TAKE-03"""
     leader, standbys = proxied.leader(), proxied.replicas()
@@ -237,7 +226,8 @@ def test_standbys_beyond_maximum_lag_on_failover_wait_for_the_leader(proxied, pr
         "SET synchronous_commit = local; INSERT INTO bulk VALUES (repeat('x', 4 << 20))",
     )
     [(lsn,)] = proxied.sql(leader, "SELECT (pg_current_wal_lsn() - '0/0')::bigint")
-    publish_position(standbys[0], lsn)
+    with open_etcd(standbys[0]) as dcs:
+        dcs.write_status(LeaderStatus(optime=lsn), False, deadline_in())
     proxied.wait(
         "that position in the status key",
         lambda: all(last_view(m)["status"]["optime"] >= lsn for m in standbys),
