@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from regnal.demo.cluster import DemoMember
+from regnal.demo.binaries import DemoFailed
+from regnal.demo.cluster import DemoMember, member_pids
 from tests.scenarios.journals import assert_one_primary_at_a_time
 from tests.servers.etcd import EtcdCluster, back_up, needs_etcd, restore
 from tests.servers.members import (
@@ -187,15 +188,14 @@ def test_data_survive_a_second_cluster_of_an_empty_member(tmp_path: Path) -> Non
             lambda: cluster.cluster.status(emptied, "primary") == 200,
         )
         cluster.cluster.signal_daemon(leader, signal.SIGCONT)
-        cluster.wait(
-            "the end of the former primary", lambda: not cluster.accepts_writes(leader)
-        )
-        cluster.wait(
-            "its report", lambda: "system ID mismatch" in leader.log.read_text()
-        )
+        with pytest.raises(DemoFailed, match=f"{leader.name} exited with status 1"):
+            cluster.wait("the exit of the former leader's daemon", lambda: False)
+        assert "system ID mismatch" in leader.log.read_text()
+        cluster.cluster.forget(leader)
+        # The daemon can leave it to the guard to stop PostgreSQL.
+        cluster.wait("the end of the former primary", lambda: not member_pids(leader))
 
         cluster.cluster.stop_daemon(emptied)
-        cluster.cluster.stop_daemon(leader)
         regnalctl = Path(sys.executable).with_name("regnalctl")
         subprocess.run(
             [regnalctl, "-c", leader.configuration, "remove", "demo"],
@@ -204,8 +204,7 @@ def test_data_survive_a_second_cluster_of_an_empty_member(tmp_path: Path) -> Non
             check=True,
         )
         cluster.cluster.start(leader)
-        cluster.cluster.start(standby)
-        cluster.leader()
+        assert cluster.leader() is leader
         assert cluster.writer.missing_rows() == []
 
 
