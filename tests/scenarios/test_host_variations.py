@@ -19,10 +19,7 @@ from tests.faults.lab import Lab, running_lab
 from tests.faults.network import needs_namespaces
 from tests.scenarios.journals import assert_one_primary_at_a_time
 from tests.scenarios.restores import DroppedTable
-from tests.scenarios.test_takeover import (
-    let_standbys_take_over,
-    wait_until_takeover_is_possible,
-)
+from tests.scenarios.test_takeover import let_standbys_take_over
 from tests.servers.archives import (
     BACKUP_END_DELAY,
     Archive,
@@ -93,6 +90,25 @@ class Site:
     def restore(self, member: DemoMember, *arguments: str) -> None:
         result = self.cluster.ctl_on(member, "restore", *arguments)
         assert result.returncode == 0, (result.stdout, result.stderr)
+
+    def reinitialize(self, standby: DemoMember) -> None:
+        """Run `reinit`, and wait until the standby runs on a new copy.
+
+        With a slow DCS, `sync` can list the standby for longer than it waits. If a backup could
+        be the source, the command then fails, and the member is cloned by itself (SYNC-24).
+        """
+        start = last_record(standby)
+        result = self.cluster.ctl("reinit", SCOPE, standby.name, "--force", "--wait")
+        if result.returncode != 0:
+            output = (result.stdout, result.stderr)
+            assert Variation.DCS_LATENCY in self.variations, output
+            failures = journal_messages(standby, "intent_failed", start)
+            codes = [one["reason"]["code"] for one in failures]
+            assert codes == ["COPY_NOT_SYNCHRONOUS"], output
+        self.scenario.wait(
+            "a clone", lambda: bool(journal_messages(standby, "postgres_cloned", start))
+        )
+        self.scenario.wait_until_healthy()
 
     def query(self, member: DemoMember, statement: str) -> list[tuple[Any, ...]]:
         """Run a statement, waiting until the server has a connection and the tables."""
@@ -210,7 +226,11 @@ def test_failover_after_the_leader_shuts_down(site: Site) -> None:
 def test_takeover_and_rewind_after_the_leaders_host_is_lost(site: Site) -> None:
     former = site.scenario.leader()
     _wait_for_two_voters(site)
-    wait_until_takeover_is_possible(site.scenario, former, 0)
+    # The last verdict in the leader's journal can be from an earlier term, so read the DCS.
+    site.scenario.wait(
+        "standbys that may take over",
+        lambda: "Takeover: after the leader is" in site.scenario.ctl("list", SCOPE),
+    )
     start = {member: last_record(member) for member in site.scenario.members}
     stop_sending(former)
     # This commit is flushed only locally, so the former leader has to be rewound.
@@ -227,11 +247,8 @@ def test_takeover_and_rewind_after_the_leaders_host_is_lost(site: Site) -> None:
 
 
 def test_reinit(site: Site) -> None:
-    standby = site.scenario.replicas()[0]
-    start = last_record(standby)
-    site.scenario.ctl("reinit", SCOPE, standby.name, "--force", "--wait")
+    site.reinitialize(site.scenario.replicas()[0])
     site.assert_intact()
-    assert journal_messages(standby, "postgres_cloned", start)
 
 
 def test_restart_of_the_primary(site: Site) -> None:
@@ -293,8 +310,7 @@ def test_accepted_restore_is_reverted(site: Site) -> None:
 def test_clones_and_backups_work_after_a_restore(site: Site) -> None:
     restore_dropped_table(site)
     leader, standby = site.scenario.leader(), site.scenario.replicas()[0]
-    site.scenario.ctl("reinit", SCOPE, standby.name, "--force", "--wait")
-    site.scenario.wait_until_healthy()
+    site.reinitialize(standby)
     site.assert_layout(standby)
     assert not list(standby.data.rglob("data.before-*"))
     site.back_up(leader)
