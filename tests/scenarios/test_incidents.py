@@ -12,6 +12,7 @@ from regnal.demo.cluster import DemoMember
 from regnal.journal.paths import list_segments
 from tests.servers.etcd import needs_etcd
 from tests.servers.members import (
+    LOOP_WAIT,
     TIMEOUT,
     ScenarioCluster,
     journal_messages,
@@ -129,7 +130,8 @@ def test_blocked_commits_are_an_incident(cluster: ScenarioCluster) -> None:
         for one in journal_messages(leader, "incident_settled")
         if one["data"]["incident"] == incident["name"]
     ]
-    assert incident["outage"] == pytest.approx(settled["lasted"], abs=2)
+    # The outage ends when a standby is named, and the incident at the next poll.
+    assert incident["outage"] == pytest.approx(settled["lasted"], abs=LOOP_WAIT + 1)
     cluster.wait_for_commits()
 
 
