@@ -95,7 +95,7 @@ class Site:
         """Run `reinit`, and wait until the standby runs on a new copy.
 
         With a slow DCS, `sync` can list the standby for longer than it waits. If a backup could
-        be the source, the command then fails, and the member is cloned by itself (SYNC-24).
+        be the source, the command then fails, and the member is cloned by itself.
         """
         start = last_record(standby)
         result = self.cluster.ctl("reinit", SCOPE, standby.name, "--force", "--wait")
