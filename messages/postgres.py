@@ -225,6 +225,11 @@ class PostgresStatus(Value):
     synchronous_standby_names: str | None = None
     """The effective value of the setting, or None if unknown."""
 
+    allows_local_commits: bool = False
+    """True if this is a primary on which `synchronous_commit` is `off` or `local` for the server,
+    a role or a database. False in journals that did not record it.
+    """
+
     pending_restart: bool = False
     pending_restart_reason: JsonText | None = None
     control: ControlData | None = None

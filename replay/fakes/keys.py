@@ -36,6 +36,7 @@ from regnal.messages.lease import (
     TakeOverLeader,
     WithdrawHandOver,
 )
+from regnal.messages.term_record import Term
 
 
 class FakeSession(NamedTuple):
@@ -109,6 +110,10 @@ class ClusterKeys(NamedTuple):
     def holder(self) -> MemberName | None:
         """Return the member named in the leader key, or None if the key does not exist."""
         return self.lock.name if self.lock else None
+
+    @property
+    def term(self) -> Term | None:
+        return self.sync.term if self.sync else None
 
     def revision_of(self, key: KeyName) -> Revision | None:
         """Return the revision of `key`, or None if the key is absent or is never used

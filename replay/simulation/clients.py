@@ -37,11 +37,18 @@ class PendingRow:
     """Process ID of the postmaster. The client's session ends when that process exits."""
 
     since: Instant
+    is_local: bool = False
+    """True if its commit waits for no standby."""
 
 
 class Clients:
     def __init__(self) -> None:
         self.acknowledged: list[int] = []
+        """The acknowledged rows, except those whose `synchronous_commit` was `local`."""
+
+        self.committed: list[PendingRow] = []
+        """All acknowledged rows."""
+
         self.outages: list[tuple[Instant, Seconds]] = []
         """The end time and duration of each outage that external clients saw."""
 
@@ -54,15 +61,26 @@ class Clients:
         self.is_writing = True
         """False while the clients only read."""
 
-        self._row = 0
+        self.bulk_size: Bytes = 0
+        """The amount of uncommitted WAL that precedes each row."""
+
+        self.commit_locally = False
+        """True while the sessions set `synchronous_commit` to `local`."""
+
+        self.last_row = 0
         self._waiting: list[PendingRow] = []
 
     def write(self, server: SimulatedPostgres, now: Instant) -> None:
         """Write one row on the given primary."""
-        self._row += 1
-        server.append(self._row, self.row_size)
+        self.last_row += 1
+        if self.bulk_size:
+            server.append(None, self.bulk_size)
+        server.append(self.last_row, self.row_size)
+        is_local = self.commit_locally or server.allows_local_commits
         self._waiting.append(
-            PendingRow(self._row, server.lsn, server.member, server.pid, now)
+            PendingRow(
+                self.last_row, server.lsn, server.member, server.pid, now, is_local
+            )
         )
 
     def acknowledge_replicated(
@@ -83,17 +101,19 @@ class Clients:
                 continue  # the session is gone; the outcome is unknown
             if now > waiting.since + COMMIT_TIMEOUT:
                 continue
-            is_safe = _is_safe(waiting.row, server, servers)
-            if is_safe or waiting.lsn <= server.confirmed_lsn:
+            if not waiting.is_local:
+                is_safe = _is_safe(waiting.row, server, servers)
+                if not is_safe and waiting.lsn > server.confirmed_lsn:
+                    still_waiting.append(waiting)
+                    continue
                 self.acknowledged.append(waiting.row)
                 done.append(waiting)
                 verify_confirmation(
                     now, waiting.member, waiting.row, is_replicated=is_safe
                 )
-                if is_reachable(waiting.member):
-                    self._record_progress(now)
-            else:
-                still_waiting.append(waiting)
+            self.committed.append(waiting)
+            if is_reachable(waiting.member):
+                self._record_progress(now)
         self._waiting = still_waiting
         return done
 

@@ -21,6 +21,7 @@ from regnal.messages.lease import (
     RenewLeader,
     TakeOverLeader,
 )
+from regnal.messages.term_record import Term
 from regnal.replay.fakes.dcs import compute_written_value, may_change_leader, may_write
 from regnal.replay.fakes.keys import (
     ClusterKeys,
@@ -57,7 +58,7 @@ class SimulatedDCS:
         """The current keys. Use `change` to modify them and notify the watchers."""
 
         self._scheduler = scheduler
-        self._behavior = behavior
+        self.behavior = behavior
         self._watchers: dict[MemberName, Watcher] = {}
         self.is_down = False
         self._delivered_at: dict[MemberName, Instant] = {}
@@ -97,6 +98,14 @@ class SimulatedDCS:
         self.left_at: Instant = 0.0
         """The time at which the leader key was last removed."""
 
+        self.lost_at: Instant = -inf
+        """The last time that the DCS returned empty or from a backup, or was wiped."""
+
+        self.disturbed_at: Instant = -inf
+        """The last time that it lost any key other than by a request or an expiry."""
+
+        self._lost_term: Term | None = None
+
     def go_down(self, returns_with: ClusterKeys | None = None) -> None:
         """Stop responding, as when the DCS has no leader or no quorum.
 
@@ -118,9 +127,10 @@ class SimulatedDCS:
         """
         self._returns_with = None
         is_new = self._scheduler.rng.random() < NEW_IDENTITY_PROBABILITY
-        if is_new and self._behavior.has_identity:
+        if is_new and self.behavior.has_identity:
             self._identity = str(int(self._identity) + 1)
         self.old_sync = keys.sync
+        self._note_loss()
         self.change(keys)
 
     def end_session(self, member: MemberName) -> None:
@@ -136,7 +146,7 @@ class SimulatedDCS:
         """Restart all lease timers, if this type of DCS does so when it elects a new
         leader that does not know the last renewals.
         """
-        if not self._behavior.restarts_leases:
+        if not self.behavior.restarts_leases:
             self.expire()
             return
         now, lock = self._scheduler.now, self.keys.lock
@@ -152,10 +162,12 @@ class SimulatedDCS:
 
     def wipe(self) -> None:
         """Remove every key."""
+        self._note_loss()
         self.change(ClusterKeys(revision=self.keys.revision))
 
     def delete_leader_key(self) -> None:
         """Delete the leader key, as an administrator might."""
+        self.disturbed_at = self._scheduler.now
         self.change(self.keys._replace(lock=None))
 
     def watch(self, member: MemberName, watcher: Watcher) -> None:
@@ -170,6 +182,21 @@ class SimulatedDCS:
         no effect.
         """
         return self.is_down or bool(self.watch_lag or self.read_lag or self.stuck_for)
+
+    @property
+    def is_losing_data(self) -> bool:
+        """Return True if the DCS is down, and will return empty or from a backup."""
+        return self._returns_with is not None
+
+    def has_forgotten(self, claim: Term) -> bool:
+        """Return True if `claim` lacks writes that the DCS had before it lost data."""
+        return self._lost_term is not None and not claim.descends_from(self._lost_term)
+
+    def _note_loss(self) -> None:
+        self.lost_at = self.disturbed_at = self._scheduler.now
+        known, term = self._lost_term, self.keys.term
+        if term is not None and (known is None or term.descends_from(known)):
+            self._lost_term = term
 
     def view(self) -> ClusterView:
         position = StorePosition(revision=self.keys.revision, store=self._identity)
@@ -213,7 +240,7 @@ class SimulatedDCS:
         if self.is_down:
             return
         now, (members, lock) = self._scheduler.now, (self.keys.members, self.keys.lock)
-        if not self._behavior.keeps_members:
+        if not self.behavior.keeps_members:
             members = tuple(key for key in members if key.ends_at > now)
         if lock is not None and lock.ends_at <= now:
             lock = None
@@ -257,7 +284,7 @@ class SimulatedDCS:
             self.change(keys)
         else:
             self.keys = keys
-        if self._behavior.has_one_lease:
+        if self.behavior.has_one_lease:
             self._extend_lease(view.name, ttl, session)
         else:
             self._scheduler.at(ends_at, self.expire)
@@ -267,7 +294,7 @@ class SimulatedDCS:
     ) -> None:
         if member in self.stuck_for:
             return
-        ends_at, has_one_lease = self._scheduler.now + ttl, self._behavior.has_one_lease
+        ends_at, has_one_lease = self._scheduler.now + ttl, self.behavior.has_one_lease
         self.keys = extend_lease(
             self.keys, member, session, ends_at, ttl, has_one_lease=has_one_lease
         )

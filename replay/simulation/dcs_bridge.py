@@ -16,7 +16,7 @@ from regnal.messages.cluster import (
     StoreUnreachable,
     StoreWentBack,
 )
-from regnal.messages.dcs_commands import ReadCluster
+from regnal.messages.dcs_commands import ReadCluster, WriteSync
 from regnal.messages.envelope import Envelope, MessageId
 from regnal.messages.lease import (
     AcquireLeader,
@@ -26,7 +26,12 @@ from regnal.messages.lease import (
     RenewLeader,
     TakeOverLeader,
 )
-from regnal.replay.fakes.dcs import DCSCommand, build_lease_outcome, build_unconfirmed
+from regnal.replay.fakes.dcs import (
+    DCSCommand,
+    build_lease_outcome,
+    build_unconfirmed,
+    may_write,
+)
 from regnal.replay.fakes.keys import FakeSession
 from regnal.replay.simulation.dcs import SimulatedDCS
 from regnal.replay.simulation.environment import SimulatedEnvironment
@@ -335,6 +340,10 @@ class SimulatedDCSBridge:
 
     def _write(self, command: WriteCommand) -> Message:
         key, request = key_name_of(command), request_id_of(command)
+        if isinstance(command, WriteSync) and may_write(
+            self._cluster.dcs.keys, command
+        ):
+            self._cluster.on_writing_sync(self._member.name, command)
         revision = self._cluster.dcs.write(command, self._session)
         if revision is None:
             return KeyRefused(key=key, request=request)

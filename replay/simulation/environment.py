@@ -5,6 +5,7 @@ from typing import Any, Protocol
 
 from regnal.messages.base import Instant, JsonText, MemberName
 from regnal.messages.cluster import SyncState
+from regnal.messages.dcs_commands import WriteSync
 from regnal.messages.envelope import Envelope
 from regnal.messages.postgres import PostgresStatus
 from regnal.messages.requests import FailsafePosted, RequestAnswered
@@ -65,6 +66,10 @@ class SimulatedEnvironment(Protocol):
 
     def on_starting_primary(self, name: MemberName) -> None:
         """Called before a server is started as a primary."""
+        ...
+
+    def on_writing_sync(self, name: MemberName, command: WriteSync) -> None:
+        """Called before the DCS applies the member's write of the `sync` key."""
         ...
 
     def on_takeover(self, name: MemberName, sync: SyncState | None) -> None:

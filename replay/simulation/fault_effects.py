@@ -2,96 +2,35 @@
 effect is undone.
 """
 
-from collections.abc import Callable, Mapping
-from itertools import product
-from typing import Any, Protocol
+from collections.abc import Mapping
 
-from regnal.messages.base import Command, MemberName, Message, Seconds
+from regnal.messages.base import Command, MemberName
 from regnal.messages.postgres import (
     CheckpointPostgres,
+    ClonePostgres,
     FollowUpstream,
     PromotePostgres,
     RestartPostgres,
+    RewindPostgres,
     StartPostgres,
     StopPostgres,
 )
-from regnal.messages.requests import Caller, ReinitializeRequested, RestartRequested
+from regnal.messages.requests import RestartRequested
 from regnal.replay.fakes.keys import ClusterKeys
-from regnal.replay.simulation.clients import WRITE_INTERVAL, Clients
-from regnal.replay.simulation.dcs import SimulatedDCS
-from regnal.replay.simulation.dcs_bridge import SimulatedDCSBridge
+from regnal.replay.simulation.clients import WRITE_INTERVAL
+from regnal.replay.simulation.copies import COPY_INJECTORS
+from regnal.replay.simulation.fault_target import (
+    ADMINISTRATOR,
+    RECHECK_INTERVAL,
+    FaultTarget,
+    InjectFault,
+    UndoFault,
+    request_reinitialize,
+    start_member,
+)
 from regnal.replay.simulation.faults import FaultKind
 from regnal.replay.simulation.hang_detector import SimulatedHangDetector
-from regnal.replay.simulation.host import SimulatedHost
-from regnal.replay.simulation.member import SimulatedMember
-from regnal.replay.simulation.network import DCS_ENDPOINT, OUTSIDE, Network
-from regnal.replay.simulation.postgres import SimulatedPostgres
-from regnal.replay.simulation.scheduler import Scheduler
-from regnal.replay.simulation.upgrade_operator import UpgradeOperator
-
-ADMINISTRATOR = Caller(address="192.0.2.1", username="ann", user_agent="simulation")
-
-
-class FaultTarget(Protocol):
-    """The interface of the simulated cluster that fault injection uses."""
-
-    scheduler: Scheduler
-    network: Network
-    dcs: SimulatedDCS
-    clients: Clients
-    upgrade_operator: UpgradeOperator
-    hosts: dict[MemberName, SimulatedHost]
-    members: dict[MemberName, SimulatedMember]
-    postgres: dict[MemberName, SimulatedPostgres]
-    dcs_bridges: dict[MemberName, SimulatedDCSBridge]
-    last_primary: MemberName | None
-    lossy: float
-    clocks_differ: bool
-
-    @property
-    def is_paused(self) -> bool: ...
-    @property
-    def primaries(self) -> set[MemberName]: ...
-    def members_at_site_of(self, name: MemberName) -> tuple[MemberName, ...]: ...
-    def start(self, *names: MemberName) -> None: ...
-    def kill_host(self, name: MemberName) -> None: ...
-    def suspend_host(self, name: MemberName) -> None: ...
-    def resume_host(self, name: MemberName) -> None: ...
-    def freeze(self, name: MemberName) -> None: ...
-    def thaw(self, name: MemberName) -> None: ...
-    def kill_daemon(self, name: MemberName) -> None: ...
-    def kill_daemon_and_guard(self, name: MemberName) -> None: ...
-    def kill_postgres(self, name: MemberName, signal: int = 9) -> None: ...
-    def kill_backend(self, name: MemberName) -> None: ...
-    def stop_postgres(self, name: MemberName) -> None: ...
-    def shut_down(self, name: MemberName) -> None: ...
-    def deliver(
-        self, name: MemberName, message: Message, part: str = "http"
-    ) -> None: ...
-    def next_request(self) -> str: ...
-    def request_switchover(
-        self, leader: MemberName | None, candidate: MemberName | None
-    ) -> None: ...
-    def configure(self, **settings: Any) -> None: ...
-    def edit_configuration(self, **settings: Any) -> None: ...
-
-    def reload(self, name: MemberName) -> None: ...
-
-    def protect_configuration(self) -> None: ...
-
-    def is_daemon_responsive(self, name: MemberName) -> bool: ...
-    def can_reach(self, one: str, other: str) -> bool: ...
-
-
-RECHECK_INTERVAL: Seconds = 5.0
-"""Interval at which the simulated administrator checks whether to resume the cluster, start a
-restored DCS or restart a daemon that is still stopping.
-"""
-
-UndoFault = Callable[[], None]
-
-
-InjectFault = Callable[[FaultTarget, tuple[str, ...], float], UndoFault | None]
+from regnal.replay.simulation.network import DCS_ENDPOINT, OUTSIDE
 
 
 def _kill_host(
@@ -99,7 +38,7 @@ def _kill_host(
 ) -> UndoFault:
     (name,) = names
     cluster.kill_host(name)
-    return lambda: _start(cluster, name)
+    return lambda: start_member(cluster, name)
 
 
 def _kill_site(
@@ -111,7 +50,7 @@ def _kill_site(
 
     def end() -> None:
         for name in lost:
-            _start(cluster, name)
+            start_member(cluster, name)
 
     return end
 
@@ -119,17 +58,11 @@ def _kill_site(
 def _replace_host(
     cluster: FaultTarget, names: tuple[str, ...], amount: float
 ) -> UndoFault:
-    """Kill the host and wipe its disk. The disk is kept if no other member has data or may
-    lead according to `sync`, because the cluster could not recover by itself otherwise.
-    """
     (name,) = names
     cluster.kill_host(name)
-    others = (server for server in cluster.postgres.values() if server.member != name)
-    sync = cluster.dcs.keys.sync
-    is_only_candidate = sync is not None and sync.leader == name and not sync.standbys
-    if not is_only_candidate and any(other.exists for other in others):
-        cluster.postgres[name].lose_disk()
-    return lambda: _start(cluster, name)
+    cluster.postgres[name].lose_disk()
+    cluster.limits.emptied.add(name)
+    return lambda: start_member(cluster, name)
 
 
 def _suspend_host(
@@ -145,7 +78,7 @@ def _kill_daemon(
 ) -> UndoFault:
     (name,) = names
     cluster.kill_daemon(name)
-    return lambda: _start(cluster, name)
+    return lambda: start_member(cluster, name)
 
 
 def _kill_daemon_and_guard(
@@ -153,7 +86,7 @@ def _kill_daemon_and_guard(
 ) -> UndoFault:
     (name,) = names
     cluster.kill_daemon_and_guard(name)
-    return lambda: _start(cluster, name)
+    return lambda: start_member(cluster, name)
 
 
 def _freeze_daemon(
@@ -177,34 +110,11 @@ def _stop_daemon(
         PostgreSQL to stop.
         """
         if member.daemon is None:
-            _start(cluster, name)
+            start_member(cluster, name)
         elif member.incarnation == stopped:
             cluster.scheduler.after(RECHECK_INTERVAL, start_again)
 
     return start_again
-
-
-def _start(cluster: FaultTarget, name: MemberName) -> None:
-    """Start the member in the order that the manual requires. With an empty disk and an empty
-    DCS, it can learn of the cluster only from a member that reaches the DCS.
-    """
-    if cluster.members[name].daemon is not None or cluster.hosts[name].is_suspended:
-        return
-    has_keys = not cluster.dcs.is_down and cluster.dcs.view().is_initialized
-    if has_keys or not _could_miss_the_data(cluster, name):
-        cluster.start(name)
-    else:
-        cluster.scheduler.after(1.0, lambda: _start(cluster, name))
-
-
-def _could_miss_the_data(cluster: FaultTarget, name: MemberName) -> bool:
-    """Return True if only other members have data, and none of them can tell the DCS."""
-    with_data = [other for other, server in cluster.postgres.items() if server.exists]
-    is_announced = any(
-        cluster.is_daemon_responsive(other) and cluster.can_reach(other, DCS_ENDPOINT)
-        for other in with_data
-    )
-    return bool(with_data) and name not in with_data and not is_announced
 
 
 def _kill_postgres(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
@@ -340,6 +250,35 @@ def _heavy_load(
     before = cluster.clients.row_size
     cluster.clients.row_size = int(amount * 1e6 * WRITE_INTERVAL)
     return lambda: setattr(cluster.clients, "row_size", before)
+
+
+def _bulk_load(
+    cluster: FaultTarget, names: tuple[str, ...], amount: float
+) -> UndoFault:
+    cluster.clients.bulk_size = int(amount * 1e6 * WRITE_INTERVAL)
+    return lambda: setattr(cluster.clients, "bulk_size", 0)
+
+
+def _local_commits(
+    cluster: FaultTarget, names: tuple[str, ...], amount: float
+) -> UndoFault:
+    cluster.clients.commit_locally = True
+    return lambda: setattr(cluster.clients, "commit_locally", False)
+
+
+def _alter_system(
+    cluster: FaultTarget, names: tuple[str, ...], amount: float
+) -> UndoFault:
+    server = cluster.postgres[names[0]]
+    server.allows_local_commits = True
+    return lambda: setattr(server, "allows_local_commits", False)
+
+
+def _thin_link(
+    cluster: FaultTarget, names: tuple[str, ...], amount: float
+) -> UndoFault:
+    cluster.network.bandwidth[names[0]] = amount * 1e6
+    return lambda: _remove_entry(cluster.network.bandwidth, names[0])
 
 
 def _slow_disk(
@@ -503,26 +442,15 @@ def _slow_reads(
 def _empty_dcs(
     cluster: FaultTarget, names: tuple[str, ...], amount: float
 ) -> UndoFault:
-    """Take the DCS down and discard its keys. As the manual requires, it stays down while a
-    running member without data would take it for the DCS of a new cluster.
-    """
-
-    def could_bootstrap() -> bool:
-        return any(
-            member.daemon is not None and _could_miss_the_data(cluster, name)
-            for name, member in cluster.members.items()
-        )
-
     cluster.dcs.go_down(ClusterKeys())
-    return lambda: _bring_dcs_up_unless(cluster, could_bootstrap)
+    return lambda: _bring_dcs_up(cluster)
 
 
 def _restore_dcs(
     cluster: FaultTarget, names: tuple[str, ...], amount: float
 ) -> UndoFault:
     """Back up the DCS, and restore it when the fault ends. As the manual requires, a backup
-    is discarded if it predates the data from which the latest upgrade began, and the DCS stays
-    down while only members that cannot notice the restore would use it.
+    is discarded if it predates the data from which the latest upgrade began.
     """
     backup, system = cluster.dcs.keys, cluster.dcs.view().initialize
     upgraded_system = cluster.upgrade_operator.old_system
@@ -532,42 +460,9 @@ def _restore_dcs(
             return
         cluster.protect_configuration()
         cluster.dcs.go_down(backup)
-        cluster.scheduler.after(
-            amount,
-            lambda: _bring_dcs_up_unless(
-                cluster, lambda: _could_revive_a_term(cluster)
-            ),
-        )
+        cluster.scheduler.after(amount, lambda: _bring_dcs_up(cluster))
 
     return end
-
-
-def _could_revive_a_term(cluster: FaultTarget) -> bool:
-    """Return True if a member has missed the last term, and no other can tell it or the DCS."""
-    terms = {
-        name: server.saved_view.term.number
-        for name, server in cluster.postgres.items()
-        if server.saved_view and server.saved_view.term
-    }
-    informed = {name for name in terms if terms[name] == max(terms.values())}
-    witnesses = list(filter(cluster.is_daemon_responsive, informed))
-    return not all(
-        any(
-            cluster.can_reach(*pair)
-            for pair in product(witnesses, (name, DCS_ENDPOINT))
-        )
-        for name in terms.keys() - informed
-    )
-
-
-def _bring_dcs_up_unless(cluster: FaultTarget, must_wait: Callable[[], bool]) -> None:
-    """Bring the DCS up as soon as `must_wait` returns False."""
-    if must_wait():
-        cluster.scheduler.after(
-            RECHECK_INTERVAL, lambda: _bring_dcs_up_unless(cluster, must_wait)
-        )
-    else:
-        _bring_dcs_up(cluster)
 
 
 def _bring_dcs_up(cluster: FaultTarget) -> None:
@@ -601,28 +496,14 @@ def _slow_watch(
 
 
 def _wipe_dcs(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
-    """Delete all DCS keys, but only while a primary's daemon can reach the DCS and
-    recreate them.
-    """
-    for name in cluster.primaries:
-        if cluster.is_daemon_responsive(name) and cluster.can_reach(name, DCS_ENDPOINT):
-            cluster.dcs.wipe()
-            return
+    cluster.dcs.wipe()
 
 
 def _delete_leader_key(
     cluster: FaultTarget, names: tuple[str, ...], amount: float
 ) -> None:
-    """Delete the leader key, but only while the primary responds to all other members.
-    Otherwise the administrator would cause split-brain.
-    """
-    for name in cluster.primaries:
-        others = _peers(cluster, name)
-        if cluster.is_daemon_responsive(name) and all(
-            cluster.can_reach(name, o) for o in others
-        ):
-            cluster.dcs.delete_leader_key()
-            return
+    cluster.limits.note_deleted_key()
+    cluster.dcs.delete_leader_key()
 
 
 def _set_clock(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
@@ -696,13 +577,7 @@ def _restart_postgres(
 
 
 def _reinitialize(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
-    request = ReinitializeRequested(
-        request=cluster.next_request(),
-        caller=ADMINISTRATOR,
-        force=False,
-        from_leader=True,
-    )
-    cluster.deliver(names[0], request)
+    request_reinitialize(cluster, names[0])
 
 
 def _set_ttl(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
@@ -752,6 +627,11 @@ INJECTORS: Mapping[FaultKind, InjectFault] = {
     "unreadable_end": _unreadable_end,
     "unchecked_upstream": _unchecked_upstream,
     "heavy_load": _heavy_load,
+    "bulk_load": _bulk_load,
+    "local_commits": _local_commits,
+    "alter_system": _alter_system,
+    "thin_link": _thin_link,
+    "slow_rewind": _delay_commands(RewindPostgres, ClonePostgres),
     "slow_disk": _slow_disk,
     "full_disk": _full_disk,
     "cut_from_store": _cut_from_dcs,
@@ -790,6 +670,7 @@ INJECTORS: Mapping[FaultKind, InjectFault] = {
     "upgrade": _upgrade,
     "undo_upgrade": _undo_upgrade,
     "finish_upgrade": _finish_upgrade,
+    **COPY_INJECTORS,
 }
 """The function that injects each fault kind. It returns a function that ends the fault,
 or None.

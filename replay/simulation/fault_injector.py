@@ -3,7 +3,8 @@
 from functools import partial
 
 from regnal.messages.base import Instant, MemberName, Message
-from regnal.replay.simulation.fault_effects import INJECTORS, FaultTarget
+from regnal.replay.simulation.fault_effects import INJECTORS
+from regnal.replay.simulation.fault_target import FaultTarget
 from regnal.replay.simulation.faults import (
     LAST,
     PRIMARY,

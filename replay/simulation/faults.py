@@ -112,6 +112,9 @@ KINDS: dict[FaultKind, FaultSpec] = {
     "late_promotion": FaultSpec(
         "PostgreSQL", "promotions take longer", amount="seconds"
     ),
+    "slow_rewind": FaultSpec(
+        "PostgreSQL", "rewinds and clones take longer", amount="seconds"
+    ),
     "late_end": FaultSpec(
         "PostgreSQL", "a postmaster crash is reported late", amount="seconds"
     ),
@@ -148,6 +151,15 @@ KINDS: dict[FaultKind, FaultSpec] = {
     "heavy_load": FaultSpec(
         "clients", "clients write at this rate", targets=0, amount="MB/s"
     ),
+    "bulk_load": FaultSpec(
+        "clients",
+        "a transaction writes WAL at this rate, and does not commit",
+        targets=0,
+        amount="MB/s",
+    ),
+    "local_commits": FaultSpec(
+        "clients", "the sessions set synchronous_commit to local", targets=0
+    ),
     "slow_disk": FaultSpec("disks", "disk operations take longer", amount="times"),
     "full_disk": FaultSpec("disks", "no space is left: a server that writes crashes"),
     "cut_from_store": FaultSpec("network", "a member is partitioned from the DCS"),
@@ -166,6 +178,9 @@ KINDS: dict[FaultKind, FaultSpec] = {
     "deafen": FaultSpec("network", "all packets to a member are dropped"),
     "slow_network": FaultSpec(
         "network", "latency is added in each direction", amount="seconds"
+    ),
+    "thin_link": FaultSpec(
+        "network", "the member sends WAL at no more than this rate", amount="MB/s"
     ),
     "lossy_network": FaultSpec(
         "network", "packets are lost and retransmitted", amount="share"
@@ -223,6 +238,32 @@ KINDS: dict[FaultKind, FaultSpec] = {
     "careless_pause": FaultSpec(
         "operators",
         "a pause that ends without a check of the primary's daemon",
+        targets=0,
+    ),
+    "alter_system": FaultSpec(
+        "operators", "ALTER SYSTEM SET synchronous_commit = local on the member"
+    ),
+    "drill": FaultSpec(
+        "operators", "the member leads under an empty DCS of its own, and then returns"
+    ),
+    "drill_on_dcs_copy": FaultSpec(
+        "operators", "the member leads under a copy of the DCS, and then returns"
+    ),
+    "drill_on_snapshot": FaultSpec(
+        "operators",
+        "a snapshot of the member leads under a copy of the DCS, and then replaces it",
+    ),
+    "restore_disk": FaultSpec(
+        "operators", "at the end, the member returns to a snapshot from the start"
+    ),
+    "restore_by_hand": FaultSpec(
+        "operators",
+        "at the end, the leader is restored in a pause from a backup from the start",
+        targets=0,
+    ),
+    "under_patroni": FaultSpec(
+        "operators",
+        "all daemons are replaced by ones that keep no term record, and later restored",
         targets=0,
     ),
     "set_lease": FaultSpec(

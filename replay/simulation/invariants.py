@@ -37,6 +37,7 @@ from regnal.replay.fakes.postgres import (
     may_receive,
 )
 from regnal.replay.simulation.dcs import SimulatedDCS
+from regnal.replay.simulation.limits import LimitWatch
 from regnal.replay.simulation.postgres import SimulatedPostgres
 from regnal.replay.simulation.upgrade_invariants import UpgradeHistory
 
@@ -82,6 +83,7 @@ class SimulationState(Protocol):
 
     dcs: SimulatedDCS
     upgrades: UpgradeHistory
+    limits: LimitWatch
     snapshots: dict[MemberName, StatusSnapshot]
     lease_until: dict[MemberName, Instant]
     guards: dict[MemberName, Instant]
@@ -313,11 +315,13 @@ def verify_sync_key(state: SimulationState) -> None:
     members = {name.lower(): name for name, one in state.postgres.items() if one.exists}
 
     def has_all_acknowledged(name: MemberName) -> bool:
-        """Return True if the member has every acknowledged row, or has no data and
-        therefore cannot be promoted.
+        """Return True if the member has every acknowledged row, or the key could not know
+        that it has lost them.
         """
         member = members.get(name.lower())
-        return member is None or state.has_all_acknowledged(member)
+        if member is None or member in state.limits.reverted:
+            return True
+        return state.has_all_acknowledged(member)
 
     named = get_awaited_standbys(server)
     violation = find_sync_key_violation(

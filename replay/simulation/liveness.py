@@ -37,6 +37,7 @@ from regnal.messages.settings import Settings
 from regnal.replay.fakes.invariants import is_recovered
 from regnal.replay.simulation.dcs import SimulatedDCS
 from regnal.replay.simulation.host import SimulatedHost
+from regnal.replay.simulation.limits import LimitWatch
 from regnal.replay.simulation.member import SimulatedMember
 from regnal.replay.simulation.network import DCS_ENDPOINT, Network
 from regnal.replay.simulation.postgres import SimulatedPostgres
@@ -57,6 +58,7 @@ class LivenessState(Protocol):
     network: Network
     dcs: SimulatedDCS
     upgrades: UpgradeHistory
+    limits: LimitWatch
     lossy: float
     sync_of_last_primary: SyncState | None
 
@@ -115,6 +117,8 @@ class LeaderlessCheck:
         elapsed = cluster.now - (self._checked_at or cluster.now)
         self._checked_at = cluster.now
         able = find_able_to_lead(cluster)
+        if cluster.dcs.keys.holder is None and _is_blocked_by_lag(cluster):
+            cluster.limits.met.add("lag_limit")
         if cluster.primaries or not able:
             self._counted = self._promoting = 0.0
             self._awaits_paused_member = False
@@ -173,12 +177,61 @@ class LeaderlessCheck:
 
 def find_able_to_lead(cluster: LivenessState) -> list[MemberName]:
     """Return the members that are able to lead now, sorted by name."""
+    if _is_term_disputed(cluster):
+        return []
+    status = cluster.dcs.keys.status
+    return [
+        name
+        for name in _find_able_but_for_lag(cluster)
+        if (status.optime if status else 0) - cluster.postgres[name].lsn
+        <= cluster.settings_of(name).maximum_lag_on_failover
+    ]
+
+
+def _find_able_but_for_lag(cluster: LivenessState) -> list[MemberName]:
     if cluster.is_paused or cluster.dcs.is_degraded or cluster.lossy:
         return []
     healthy = [name for name in sorted(cluster.postgres) if _is_healthy(cluster, name)]
     if any(_may_have_promised(cluster, name) for name in healthy):
         return []
     return [name for name in healthy if _may_lead(cluster, name, healthy)]
+
+
+def find_leaderless_limit(cluster: LivenessState) -> str | None:
+    """Return the documented limit that explains why no member is able to lead, or None."""
+    sync, limits = cluster.dcs.keys.sync, cluster.limits
+    if _is_term_disputed(cluster):
+        return "disputed_term"
+    if find_omitted_member(cluster, cluster.members) is not None:
+        return "omitted_member"
+    if _is_blocked_by_lag(cluster):
+        return "lag_limit"
+    lost = {name for name in limits.emptied if not cluster.postgres[name].exists}
+    lost |= limits.reverted
+    is_allowed = sync is not None and sync.leader is not None and sync.allows
+    if lost == set(cluster.members) or (is_allowed and any(map(is_allowed, lost))):
+        return "lost_candidates"
+    return None
+
+
+def _is_blocked_by_lag(cluster: LivenessState) -> bool:
+    if cluster.primaries or _is_term_disputed(cluster):
+        return False
+    return bool(_find_able_but_for_lag(cluster)) and not find_able_to_lead(cluster)
+
+
+def _is_term_disputed(cluster: LivenessState) -> bool:
+    """Return True if running members have a later record than the DCS, but too little shows whether
+    they come from a drill or the DCS was restored.
+    """
+    found = cluster.dcs.keys.term
+    if found is None or found.recovered:
+        return False
+    later = cluster.limits.find_later_records(found)
+    if found.holder in later:
+        return False
+    is_reported = cluster.dcs.view().disputant is not None
+    return is_reported and 2 * len(later) <= len(cluster.members)
 
 
 def find_omitted_member(
@@ -248,9 +301,6 @@ def _may_lead(
     listed = cluster.dcs.keys.failsafe if settings.failsafe_mode else None
     if listed and all(one.name != name for one in listed):
         return False  # the leader may continue without its consent (P-FSAFE-03)
-    status = cluster.dcs.keys.status
-    if (status.optime if status else 0) - server.lsn > settings.maximum_lag_on_failover:
-        return False
     others = [
         one for one in healthy if one != name and _can_communicate(cluster, name, one)
     ]

@@ -40,6 +40,9 @@ class Network:
         self.loss: dict[str, float] = {}
         """Fraction of packets lost to or from each endpoint."""
 
+        self.bandwidth: dict[str, float] = {}
+        """Bytes of WAL per second that each member can send to a standby, if that is limited."""
+
         self.down: set[str] = set()
         """Hosts that are powered off or suspended, and therefore neither respond nor
         refuse connections.
@@ -75,7 +78,7 @@ class Network:
 
     def heal(self) -> None:
         """Clear all partitions, delays and packet loss. Hosts that are down stay down."""
-        for faults in (self.cut, self.one_way, self.slow, self.loss):
+        for faults in (self.cut, self.one_way, self.slow, self.loss, self.bandwidth):
             faults.clear()
 
     def _retransmission_delay(self, sender: str, receiver: str) -> Seconds:

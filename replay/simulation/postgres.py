@@ -5,7 +5,8 @@ diverged if neither WAL is a prefix of the other.
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from math import inf
 from typing import Literal
 
 from regnal.messages.base import (
@@ -164,6 +165,9 @@ class SimulatedPostgres:
     confirmed_lsn: LSN = 0
     """Commits up to this position do not wait, whether or not a standby has them."""
 
+    allows_local_commits: bool = False
+    """True if the server's own configuration lets commits wait for no standby."""
+
     checkpoints: int = 0
     """Number of immediate checkpoints in progress. The checkpointer does not reload its
     configuration during one.
@@ -251,7 +255,10 @@ class SimulatedPostgres:
             and peer.sender == self.member
             and peer.running
         }
-        return build_status(self, standbys, self._slots(peers))
+        status = build_status(self, standbys, self._slots(peers))
+        if self.allows_local_commits and self.accepts_writes:
+            return status.model_copy(update={"allows_local_commits": True})
+        return status
 
     def _slots(
         self, peers: Mapping[MemberName, "SimulatedPostgres"]
@@ -297,22 +304,24 @@ class SimulatedPostgres:
         self.generation += 1
         self.prefix_of = None
 
-    def stream_from(self, other: "SimulatedPostgres") -> None:
-        """Receive the WAL that `other` has and this server lacks. The caller ensures
-        that the two have not diverged.
+    def stream_from(self, other: "SimulatedPostgres", at_most: float = inf) -> None:
+        """Receive the WAL that `other` has and this server lacks, in whole records of `at_most`
+        bytes in all. The caller ensures that the two have not diverged.
         """
         self.has_received = True
+        for record in other.wal[len(self.wal) :]:
+            if (at_most := at_most - record.size) < 0:
+                break
+            self.wal.append(record)
+            self.lsn += record.size
+            self.timeline = record.timeline
+            self.prefix_of = (other.member, other.generation)
+            if record.row is not None:
+                self.own_rows.add(record.row)
+        if self.lsn == other.lsn:
+            self.timeline = other.timeline
         if self.slot_name in other.slots:
-            other.slots[self.slot_name] = other.lsn
-        own_length = len(self.wal)
-        if own_length == len(other.wal) and self.timeline == other.timeline:
-            return
-        tail = other.wal[own_length:]
-        self.wal.extend(tail)
-        self.lsn = other.lsn
-        self.own_rows.update(r.row for r in tail if r.row is not None)
-        self.prefix_of = (other.member, other.generation)
-        self.timeline = other.timeline
+            other.slots[self.slot_name] = self.lsn
 
     def has_diverged_from(self, other: "SimulatedPostgres") -> bool:
         if self.system_identifier != other.system_identifier:
@@ -332,6 +341,20 @@ class SimulatedPostgres:
         self.slots, self.promise, self.saved_view = {}, None, None
         self.recovery, self.replay_blocked_at = 0.0, None
         self.saved_config = self.upgrade = None
+
+    def take_snapshot(self) -> "SimulatedPostgres":
+        """Return a copy of the disk, as the server would leave it in a crash."""
+        copy = replace(self, slots=dict(self.slots), suspended=False)
+        copy.replace_log(self.wal)
+        copy.crash()
+        return copy
+
+    def return_to(self, snapshot: "SimulatedPostgres") -> None:
+        """Replace the disk of the stopped server with a snapshot."""
+        counters = ("pid", "restart_count", "generation", "promotions", "ended_terms")
+        kept = {name: getattr(self, name) for name in counters}
+        vars(self).update(vars(snapshot), **kept, end_read_at=-1)
+        self.replace_log(snapshot.wal)
 
     def apply(self, change: ServerUpdate) -> None:
         for name, value in change.items():

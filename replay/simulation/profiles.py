@@ -20,6 +20,7 @@ from regnal.replay.simulation.faults import (
     FaultGroup,
     FaultKind,
 )
+from regnal.replay.simulation.harm_faults import draw_harm_scenario
 from regnal.replay.simulation.leadership_faults import draw_leadership_scenario
 from regnal.replay.simulation.stale_state_faults import draw_stale_state_scenario
 from regnal.replay.simulation.targeted_faults import (
@@ -295,6 +296,11 @@ PROFILES: Mapping[str, Profile] = {
         "a primary survives its guard, a standby is ahead, a write to `sync` is late",
         12.0,
         draw_durability_scenario,
+    ),
+    "harm": Profile(
+        "drills, snapshots, restores by hand, bulk loads, crashes with local commits",
+        6.0,
+        draw_harm_scenario,
     ),
     "upgrades": Profile(
         "a major version upgrade, its undo or its end, with faults at their steps",

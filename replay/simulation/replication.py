@@ -21,6 +21,9 @@ detect a peer that vanished without closing the connection.
 SHUTDOWN_STANDBY_TIMEOUT: Seconds = 5.0
 """How long a stopping server waits for an unresponsive standby (WAIT-04)."""
 
+MAX_BURST: Seconds = 10.0
+"""The longest time for which unused bandwidth accumulates, so that a large record can pass."""
+
 
 class Replication:
     """The transfer of WAL from upstream servers to their standbys."""
@@ -41,6 +44,8 @@ class Replication:
         self._all_servers = all_servers
         self._network = network
         self._on_stream_end = on_stream_end
+        self._sent_until: dict[MemberName, Instant] = {}
+        """For each standby on a thin link, the time up to which its bandwidth is used up."""
 
     def server_at(self, hosts: str | None) -> SimulatedPostgres | None:
         """Return the server that a connection to `hosts` selects, or None. From a list
@@ -123,12 +128,25 @@ class Replication:
         server.streaming = connects and not server.has_diverged_from(source)
         if server.streaming:
             server.sender = source.member
-            server.stream_from(source)
+            self._receive(server, source, now)
             return
         if connects and reports_from_old_timeline(server, source):
             self._report_position(server, source)
         if was_streaming:
             self._on_stream_end(name, server.lsn)
+
+    def _receive(
+        self, server: SimulatedPostgres, source: SimulatedPostgres, now: Instant
+    ) -> None:
+        rate, before = self._network.bandwidth.get(source.member), server.lsn
+        if rate is None:
+            server.stream_from(source)
+            return
+        since = self._sent_until.get(server.member, now)
+        server.stream_from(source, (now - since) * rate)
+        is_idle = server.lsn == source.lsn
+        sent_until = now if is_idle else since + (server.lsn - before) / rate
+        self._sent_until[server.member] = max(sent_until, now - MAX_BURST)
 
     def _report_position(
         self, diverged: SimulatedPostgres, source: SimulatedPostgres

@@ -10,6 +10,7 @@ from typing import Any, NamedTuple
 
 from regnal.messages.base import Seconds
 from regnal.replay.simulation.campaign import CampaignEpisode
+from regnal.replay.simulation.limits import LIMITS
 from regnal.replay.simulation.profiles import HOUR
 from regnal.replay.simulation.run import ClientOutage
 
@@ -69,6 +70,11 @@ class CampaignReport:
     @property
     def stranded(self) -> int:
         return sum(len(episode.result.stranded) for episode in self.episodes)
+
+    @property
+    def limits(self) -> Counter[str]:
+        """Return the number of runs that have met each documented limit."""
+        return Counter(name for one in self.episodes for name in one.result.limits)
 
     @property
     def acknowledged(self) -> int:
@@ -146,6 +152,7 @@ class CampaignReport:
             "acknowledged_rows": self.acknowledged,
             "lost_rows": self.lost,
             "stranded": self.stranded,
+            "limits": dict(self.limits),
             "worst": _worst_as_json(self.worst),
             "broken": [
                 {
@@ -255,7 +262,10 @@ def _format_losses(report: CampaignReport, style: Style) -> list[str]:
     lines = []
     if report.lost:
         text = f"{report.lost} of {report.acknowledged} acknowledged rows were lost"
-        if not any(episode.result.lost for episode in report.failed):
+        if not any(
+            one.result.lost and (one.result.has_failed or one.result.limits)
+            for one in report.episodes
+        ):
             text += ": asynchronous replication allows it (synchronous_mode does not)"
         lines.append(f"{text}.")
     else:
@@ -265,9 +275,15 @@ def _format_losses(report: CampaignReport, style: Style) -> list[str]:
             f"{_pluralize(report.stranded, 'time')} a member needed manual repair at the "
             "end: its data had diverged, and may be neither rewound nor removed."
         )
+    lines += [
+        f"{_pluralize(count, 'episode')} met the limit {name}: {LIMITS[name]}."
+        for name, count in report.limits.most_common()
+    ]
     if report.failed:
         text = f"{_pluralize(len(report.failed), 'episode')} failed."
         lines.append(style(text, "bad"))
+    elif report.limits:
+        lines.append(style("No invariant was violated outside those limits.", "good"))
     else:
         lines.append(
             style("No safety invariant was violated; all episodes recovered.", "good")

@@ -17,12 +17,14 @@ from regnal.actors.shared.upgrade import parse_upgrade
 from regnal.bridges.dcs.backend import BackendBehavior
 from regnal.bridges.dcs.etcd.backend import ETCD3
 from regnal.messages.base import Instant, MemberName, Seconds
+from regnal.replay.simulation.commit_watch import FIRST_DRILL_ROW
 from regnal.replay.simulation.faults import Schedule, last_end
 from regnal.replay.simulation.invariants import InvariantViolation
+from regnal.replay.simulation.limits import LimitReached
 from regnal.replay.simulation.liveness import (
     LeaderlessCheck,
     find_able_to_lead,
-    find_omitted_member,
+    find_leaderless_limit,
 )
 from regnal.replay.simulation.scheduler import Livelock
 from regnal.replay.simulation.world import SimulatedCluster
@@ -96,6 +98,9 @@ class RunResult:
     permits such loss.
     """
 
+    limits: tuple[str, ...] = ()
+    """The documented limits that the run has met, as keys of `limits.LIMITS`."""
+
     @property
     def has_failed(self) -> bool:
         return bool(self.failure)
@@ -138,6 +143,8 @@ def run_schedule(cluster: SimulatedCluster, schedule: Schedule) -> RunResult:
                 reason = _run_until_recovered(cluster, leaderless)
         if reason:
             failure = "liveness"
+    except LimitReached:
+        reason = ""
     except InvariantViolation as error:
         failure, reason = "safety", str(error)
     except Livelock as error:
@@ -166,6 +173,9 @@ def _run_faults(
     while not reason and cluster.now < until and not cluster.injector.is_over:
         cluster.run(min(CHECK_INTERVAL, until - cluster.now))
         reason = leaderless.check()
+    while not reason and cluster.now < cluster.busy_until:
+        cluster.run(CHECK_INTERVAL)
+        reason = leaderless.check()
     return reason
 
 
@@ -182,13 +192,26 @@ def _acknowledge(cluster: SimulatedCluster) -> None:
 
 
 def _fail_over_manually(cluster: SimulatedCluster) -> bool:
-    """Request the failover that docs/safety.md prescribes if no member may lead after data loss
-    in the DCS. Return True if that was the case.
+    """Request the failover that docs/safety.md prescribes if one of its limits has left the cluster
+    without a leader. Return True if that was the case.
     """
-    candidate = find_omitted_member(cluster, cluster.members)
-    if candidate is None or cluster.primaries or find_able_to_lead(cluster):
+    if cluster.primaries or find_able_to_lead(cluster):
         return False
-    cluster.request_switchover(None, candidate)
+    limit = find_leaderless_limit(cluster)
+    if limit is None:
+        return False
+    cluster.limits.met.add(limit)
+    candidates = [
+        one
+        for one in cluster.postgres.values()
+        if one.exists and max(one.own_rows, default=0) < FIRST_DRILL_ROW
+    ]
+    if not candidates:
+        raise LimitReached(limit)
+    best = max(candidates, key=lambda one: (one.timeline, one.lsn)).member
+    if limit in ("lost_candidates", "lag_limit"):
+        cluster.accept_data_of(best)
+    cluster.request_switchover(None, best)
     return True
 
 
@@ -266,15 +289,15 @@ def is_stranded(cluster: SimulatedCluster, name: MemberName) -> bool:
     """Return True if the member has diverged and cannot be repaired automatically.
 
     That is the case if its data may not be removed, and pg_rewind is disabled or cannot
-    help because both servers started a timeline with the same number. A member on another branch of
-    the term record also waits for the administrator.
+    help because both servers started a timeline with the same number. A diverged member on
+    another branch of the term record also waits for the administrator.
     """
     server, settings = cluster.postgres[name], cluster.settings_of(name)
     leaders = [cluster.postgres[leader] for leader in cluster.primaries]
-    if cluster.authority_of(name) == "forked":
-        return True
     if len(leaders) != 1 or not server.has_diverged_from(leaders[0]):
         return False
+    if cluster.authority_of(name) == "forked":
+        return True
     if settings.remove_data_directory_on_diverged_timelines:
         return False
     if cluster.upgrades.is_obsolete(name):
@@ -308,6 +331,7 @@ def _build_result(
         simulated_seconds=cluster.now,
         acknowledged=len(cluster.acknowledged),
         lost=len(set(cluster.acknowledged) - rows) if leaders else 0,
+        limits=tuple(sorted(cluster.limits.met)),
     )
 
 

@@ -35,6 +35,7 @@ from regnal.messages.daemon import (
     ShutdownRequested,
 )
 from regnal.messages.dcs_cache import ClusterRecalled, KeepClusterMemory
+from regnal.messages.dcs_commands import WriteSync
 from regnal.messages.envelope import Envelope
 from regnal.messages.fencing import (
     ActivateWatchdog,
@@ -65,7 +66,8 @@ from regnal.messages.settings import (
     Settings,
 )
 from regnal.messages.status import PublishStatus, StatusSnapshot
-from regnal.messages.takeover import PromiseFound
+from regnal.messages.takeover import PromiseFound, RecoverySkipped
+from regnal.messages.term_record import TERM_PROTOCOL
 from regnal.replay.fakes.configuration import (
     changed_settings,
     count_edits,
@@ -76,12 +78,14 @@ from regnal.replay.fakes.invariants import is_fenced_again, is_recovered
 from regnal.replay.fakes.postgres import build_control_data, get_awaited_standbys
 from regnal.replay.simulation import invariants
 from regnal.replay.simulation.clients import WRITE_INTERVAL, Clients
+from regnal.replay.simulation.commit_watch import CommitWatch
 from regnal.replay.simulation.dcs import SimulatedDCS
 from regnal.replay.simulation.dcs_bridge import SimulatedDCSBridge
 from regnal.replay.simulation.fault_injector import FaultInjector
 from regnal.replay.simulation.faults import Schedule
 from regnal.replay.simulation.heartbeats import SimulatedHeartbeats, SimulatedListener
 from regnal.replay.simulation.host import SimulatedHost
+from regnal.replay.simulation.limits import LimitWatch
 from regnal.replay.simulation.member import SimulatedDaemon, SimulatedMember
 from regnal.replay.simulation.network import DCS_ENDPOINT, OUTSIDE, Network
 from regnal.replay.simulation.operation_executor import SimulatedOperationExecutor
@@ -149,7 +153,15 @@ class SimulatedCluster:
         self.clients: Clients = other_site.clients if other_site else Clients()
         self.upgrades = UpgradeHistory(self.dcs, self.postgres)
         self.upgrade_operator = UpgradeOperator(self)
+        self.commits = CommitWatch(self)
+        self.limits = LimitWatch(self)
+        self.busy_until: Instant = 0.0
+        self.abandoned: set[MemberName] = set()
+        """Members whose data an administrator has given up by restoring another member."""
+
         self.settings = settings
+        self._actors = actors
+        self._is_drill = False
         self.guards: dict[MemberName, Instant] = {}
         """The deadline of each armed guard. A guard survives its daemon."""
 
@@ -260,7 +272,7 @@ class SimulatedCluster:
             member.emit(daemon, "incident_keeper", loaded)
             member.emit(daemon, "configuration_files", self._build_configuration(name))
             saved_view = self.postgres[name].saved_view
-            if saved_view is not None:
+            if saved_view is not None and not self.hosts[name].runs_patroni:
                 known = ClusterRecalled(view=saved_view)
                 member.emit(daemon, "configuration_files", known)
             self._report_fencing(name)
@@ -269,6 +281,29 @@ class SimulatedCluster:
                 daemon, "monitor", PostgresObserved(status=self.status_of(name))
             )
             bridge.start()
+
+    def isolated_copy(self) -> "SimulatedCluster":
+        """Return a cluster with the same settings, an empty DCS, and hosts that are empty and off."""
+        copy = SimulatedCluster(
+            tuple(self.members),
+            self._actors,
+            overrides=self._overrides,
+            dcs=self.dcs.behavior,
+            **self.settings,
+        )
+        copy.scheduler.now, copy._is_drill = self.now, True
+        for name in self.members:
+            copy.kill_host(name)
+        return copy
+
+    def accept_data_of(self, name: MemberName) -> None:
+        """Note that an administrator has accepted the loss of the rows that this member lacks."""
+        rows = self.rows(name)
+        self.clients.acknowledged = [r for r in self.acknowledged if r in rows]
+        self._complete.clear()
+        self.commits.verify_new_primary(name, is_requested=True)
+        self.commits.forget_failures(name)
+        self.abandoned = set(self.members) - {name}
 
     def run(self, seconds: Seconds) -> None:
         """Advance virtual time by `seconds`, checking the invariants after each event."""
@@ -352,6 +387,7 @@ class SimulatedCluster:
         self.unfenced.add(name)
 
     def _stop_daemon(self, name: MemberName, *, orderly: bool) -> None:
+        self.commits.note_failure(name)
         self.members[name].kill(orderly=orderly)
         self.snapshots.pop(name, None)
         self.dcs.unwatch(name)
@@ -363,6 +399,7 @@ class SimulatedCluster:
         server = self.postgres[name]
         if not server.running:
             return
+        self.commits.note_failure(name)
         server.crash()
         self._report_exit(name, server.pid, signal)
 
@@ -394,6 +431,7 @@ class SimulatedCluster:
         children and runs crash recovery.
         """
         if self.postgres[name].is_open:
+            self.commits.note_failure(name)
             self.operation_executors[name].crash_backend()
             self.observe(name)
 
@@ -403,6 +441,7 @@ class SimulatedCluster:
         """
         server = self.postgres[name]
         if server.is_open:
+            self.commits.note_failure(name)
             self.replication.shut_down(name)
             self._report_exit(name, server.pid, signal=None)
 
@@ -474,6 +513,8 @@ class SimulatedCluster:
         if leader is None and candidate is not None:
             self._manual_failovers[candidate] = self.scheduler.now
         keys = self.dcs.keys
+        if keys.holder is not None:
+            self.commits.note_failure(keys.holder)
         request = FailoverRequest(
             leader=leader,
             candidate=candidate,
@@ -634,6 +675,8 @@ class SimulatedCluster:
                 **self._overrides.get(name, {}),
             }
             host = self.hosts[name]
+            if host.runs_patroni:
+                values["protocol"] = TERM_PROTOCOL - 1
             if host.has_failing_hook:
                 values["callbacks"] = {"pre_promote": True}
             known = self._settings_of[name] = with_lease(Settings(**values), host.lease)
@@ -724,6 +767,11 @@ class SimulatedCluster:
         """Return True if a promotion is in progress on the member."""
         return self.operation_executors[name].is_promoting
 
+    def is_being_rebuilt(self, name: MemberName) -> bool:
+        """Return True if the member's daemon is rewinding or cloning its data."""
+        is_running = self.members[name].daemon is not None
+        return is_running and self.operation_executors[name].is_rebuilding
+
     def check_invariants(self) -> None:
         """Check the invariants that any event can violate. Raises InvariantViolation on a
         violation.
@@ -769,15 +817,25 @@ class SimulatedCluster:
         named_at = self._manual_failovers.get(name, float("-inf"))
         is_manual = self.scheduler.now < named_at + MANUAL_FAILOVER_WINDOW
         if self.upgrades.is_undone_by(name):
-            # The administrator has accepted the loss of the rows that this member lacks.
-            is_manual, rows = True, self.rows(name)
-            self.clients.acknowledged = [r for r in self.acknowledged if r in rows]
-            self._complete.clear()
+            is_manual = True
+            self.accept_data_of(name)
+        self.limits.check_promotion(name)
+        self._verify_new_primary(name, is_requested=is_manual)
         invariants.verify_promotion(self, name, is_manual=is_manual)
         self.last_promoted = name
 
     def on_starting_primary(self, name: MemberName) -> None:
+        self._verify_new_primary(name, is_requested=False)
         invariants.verify_start(self, name)
+
+    def _verify_new_primary(self, name: MemberName, *, is_requested: bool) -> None:
+        self.commits.verify_new_primary(
+            name, is_requested=is_requested or self._is_drill
+        )
+
+    def on_writing_sync(self, name: MemberName, command: WriteSync) -> None:
+        if command.purpose == "claim" and command.term is not None:
+            self.limits.check_claim(name, command.term)
 
     def on_takeover(self, name: MemberName, sync: SyncState | None) -> None:
         invariants.verify_takeover(self, name, sync)
@@ -799,15 +857,19 @@ class SimulatedCluster:
         invariants.verify_former_primary(self, name, upstream)
 
     def on_removing(self, name: MemberName) -> None:
-        invariants.verify_removal(self, name)
+        if name not in self.abandoned:
+            invariants.verify_removal(self, name)
 
     def on_overwriting(self, name: MemberName) -> None:
         invariants.verify_overwrite(self, name)
 
     def on_creating(self, name: MemberName) -> None:
+        self.limits.check_creation(name)
         invariants.verify_creation(self, name)
 
     def _on_message(self, name: MemberName, message: Message) -> None:
+        if isinstance(message, RecoverySkipped):
+            self.commits.verify_skipped_recovery(name)
         self.injector.on_message(name, message)
 
     def _build_started(self, name: MemberName) -> DaemonStarted:
@@ -831,6 +893,8 @@ class SimulatedCluster:
     def _save_configuration(self, name: MemberName, document: JsonText) -> None:
         """Save and apply a dynamic configuration, unless it has no simulated content."""
         server, edits = self.postgres[name], count_edits(document)
+        if not self._is_drill:
+            self.commits.verify_configuration()
         if edits < self._protected_edits <= count_edits(server.saved_config):
             invariants.verify_configuration(self, name)
         if (
@@ -864,7 +928,8 @@ class SimulatedCluster:
                 self.snapshots[name] = snapshot
                 return
             case KeepClusterMemory(view=view):
-                self.postgres[name].saved_view = view
+                if not self.hosts[name].runs_patroni:
+                    self.postgres[name].saved_view = view
                 return
             case ApplyDynamicConfiguration(document=document):
                 self._save_configuration(name, document)
@@ -964,6 +1029,9 @@ class SimulatedCluster:
         now = self.scheduler.now
         self.scheduler.after(WRITE_INTERVAL, self._tick)
         self._update_health()
+        self.limits.watch()
+        if self.last_primary is not None:
+            self.commits.watch(self.last_primary)
         for name, server in self.postgres.items():
             if server.accepts_writes:
                 self.last_primary = name

@@ -23,9 +23,10 @@ import click
 from regnal.cli.analysis.simulate import SimulateOptions, simulate_command
 from regnal.cli.analysis.simulated_cluster import build_simulated_cluster
 from regnal.replay.simulation.campaign import draw_schedule, split_into_runs
+from regnal.replay.simulation.limits import LIMITS
 from regnal.replay.simulation.minimize import minimize
 from regnal.replay.simulation.profiles import PROFILES
-from regnal.replay.simulation.run import RunSpec, simulate
+from regnal.replay.simulation.run import RunResult, RunSpec, simulate
 
 FOLDER = Path("tests/soak")
 FAILED = FOLDER / "failed.txt"
@@ -64,8 +65,8 @@ def run_of(command: str) -> RunSpec:
     return cluster.run(options["seed"], options["faults"])
 
 
-def find_failure(trial: Trial) -> tuple[str, str] | None:
-    """Simulate one run. If it fails, return the reason and the minimal command."""
+def play(trial: Trial) -> tuple[RunResult, str]:
+    """Simulate one run. Return its result and its command, minimized if it has failed."""
     cluster, _ = build_simulated_cluster(trial.configuration, trial.members)
     profile = PROFILES[trial.profile]
     hours = EXPECTED_FAULTS / profile.per_hour
@@ -74,36 +75,33 @@ def find_failure(trial: Trial) -> tuple[str, str] | None:
     # The command rounds times, so simulate what it says instead of what was drawn.
     run = run_of(command_for(next(split_into_runs(cluster, schedule, trial.seed))))
     result = simulate(run)
-    if not result.has_failed:
-        return None
-    click.echo(f"Minimizing a failure of: {command_for(run)}")
-    run, result = minimize(run, result)
-    return f"{result.failure}: {result.reason.strip().splitlines()[-1]}", command_for(
-        run
-    )
+    if result.has_failed:
+        click.echo(f"Minimizing a failure of: {command_for(run)}")
+        run, result = minimize(run, result)
+    return result, command_for(run)
 
 
-def soak(deadline: float, record: Path) -> Counter[bool]:
-    """Run trials until the deadline, and count them by whether they passed."""
-    passed: Counter[bool] = Counter()
+def soak(deadline: float, record: Path) -> Counter[str]:
+    """Run trials until the deadline. Count those that passed, failed and met each limit."""
+    counts: Counter[str] = Counter()
     for trial in trials(random.Random()):
         if time.monotonic() > deadline:
             break
         try:
-            failure = find_failure(trial)
+            result, command = play(trial)
         except Exception:
             click.echo(f"The soak itself failed in {trial}", err=True)
             raise
-        passed[failure is None] += 1
-        if failure is not None:
-            reason, command = failure
+        counts.update(["failed"] if result.has_failed else ["passed", *result.limits])
+        if result.has_failed:
+            reason = f"{result.failure}: {result.reason.strip().splitlines()[-1]}"
             click.echo(
                 f"Failed with the profile {trial.profile}, {reason}\n"
                 f"  {Path(sys.executable).parent}/{command}"
             )
             with record.open("a") as file:
                 file.write(f"\n# {reason}\n{command}\n")
-    return passed
+    return counts
 
 
 @click.command(help=__doc__)
@@ -117,9 +115,11 @@ def main(minutes: float) -> None:
     deadline = time.monotonic() + 60 * minutes
     with ProcessPoolExecutor(workers) as pool:
         jobs = [pool.submit(soak, deadline, FAILED) for _ in range(workers)]
-        passed = sum((job.result() for job in jobs), Counter())
-    click.echo(f"{passed[True]} passed, {passed[False]} failed")
-    if passed[False]:
+        counts = sum((job.result() for job in jobs), Counter())
+    click.echo(f"{counts['passed']} passed, {counts['failed']} failed")
+    for name, description in LIMITS.items():
+        click.echo(f"{counts[name]:6} met the limit {name}: {description}")
+    if counts["failed"]:
         raise click.ClickException(
             f"the failures were added to {FAILED}; commit each one with its fix"
         )

@@ -50,7 +50,7 @@ def test_failure_is_recorded_with_a_command_that_reproduces_it(
     monkeypatch.setattr(campaign, "trials", lambda _: [trial])
     (mutant,) = (one for one in MUTANTS if one.name == "never arm the guard")
     with mutated(mutant):
-        assert campaign.soak(float("inf"), tmp_path / "failed") == {False: 1}
+        assert campaign.soak(float("inf"), tmp_path / "failed") == {"failed": 1}
         (command,) = commands_in(tmp_path / "failed")
         assert command in capsys.readouterr().out
         arguments = [*shlex.split(command)[1:], "--json"]

@@ -1,0 +1,135 @@
+"""Check that no automatic step discards more commits than a failure requires (invariant 9).
+
+Unlike invariant 4, this holds in every replication mode, and for commits that wait for no standby.
+"""
+
+from math import inf
+from typing import Protocol
+
+from regnal.messages.base import Bytes, Instant, MemberName, Seconds
+from regnal.messages.settings import Settings
+from regnal.replay.fakes.configuration import changed_settings
+from regnal.replay.simulation.clients import Clients, PendingRow
+from regnal.replay.simulation.dcs import SimulatedDCS
+from regnal.replay.simulation.host import SimulatedHost
+from regnal.replay.simulation.invariants import InvariantViolation
+from regnal.replay.simulation.network import DCS_ENDPOINT, Network
+from regnal.replay.simulation.postgres import SimulatedPostgres
+
+FIRST_DRILL_ROW = 10**9
+"""Rows above this number were written in a drill."""
+
+DRILL_SETTINGS = {"max_timelines_history": 77}
+"""The change of the configuration by which a drill is recognized."""
+
+SKIPPED_RECOVERY_LOSS: Bytes = 1 << 20
+SKIPPED_RECOVERY_INTERVAL: Seconds = 300.0
+"""What docs/safety.md permits if a failover replaces a crash recovery."""
+
+REACTION_TIME: Seconds = 15.0
+"""Time beyond `ttl` for which a failure can explain why a primary has stopped."""
+
+
+class CommitState(Protocol):
+    """The simulation state that `CommitWatch` reads."""
+
+    postgres: dict[MemberName, SimulatedPostgres]
+    hosts: dict[MemberName, SimulatedHost]
+    network: Network
+    dcs: SimulatedDCS
+    clients: Clients
+    lossy: float
+
+    @property
+    def now(self) -> Instant: ...
+
+    def settings_of(self, name: MemberName) -> Settings: ...
+
+    def is_caught_up(self, name: MemberName) -> bool: ...
+
+    def is_being_rebuilt(self, name: MemberName) -> bool: ...
+
+
+class CommitWatch:
+    def __init__(self, cluster: CommitState) -> None:
+        self._cluster = cluster
+        self._failed_at: dict[MemberName, Instant] = {}
+        self._checked = 0
+        """Number of commits that preceded the last new primary."""
+
+        self._skipped_at: Instant = -inf
+
+    def note_failure(self, name: MemberName) -> None:
+        """Note that the member has failed, or that an administrator has acted against it."""
+        self._failed_at[name] = self._cluster.now
+
+    def forget_failures(self, name: MemberName) -> None:
+        self._failed_at.pop(name, None)
+
+    def watch(self, primary: MemberName) -> None:
+        """Note whether the last primary is impaired or cut off now."""
+        cluster, host = self._cluster, self._cluster.hosts[primary]
+        others = (name for name, one in cluster.hosts.items() if one.is_running)
+        is_connected = all(
+            cluster.network.is_healthy_between(primary, other)
+            for other in (DCS_ENDPOINT, *others)
+        )
+        is_impaired = (
+            cluster.postgres[primary].is_hung
+            or host.disk_is_full
+            or host.disk_slowness > 1
+            or not cluster.is_caught_up(primary)
+        )
+        if is_impaired or not is_connected or cluster.dcs.is_degraded or cluster.lossy:
+            self.note_failure(primary)
+
+    def verify_new_primary(self, name: MemberName, *, is_requested: bool) -> None:
+        """Check a server that is about to accept writes against the last primary's commits."""
+        cluster, server = self._cluster, self._cluster.postgres[name]
+        commits = cluster.clients.committed[self._checked :]
+        self._checked += len(commits)
+        if is_requested:
+            return
+        if max(server.own_rows, default=0) > FIRST_DRILL_ROW:
+            self._fail(f"{name} leads with the data of a drill")
+        own = [one for one in commits if one.member == commits[-1].member]
+        lost = [one for one in own if one.row not in server.own_rows]
+        if lost and lost[-1].member in cluster.postgres and lost[-1].member != name:
+            self._verify_loss(name, lost)
+
+    def _verify_loss(self, name: MemberName, lost: list[PendingRow]) -> None:
+        cluster, former = self._cluster, lost[-1].member
+        settings, ended_at = cluster.settings_of(former), lost[-1].since
+        failed_at = max(self._failed_at.get(former, -inf), cluster.dcs.disturbed_at)
+        if failed_at < ended_at - settings.ttl - REACTION_TIME:
+            self._fail(
+                f"{name} discards {len(lost)} commits of {former}, "
+                "which neither failed nor was cut off"
+            )
+        earlier = [one for one in lost if one.since < ended_at - settings.ttl]
+        lag = earlier[-1].lsn - lost[0].lsn if earlier else 0
+        if lag > cluster.settings_of(name).maximum_lag_on_failover:
+            self._fail(
+                f"{name} discards {lag} bytes of {former} that are older than ttl"
+            )
+
+    def verify_skipped_recovery(self, name: MemberName) -> None:
+        """Check a crashed primary that gives up its disk in order to fail over sooner."""
+        cluster, server = self._cluster, self._cluster.postgres[name]
+        others = [one for one in cluster.postgres.values() if one is not server]
+        lag = server.lsn - max(one.lsn for one in others)
+        if lag > SKIPPED_RECOVERY_LOSS:
+            self._fail(f"{name} gives up {lag} bytes that only its disk has")
+        if any(cluster.is_being_rebuilt(one.member) for one in others):
+            self._fail(f"{name} gives up its disk while another is being rebuilt")
+        if cluster.now < self._skipped_at + SKIPPED_RECOVERY_INTERVAL:
+            self._fail(f"{name} gives up its disk soon after another member did")
+        self._skipped_at = cluster.now
+
+    def verify_configuration(self) -> None:
+        config = self._cluster.dcs.keys.config
+        if config and DRILL_SETTINGS.items() <= changed_settings(config[0]).items():
+            self._fail("the DCS has the configuration of a drill")
+
+    def _fail(self, text: str) -> None:
+        raise InvariantViolation(f"{self._cluster.now:.3f}: invariant 9: {text}")
