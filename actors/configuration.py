@@ -35,7 +35,7 @@ def handle(
     envelope: Envelope[Message],
 ) -> Step[ConfigurationState]:
     match envelope.message:
-        case ClusterObserved() if configuration.standing == "rolled_back":
+        case ClusterObserved() if configuration.doubts_dcs:
             return Step(configuration)
         case ClusterObserved(view=view):
             if view.config is None or view.config == configuration.dynamic:

@@ -48,6 +48,7 @@ from regnal.messages.frozen import frozen, generate_merge, replace
 from regnal.messages.lease import AcquireLeader, LeaseLapsed, TakeOverLeader
 from regnal.messages.operations import Phase, PhaseChanged
 from regnal.messages.postgres import (
+    DivergenceChecked,
     PostgresCloned,
     PostgresObserved,
     PostgresPromoted,
@@ -203,6 +204,13 @@ class Facts:
     def standing(self) -> Standing:
         return self.dcs_memory.standing if self.keeps_terms else "foreign"
 
+    @property
+    def doubts_dcs(self) -> bool:
+        """Return True if the DCS has, or may have, lost writes that this member has seen."""
+        return self.standing == "rolled_back" or (
+            self.standing == "forked" and self.dcs_memory.is_disputed
+        )
+
     def authority(self, now: Instant) -> Authority:
         is_valid = self.lease.until is not None and now < self.lease.until
         return authority(self.standing, self.term, self.claim, has_valid_lease=is_valid)
@@ -239,19 +247,15 @@ class Facts:
         cluster, settings, stored = self.cluster, self.settings, self.stored_term
         if cluster is None or settings is None:
             return None
-        if (
-            self.standing == "forked"
-            and stored is not None
-            and cluster.term is not None
-        ):
+        if self.standing == "forked" and stored is not None:
             return because(
-                "TERM_FORKED",
+                "TERM_DISPUTED" if self.dcs_memory.is_disputed else "TERM_FORKED",
                 scope=settings.scope,
                 member=self.member,
                 own=stored.holder,
                 own_timeline=stored.timeline,
-                holder=cluster.term.holder,
-                timeline=cluster.term.timeline,
+                holder=cluster.term.holder if cluster.term else "another member",
+                timeline=cluster.term.timeline if cluster.term else "unknown",
             )
         leader, record = cluster.leader_member, stored or cluster.term
         if leader is None or leader.name == self.member:
@@ -291,6 +295,7 @@ FACT_MESSAGES: tuple[type[Message], ...] = (
     TakeOverLeader,
     LeaseLapsed,
     PostgresCloned,
+    DivergenceChecked,
     AcquireLeader,
     *LEASE_MESSAGES,
     PostgresObserved,
@@ -324,7 +329,9 @@ def update_facts(facts: Facts, message: Message, now: Instant) -> Facts:
 
 def _update_leadership(facts: Facts, message: Message, now: Instant) -> Facts:
     is_synchronous = facts.may_be_synchronous
-    memory = remember(facts.dcs_memory, message, now, is_synchronous=is_synchronous)
+    memory = remember(
+        facts.dcs_memory, message, now, is_synchronous=is_synchronous, term=facts.term
+    )
     claim = update_claim(facts.claim, message)
     provisional = update_provisional(facts, message)
     if (

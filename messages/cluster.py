@@ -171,6 +171,16 @@ class MemberView(Value):
     because another member holds the leader key. Otherwise None (Regnal extension).
     """
 
+    skipped_recovery: bool = False
+    """True if the member's crashed primary has chosen a failover instead of its recovery, and has
+    not run since (Regnal extension).
+    """
+
+    disputes: str | None = None
+    """The revision of `sync` if this member has stored a later term record than that key has, and
+    the DCS may have gone back. Otherwise None (Regnal extension).
+    """
+
     document: JsonText = "{}"
     """The unparsed value of the member key."""
 
@@ -488,6 +498,13 @@ class ClusterView(Value):
     @property
     def term(self) -> Term | None:
         return self.sync.term if self.sync else None
+
+    @property
+    def disputant(self) -> MemberName | None:
+        """Return a member that disputes the present term record, or None."""
+        revision = None if self.sync is None else str(self.sync.revision)
+        disputing = (one for one in self.members if one.disputes is not None)
+        return next((one.name for one in disputing if one.disputes == revision), None)
 
     @property
     def is_initialized(self) -> bool:

@@ -115,15 +115,29 @@ SENTENCES = {
         "has led since; check that its daemon is running, which then releases the leader key"
     ),
     "TERM_FORKED": (
-        "the DCS lost writes, and {holder} (timeline {timeline}) may lack commits that this "
-        "member has from {own} (timeline {own_timeline}); save what you need from both, check "
-        "`regnalctl show-config` for lost settings, and then either keep this branch with "
-        "`regnalctl failover {scope} --candidate MEMBER` (its most advanced member) or discard "
-        "it with `regnalctl reinit {scope} {member}`"
+        "this member has data from a term of {own} (timeline {own_timeline}), but the DCS records "
+        "{holder} (timeline {timeline}), as after a drill or data loss in the DCS; it keeps any "
+        "commits that the leader lacks; discard them with `regnalctl reinit {scope} {member}`, or "
+        "discard the leader's with `regnalctl failover {scope} --candidate MEMBER` (the most "
+        "advanced member of this branch) and check `regnalctl show-config` for lost settings"
+    ),
+    "TERM_DISPUTED": (
+        "this member has data from a term of {own} (timeline {own_timeline}), but the DCS ends "
+        "with {holder} (timeline {timeline}); if the DCS was restored from a backup, start the "
+        "other members, or run `regnalctl failover {scope} --candidate {member}` and check "
+        "`regnalctl show-config` for lost settings; if this member has run under another DCS, as "
+        "in a drill, stop its daemon until the cluster has a leader"
+    ),
+    "LATER_TERM_REPORTED": (
+        "{member} has a later term record than the DCS, and may have newer data; "
+        "`regnalctl list` shows what to do about that member"
     ),
     "FAILSAFE_GRANT": (
         "{member} may have allowed a primary to continue in failsafe mode, and waits up "
         "to ttl for that permission to expire"
+    ),
+    "MEMBERS_NOT_STARTED": (
+        "the DCS has no cluster, and {members} may have newer data; waiting up to ttl for them"
     ),
     "MEMBERS_NOT_BACK": (
         "the DCS has lost the cluster's keys, and {members} may have newer data; start "

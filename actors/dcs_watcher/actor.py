@@ -164,7 +164,7 @@ def _apply_snapshot(
     has_other_leader = view.leader_name not in (None, watcher.member)
     history_due = watcher.history_due and (watcher.has_lease or not has_other_leader)
     keep_history = history_due or view.history is None or watcher.lacks_history
-    keep_config = view.config is None or watcher.standing == "rolled_back"
+    keep_config = view.config is None or watcher.doubts_dcs
     resting = watcher.resting
     if watcher.standing == "rolled_back" and before and before.sync != view.sync:
         # Another member has written back an older record than this one has.

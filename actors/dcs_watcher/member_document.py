@@ -56,6 +56,8 @@ def build_member_content(own: MemberStatus) -> dict[str, Any]:
         detached = detached_at(own.cluster, status)
         if detached is not None:
             content["detached"] = detached
+    if own.doubts_dcs and sync is not None and sync.term and not sync.term.recovered:
+        content["disputes"] = str(sync.revision)
     if own.checkpoint_due is not None and own.role == "primary":
         content["checkpoint_after_promote"] = False
     if status.pending_restart:
@@ -68,6 +70,8 @@ def build_member_content(own: MemberStatus) -> dict[str, Any]:
         content["scheduled_restart"] = scheduled
     if settings.paused:
         content["pause"] = True
+    if own.has_skipped_recovery:
+        content["skipped_recovery"] = True
     if own.barred:
         content["barred"] = True
     if own.refuses_every_client:

@@ -12,8 +12,8 @@ from regnal.actors.dcs_watcher.state import DcsWatcher, ReportedCluster
 from regnal.actors.foreign.provisional_lease import may_write_history
 from regnal.actors.rule_list import RuleResult
 from regnal.actors.shared.wall_time import format_hlc
-from regnal.messages.base import Instant, Message
-from regnal.messages.cluster import FailsafeMember, HistoryLine
+from regnal.messages.base import Instant, MemberName, Message
+from regnal.messages.cluster import ClusterView, FailsafeMember, HistoryLine
 from regnal.messages.dcs_changes import (
     ConfigurationKeyChanged,
     LeaderElected,
@@ -176,9 +176,15 @@ def write_the_term_back(watcher: DcsWatcher, now: Instant) -> OptionalResult:
     The record comes first, so that only members with the latest one write their configuration.
     They apply no other until a second write of the record has announced it.
     The record permits no early takeover, because nothing shows that its holder is still fenced.
+
+    While the leader key names another member, that one may be the primary of a cluster that has
+    lost nothing. This member only publishes its objection then, and the leader either continues
+    its term or gives the key up (`election/term.py`).
     """
     settings, view, past = watcher.settings, watcher.cluster, watcher.dcs_memory.past
     if watcher.standing != "rolled_back" or settings is None or view is None:
+        return None
+    if _may_be_working(view, watcher.member):
         return None
     assert past is not None
     assert past.sync is not None
@@ -213,6 +219,11 @@ def write_the_term_back(watcher: DcsWatcher, now: Instant) -> OptionalResult:
         emitted=(command,),
         facts={"stored": past.term, "found": view.term},
     )
+
+
+def _may_be_working(view: ClusterView, member: MemberName) -> bool:
+    is_intact = view.term is not None and not view.term.recovered
+    return is_intact and view.leader_name not in (None, member)
 
 
 def write_the_configuration_again(watcher: DcsWatcher, now: Instant) -> OptionalResult:

@@ -277,6 +277,41 @@ def take_over_an_existing_primary(
     return None
 
 
+@logged_as("initializing the cluster from a standby's data; {reason}")
+def start_over_from_a_standby(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Let a former member create the `initialize` key after `regnalctl remove` or a move to another
+    type of DCS, even if all members are standbys. An ordinary election follows.
+
+    The other members get one `ttl` to start, because they may have more WAL.
+    """
+    settings, cluster, postgres = state.settings, state.cluster, state.postgres
+    if settings is None or cluster is None or postgres is None:
+        return None
+    if not state.creation.was_member or state.creation.seen_initialized:
+        return None
+    if not _is_standby_without_cluster(state) or state.standing == "forked":
+        return None
+    if state.race.may_try_at is not None and now < state.race.may_try_at:
+        return RuleResult(state, facts={"reason": state.race.unfit})
+    missing = [one.name for one in state.known_members if not cluster.member(one.name)]
+    until = (state.race.leader_gone_at or now) + settings.ttl
+    if (missing and now < until) or postgres.system_identifier is None:
+        reason = because("MEMBERS_NOT_STARTED", members=", ".join(missing))
+        return stay_out(state, now + REEVALUATION_INTERVAL, reason, ())
+    take = TakeInitialize(
+        system_identifier=postgres.system_identifier,
+        deadline=now + settings.retry_timeout,
+    )
+    race = replace(state.race, may_try_at=now + REEVALUATION_INTERVAL)
+    return RuleResult(
+        replace(state, race=race),
+        emitted=(take,),
+        facts={"reason": because("WAITING_FOR_LEADER")},
+    )
+
+
 @logged_as("exiting, because PostgreSQL is a standby and the DCS has no cluster")
 def refuse_a_replica_without_a_cluster(
     state: Election, now: Instant
@@ -285,17 +320,9 @@ def refuse_a_replica_without_a_cluster(
 
     PostgreSQL is left running (BOOT-27).
     """
-    if state.cluster is None or state.cluster.initialize is not None or state.paused:
+    if not _is_standby_without_cluster(state):
         return None
-    if state.cluster.leader is not None or state.phase != "standby":
-        return None
-    if state.is_standby_cluster:
-        return None
-    if (
-        state.creation.initialize != "no"
-        or state.has_lease
-        or state.creation.seen_initialized
-    ):
+    if state.creation.was_member or state.creation.seen_initialized:
         return None
     message = (
         "PostgreSQL runs as a replica, but the cluster is not initialized in the "
@@ -303,6 +330,15 @@ def refuse_a_replica_without_a_cluster(
         "receive WAL until this daemon is started again"
     )
     return RuleResult(state, emitted=(ExitDaemon(status=1, message=message),))
+
+
+def _is_standby_without_cluster(state: Election) -> bool:
+    cluster = state.cluster
+    if cluster is None or cluster.initialize is not None or cluster.leader is not None:
+        return False
+    if state.paused or state.is_standby_cluster or state.phase != "standby":
+        return False
+    return state.creation.initialize == "no" and not state.has_lease
 
 
 def _can_clone_without_source(settings: Settings) -> bool:

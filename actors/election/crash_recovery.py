@@ -1,11 +1,13 @@
 """Replace a crashed primary if that is faster than its recovery (`Settings.may_skip_recovery`).
 
 The lease is released only after PostgreSQL has stopped, and an ordinary election follows, as with
-a `primary_start_timeout` of 0.
+a `primary_start_timeout` of 0. The crashed primary is then rewound, although its disk is healthy.
+It therefore recovers in place unless everything shows that a failover costs next to nothing.
 """
 
 from regnal.actors.election.dcs_refresh import read_dcs_since
 from regnal.actors.election.lease import demote
+from regnal.actors.election.probe import probe_all_command
 from regnal.actors.election.promotion import release_and_yield
 from regnal.actors.election.startup import may_restart_primary
 from regnal.actors.election.state import Election
@@ -19,6 +21,7 @@ from regnal.messages.base import Bytes, Instant, Seconds
 from regnal.messages.cluster import MemberView
 from regnal.messages.frozen import replace
 from regnal.messages.lease import ReleaseLeader
+from regnal.messages.postgres import ObservePostgres
 from regnal.messages.reasons import Reason, because
 from regnal.messages.takeover import RecoverySkipped
 
@@ -29,11 +32,21 @@ MAX_RECOVERY_WAL: Bytes = 32 << 20
 """The WAL that a restart can be expected to replay and to checkpoint in that time."""
 
 
+MAX_ABANDONED_WAL: Bytes = 1 << 20
+"""The WAL that only the crashed primary may have. Any session can commit without waiting."""
+
+MIN_INTERVAL: Seconds = 300.0
+"""Minimum time between two such failovers. A job that crashes one primary crashes the next too."""
+
+EVIDENCE_TIMEOUT: Seconds = 0.5
+"""Time for which a restart waits for the positions of the standbys and the end of the local WAL."""
+
+
 def track_failure(before: Election, state: Election, now: Instant) -> Election:
     """Update `Election.failure` after a message about PostgreSQL."""
     failure = state.failure
     if _is_serving(before) and not _is_serving(state) and state.busy is None:
-        failure = _build_failure(before)
+        failure = _build_failure(before, now)
     if failure is None:
         return state
     control = state.control if state.phase == "stopped" else None
@@ -64,6 +77,8 @@ def stop_a_slow_recovery(state: Election, now: Instant) -> RuleResult[Election] 
     reason = _reason_to_fail_over(state, now)
     if reason is None or state.failure.crashed_at is None:
         return None
+    if not _is_wal_replicated(state):
+        return _probe(state)
     # Without the DCS, no standby could replace this primary.
     reading = read_dcs_since(state, state.failure.crashed_at, now)
     return reading or _announce(demote(state, "immediate", reason), reason)
@@ -79,6 +94,8 @@ def release_the_lease_instead_of_recovering(
     reason = _reason_to_fail_over(state, now)
     if reason is None or not (state.reading.is_answered or state.failure.is_announced):
         return None
+    if not state.failure.is_announced and not _is_wal_replicated(state):
+        return _wait_for_evidence(state, now)
     assert state.settings is not None
     # Unacknowledged WAL must not disqualify the standbys (`maximum_lag_on_failover`).
     release = ReleaseLeader(
@@ -87,6 +104,46 @@ def release_the_lease_instead_of_recovering(
         deadline=now + state.settings.retry_timeout,
     )
     return _announce(release_and_yield(state, now, release, {"reason": reason}), reason)
+
+
+def _is_wal_replicated(state: Election) -> bool:
+    """Return True if a successor has reported, since the crash, nearly all WAL on this disk."""
+    assert state.postgres is not None
+    if not _has_probed(state) or state.postgres.end_is_unknown:
+        return False
+    names = {one.name for one in state.candidates if _could_commit(one, state)}
+    return state.postgres.disk_lsn is not None and any(
+        state.postgres.disk_lsn - peer.position <= MAX_ABANDONED_WAL
+        for peer in state.race.peers
+        if peer.name in names and peer.position is not None
+    )
+
+
+def _has_probed(state: Election) -> bool:
+    crashed_at = state.failure.crashed_at if state.failure else None
+    return crashed_at is not None and state.race.peers_at >= crashed_at
+
+
+def _probe(state: Election) -> RuleResult[Election] | None:
+    if state.race.probing or _has_probed(state):
+        return None
+    race = replace(state.race, probing=True)
+    return RuleResult(
+        replace(state, race=race), emitted=(probe_all_command(state), ObservePostgres())
+    )
+
+
+def _wait_for_evidence(state: Election, now: Instant) -> RuleResult[Election] | None:
+    """Delay a long recovery briefly. If it starts, `stop_a_slow_recovery` can still abort it."""
+    assert state.failure is not None
+    assert state.failure.crashed_at is not None
+    assert state.postgres is not None
+    until = state.failure.crashed_at + EVIDENCE_TIMEOUT
+    if now >= until or (_has_probed(state) and not state.postgres.end_is_unknown):
+        return None
+    return _probe(state) or RuleResult(
+        replace(state, race=replace(state.race, poll_at=until))
+    )
 
 
 def _is_serving(state: Election) -> bool:
@@ -107,7 +164,7 @@ def _is_recovering(state: Election) -> bool:
     )
 
 
-def _build_failure(state: Election) -> PrimaryFailure | None:
+def _build_failure(state: Election, now: Instant) -> PrimaryFailure | None:
     """Return None unless `sync` reports the standbys as ready, and commits wait for them."""
     settings, sync = state.settings, state.cluster.sync if state.cluster else None
     if settings is None or not settings.may_skip_recovery or state.postgres is None:
@@ -115,6 +172,10 @@ def _build_failure(state: Election) -> PrimaryFailure | None:
     if sync is None or sync.leader != state.member or sync.takeover_after is None:
         return None
     if settings.synchronous_commit in UNCONFIRMED_COMMIT_LEVELS:
+        return None
+    skipped_at = state.recovery_skipped_at
+    is_repeated = skipped_at is not None and now < skipped_at + MIN_INTERVAL
+    if is_repeated or state.postgres.allows_local_commits:
         return None
     confirmed = [
         one.flush_lsn
@@ -137,6 +198,10 @@ def _reason_to_fail_over(state: Election, now: Instant) -> Reason | None:
         _could_commit(one, state) for one in state.candidates
     ):
         return None
+    assert state.cluster is not None
+    others = (one for one in state.cluster.members if one.name != state.member)
+    if not all(one.is_running for one in others):
+        return None  # it is being rewound or cloned, or is not yet a second copy
     if state.phase == "stopped" and state.control is not None:
         end = max(state.last_lsn or 0, *(one.position for one in state.candidates))
         if (wal := end - state.control.redo_lsn) > MAX_RECOVERY_WAL:

@@ -91,6 +91,25 @@ def _has_enough_members(state: Election, missing: tuple[MemberName, ...]) -> boo
     return state.dcs_memory.is_seen and not state.settings.is_synchronous
 
 
+@logged_as("not trying to take the leader lock because {reason}")
+def wait_while_the_term_is_disputed(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Stay out of the election while another member has a later term record than the DCS.
+
+    That member writes its record back if it has evidence that the DCS was restored. Otherwise an
+    administrator must stop it or choose a leader (KNOW-06).
+    """
+    if state.disputant is None or state.is_forced_candidate:
+        return None
+    if not may_enter_election(state, now):
+        return None
+    reason = because("LATER_TERM_REPORTED", member=state.disputant)
+    if state.race.may_try_at is not None and now < state.race.may_try_at:
+        return RuleResult(state, facts={"reason": reason})
+    return stay_out(state, now + RECHECK_INTERVAL, reason, ())
+
+
 @logged_as("not trying to take the leader lock yet because {reason}")
 def wait_for_members_that_sync_may_omit(
     state: Election, now: Instant

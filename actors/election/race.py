@@ -28,6 +28,7 @@ from regnal.messages.base import Instant, Seconds
 from regnal.messages.candidacy import CandidacyJudged
 from regnal.messages.frozen import replace
 from regnal.messages.postgres import ObservePostgres
+from regnal.messages.probes import PeerStatus
 from regnal.messages.reasons import Reason, because
 
 DELAY_PER_RANK = 0.5
@@ -194,7 +195,7 @@ def stand_back_for_a_running_primary(
     if not may_enter_election(state, now) or not state.peers_are_fresh(now):
         return None
     primary = running_primary(state.race.peers, state.member)
-    if primary is None:
+    if primary is None or _leads_under_another_dcs(state, primary):
         return None
     code = "PRIMARY_STILL_RUNS" if primary.answered else "PRIMARY_WITHOUT_DAEMON"
     reason = because(code, member=primary.name)
@@ -210,6 +211,20 @@ def stand_back_for_a_running_primary(
         emitted=(CandidacyJudged(reason=reason),),
         facts=facts,
     )
+
+
+def _leads_under_another_dcs(state: Election, primary: PeerStatus) -> bool:
+    """Return True if a manual failover may ignore `primary`, because this member is a copy.
+
+    A daemon that keeps its primary running for longer than a lease, without a key in this DCS, has
+    its lease elsewhere.
+    """
+    assert state.cluster is not None
+    gone_at = state.race.leader_gone_at
+    if not state.is_forced_candidate or not primary.answered or gone_at is None:
+        return False
+    is_absent = state.cluster.member(primary.name) is None
+    return is_absent and state.race.peers_at >= gone_at + state.leader_lease
 
 
 @known_as("acquire_as_the_best_candidate")

@@ -472,6 +472,8 @@ def desired_upstream(state: Election) -> Upstream | None:
     assert state.cluster is not None
     assert state.settings is not None
     settings = state.settings
+    if state.standing == "forked":
+        return _leader_of_the_other_branch(state)
     if state.has_replaced_leader:
         return None
     if settings.is_standby_cluster and state.leader in (None, settings.name):
@@ -484,6 +486,21 @@ def desired_upstream(state: Election) -> Upstream | None:
     if settings.tags.nostream and _needs_comparison(state):
         return leader_to_compare_with(state.cluster, settings)
     return upstream_to_follow(state.cluster, settings)
+
+
+def _leader_of_the_other_branch(state: Election) -> Upstream | None:
+    """Return the leader with which a forked member compares its WAL, or None if that is pointless.
+
+    The fork ends if the member has nothing that the leader lacks. It is never rewound.
+    """
+    assert state.cluster is not None
+    assert state.settings is not None
+    leader, memory = state.cluster.leader_member, state.dcs_memory
+    if leader is None or leader.role != "primary" or state.has_lease:
+        return None
+    if memory.is_disputed or memory.has_other_wal or _lineage(state).is_contradicted:
+        return None
+    return leader_to_compare_with(state.cluster, state.settings)
 
 
 def _lineage(state: Election) -> Lineage:
@@ -500,6 +517,8 @@ def _needs_comparison(state: Election) -> bool:
     A member that streams is compared whenever streaming fails. For one tagged `nostream`, a lack
     of evidence must suffice, once the leader has had time to write the `history` key.
     """
+    if state.standing == "forked":
+        return True
     lineage = _lineage(state)
     if lineage.verdict != "unverified":
         return lineage.is_contradicted
@@ -532,6 +551,8 @@ def _allows_no_upstream(state: Election) -> bool:
 
 
 def _is_following(state: Election, desired: Upstream | None) -> bool:
+    if state.standing == "forked" and desired is not None:
+        return state.busy is not None and state.following.upstream == desired
     if state.following.upstream == desired:
         return not _has_different_upstream(state, desired)
     status = state.postgres

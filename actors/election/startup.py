@@ -48,9 +48,11 @@ def may_restart_primary(state: Election, now: Instant) -> bool:
 
 
 def _holds_term_as_primary(state: Election, now: Instant) -> bool:
-    """Return False for a standby's claim, which could be given back after this start."""
+    """Return False for a standby's claim, which could be given back after this start, and for a
+    disputed one, because a standby may have taken over while the primary was down.
+    """
     is_final = state.term is not None and state.term.before is None
-    return is_final and state.authority(now) == "holder"
+    return is_final and state.authority(now) == "holder" and state.disputant is None
 
 
 def _has_start_timed_out(state: Election, now: Instant) -> bool:

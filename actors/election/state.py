@@ -111,6 +111,9 @@ class Election(Facts):
     failure: PrimaryFailure | None = None
     """None unless a failover may be faster than the primary's recovery (`crash_recovery.py`)."""
 
+    recovery_skipped_at: Instant | None = None
+    """The last time that any member was seen to have chosen such a failover, or None."""
+
     stepping_down: bool = False
     """True if PostgreSQL was asked to stop immediately and has not stopped yet."""
 
@@ -175,7 +178,11 @@ class Election(Facts):
     def has_older_data(self) -> bool:
         """Return True if the local WAL ends before the timeline on which this member has led, as
         after a return to a snapshot. This is not final while the end of the WAL is unknown.
+
+        A primary that runs during a pause is exempt, because an administrator has started it.
         """
+        if self.paused and self.phase == "primary":
+            return False
         record, postgres = self.term, self.postgres
         if record is None or postgres is None or record.holder != self.member:
             return False
@@ -537,6 +544,12 @@ class Election(Facts):
             ):
                 return peer.name
         return None
+
+    @property
+    def disputant(self) -> MemberName | None:
+        """Return a member that disputes a term record which this member accepts, or None."""
+        is_accepted = self.standing == "current" and self.dcs_memory.lost_at is None
+        return self.cluster.disputant if self.cluster and is_accepted else None
 
     @property
     def sync_revision(self) -> Revision | None:

@@ -406,6 +406,9 @@ class BootstrapState:
     loss.
     """
 
+    was_member: bool = False
+    """True if the data directory has a saved snapshot of this cluster."""
+
 
 @frozen
 class FencingState:

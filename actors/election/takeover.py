@@ -76,6 +76,8 @@ def take_over_from_a_silent_leader(
         return None
     if state.dcs_memory.lost_at is not None or state.standing == "forked":
         return None  # keys from a backup give no right to the lease (KNOW-06)
+    if state.disputant is not None:
+        return None
     if state.has_lease or state.lease.asking or now < state.failed.retry_at:
         return None
     if state.paused or state.shutdown.asked or not settings.tags.may_lead:

@@ -95,7 +95,7 @@ def release_a_lease_without_a_claim(
         return _give_up(state, now, reason, {"term": record})
     if _awaits_evidence(state, now):
         return None
-    later = _find_later_leader(state, record)
+    later = state.disputant or _find_later_leader(state, record)
     ahead = None if state.is_writable else find_standby_ahead(state)
     if later is None and ahead is None and not state.has_older_data:
         return None
@@ -255,6 +255,9 @@ def claim_the_term_of_the_primary(
 ) -> RuleResult[Election] | None:
     """Write the record for a primary that has not claimed under its lease, or whose published
     values have changed. A stopped primary is started only afterward.
+
+    A primary that has run under its claim without interruption knows that no later term began in
+    this DCS. If a member disputes that, the write shows that member that it is on another branch.
     """
     if not state.keeps_terms or not state.has_primary_data or state.shutdown.asked:
         return None
@@ -289,6 +292,8 @@ def _needs_claim(state: Election, now: Instant) -> bool:
         return True
     if state.phase != "primary":
         return state.phase == "stopped" and record.before is not None
+    if state.disputant is not None:
+        return True
     if now < (state.last_promotion_at or -SETTLING_TIME) + SETTLING_TIME:
         return False
     is_settled = record.before is None and state.own_timeline in (0, record.timeline)

@@ -105,6 +105,7 @@ def _apply_message(
             return replace(
                 state,
                 known_members=state.known_members or saved.members,
+                creation=replace(state.creation, was_member=True),
             )
         case LoginChecked(postmaster_pid=pid, affects_every_client=is_refusing):
             return replace(state, refusing_postmaster=pid if is_refusing else None)

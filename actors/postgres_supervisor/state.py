@@ -185,6 +185,7 @@ class Supervisor(Facts):
         return (
             self.settings is not None
             and self.settings.use_pg_rewind
+            and self.standing != "forked"
             and not self.rewind_failed
             and self.control is not None
             and self.control.can_rewind
@@ -197,6 +198,8 @@ class Supervisor(Facts):
             return False
         if self.rewind_broke:
             return True  # the data is unusable (P-RWD-06)
+        if self.standing == "forked":
+            return False
         # `rewind_failed` is also set if a rewind is known not to apply. Without
         # `use_pg_rewind`, that is no failure, because none would have been tried.
         has_rewind_failed = self.rewind_failed and self.settings.use_pg_rewind

@@ -43,6 +43,7 @@ STATUS_INPUTS = attrgetter(
     ),
     "has_lease",
     "standing",
+    "doubts_dcs",
     "stored_term",
     "is_replay_stalled",
     "store_known",
@@ -129,7 +130,7 @@ def status_document(rest: RestState) -> JsonText:
         content["replay_stalled"] = True
     if rest.stands_aside:
         content["stands_aside"] = True
-    if rest.standing == "forked" or (rest.postgres and rest.postgres.has_diverged):
+    if _is_on_another_branch(rest) or (rest.postgres and rest.postgres.has_diverged):
         content["diverged"] = True
     content |= _dcs_memory_fields(rest)
     if rest.trouble is not None:
@@ -148,9 +149,13 @@ def _dcs_memory_fields(rest: RestState) -> dict[str, Any]:
         content["dcs_lost_data"] = True
     if rest.trusted_sync_revision is not None and not rest.has_lease:
         content["sync_revision"] = rest.trusted_sync_revision
-    if rest.stored_term is not None:
+    if rest.stored_term is not None and not _is_on_another_branch(rest):
         content["term"] = rest.stored_term.model_dump(exclude_defaults=True)
     return content
+
+
+def _is_on_another_branch(rest: RestState) -> bool:
+    return rest.standing == "forked" and not rest.doubts_dcs
 
 
 def _server_fields(rest: RestState, status: PostgresStatus) -> dict[str, Any]:

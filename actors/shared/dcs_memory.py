@@ -41,6 +41,12 @@ class DCSMemory:
     standing: Standing = "foreign"
     """How the term record in the last snapshot relates to the one in `past`."""
 
+    is_disputed: bool = False
+    """True if the standing is `forked` only because too little shows that the DCS has gone back."""
+
+    has_other_wal: bool = False
+    """True if the standing is `forked`, and a comparison has found WAL that the leader lacks."""
+
     has_no_data: bool = False
     """True if the data directory is empty, so that there is nothing to remember."""
 

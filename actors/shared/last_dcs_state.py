@@ -10,6 +10,7 @@ the gaps until a leader has claimed a term and rewritten them.
 from regnal.actors.foreign.data_loss import is_outdated, newer_sync
 from regnal.actors.shared.authority import awaits_claim, compare_records
 from regnal.actors.shared.dcs_memory import DCSMemory
+from regnal.actors.shared.rollback_evidence import weigh_rollback
 from regnal.actors.shared.upgrade import (
     has_lost_upgrade,
     only_upgrade_record,
@@ -26,13 +27,22 @@ from regnal.messages.cluster import (
 )
 from regnal.messages.dcs_cache import ClusterRecalled
 from regnal.messages.frozen import replace
-from regnal.messages.postgres import PostgresCloned, PostgresObserved
+from regnal.messages.postgres import DivergenceChecked, PostgresCloned, PostgresObserved
+from regnal.messages.term_record import Term
 
 
 def remember(
-    memory: DCSMemory, message: Message, now: Instant, *, is_synchronous: bool
+    memory: DCSMemory,
+    message: Message,
+    now: Instant,
+    *,
+    is_synchronous: bool,
+    term: Term | None = None,
 ) -> DCSMemory:
-    """Return the memory after `message`; the same object if that has no effect."""
+    """Return the memory after `message`; the same object if that has no effect.
+
+    `term` is the record in the last snapshot.
+    """
     match message:
         case ClusterRecalled(view=saved):
             return adopt_saved_snapshot(memory, saved)
@@ -45,8 +55,37 @@ def remember(
             if is_empty != memory.has_no_data:
                 return replace(memory, has_no_data=is_empty)
         case PostgresCloned() if memory.standing == "forked":
-            return replace(memory, past=None, deleted_term=None, standing="current")
+            return _leave_branch(memory)
+        case DivergenceChecked() if (
+            memory.standing == "forked" and not memory.is_disputed
+        ):
+            return _apply_comparison(memory, message, term)
     return memory
+
+
+def _apply_comparison(
+    memory: DCSMemory, checked: DivergenceChecked, term: Term | None
+) -> DCSMemory:
+    """End a fork of the records if the member has no WAL that the holder of `term` lacks."""
+    if checked.verdict == "diverged" or checked.is_certain:
+        return replace(memory, has_other_wal=True)
+    is_leader = term is None or checked.upstream_timeline == term.timeline
+    return (
+        _leave_branch(memory)
+        if checked.verdict == "can_follow" and is_leader
+        else memory
+    )
+
+
+def _leave_branch(memory: DCSMemory) -> DCSMemory:
+    return replace(
+        memory,
+        past=None,
+        deleted_term=None,
+        standing="current",
+        is_disputed=False,
+        has_other_wal=False,
+    )
 
 
 def update_memory(
@@ -56,10 +95,10 @@ def update_memory(
     if memory.has_no_data:
         memory = replace(memory, past=None, deleted_term=None)
     past = memory.past
-    memory = replace(
-        memory, sync_revision=cluster.sync.revision if cluster.sync else None
-    )
-    if _is_on_another_branch(memory, cluster):
+    is_on_another_branch = _is_on_another_branch(memory, cluster)
+    revision = cluster.sync.revision if cluster.sync else None
+    memory = replace(memory, sync_revision=revision, is_disputed=False)
+    if is_on_another_branch:
         return _note_fork(memory)
     if past is None or _has_other_data(past, cluster):
         return _accept_snapshot(memory, cluster)
@@ -77,7 +116,10 @@ def update_memory(
         case "forked":
             return _note_fork(memory)
         case "rolled_back":
-            return _note_loss(memory, cluster, now)
+            verdict = weigh_rollback(past, cluster, is_seen=memory.is_seen)
+            if verdict == "restored":
+                return _note_loss(memory, cluster, now)
+            return _note_fork(replace(memory, is_disputed=verdict == "disputed"))
         case "current" if _awaits_repair(past, cluster):
             past = past.model_copy(update={"sync": cluster.sync})
             return _note_loss(replace(memory, past=past), cluster, now)
@@ -89,13 +131,18 @@ def update_memory(
 def _is_on_another_branch(memory: DCSMemory, cluster: ClusterView) -> bool:
     """Return True for a fork that a comparison with the last snapshot would not show.
 
-    A known fork lasts until a record joins the branches, however many terms follow it.
+    A known fork lasts until a record joins the branches, however many terms follow it, and even
+    if the DCS loses its record.
     """
     own, found = memory.term, cluster.term
-    if own is None or found is None or not own.belongs_to(cluster.initialize):
+    if own is None or not own.belongs_to(cluster.initialize):
         return False
-    if memory.standing == "forked":
+    if memory.standing == "forked" and not memory.is_disputed:
+        if found is None or (found.recovered and not found.lists(own)):
+            return True
         return not found.lists(own) and not own.lists(found)
+    if found is None:
+        return False
     return memory.deleted_term is not None and found.has_forked_from(own)
 
 
@@ -152,6 +199,7 @@ def _accept_snapshot(memory: DCSMemory, cluster: ClusterView) -> DCSMemory:
         deleted_term=own if own and awaits_claim(own, past or cluster) else None,
         standing=compare_records(None, past or cluster),
         is_seen=memory.is_seen or past is not None,
+        has_other_wal=False,
         lost_at=None,
         remnant=None,
         went_back=False,

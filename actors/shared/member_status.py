@@ -69,7 +69,7 @@ from regnal.messages.reasons import NO_LEADER_REMEDIES, Reason, because
 from regnal.messages.requests import ScheduledRestartChanged
 from regnal.messages.settings import ConfigurationApplied
 from regnal.messages.slots import LogicalSlotsJudged, SlotReadiness
-from regnal.messages.takeover import TakeoversJudged
+from regnal.messages.takeover import RecoverySkipped, TakeoversJudged
 from regnal.messages.upgrade import UpgradeInstalled
 
 MEMBER_STATUS_MESSAGES: tuple[type[Message], ...] = (
@@ -85,6 +85,7 @@ MEMBER_STATUS_MESSAGES: tuple[type[Message], ...] = (
     SynchronousStandbysRefused,
     PhaseChanged,
     DemotePostgres,
+    RecoverySkipped,
     LeaveAnnounced,
     RestartInPlace,
     IntentFulfilled,
@@ -216,6 +217,9 @@ class MemberStatus(Facts):
     """True if this standby is waiting to be replaced as a synchronous standby before it
     stops.
     """
+
+    has_skipped_recovery: bool = False
+    """True if the crashed primary has chosen a failover, and PostgreSQL has not run since."""
 
     last_words: Reason | None = None
     """The reason why the local primary is stopping or has exited; None if it is running normally.
@@ -559,6 +563,8 @@ def update(before: Facts, own: M, message: Message) -> M:
             return own  # clients are still served during the preceding checkpoints
         case DemotePostgres():
             return replace(own, demoting=own.server == "primary")
+        case RecoverySkipped():
+            return replace(own, has_skipped_recovery=True)
         case LeaveAnnounced():
             return replace(own, asks_to_be_replaced=True)
         case RestartInPlace():
@@ -740,6 +746,7 @@ def _apply_phase_change(own: M, changed: PhaseChanged) -> M:
         state=changed.state,
         server=server,
         last_words=None if runs_again else own.last_words,
+        has_skipped_recovery=own.has_skipped_recovery and not (settled or again),
         # A failure's text may say that the data are kept.
         failure=None if changed.phase == "removing" else own.failure,
         demoting=demoting and not settled and not again,

@@ -52,6 +52,7 @@ def parse_member(name: MemberName, text: str) -> MemberView:
         hlc=as_text(data.get("hlc")),
         barred=as_bool(data.get("barred")),
         replay_stalled=as_bool(data.get("replay_stalled")),
+        skipped_recovery=as_bool(data.get("skipped_recovery")),
         refuses_clients=as_bool(data.get("refuses_clients")),
         disk_full=as_bool(data.get("disk_full")),
         trouble=as_text(data.get("trouble")),
@@ -66,6 +67,7 @@ def parse_member(name: MemberName, text: str) -> MemberView:
         timeline_start=as_unsigned(data.get("timeline_start")),
         protocol=as_unsigned(data.get("protocol")) or 0,
         detached=as_text(data.get("detached")),
+        disputes=as_text(data.get("disputes")),
         document=text,
     )
 

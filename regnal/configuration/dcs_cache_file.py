@@ -9,6 +9,7 @@ import json
 import logging
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
 from pydantic import ValidationError
 
@@ -24,8 +25,8 @@ class ClusterCacheFile:
     """The reader and writer of the file. It is not thread-safe."""
 
     def __init__(self, data_dir: Path, location: Sequence[str]) -> None:
-        """Create the accessor. `location` identifies the cluster in the DCS; a file
-        saved for another location is ignored.
+        """Create the accessor. `location` is the type of DCS, followed by what identifies the
+        cluster in it. A file that was saved for another cluster is ignored.
         """
         self._data_dir = data_dir
         self._location = location
@@ -40,9 +41,11 @@ class ClusterCacheFile:
             if text is None:
                 return None
             found = json.loads(text)
-            if found["of"] != self._identity():
+            (section, *rest), cluster = found["of"], found["cluster"]
+            if rest != self._identity()[1:]:
                 return None
-            cluster = found["cluster"]
+            if section != self._location[0]:
+                _reset_revisions(cluster)
             if "term" in found:
                 cluster["sync"]["term"] = found["term"]
             return ClusterView.model_validate(cluster)
@@ -78,6 +81,15 @@ class ClusterCacheFile:
         """
         control = self._data_dir / "global" / "pg_control"
         return [*self._location, control.stat().st_ino]
+
+
+def _reset_revisions(cluster: dict[str, Any]) -> None:
+    """Make every snapshot of another type of DCS appear later than the saved one. An empty DCS then
+    counts as a deliberate new start, like `regnalctl remove`.
+    """
+    cluster["position"] = {"revision": 0}
+    if cluster.get("sync"):
+        cluster["sync"]["revision"] = 0
 
 
 def _content(view: ClusterView) -> dict[str, object]:

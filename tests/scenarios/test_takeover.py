@@ -20,12 +20,11 @@ from regnal.demo.cluster import (
 )
 from regnal.runtime.open_dcs import open_dcs
 from tests.bridges.dcs.members import deadline_in
-from tests.scenarios.journals import assert_explained, investigate
+from tests.scenarios.journals import assert_explained
 from tests.servers.etcd import needs_etcd
 from tests.servers.members import (
     TTL,
     ScenarioCluster,
-    backends,
     journal_messages,
     last_record,
     postmaster_pid,
@@ -112,57 +111,6 @@ def test_leader_that_exits_after_a_crash_does_not_keep_the_lease(
     cluster.cluster.start(former)
     cluster.wait_until_healthy()
     assert cluster.writer.missing_rows() == []
-
-
-def kill_postmaster_after_much_wal(
-    cluster: ScenarioCluster, leader: DemoMember
-) -> None:
-    cluster.sql(leader, "CHECKPOINT")
-    cluster.sql(
-        leader,
-        "SELECT pg_logical_emit_message(true, 'test', repeat('x', 1 << 20)) FROM generate_series(1, 48)",
-    )
-    [(lsn,)] = cluster.sql(leader, "SELECT (pg_current_wal_lsn() - '0/0')::bigint")
-    cluster.wait(
-        "the leader's observation of that WAL",
-        lambda: any(
-            (one["data"]["status"].get("write_lsn") or 0) >= lsn
-            for one in journal_messages(leader, "postgres_observed", 0)
-        ),
-    )
-    os.kill(postmaster_pid(leader), signal.SIGKILL)
-
-
-def kill_backend_and_delay_recovery(_: ScenarioCluster, leader: DemoMember) -> None:
-    # Recovery begins only when all processes have exited.
-    backends(leader, "checkpointer")[0].suspend()
-    backends(leader, "walwriter")[0].kill()
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize(
-    ("crash", "cause", "reason"),
-    [
-        (kill_postmaster_after_much_wal, "postgres_killed", "would replay at least"),
-        (kill_backend_and_delay_recovery, "backend_crashed", "had not finished"),
-    ],
-    ids=["postmaster", "backend"],
-)
-def test_failover_replaces_a_long_crash_recovery(
-    cluster: ScenarioCluster, crash, cause: str, reason: str
-) -> None:
-    former = cluster.leader()
-    wait_until_takeover_is_possible(cluster, former, 0)
-    crash(cluster, former)
-    successor = cluster.wait_for_another_leader(former)
-    cluster.wait_for_commits()
-    cluster.wait_until_healthy()
-    assert cluster.writer.missing_rows() == []
-    assert_explained(cluster.members, cause, former=former, leader=successor)
-    text = f"{former.name} chose a failover, because crash recovery {reason}"
-    assert any(
-        text in one.sentence for one in investigate(cluster.members).list_incidents()
-    )
 
 
 def test_cluster_key_is_restored_in_the_dcs_and_appears_nowhere_else(

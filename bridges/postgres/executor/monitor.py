@@ -337,6 +337,7 @@ class Monitor:
             statement_timeout=QUERY_TIMEOUT,
             timeout=timeout,
             settings=SETTINGS,
+            may_write=False,
         )
 
     def _abandon_login(self) -> None:

@@ -306,18 +306,21 @@ class LocalServer:
         settings: str = "",
         with_replication: bool = False,
         may_repair: bool = True,
+        may_write: bool = True,
     ) -> PostgresSession:
         """Open a session to the local server, optionally with the replication protocol
         enabled.
 
         If the server rejects the login and `may_repair` is set, repair pg_hba.conf and
-        retry. Raises SessionFailed and Cancelled.
+        retry. A session that `may_write` does not wait for standbys; any other keeps the server's
+        `synchronous_commit`. Raises SessionFailed and Cancelled.
         """
+        commits = " -c synchronous_commit=local" if may_write else ""
         parameters = connect_parameters(
             self.options,
             libpq_version=libpq_version(),
             settings=f"-c statement_timeout={statement_timeout * 1000:.0f}"
-            " -c synchronous_commit=local -c datestyle=ISO"
+            f"{commits} -c datestyle=ISO"
             # A standby rejects every statement of a serializable transaction.
             r" -c default_transaction_isolation=read\ committed"
             # Keep the daemon's queries out of pg_stat_statements (P-PG-04).

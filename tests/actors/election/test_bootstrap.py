@@ -138,6 +138,16 @@ WAITS_FOR_SYNC = {
     ),
 }
 
+
+def former_member(waited):
+    return replace(
+        FOUND_REPLICA,
+        creation=replace(FOUND_REPLICA.creation, was_member=True),
+        known_members=(member("pg2"),),
+        race=replace(FOUND_REPLICA.race, leader_gone_at=NOW - waited),
+    )
+
+
 FIRING_CASES = {
     **WAITS_FOR_SYNC,
     "SYNC-24: the key no longer lists this member": RuleCase(
@@ -230,6 +240,12 @@ FIRING_CASES = {
         rules.take_over_an_existing_primary,
         replace(FOUND_STOPPED, control=control("in production")),
         (TakeInitialize,),
+    ),
+    "BOOT-27: a former member waits for the others": RuleCase(
+        rules.start_over_from_a_standby, former_member(1), (CandidacyJudged,)
+    ),
+    "BOOT-27: a former member has waited for ttl": RuleCase(
+        rules.start_over_from_a_standby, former_member(31), (TakeInitialize,)
     ),
     "BOOT-27: a replica without a cluster": RuleCase(
         rules.refuse_a_replica_without_a_cluster, FOUND_REPLICA, (ExitDaemon,)
@@ -422,6 +438,9 @@ NON_FIRING_CASES = {
             FOUND_REPLICA,
             creation=replace(FOUND_REPLICA.creation, seen_initialized=True),
         ),
+    ),
+    "BOOT-27: a replica that has never been a member": RuleCase(
+        rules.start_over_from_a_standby, FOUND_REPLICA
     ),
     "BOOT-27: not in pause": RuleCase(
         rules.refuse_a_replica_without_a_cluster,

@@ -13,7 +13,8 @@ from regnal.messages.cluster import ClusterObserved, StorePosition, SyncState
 from regnal.messages.dcs_commands import ReadCluster, TakeInitialize
 from regnal.messages.lease import AcquireLeader
 from regnal.messages.probes import PeerStatus
-from tests.actors.builders import member
+from regnal.messages.settings import PROTOCOL
+from tests.actors.builders import member, term
 from tests.actors.election.views import (
     FOUNDER,
     NOW,
@@ -112,7 +113,21 @@ NOT_AHEAD = {
     ),
 }
 
+
+def disputed(revision: str) -> Election:
+    """Return the state with a `sync` key of revision 3, and pg3 disputing `revision`."""
+    key = SyncState(leader=None, standbys=(), quorum=0, revision=3, term=term("pg2"))
+    state = with_cluster(RACER, "pg1", member("pg3", disputes=revision), sync=key)
+    return replace(
+        with_settings(state, protocol=PROTOCOL),
+        dcs_memory=replace(state.dcs_memory, standing="current"),
+    )
+
+
 FIRING_CASES = {
+    "KNOW-06: a member disputes the record": RuleCase(
+        rules.wait_while_the_term_is_disputed, disputed("3"), (CandidacyJudged,)
+    ),
     **{
         f"KNOW-04: an unlisted member {name}": RuleCase(
             rules.wait_for_members_that_sync_may_omit, state, (CandidacyJudged,)
@@ -140,6 +155,13 @@ FIRING_CASES = {
     ),
 }
 NON_FIRING_CASES = {
+    "the record was rewritten since the dispute": RuleCase(
+        rules.wait_while_the_term_is_disputed, disputed("2")
+    ),
+    "a manual failover overrides a dispute": RuleCase(
+        rules.wait_while_the_term_is_disputed,
+        with_request(disputed("3"), candidate="pg1"),
+    ),
     **{
         f"an unlisted member {name}": RuleCase(
             rules.wait_for_members_that_sync_may_omit, state

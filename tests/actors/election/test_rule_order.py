@@ -233,6 +233,9 @@ PRECEDENCES = (
         wait_for_members_that_are_not_back=(
             "After data loss in the DCS, a minority could elect a second primary."
         ),
+        wait_while_the_term_is_disputed=(
+            "A member that missed the last term could lead under a restored DCS."
+        ),
         wait_for_members_that_sync_may_omit=(
             "After data loss in the DCS, a former synchronous standby could be promoted."
         ),

@@ -45,6 +45,7 @@ from tests.actors.election.views import (
     assert_rule_does_not_fire,
     assert_rule_fires,
     decide,
+    peer,
     request,
     sync,
     with_cluster,
@@ -117,10 +118,13 @@ def stopped_in_pause(given: Election) -> Election:
 STOPPED_PRIMARY = stopped_in_pause(replace(CRASHED, control=control("shut down")))
 
 
-def recovering_for(state, seconds):
+def recovering_for(state, seconds, *, ahead=0, end_is_unknown=False):
+    """Return the state after a crash, with `ahead` bytes more WAL on disk than pg2 has."""
     reading = replace(state.reading, answer_by=NOW + 2, is_answered=True)
+    peers = (peer("pg2", position=1000),)
     return replace(
-        state,
+        with_postgres(state, disk_lsn=1000 + ahead, end_is_unknown=end_is_unknown),
+        race=replace(state.race, peers=peers, peers_at=NOW),
         failure=PrimaryFailure(1, NOW - seconds),
         reading=reading,
         last_lsn=None,
@@ -307,6 +311,23 @@ NON_FIRING_CASES = {
     ),
     "recovery has just begun": RuleCase(
         crash_recovery.stop_a_slow_recovery, recovering_for(STARTING, 0.5)
+    ),
+    "more than 1 MB of WAL is only on this disk": RuleCase(
+        crash_recovery.stop_a_slow_recovery,
+        recovering_for(STARTING, 1, ahead=(1 << 20) + 1),
+    ),
+    "the end of the WAL on disk is unknown": RuleCase(
+        crash_recovery.release_the_lease_instead_of_recovering,
+        recovering_for(CRASHED, 1, end_is_unknown=True),
+    ),
+    "another member is being cloned": RuleCase(
+        crash_recovery.stop_a_slow_recovery,
+        with_cluster(
+            recovering_for(STARTING, 1),
+            "pg1",
+            "pg2",
+            member("pg3", state="creating replica"),
+        ),
     ),
     "no standby could replace the crashed primary": RuleCase(
         crash_recovery.release_the_lease_instead_of_recovering,

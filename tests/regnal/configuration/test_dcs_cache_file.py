@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from regnal.configuration.dcs_cache_file import FILE_NAME, ClusterCacheFile
-from regnal.messages.cluster import SyncState
+from regnal.messages.cluster import StorePosition, SyncState
 from tests.actors.builders import successor_of, term, view
 
 DCS_LOCATION = ("etcd3", "/service/", "demo")
@@ -48,6 +48,17 @@ def test_saved_state_is_ignored_in_a_copied_data_directory(data_dir, tmp_path):
 
 def test_saved_state_is_ignored_for_another_cluster(data_dir):
     assert ClusterCacheFile(data_dir, ("etcd3", "/service/", "other")).read() is None
+
+
+def test_state_of_another_type_of_dcs_is_read_without_its_revisions(data_dir):
+    key = SyncState(leader="pg1", standbys=("pg2",), quorum=0, revision=3)
+    saved = view("pg1", sync=key, position=StorePosition(revision=9, store="1"))
+    ClusterCacheFile(data_dir, DCS_LOCATION).save(saved)
+
+    found = ClusterCacheFile(data_dir, ("consul", *DCS_LOCATION[1:])).read()
+
+    assert found.sync == key.model_copy(update={"revision": 0})
+    assert found.position == StorePosition(revision=0)
 
 
 def test_saving_does_not_recreate_a_removed_data_directory(data_dir):

@@ -69,3 +69,30 @@ def test_recovery_continues_if_the_dcs_has_just_failed():
     world.kill_backend(old)
     world.run(8)
     assert world.primaries == {old}
+
+
+def test_server_that_allows_local_commits_recovers_in_place():
+    world = running(**SETTINGS)
+    old = primary_of(world)
+    world.postgres[old].allows_local_commits = True
+    world.postgres[old].recovery_of_a_crash = 10
+    world.run(11)
+    world.kill_backend(old)
+    world.run(15)
+    assert world.primaries == {old}
+
+
+@pytest.mark.parametrize(
+    ("interval", "is_replaced"),
+    [(60, False), pytest.param(330, True, marks=pytest.mark.slow)],
+)
+def test_recovery_is_skipped_at_most_once_in_five_minutes(interval, is_replaced):
+    world = running(**SETTINGS)
+    crashed = []
+    for wait in (interval, 20):
+        crashed.append(primary_of(world))
+        world.postgres[crashed[-1]].recovery_of_a_crash = 10
+        world.kill_backend(crashed[-1])
+        world.run(wait)
+    assert crashed[0] != crashed[1]
+    assert (primary_of(world) != crashed[1]) == is_replaced
