@@ -1,19 +1,58 @@
 """Rules for a data directory that belongs to another cluster, is invalid or is missing."""
 
-from regnal.actors.election.lease import release_lease_command
-from regnal.actors.election.pitr import mismatch_from_restore
+from regnal.actors.election.lease import demote, release_lease_command
+from regnal.actors.election.pitr import STOPPING_INTENTS, mismatch_from_restore
 from regnal.actors.election.state import Election
 from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.actors.shared.foreign_data import explain_foreign_data
 from regnal.actors.shared.standby_clusters import defines_standby_cluster
-from regnal.messages.base import Instant
+from regnal.messages.base import Instant, Seconds
 from regnal.messages.daemon import ExitDaemon
 from regnal.messages.frozen import replace
-from regnal.messages.operations import DemotePostgres, Phase, ReinitializeMember
-from regnal.messages.reasons import because
+from regnal.messages.operations import (
+    DemotePostgres,
+    Phase,
+    ReinitializeMember,
+    StopForShutdown,
+)
+from regnal.messages.reasons import Reason, because
 
 DATA_CREATING_INTENTS = ("bootstrap_cluster", "clone_member", "reinitialize_member")
 """Intents during which the data directory is incomplete and must not be evaluated."""
+
+STOP_TIMEOUT: Seconds = 10.0
+"""Time for the clean stop of another cluster's primary, and again for the immediate stop."""
+
+
+@logged_as("stopping the primary before exiting, because {reason}")
+def stop_a_primary_of_another_cluster(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Stop a primary whose data belong to another cluster, before the daemon exits.
+
+    It would otherwise accept writes without a daemon. A clean stop is tried first, because an
+    immediate one empties the unlogged tables (BOOT-24).
+    """
+    reason, stop_by = _reason_to_exit(state), state.shutdown.stop_by
+    if reason is None or not (state.is_writable or state.busy in STOPPING_INTENTS):
+        return None
+    facts = {"reason": reason}
+    waiting = replace(
+        state, shutdown=replace(state.shutdown, stop_by=now + STOP_TIMEOUT)
+    )
+    if stop_by is None and state.busy in STOPPING_INTENTS:
+        return RuleResult(waiting, facts=facts)
+    if stop_by is None:
+        return RuleResult(
+            replace(waiting, busy="stop_for_shutdown"),
+            emitted=(StopForShutdown(reason=reason),),
+            facts=facts,
+        )
+    if now < stop_by:
+        return RuleResult(state, facts=facts)
+    if state.stepping_down:
+        return None
+    return replace(demote(waiting, "immediate", reason), facts=facts)
 
 
 @logged_as("exiting, because the data directory belongs to another cluster")
@@ -24,13 +63,8 @@ def refuse_data_of_another_cluster(
 
     During a pause, the mismatch only causes a warning (BOOT-24).
     """
-    reason = explain_foreign_data(state, state.upgrade.record)
-    if (
-        state.paused
-        or state.busy in DATA_CREATING_INTENTS
-        or reason is None
-        or mismatch_from_restore(state) is not None
-    ):
+    reason = _reason_to_exit(state)
+    if reason is None:
         return None
     alert = f"system ID mismatch, node {state.member} belongs to a different cluster"
     return RuleResult(
@@ -38,6 +72,13 @@ def refuse_data_of_another_cluster(
         emitted=(ExitDaemon(status=1, message=f"{alert}: {reason}"),),
         facts={"reason": reason},
     )
+
+
+def _reason_to_exit(state: Election) -> Reason | None:
+    reason = explain_foreign_data(state, state.upgrade.record)
+    if reason is None or state.paused or state.busy in DATA_CREATING_INTENTS:
+        return None
+    return reason if mismatch_from_restore(state) is None else None
 
 
 @logged_as(

@@ -246,6 +246,7 @@ def next_wakeup_time(state: Election, now: Instant) -> Instant | None:
         state.fencing.answer_by,
         state.reading.answer_by,
         state.leaving.until,
+        state.shutdown.stop_by,
         successor_deadline(state),
         recovery_deadline(state),
         state.takeover.write_until,

@@ -202,6 +202,7 @@ SHUTDOWN_AND_HANDOVER_RULES: tuple[Rule[Election], ...] = (
 OWNERSHIP_RULES: tuple[Rule[Election], ...] = (
     pause.wait_until_the_pause_is_applied,
     data_directory.end_a_server_that_lost_its_data,
+    data_directory.stop_a_primary_of_another_cluster,
     data_directory.refuse_data_of_another_cluster,
     data_directory.refuse_to_guess_whether_data_take_writes,
     policy.stop_the_start_after_too_many_crashes,

@@ -351,6 +351,9 @@ class ShutdownState:
     senders: tuple[WalSender, ...] = ()
     """The WAL senders last seen before the server stopped accepting connections."""
 
+    stop_by: Instant | None = None
+    """End of the wait for another cluster's primary to stop, or None if there is no such wait."""
+
 
 @frozen
 class DCSRead:

@@ -137,9 +137,8 @@ def _apply_message(
                     was_primary=state.following.was_primary or phase == "primary",
                 ),
                 stepping_down=state.stepping_down and not stopped,
-                # A slow stop must not use up the time for passing on the lease.
-                shutdown=replace(state.shutdown, waits_since=now)
-                if stopped and state.shutdown.asked
+                shutdown=_after_stop(state.shutdown, now)
+                if stopped
                 else state.shutdown,
                 # A member that accepts no writes may acquire the lease again.
                 lease=replace(
@@ -195,6 +194,12 @@ def _without_first_standbys(takeover: TakeoverStatus) -> TakeoverStatus:
     acknowledgments from those standbys (invariant 4).
     """
     return replace(takeover, first_standbys=None)
+
+
+def _after_stop(shutdown: ShutdownState, now: Instant) -> ShutdownState:
+    # A slow stop must not use up the time for passing on the lease.
+    waits_since = now if shutdown.asked else shutdown.waits_since
+    return replace(shutdown, waits_since=waits_since, stop_by=None)
 
 
 def _update_standby_times(

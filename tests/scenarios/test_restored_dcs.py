@@ -11,7 +11,7 @@ import pytest
 import yaml
 
 from regnal.demo.binaries import DemoFailed
-from regnal.demo.cluster import DemoMember, member_pids
+from regnal.demo.cluster import DemoMember
 from tests.scenarios.journals import assert_one_primary_at_a_time
 from tests.servers.etcd import EtcdCluster, back_up, needs_etcd, restore
 from tests.servers.members import (
@@ -192,8 +192,7 @@ def test_data_survive_a_second_cluster_of_an_empty_member(tmp_path: Path) -> Non
             cluster.wait("the exit of the former leader's daemon", lambda: False)
         assert "system ID mismatch" in leader.log.read_text()
         cluster.cluster.forget(leader)
-        # The daemon can leave it to the guard to stop PostgreSQL.
-        cluster.wait("the end of the former primary", lambda: not member_pids(leader))
+        assert not cluster.accepts_writes(leader)
 
         cluster.cluster.stop_daemon(emptied)
         regnalctl = Path(sys.executable).with_name("regnalctl")

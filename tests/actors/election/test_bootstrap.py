@@ -28,6 +28,7 @@ from regnal.messages.operations import (
     DemotePostgres,
     IntentFailed,
     ReinitializeMember,
+    StopForShutdown,
 )
 from regnal.messages.postgres import BootstrapEnd, DatabaseInitialised, Upstream
 from regnal.messages.reasons import because
@@ -148,6 +149,16 @@ def former_member(waited):
     )
 
 
+def stopping_other_data(stop_by: float | None, intent: str) -> Election:
+    return replace(
+        with_postgres(LEADER, system_identifier=OTHER_SYSTEM_ID),
+        phase="stopping",
+        busy=intent,
+        stepping_down=intent == "demote_postgres",
+        shutdown=replace(LEADER.shutdown, stop_by=stop_by),
+    )
+
+
 FIRING_CASES = {
     **WAITS_FOR_SYNC,
     "SYNC-24: the key no longer lists this member": RuleCase(
@@ -164,6 +175,29 @@ FIRING_CASES = {
     "BOOT-24: other data": RuleCase(
         data_directory.refuse_data_of_another_cluster,
         with_postgres(STANDBY, system_identifier=OTHER_SYSTEM_ID),
+        (ExitDaemon,),
+    ),
+    "BOOT-24: a primary with other data is stopped cleanly": RuleCase(
+        data_directory.stop_a_primary_of_another_cluster,
+        with_postgres(LEADER, system_identifier=OTHER_SYSTEM_ID),
+        (StopForShutdown,),
+    ),
+    "BOOT-24: the exit waits for a demotion": RuleCase(
+        data_directory.stop_a_primary_of_another_cluster,
+        stopping_other_data(None, "demote_postgres"),
+    ),
+    "BOOT-24: the exit waits for the clean stop": RuleCase(
+        data_directory.stop_a_primary_of_another_cluster,
+        stopping_other_data(NOW + 1, "stop_for_shutdown"),
+    ),
+    "BOOT-24: the clean stop is overdue": RuleCase(
+        data_directory.stop_a_primary_of_another_cluster,
+        stopping_other_data(NOW, "stop_for_shutdown"),
+        (DemotePostgres,),
+    ),
+    "BOOT-24: the immediate stop is overdue": RuleCase(
+        data_directory.refuse_data_of_another_cluster,
+        stopping_other_data(NOW, "demote_postgres"),
         (ExitDaemon,),
     ),
     "BOOT-01: an empty DCS and no data": RuleCase(
@@ -357,6 +391,12 @@ NON_FIRING_CASES = {
         data_directory.refuse_data_of_another_cluster,
         with_settings(
             with_postgres(STANDBY, system_identifier=OTHER_SYSTEM_ID), paused=True
+        ),
+    ),
+    "PAUSE-06: a primary with other data keeps running in pause": RuleCase(
+        data_directory.stop_a_primary_of_another_cluster,
+        with_settings(
+            with_postgres(LEADER, system_identifier=OTHER_SYSTEM_ID), paused=True
         ),
     ),
     "BOOT-28: a clone is in progress": RuleCase(

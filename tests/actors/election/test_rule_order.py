@@ -107,6 +107,12 @@ PRECEDENCES = (
         ),
     ),
     *before(
+        ("refuse_data_of_another_cluster",),
+        stop_a_primary_of_another_cluster=(
+            "A primary would keep accepting writes without a daemon."
+        ),
+    ),
+    *before(
         ("take_over_an_existing_primary",),
         refuse_to_guess_whether_data_take_writes=(
             "A cluster configured as a standby cluster could become a second primary."

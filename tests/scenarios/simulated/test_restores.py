@@ -200,3 +200,14 @@ def test_only_the_restored_system_accepts_writes(
         assert_stable(world)
         assert {one.system_identifier for one in world.postgres.values()} == {system}
         world.check_nothing_is_lost(host)
+
+
+def test_primary_is_stopped_before_its_daemon_exits_on_a_mismatch() -> None:
+    """BOOT-24: no restore explains the other system identifier."""
+    world = running("a")
+    replace_initialize(world, OTHER_SYSTEM)
+
+    run_until(world, lambda: world.members["a"].daemon is None, 30, "the exit")
+
+    assert "system ID mismatch" in str(world.members["a"].exited)
+    assert not world.postgres["a"].running
