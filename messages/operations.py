@@ -270,7 +270,7 @@ class IntentFailed(Decision):
 
 
 class IntentRefused(Decision):
-    """The intent was rejected because one with higher priority is in progress."""
+    """The intent was rejected before it had any effect, as when another is in progress."""
 
     kind: Literal["intent_refused"] = "intent_refused"
     intent: str
@@ -284,7 +284,7 @@ class IntentRefused(Decision):
 
 
 class IntentDelayed(Decision):
-    """The intent is waiting for its upstream, and the supervisor keeps trying."""
+    """The intent is waiting for its upstream or for the `sync` key, and has not failed."""
 
     kind: Literal["intent_delayed"] = "intent_delayed"
     report_template: ClassVar[str] = "{reason}"

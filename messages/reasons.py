@@ -598,6 +598,19 @@ SENTENCES = {
         "the primary, and continuing requires a restart"
     ),
     "REINITIALIZE_REQUESTED": "a reinitialization was requested",
+    "REINITIALIZE_AWAITS_SYNC": (
+        "the reinitialization waits for the leader to remove this member from the sync "
+        "key, because the new copy could lack acknowledged commits"
+    ),
+    "SYNC_STILL_LISTS_MEMBER": (
+        "the leader has not removed this member from the sync key, and a new copy could "
+        "lack acknowledged commits; nothing was deleted. Check the leader and the DCS, "
+        "and repeat reinit"
+    ),
+    "REINITIALIZE_DISCARDED": (
+        "the reinitialization was discarded, because this member has become the leader "
+        "or could not start it in time; nothing was deleted"
+    ),
     "SHUTDOWN": "the daemon is stopping",
     "IN_PROGRESS": "{action} already in progress",
     "LEADER_CHANGED": "the leader is now {leader}",

@@ -265,6 +265,8 @@ def next_wakeup_time(state: Election, now: Instant) -> Instant | None:
             instants.append(step_down_at - 2 * FAILSAFE_TIMEOUT)
     if state.starting_since is not None and state.settings is not None:
         instants.append(state.starting_since + state.primary_start_timeout)
+    if state.requests.reinitialize is not None:
+        instants.append(state.requests.reinitialize.until)
     if state.leaving.released_at is not None:
         instants.append(state.leaving.released_at + RELEASE_GRACE)
     if state.policy.hold is not None:

@@ -6,6 +6,7 @@ from regnal.actors.election.substates import SyncStandbyStop
 from regnal.actors.rule_list import RuleResult, known_as, logged_as
 from regnal.actors.shared.divergence import Lineage, local_lineage
 from regnal.actors.shared.upstreams import (
+    is_copy_unfit_for_sync,
     leader_to_compare_with,
     remote_upstream,
     upstream_from,
@@ -15,7 +16,9 @@ from regnal.messages.base import Instant, RequestId
 from regnal.messages.frozen import replace
 from regnal.messages.operations import (
     FollowLeader,
+    IntentDelayed,
     IntentRefused,
+    LeaveAnnounced,
     ReinitializeMember,
     RestartInPlace,
 )
@@ -26,6 +29,7 @@ from regnal.messages.postgres import (
     Upstream,
 )
 from regnal.messages.reasons import Reason, because
+from regnal.messages.requests import REINITIALIZE_WITHIN
 
 COMPARE_AGAIN_AFTER = 30.0
 """Seconds without streaming after which histories are compared despite equal timelines.
@@ -35,6 +39,12 @@ Two members can have created the same timeline number independently.
 
 RESTART_PATIENCE = 10.0
 """Seconds for which a change of upstream may take before it causes restarts to be rejected."""
+
+SYNC_WAIT_MARGIN = 10.0
+"""Seconds by which a reinitialization's wait for `sync` ends before `REINITIALIZE_WITHIN`.
+
+They are left for the clone check, so that the caller gets a definite response.
+"""
 
 REPLAY_PAUSE_MIN_VERSION = 140000
 REPLAY_PAUSE_GRACE = 10.0
@@ -148,6 +158,54 @@ def reinitialize_this_member(
     state: Election, now: Instant
 ) -> RuleResult[Election] | None:
     """Reinitialize this member on request (BOOT-29, BOOT-30)."""
+    request, source = state.requests.reinitialize, _requested_source(state)
+    if request is None or source is None or _must_wait_for_sync(state):
+        return None
+    return begin_reinitialize(
+        replace(state, requests=replace(state.requests, reinitialize=None)),
+        source,
+        because("REINITIALIZE_REQUESTED"),
+        force=request.force,
+        request=request.request,
+    )
+
+
+@logged_as(
+    "asking the leader to remove this member from the sync key before a reinitialization"
+)
+def delay_a_reinitialization_until_sync_omits_this_member(
+    state: Election, now: Instant
+) -> RuleResult[Election] | None:
+    """Ask to be removed from `sync` if the new copy could lack acknowledged commits.
+
+    Until then, PostgreSQL keeps running on its data. This rule fires only once, so that the
+    member can still replace a leader that is lost in the meantime (SYNC-24).
+    """
+    request = state.requests.reinitialize
+    if request is None or request.awaits_sync or not _must_wait_for_sync(state):
+        return None
+    until = (request.until or now + REINITIALIZE_WITHIN) - SYNC_WAIT_MARGIN
+    waiting = replace(request, awaits_sync=True, until=until)
+    return RuleResult(
+        replace(state, requests=replace(state.requests, reinitialize=waiting)),
+        emitted=(
+            LeaveAnnounced(),
+            IntentDelayed(
+                intent="reinitialize_member", reason=because("REINITIALIZE_AWAITS_SYNC")
+            ),
+        ),
+    )
+
+
+def _must_wait_for_sync(state: Election) -> bool:
+    source = _requested_source(state)
+    if source is None or state.cluster is None or state.settings is None:
+        return False
+    return is_copy_unfit_for_sync(state.cluster, state.settings, source)
+
+
+def _requested_source(state: Election) -> Upstream | None:
+    """Return the source for a pending reinitialization, or None if there is none."""
     request, settings, cluster = (
         state.requests.reinitialize,
         state.settings,
@@ -165,15 +223,7 @@ def reinitialize_this_member(
     if source is None:
         # All members of a standby cluster may have diverged from the remote server.
         source = remote_upstream(settings)
-    if source is None:
-        return None
-    return begin_reinitialize(
-        replace(state, requests=replace(state.requests, reinitialize=None)),
-        source,
-        because("REINITIALIZE_REQUESTED"),
-        force=request.force,
-        request=request.request,
-    )
+    return source
 
 
 def begin_reinitialize(
@@ -205,22 +255,28 @@ def begin_reinitialize(
     )
 
 
-def without_stale_reinitialize(view: Election, now: Instant) -> Election:
-    """Discard a pending reinitialize request if it has expired or this member leads.
+def without_stale_reinitialize(
+    view: Election, now: Instant
+) -> tuple[Election, tuple[IntentRefused, ...]]:
+    """Reject a pending reinitialize request if it has expired or this member leads.
 
     Otherwise it would be executed at some later time, and delete data that the
     administrator did not mean, such as the last commits of a former leader.
     """
     request = view.requests.reinitialize
     if request is None:
-        return view
+        return view, ()
     if not view.has_lease and (request.until is None or now < request.until):
-        return view
-    return replace(
-        view,
-        requests=replace(view.requests, reinitialize=None),
-        leaving=SyncStandbyStop(),
+        return view, ()
+    refused = IntentRefused(
+        intent="reinitialize_member",
+        reason=because("SYNC_STILL_LISTS_MEMBER")
+        if _must_wait_for_sync(view)
+        else because("REINITIALIZE_DISCARDED"),
+        request=request.request,
     )
+    requests = replace(view.requests, reinitialize=None)
+    return replace(view, requests=requests, leaving=SyncStandbyStop()), (refused,)
 
 
 @known_as("restart_this_member")

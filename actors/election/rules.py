@@ -191,6 +191,7 @@ SHUTDOWN_AND_HANDOVER_RULES: tuple[Rule[Election], ...] = (
     takeover.take_back_an_unclaimed_lease,
     leader_shutdown.withdraw_the_hand_over_before_exiting,
     switchover.withdraw_an_unanswered_hand_over,
+    replica.delay_a_reinitialization_until_sync_omits_this_member,
     sync_standby_stop.let_commits_do_without_us,
     switchover.stop_postgres_for_the_shutdown,
     leader_shutdown.let_the_lease_go_at_the_end,
@@ -457,7 +458,7 @@ def handle(
     now = envelope.at
     updated = _expire_lease_request(update(before, current, envelope), now)
     updated = update_upgrade(before, updated, envelope.message)
-    updated = replica.without_stale_reinitialize(updated, now)
+    updated, refusals = replica.without_stale_reinitialize(updated, now)
     if updated.requests.schedule_at is not None and now >= updated.requests.schedule_at:
         updated = replace(
             updated, requests=replace(updated.requests, schedule_is_due=True)
@@ -472,7 +473,7 @@ def handle(
     rules = RULES if updated.has_initial_state else RULES_BEFORE_INITIAL_STATE
     step = first_that_applies(rules, updated, now)
     state, periodic = run_periodic_tasks(step.state, now)
-    emitted = (*step.emitted, *periodic)
+    emitted = (*refusals, *step.emitted, *periodic)
     return Step(
         _set_response_deadline(state, emitted),
         emitted=emitted,

@@ -92,6 +92,9 @@ class PendingReinitialize:
     until: Instant | None = None
     """Time at which the request expires, or None in the state of an earlier release."""
 
+    awaits_sync: bool = False
+    """True if the member has asked to be removed from `sync` for this request."""
+
 
 @frozen
 class UnclaimedLease:

@@ -258,6 +258,11 @@ def _apply_intent_result(state: Election, message: Message, now: Instant) -> Ele
             reason == because("IN_PROGRESS", action=intent)
         ):
             return state  # the other of two requests is still being executed
+        case IntentRefused(reason=reason) if reason.code in (
+            "SYNC_STILL_LISTS_MEMBER",
+            "REINITIALIZE_DISCARDED",
+        ):
+            return state  # the request never reached the supervisor
         case IntentRefused(intent=intent, reason=reason) if intent == state.busy:
             return replace(
                 state,

@@ -336,8 +336,12 @@ def sync_forbids_clone(supervisor: Supervisor) -> bool:
     return is_copy_unfit_for_sync(cluster, settings, source_of(supervisor))
 
 
-def sync_forbids_clone_over_data(supervisor: Supervisor) -> bool:
-    return clone_keeps_data(supervisor) and sync_forbids_clone(supervisor)
+def sync_forbids_replacing_data(supervisor: Supervisor) -> bool:
+    """Return True if `sync` forbids the clone, and more than remains would be deleted for it."""
+    only_removes_remains = rebuilds_vanished_data(supervisor) and not clone_keeps_data(
+        supervisor
+    )
+    return not only_removes_remains and sync_forbids_clone(supervisor)
 
 
 def is_checking_clone(supervisor: Supervisor) -> bool:

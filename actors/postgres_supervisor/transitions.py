@@ -552,7 +552,7 @@ TRANSITIONS: tuple[Transition, ...] = (
         ("stopped",),
         ReinitializeMember,
         "stopped",
-        when=when.sync_forbids_clone_over_data,
+        when=when.sync_forbids_replacing_data,
         failed=True,
         reason=because("COPY_NOT_SYNCHRONOUS"),
     ),

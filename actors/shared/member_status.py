@@ -221,6 +221,9 @@ class MemberStatus(Facts):
     has_skipped_recovery: bool = False
     """True if the crashed primary has chosen a failover, and PostgreSQL has not run since."""
 
+    reinitialize_delay: Reason | None = None
+    """The reason why a requested reinitialization has not started, or None."""
+
     last_words: Reason | None = None
     """The reason why the local primary is stopping or has exited; None if it is running normally.
 
@@ -291,8 +294,10 @@ class MemberStatus(Facts):
         # did.
         if self.unfit is not None and not (self.stands_aside and self.failure):
             return self.unfit
-        if self.delay is not None or self.failure is not None:
-            return self.delay or self.failure
+        if (
+            held_up := self.reinitialize_delay or self.delay or self.failure
+        ) is not None:
+            return held_up
         if (replaced := self.replaced_leader) is not None:
             return replaced
         if self.upstream_refusal is not None and not self._is_leader_stopped_by_upgrade:
@@ -613,6 +618,8 @@ def update(before: Facts, own: M, message: Message) -> M:
             return replace(own, citus_problems=problems)
         case ServiceObserved(waits_for=waits_for):
             return replace(own, clients_miss=waits_for)
+        case IntentDelayed(intent="reinitialize_member", reason=reason):
+            return replace(own, reinitialize_delay=reason)
         case IntentDelayed(reason=reason) | StartDelayed(reason=reason):
             return replace(own, delay=reason)
         case OperationDelayed(reason=reason):
@@ -655,7 +662,13 @@ def _clear_stop_flags(own: M, intent: str) -> M:
     """
     if intent not in TEMPORARY_STOP_INTENTS:
         return own
-    return replace(own, leaving=False, asks_to_be_replaced=False)
+    delay = None if intent == "reinitialize_member" else own.reinitialize_delay
+    return replace(
+        own,
+        leaving=False,
+        asks_to_be_replaced=delay is not None,
+        reinitialize_delay=delay,
+    )
 
 
 def _update_from_postgres(own: M, message: Message) -> M:
@@ -752,6 +765,9 @@ def _apply_phase_change(own: M, changed: PhaseChanged) -> M:
         demoting=demoting and not settled and not again,
         refused_names=own.refused_names if changed.phase == "primary" else None,
         delay=own.delay if changed.phase in ("checking", "starting") else None,
+        reinitialize_delay=None
+        if changed.intent == "reinitialize_member"
+        else own.reinitialize_delay,
         checkpoint_due=own.checkpoint_due if server == "primary" else None,
         postgres=_status_with(own, process="absent")
         if changed.phase == "stopped"

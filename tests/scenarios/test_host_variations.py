@@ -92,22 +92,10 @@ class Site:
         assert result.returncode == 0, (result.stdout, result.stderr)
 
     def reinitialize(self, standby: DemoMember) -> None:
-        """Run `reinit`, and wait until the standby runs on a new copy.
-
-        With a slow DCS, `sync` can list the standby for longer than it waits. If a backup could
-        be the source, the command then fails, and the member is cloned by itself.
-        """
+        """Run `reinit`, and wait until the standby runs on a new copy."""
         start = last_record(standby)
-        result = self.cluster.ctl("reinit", SCOPE, standby.name, "--force", "--wait")
-        if result.returncode != 0:
-            output = (result.stdout, result.stderr)
-            assert Variation.DCS_LATENCY in self.variations, output
-            failures = journal_messages(standby, "intent_failed", start)
-            codes = [one["reason"]["code"] for one in failures]
-            assert codes == ["COPY_NOT_SYNCHRONOUS"], output
-        self.scenario.wait(
-            "a clone", lambda: bool(journal_messages(standby, "postgres_cloned", start))
-        )
+        self.scenario.ctl("reinit", SCOPE, standby.name, "--force", "--wait")
+        assert journal_messages(standby, "postgres_cloned", start)
         self.scenario.wait_until_healthy()
 
     def query(self, member: DemoMember, statement: str) -> list[tuple[Any, ...]]:

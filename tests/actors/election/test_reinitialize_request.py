@@ -60,3 +60,15 @@ def test_member_stays_busy_when_one_of_two_requests_is_dropped() -> None:
     dropped = IntentRefused(intent=intent, reason=because("IN_PROGRESS", action=intent))
 
     assert decide(busy, dropped).state.busy == intent
+
+
+def test_member_stays_busy_when_a_second_request_expires() -> None:
+    pending = decide(without_source(STANDBY), REINITIALIZE).state.requests
+    busy = replace(
+        without_source(STANDBY), busy="reinitialize_member", requests=pending
+    )
+
+    step = decide(busy, at=NOW + REINITIALIZE_WITHIN)
+
+    (refused,) = (one for one in step.emitted if isinstance(one, IntentRefused))
+    assert decide(step.state, refused).state.busy == "reinitialize_member"

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 import pytest
 
+from regnal.actors.election import replica
 from regnal.actors.election.state import Election
 from regnal.actors.election.substates import (
     PendingReinitialize,
@@ -15,8 +16,9 @@ from regnal.actors.election.sync_standby_stop import (
     let_commits_do_without_us,
 )
 from regnal.messages.cluster import SyncState
-from regnal.messages.operations import IntentFailed, LeaveAnnounced
+from regnal.messages.operations import IntentDelayed, IntentFailed, LeaveAnnounced
 from regnal.messages.reasons import because
+from regnal.messages.settings import ReplicaMethod
 from tests.actors.builders import member
 from tests.actors.election.views import (
     NOW,
@@ -59,8 +61,19 @@ def with_standby_names(given: Election, value: str) -> Election:
 WAITING = SyncStandbyStop(until=NOW + 20)
 RELEASED = with_cluster(replace(RESTART, leaving=WAITING), sync=key("pg3"))
 RULE = let_commits_do_without_us
+DELAY = replica.delay_a_reinitialization_until_sync_omits_this_member
+FROM_BACKUP = with_settings(
+    REBUILD,
+    synchronous_mode="on",
+    replica_methods=(
+        ReplicaMethod(name="backup", needs_source=False, keep_data=False),
+    ),
+)
 
 FIRING_CASES = {
+    "SYNC-24: a rebuild from a backup": RuleCase(
+        DELAY, FROM_BACKUP, (LeaveAnnounced, IntentDelayed)
+    ),
     "SYNC-13: before the daemon exits": RuleCase(RULE, SHUTDOWN, (LeaveAnnounced,)),
     "SYNC-13: before a restart": RuleCase(RULE, RESTART, (LeaveAnnounced,)),
     "SYNC-13: before a rebuild": RuleCase(RULE, REBUILD, (LeaveAnnounced,)),
@@ -73,6 +86,10 @@ FIRING_CASES = {
     ),
 }
 NON_FIRING_CASES = {
+    "SYNC-24: a base backup of the leader has every commit": RuleCase(DELAY, REBUILD),
+    "SYNC-24: the key omits it": RuleCase(
+        DELAY, with_cluster(FROM_BACKUP, sync=key("pg3"))
+    ),
     "it stays": RuleCase(RULE, LISTED),
     "no commit waits for it": RuleCase(RULE, with_cluster(RESTART, sync=key("pg3"))),
     "asynchronous mode": RuleCase(RULE, with_settings(RESTART)),

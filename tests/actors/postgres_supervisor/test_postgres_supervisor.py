@@ -166,8 +166,8 @@ SCENARIOS = {
     "a listed standby is not rebuilt from a backup": Scenario(
         STANDBY,
         REBUILD,
-        REBUILD_STEPS,
-        "absent",
+        "check_clone stop_postgres check_clone",
+        "stopped",
         fails=True,
         settings=FROM_BACKUP,
         synchronous_standby="pg1",
