@@ -203,6 +203,8 @@ class PostgresOptions:
     after_upgrade: AfterUpgrade = field(default_factory=AfterUpgrade)
     replica_backups: ReplicaBackups | None = None
     citus: CitusGroup | None = None
+    daemon_tls_files: tuple[Path, ...] = ()
+    """The certificates and keys for the REST API, the DCS and the daemon's other connections."""
 
     @property
     def restore_command(self) -> str:
@@ -236,4 +238,5 @@ class PostgresOptions:
             pace=1.0,
             cluster_version=None,
             awaits_upgraded_standby=False,
+            daemon_tls_files=(),
         )

@@ -13,6 +13,7 @@ from typing import NoReturn
 
 from regnal.bridges.dcs.interface import DCSMisconfigured
 from regnal.bridges.http.options import UnusableOptions
+from regnal.bridges.postgres.provision.saved_files import recover_saved_files
 from regnal.configuration.log_setup import STUCK_STATUS, LogSystem, log_options
 from regnal.configuration.problems import ConfigurationError, NothingConfigured
 from regnal.configuration.source import ConfigurationSource
@@ -20,6 +21,7 @@ from regnal.journal.paths import JournalUnusable
 from regnal.runtime import sd_notify
 from regnal.runtime.daemon import Daemon, StartupRejected
 from regnal.runtime.malloc_tuning import limit_malloc_arenas
+from regnal.runtime.options import postgres_options
 from regnal.runtime.pid1 import fork_if_pid1
 from regnal.runtime.preflight import startup_problems, startup_warnings
 
@@ -63,6 +65,7 @@ def _run(
 ) -> int:
     source = ConfigurationSource(config, os.environ)
     effective = source.load()
+    recover_saved_files(postgres_options(effective))  # The checks may need them.
     problems = startup_problems(effective)
     if problems:
         raise ConfigurationError(*problems)

@@ -5,7 +5,7 @@ Secrets reach the bridges only through these options, and never through messages
 
 import hashlib
 import pwd
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
@@ -47,6 +47,8 @@ from regnal.runtime.client_options import (
     basic_credentials,
     optional_path,
 )
+
+TLS_FILE_OPTIONS = ("cacert", "cafile", "cert", "certfile", "key", "keyfile")
 
 OBSERVER_STATE_DIRECTORY = Path("/var/lib/regnal-observe")
 """State directory of the systemd unit `regnal-observe`, which cannot write anywhere
@@ -161,7 +163,19 @@ def postgres_options(
         after_upgrade=backups.after_upgrade(data_dir) if backups else AfterUpgrade(),
         replica_backups=NewestBackups(backups) if backups else None,
         citus=citus_group(document),
+        daemon_tls_files=tuple(_tls_files(document)),
     )
+
+
+def _tls_files(document: Document) -> Iterator[Path]:
+    """Yield the files that the TLS options of the sections and of the webhooks name."""
+    for value in document.values():
+        for section in value if isinstance(value, list | tuple) else (value,):
+            if isinstance(section, Mapping):
+                names = map(section.get, TLS_FILE_OPTIONS)
+                yield from (
+                    absolute_path(one) for one in names if one and isinstance(one, str)
+                )
 
 
 def rest_options(effective: HasConfiguration) -> RestOptions:

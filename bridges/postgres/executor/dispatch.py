@@ -9,6 +9,7 @@ from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.executor.follow import follow, reload
 from regnal.bridges.postgres.pgdata import data_directory
+from regnal.bridges.postgres.pgdata.kept_files import remove_marks
 from regnal.bridges.postgres.pgdata.linked_directories import PG_CONTROL
 from regnal.bridges.postgres.pgdata.rewind_marker import remove_rewind_marker
 from regnal.bridges.postgres.process.output_log import OutputLog
@@ -22,6 +23,7 @@ from regnal.bridges.postgres.provision.clone_cleanup import (
 )
 from regnal.bridges.postgres.provision.divergence import check_divergence
 from regnal.bridges.postgres.provision.rewind import rewind
+from regnal.bridges.postgres.provision.tls_files import mark_tls_files
 from regnal.bridges.postgres.replication.catch_up import wait_for_catch_up
 from regnal.bridges.postgres.replication.crash_recovery import (
     check_not_running,
@@ -155,10 +157,11 @@ def bootstrap(operation: OperationContext) -> DatabaseInitialised:
 
 def _remove_clone_marker(operation: OperationContext) -> None:
     """Remove the marker of an unfinished clone. It permits deleting the data directory,
-    so it must not survive a successful start.
+    so it must not survive a successful start. The marks of the kept files end with it.
     """
     try:
         CloneLeftovers(operation.options).remove_marker()
+        remove_marks(operation.options.data_dir)
     except (OSError, OperationError) as error:
         logger.warning("Could not remove the marker of an unfinished clone: %s.", error)
 
@@ -212,6 +215,7 @@ def remove_data_directory(
     else:
         data_directory.check_removable(options)
         logger.info("Deleting the data in %s, to clone it again.", options.data_dir)
+        mark_tls_files(options)
         leftovers = CloneLeftovers(options)
         leftovers.note_links()
         leftovers.write_marker()  # first, so that an interrupted removal is resumed

@@ -18,6 +18,7 @@ from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.atomic_write import remove_file
 from regnal.bridges.postgres.pgdata.binary_version import major_version
+from regnal.bridges.postgres.pgdata.kept_files import without_kept
 from regnal.bridges.postgres.pgdata.linked_directories import (
     PG_CONTROL,
     STAGING,
@@ -68,7 +69,7 @@ def examine(options: PostgresOptions) -> State:
             return "valid"
         if not path_exists(options.data_dir):
             return "missing"
-        is_free = is_empty(options.data_dir) or _is_being_rebuilt(options)
+        is_free = is_empty(options.data_dir) or is_being_rebuilt(options)
         return "empty" if is_free else "invalid"
     except NotADirectoryError:
         return "invalid"
@@ -104,6 +105,16 @@ def clone_marker_path(options: PostgresOptions) -> Path:
     return inside
 
 
+def is_being_rebuilt(options: PostgresOptions) -> bool:
+    """Return True if there is a clone marker, unless it was released, or was written
+    before the present volume was mounted.  Raises OSError.
+    """
+    marker = read_rebuild_marker(clone_marker_path(options))
+    if marker is None or marker.is_released:
+        return False
+    return marker.data_volume in (None, volume_of(options.data_dir))
+
+
 def system_identifier(options: PostgresOptions) -> str | None:
     """Return the system identifier from pg_control, or None if there is no usable one.
 
@@ -113,8 +124,8 @@ def system_identifier(options: PostgresOptions) -> str | None:
 
 
 def is_empty(directory: Path) -> bool:
-    """Return True if the directory is empty, ignoring dot files, lost+found and an
-    empty volume mounted on pg_wal.
+    """Return True if the directory is empty, ignoring dot files, kept files, lost+found
+    and an empty volume mounted on pg_wal.
 
     Raises OSError.
     """
@@ -122,7 +133,7 @@ def is_empty(directory: Path) -> bool:
         path.name.startswith(".")
         or path.name == LOST_AND_FOUND
         or (_is_wal_volume(path) and is_empty(path))
-        for path in directory.iterdir()
+        for path in without_kept(directory, directory.iterdir())
     )
 
 
@@ -172,8 +183,8 @@ def check_removable(options: PostgresOptions) -> None:
 
 
 def remove(options: PostgresOptions) -> None:
-    """Empty the data directory, and delete this cluster's files in its WAL and
-    tablespace directories.
+    """Empty the data directory except for the kept files, and delete this cluster's files in
+    its WAL and tablespace directories.
 
     The directories themselves are kept, because they may be mount points or have a
     parent that is not writable. Raises OperationError.
@@ -193,7 +204,7 @@ def remove(options: PostgresOptions) -> None:
         for location in locations:
             for path in cluster_entries(location, version):
                 delete(path)
-        for path in _contents(data_dir):
+        for path in without_kept(data_dir, _contents(data_dir)):
             if path.name == promise_file_inside(options).name:
                 continue  # the promise also binds the next clone
             try:
@@ -343,16 +354,6 @@ def _is_expected_copy(entry: Path) -> bool:
     if entry.name in (STAGING, FAILED_SUFFIX, *VOLUME_ENTRIES):
         return True
     return entry.name.startswith(".") and not os.access(entry, os.W_OK)
-
-
-def _is_being_rebuilt(options: PostgresOptions) -> bool:
-    """Return True if there is a clone marker, unless it was released, or was written
-    before the present volume was mounted.  Raises OSError.
-    """
-    marker = read_rebuild_marker(clone_marker_path(options))
-    if marker is None or marker.is_released:
-        return False
-    return marker.data_volume in (None, volume_of(options.data_dir))
 
 
 def _is_wal_volume(path: Path) -> bool:

@@ -5,7 +5,8 @@ file that the source does not have, and fails on a directory that it cannot read
 lost+found cannot be moved off its volume, so these programs work in a subdirectory, and
 its entries are renamed into place afterwards.  The same protects the files that others
 keep in a WAL or tablespace directory, such as a cluster of another major version, and
-the administrator's symbolic links, which pg_rewind would delete or fail on.
+the administrator's symbolic links, which pg_rewind would delete or fail on, and the member's
+TLS files (`kept_files.py`).
 """
 
 import errno
@@ -17,6 +18,11 @@ from pathlib import Path
 
 from regnal.bridges.host.files import is_directory, path_exists
 from regnal.bridges.postgres.pgdata.atomic_write import sync_directory
+from regnal.bridges.postgres.pgdata.kept_files import (
+    kept_entries,
+    kept_files,
+    remove_marks,
+)
 from regnal.bridges.postgres.pgdata.linked_directories import (
     STAGING,
     WAL_ENTRY,
@@ -126,7 +132,7 @@ def stage_cluster(data_dir: Path, version: int, unmoved: Iterable[Path]) -> Path
         and entries(location) != cluster_entries(location, version)
     }
     locations = (data_dir, wal, *map(location_of, links(data_dir)))
-    hidden = hidden_entries(data_dir)
+    hidden = {*hidden_entries(data_dir), *kept_entries(data_dir)}
     if not shared and not hidden and not any(map(has_volume_entries, locations)):
         return data_dir
     staged = data_dir / STAGING
@@ -175,8 +181,9 @@ def unstage(data_dir: Path) -> None:
             wal_directory(staged).unlink()
         else:
             wal_directory(data_dir).rmdir()
-    for hidden in hidden_entries(data_dir):
-        delete(staged / hidden.name)  # pg_rewind has copied the source's version
+    for own in (*hidden_entries(data_dir), *kept_files(data_dir)):
+        delete(staged / own.relative_to(data_dir))  # the source's version
+    remove_marks(staged)
     move_entries(staged, data_dir)
 
 

@@ -69,6 +69,11 @@ from regnal.bridges.postgres.provision.replica_methods import (
     base_backup_options,
     usable_methods,
 )
+from regnal.bridges.postgres.provision.saved_files import (
+    recover_saved_files,
+    saving_kept_files,
+)
+from regnal.bridges.postgres.provision.tls_files import mark_tls_files
 from regnal.bridges.postgres.replication.crash_recovery import check_not_running
 from regnal.bridges.postgres.server.operation_context import OperationContext
 from regnal.bridges.postgres.server.pgpass import write_passfile
@@ -116,6 +121,8 @@ def clone(operation: OperationContext, command: ClonePostgres) -> PostgresCloned
     """
     check_not_running(operation)
     _check_data_replaceable(operation, command)
+    recover_saved_files(operation.options)
+    mark_tls_files(operation.options)
     try:
         return _try_methods(operation, command)
     except BaseException:
@@ -133,6 +140,7 @@ def _try_methods(operation: OperationContext, command: ClonePostgres) -> Postgre
         try:
             with (
                 marking_clone(options),
+                _protecting_kept_files(options, method),
                 keeping_authentication_current(operation, command.source, method),
             ):
                 _run_method(operation, command, method, device)
@@ -147,6 +155,17 @@ def _try_methods(operation: OperationContext, command: ClonePostgres) -> Postgre
         _remove_remote_configuration(options, command)
         return PostgresCloned(method=method.name)
     raise failure or OperationError(because("NO_REPLICA_METHOD"))
+
+
+def _protecting_kept_files(
+    options: PostgresOptions, method: CloneMethod
+) -> contextlib.AbstractContextManager[None]:
+    if not method.is_custom:
+        return contextlib.nullcontext()  # pg_basebackup writes to a staging directory
+    # A delta restore refuses a directory that has files but no data.
+    with data_directory.reporting_errors(options.data_dir):
+        has_data = path_exists(options.data_dir / "PG_VERSION")
+    return saving_kept_files(options, leaves_copies=method.keeps_data and has_data)
 
 
 def _check_data_replaceable(

@@ -37,11 +37,13 @@ from regnal.bridges.postgres.provision.replica_methods import (
     base_backup_options,
     usable_methods,
 )
+from regnal.bridges.postgres.provision.saved_files import saved_directory
 from regnal.bridges.postgres.provision.source_files import (
     CLONE_QUERY,
     account_for_checks,
     check_source_readable,
 )
+from regnal.bridges.postgres.provision.tls_files import find_tls_files, names_to_keep
 from regnal.bridges.postgres.replication.remote_connections import (
     account_for_rewinds,
     connect_for_replication,
@@ -115,11 +117,14 @@ def check_method(
         data_directory.check_removable(options)
     _check_program(options, method)
     check_passfile(options)
+    with data_directory.reporting_errors(options.data_dir):
+        if method.is_custom and find_tls_files(options):
+            saved_directory(options)
     check_volumes(operation, source, method)
     if source is None or not method.needs_source:
         return
     if not method.keeps_data:
-        _check_tls_files(operation, source)
+        _check_tls_files(operation, source, method)
     with contextlib.ExitStack() as sessions:
         first = sessions.enter_context(contextlib.closing(_connect(operation, source)))
         _check_identity(operation, command, source, first)
@@ -179,16 +184,21 @@ def _check_program(options: PostgresOptions, method: CloneMethod) -> None:
         raise _needed_file_error(option, found)
 
 
-def _check_tls_files(operation: OperationContext, source: Upstream) -> None:
-    """Raise OperationError if the replication connection needs a file that is in the data
-    directory. Whether libpq needs it depends on `sslmode` and on the source's pg_hba.conf,
-    so a connection is attempted without it.
+def _check_tls_files(
+    operation: OperationContext, source: Upstream, method: CloneMethod
+) -> None:
+    """Raise OperationError if the replication connection needs a file that is missing from the
+    data directory while the method runs. Whether libpq needs it depends on `sslmode` and on the
+    source's pg_hba.conf, so a connection is attempted without it.
     """
     options = operation.options
     for keyword in TLS_FILE_KEYWORDS:
         path = options.replication.connection_parameters.get(keyword)
         if not path or not _is_in_data_directory(options, path):
             continue
+        with data_directory.reporting_errors(options.data_dir):
+            if not method.is_custom and names_to_keep(options.data_dir, Path(path)):
+                continue
         _connect(operation, source).close()  # reports any other cause of a failure
         try:
             _connect(operation, source, {keyword: f"{path}.deleted"}).close()
@@ -207,8 +217,8 @@ def _is_in_data_directory(options: PostgresOptions, name: str) -> bool:
 
 def _needed_file_error(option: str, path: str) -> OperationError:
     error = (
-        f"names {path}, which the clone needs but which is deleted with the data "
-        "directory; move the file elsewhere"
+        f"names {path}, which the clone needs but which is removed with the "
+        "data; move the file elsewhere"
     )
     return OperationError(because("OPTION_INVALID", option=option, error=error))
 

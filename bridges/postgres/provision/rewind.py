@@ -15,6 +15,7 @@ from regnal.bridges.postgres.pgdata.binary_version import binary_version, major_
 from regnal.bridges.postgres.pgdata.conninfo import Account, upstream_dsn
 from regnal.bridges.postgres.pgdata.control_data import read_control_data
 from regnal.bridges.postgres.pgdata.divergence_marker import remove_divergence_marker
+from regnal.bridges.postgres.pgdata.kept_files import kept_entries
 from regnal.bridges.postgres.pgdata.linked_directories import cluster_entries, links
 from regnal.bridges.postgres.pgdata.rewind_marker import (
     MARKER_PIPE,
@@ -35,6 +36,7 @@ from regnal.bridges.postgres.pgdata.tool_options import (
     is_one_of,
     read_tool_options,
 )
+from regnal.bridges.postgres.pgdata.volumes import is_real_directory
 from regnal.bridges.postgres.pgdata.wal import (
     segments_by_timeline,
     short_segments,
@@ -65,6 +67,7 @@ from regnal.bridges.postgres.provision.target_files import (
     prepare_new_tablespaces,
     writable_target,
 )
+from regnal.bridges.postgres.provision.tls_files import mark_tls_files
 from regnal.bridges.postgres.replication.apply_config import write_configuration
 from regnal.bridges.postgres.replication.crash_recovery import (
     check_not_running,
@@ -178,6 +181,7 @@ def rewind(operation: OperationContext, command: RewindPostgres) -> PostgresRewo
     with preserve_common_wal(options.data_dir, fork_segment) as restore_wal:
         check_source_readable(operation, source.upstream, source.account, REWIND_QUERY)
         prepare_new_tablespaces(operation, source)
+        mark_tls_files(options)
         with writable_target(operation, source):
             result = _run_with_retries(operation, command, source)
         restore_wal()
@@ -394,7 +398,9 @@ def _run(
     """
     options = operation.options
     with data_directory.reporting_errors(options.data_dir):
-        has_hidden = bool(hidden_entries(options.data_dir))
+        has_hidden = bool(hidden_entries(options.data_dir)) or any(
+            map(is_real_directory, kept_entries(options.data_dir))
+        )
     # The configuration may depend on a file that pg_rewind will not see. The daemon then
     # fetches missing WAL itself.
     fetch_command = "" if has_hidden else restore_command(options, operation.cancel)

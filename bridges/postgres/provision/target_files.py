@@ -1,7 +1,7 @@
 """Make sure that pg_rewind can overwrite and delete the local files.
 
 pg_rewind copies every file of the source that is not a relation file, such as a read-only
-server.key.  It fails on the first one that it cannot write, and by then it has modified
+script.  It fails on the first one that it cannot write, and by then it has modified
 the data, which must be cloned again (pg_rewind manual, "Description").
 """
 
@@ -17,6 +17,7 @@ from regnal.bridges.postgres.pgdata.data_directory import (
     owned_locations,
     reporting_errors,
 )
+from regnal.bridges.postgres.pgdata.kept_files import kept_files
 from regnal.bridges.postgres.pgdata.linked_directories import cluster_entries, links
 from regnal.bridges.postgres.pgdata.volumes import entries, is_real_directory
 from regnal.bridges.postgres.provision.clone_check import check_destination
@@ -61,7 +62,7 @@ def writable_target(
             paths = entries(data_dir)
             for link in links(data_dir):
                 paths += cluster_entries(link, major_version(operation.options))
-            for path in _find_read_only(paths):
+            for path in _find_read_only(paths, kept_files(data_dir)):
                 status = path.stat()
                 if status.st_uid == os.geteuid():
                     mode = stat.S_IMODE(status.st_mode)
@@ -77,13 +78,13 @@ def writable_target(
         yield
 
 
-def _find_read_only(paths: list[Path]) -> Iterator[Path]:
+def _find_read_only(paths: list[Path], kept: list[Path]) -> Iterator[Path]:
     for path in paths:
-        if path.is_symlink():
+        if path.is_symlink() or path in kept:
             continue
         if not os.access(path, os.W_OK):
             yield path
-        yield from _find_read_only(entries(path))
+        yield from _find_read_only(entries(path), kept)
 
 
 def _restore_mode(path: Path, mode: int) -> None:

@@ -12,13 +12,17 @@ from regnal.messages.postgres import (
     CheckClone,
     CloneChecked,
     ClonePostgres,
+    DataDirectoryRemoved,
     OperationFailed,
     PostgresCloned,
     PostgresReloaded,
     PostgresStarted,
+    PostgresStopped,
     ReloadPostgres,
+    RemoveDataDirectory,
 )
 from tests.bridges.postgres.recorder import (
+    STOP_FAST,
     MemberHarness,
     is_streaming,
     start_standby,
@@ -73,24 +77,37 @@ def certificates(sandbox: Path) -> Path:
 def assert_reinit_keeps_needed_certificates(
     replica: MemberHarness, check: CheckClone
 ) -> None:
-    """The clone check fails if the connection needs a file in the data directory."""
+    """pg_basebackup can use the files in the data directory, but a custom method cannot."""
     options = replica.options
     parameters = options.replication.connection_parameters
 
-    def use_from_data_directory(keyword: str, **changes: str) -> None:
-        inside = shutil.copy(parameters[keyword], options.data_dir)
+    def use_from_data_directory(method: str, *keywords: str, **changes: str) -> None:
+        inside = {
+            one: shutil.copy(parameters[one], options.data_dir) for one in keywords
+        }
         account = dataclasses.replace(
             options.replication,
-            connection_parameters={**parameters, keyword: inside, **changes},
+            connection_parameters={**parameters, **inside, **changes},
         )
-        replica.bridge.reconfigure(dataclasses.replace(options, replication=account))
+        replica.bridge.reconfigure(
+            dataclasses.replace(
+                options, replication=account, create_replica_methods=(method,)
+            )
+        )
 
-    for keyword in ("sslrootcert", "sslcert", "sslkey"):
-        use_from_data_directory(keyword)
+    keywords = ("sslrootcert", "sslcert", "sslkey")
+    for keyword in keywords:
+        use_from_data_directory("true", keyword)
         reason = replica.do(check, OperationFailed).reason
         assert f"replication.{keyword} names {options.data_dir}" in str(reason)
-    use_from_data_directory("sslrootcert", sslmode="require")
+    use_from_data_directory("true", "sslrootcert", sslmode="require")
     replica.do(check, CloneChecked)
+
+    use_from_data_directory("basebackup", *keywords)
+    replica.do(STOP_FAST, PostgresStopped)
+    replica.do(check, CloneChecked)
+    replica.do(RemoveDataDirectory(move_aside=False), DataDirectoryRemoved)
+    replica.do(ClonePostgres(source=check.source), PostgresCloned)
 
 
 @pytest.mark.slow
