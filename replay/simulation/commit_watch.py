@@ -16,9 +16,6 @@ from regnal.replay.simulation.invariants import InvariantViolation
 from regnal.replay.simulation.network import DCS_ENDPOINT, Network
 from regnal.replay.simulation.postgres import SimulatedPostgres
 
-FIRST_DRILL_ROW = 10**9
-"""Rows above this number were written in a drill."""
-
 DRILL_SETTINGS = {"max_timelines_history": 77}
 """The change of the configuration by which a drill is recognized."""
 
@@ -35,6 +32,7 @@ class CommitState(Protocol):
 
     postgres: dict[MemberName, SimulatedPostgres]
     hosts: dict[MemberName, SimulatedHost]
+    unfenced: set[MemberName]
     network: Network
     dcs: SimulatedDCS
     clients: Clients
@@ -90,7 +88,7 @@ class CommitWatch:
         self._checked += len(commits)
         if is_requested:
             return
-        if max(server.own_rows, default=0) > FIRST_DRILL_ROW:
+        if server.has_drill_rows:
             self._fail(f"{name} leads with the data of a drill")
         own = [one for one in commits if one.member == commits[-1].member]
         lost = [one for one in own if one.row not in server.own_rows]
@@ -106,6 +104,8 @@ class CommitWatch:
                 f"{name} discards {len(lost)} commits of {former}, "
                 "which neither failed nor was cut off"
             )
+        if former in cluster.unfenced:
+            return  # the limit `unfenced_primary`
         earlier = [one for one in lost if one.since < ended_at - settings.ttl]
         lag = earlier[-1].lsn - lost[0].lsn if earlier else 0
         if lag > cluster.settings_of(name).maximum_lag_on_failover:

@@ -8,7 +8,7 @@ from functools import partial
 from regnal.messages.base import MemberName, Seconds
 from regnal.replay.fakes.keys import ClusterKeys
 from regnal.replay.fakes.postgres_transitions import after_follow, after_start
-from regnal.replay.simulation.commit_watch import DRILL_SETTINGS, FIRST_DRILL_ROW
+from regnal.replay.simulation.commit_watch import DRILL_SETTINGS
 from regnal.replay.simulation.fault_target import (
     FaultTarget,
     InjectFault,
@@ -18,7 +18,7 @@ from regnal.replay.simulation.fault_target import (
 )
 from regnal.replay.simulation.faults import FaultKind
 from regnal.replay.simulation.invariants import InvariantViolation
-from regnal.replay.simulation.postgres import SimulatedPostgres
+from regnal.replay.simulation.postgres import FIRST_DRILL_ROW, SimulatedPostgres
 
 STEP_TIME: Seconds = 3.0
 """Time between two steps of the administrator."""
@@ -115,6 +115,13 @@ def _restore_by_hand(
 
     def restore(leader: MemberName) -> None:
         server = cluster.postgres[leader]
+        listed = cluster.dcs.view().member(leader)
+        if (
+            listed is None
+            or not listed.paused
+            or cluster.members[leader].daemon is None
+        ):
+            return  # `regnalctl pause --wait` has failed
         if server.running or not cluster.hosts[leader].is_running:
             return
         backup.member, backup.saved_view = leader, server.saved_view

@@ -12,6 +12,7 @@ from regnal.messages.base import Instant, MemberName, Seconds
 from regnal.messages.settings import Settings
 from regnal.messages.term_record import Term
 from regnal.replay.simulation.dcs import SimulatedDCS
+from regnal.replay.simulation.host import SimulatedHost
 from regnal.replay.simulation.network import DCS_ENDPOINT, Network
 from regnal.replay.simulation.postgres import SimulatedPostgres
 
@@ -21,6 +22,8 @@ LIMITS: Mapping[str, str] = {
     "older_disk": "a member that `sync` trusts returned with older data",
     "deleted_leader_key": "the leader key was deleted while its daemon could not react",
     "drill_meets_empty_dcs": "a member returned from a drill to a DCS that had lost its keys",
+    "drill_without_record": "a member returned from a drill to a cluster without a term record",
+    "unfenced_primary": "a primary that no guard could stop ran beside its successor",
     "lag_limit": "every standby exceeded maximum_lag_on_failover",
     "lost_candidates": "the members that `sync` allows lost their data",
     "omitted_member": "after data loss in the DCS, `sync` omitted the member with the most WAL",
@@ -40,6 +43,8 @@ class LimitState(Protocol):
     """The simulation state that `LimitWatch` reads."""
 
     postgres: dict[MemberName, SimulatedPostgres]
+    hosts: dict[MemberName, SimulatedHost]
+    unfenced: set[MemberName]
     network: Network
     dcs: SimulatedDCS
     lossy: float
@@ -69,6 +74,7 @@ class LimitWatch:
         """Members whose disk was replaced by an older one, and that have not caught up since."""
 
         self._cluster = cluster
+        self._lacked_record = False
         self._without_key: dict[MemberName, Instant] = {}
         self._silent_at: dict[tuple[str, str], Instant] = {}
         """The last time that the daemon of the first endpoint could not reach the second."""
@@ -103,8 +109,9 @@ class LimitWatch:
     def note_return_from_drill(self, name: MemberName) -> None:
         """Note a member whose later record would be the only one that an empty DCS gets."""
         dcs = self._cluster.dcs
-        if dcs.keys.sync is None or dcs.is_losing_data:
+        if dcs.keys.initialize is None or dcs.is_losing_data:
             self._end("drill_meets_empty_dcs")
+        self._lacked_record |= dcs.keys.term is None
 
     def check_creation(self, name: MemberName) -> None:
         """Raise LimitReached if initdb runs because no member with data can tell the DCS."""
@@ -138,9 +145,16 @@ class LimitWatch:
             self._end("revived_term")
 
     def check_promotion(self, name: MemberName) -> None:
-        """Raise LimitReached if the former primary could not react to the deletion of its key."""
+        """Raise LimitReached if nothing could show that the member comes from a drill, or the former
+        primary could not react to the deletion of its key.
+        """
         cluster = self._cluster
+        is_mixed = any(host.runs_patroni for host in cluster.hosts.values())
+        if cluster.postgres[name].has_drill_rows and (is_mixed or self._lacked_record):
+            self._end("drill_without_record")
         for former in cluster.primaries - {name}:
+            if former in cluster.unfenced:
+                self.met.add("unfenced_primary")
             deleted_at = self._without_key.get(former, -inf)
             is_recent = cluster.now < deleted_at + cluster.settings_of(former).ttl
             if is_recent and not self._has_reached(former, name, deleted_at):

@@ -36,6 +36,9 @@ from regnal.replay.fakes.postgres_transitions import (
 
 FIRST_LSN: LSN = 1000
 
+FIRST_DRILL_ROW = 10**9
+"""Rows above this number were written in a drill."""
+
 
 @dataclass(frozen=True)
 class SimulatedWalRecord:
@@ -205,6 +208,10 @@ class SimulatedPostgres:
 
     upgrade: SimulatedUpgrade | None = None
     """The result of this member's last pg_upgrade, from which standbys are upgraded too."""
+
+    @property
+    def has_drill_rows(self) -> bool:
+        return max(self.own_rows, default=0) > FIRST_DRILL_ROW
 
     @property
     def is_hung(self) -> bool:

@@ -17,7 +17,6 @@ from regnal.actors.shared.upgrade import parse_upgrade
 from regnal.bridges.dcs.backend import BackendBehavior
 from regnal.bridges.dcs.etcd.backend import ETCD3
 from regnal.messages.base import Instant, MemberName, Seconds
-from regnal.replay.simulation.commit_watch import FIRST_DRILL_ROW
 from regnal.replay.simulation.faults import Schedule, last_end
 from regnal.replay.simulation.invariants import InvariantViolation
 from regnal.replay.simulation.limits import LimitReached
@@ -204,7 +203,7 @@ def _fail_over_manually(cluster: SimulatedCluster) -> bool:
     candidates = [
         one
         for one in cluster.postgres.values()
-        if one.exists and max(one.own_rows, default=0) < FIRST_DRILL_ROW
+        if one.exists and not one.has_drill_rows
     ]
     if not candidates:
         raise LimitReached(limit)

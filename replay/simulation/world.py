@@ -819,7 +819,8 @@ class SimulatedCluster:
         if self.upgrades.is_undone_by(name):
             is_manual = True
             self.accept_data_of(name)
-        self.limits.check_promotion(name)
+        if not self._is_drill:
+            self.limits.check_promotion(name)
         self._verify_new_primary(name, is_requested=is_manual)
         invariants.verify_promotion(self, name, is_manual=is_manual)
         self.last_promoted = name

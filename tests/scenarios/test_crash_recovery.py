@@ -106,6 +106,7 @@ def test_settings_that_allow_local_commits_are_observed(cluster):
 
 
 def test_local_commits_that_no_standby_has_survive_a_crash(cluster):
+    """TAKE-25."""
     leader = cluster.leader()
     wait_until_takeover_is_possible(cluster, leader, 0)
     cluster.writer.stop()

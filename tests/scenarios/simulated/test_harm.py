@@ -134,6 +134,12 @@ MEETS = {
         "31 restore_disk @sync 20; 50 kill_host @primary 120",
     ),
     "drill_meets_empty_dcs": (ASYNCHRONOUS, 3, "31 drill @last 45; 60 empty_store 40"),
+    "drill_without_record": (
+        ASYNCHRONOUS,
+        2,
+        "31 drill @last 100; 40 under_patroni 300; 130 kill_host @primary 200",
+    ),
+    "unfenced_primary": (ASYNCHRONOUS, 3, "31 kill_daemon_and_guard @primary 60"),
     "lost_candidates": (
         FAILSAFE,
         3,
