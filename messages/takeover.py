@@ -385,3 +385,19 @@ class TakeoverDue(Decision):
     revision: Revision
     absent: tuple[MemberName, ...] = ()
     """The standbys at the leader's site that were asked for a vote and sent none."""
+
+
+class TakeoverDeclined(Decision):
+    """This standby has promised, but `maximum_lag_on_failover` forbids it to take over."""
+
+    kind: Literal["takeover_declined"] = "takeover_declined"
+    report_template: ClassVar[str] = "does not take over from {leader}: {reason}"
+    leader: MemberName
+    reason: Reason
+
+    def log_lines(self) -> Iterable[LogLine]:
+        yield LogLine(
+            "warning",
+            f"Not taking over from {self.leader} because {self.reason} "
+            "(maximum_lag_on_failover)",
+        )

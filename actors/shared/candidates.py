@@ -9,7 +9,7 @@ from typing import TypeAlias
 from regnal.actors.shared.divergence import lineage_of
 from regnal.actors.shared.pitr import parse_restore
 from regnal.actors.shared.sites import site_of
-from regnal.messages.base import LSN, Bytes, MemberName, Timeline
+from regnal.messages.base import LSN, MemberName, Timeline
 from regnal.messages.cluster import ClusterView, SyncState
 from regnal.messages.frozen import frozen, replace
 from regnal.messages.probes import PeerStatus
@@ -412,21 +412,26 @@ def _verdict(
             timeline=peer.timeline,
             wanted=required_timeline,
         )
-    lag = failover_lag(cluster, peer.position)
-    if lag > settings.maximum_lag_on_failover and not is_forced:
-        return because(
-            "CANDIDATE_LAG",
-            member=name,
-            lag=lag,
-            limit=settings.maximum_lag_on_failover,
-        )
-    return because("BEST")
+    lag = None if is_forced else excess_lag(name, peer.position, cluster, settings)
+    return lag or because("BEST")
 
 
-def failover_lag(cluster: ClusterView, position: LSN) -> Bytes:
-    """Return how far `position` is behind the WAL that the leader last published."""
-    status = cluster.status
-    return ((status.switch_lsn or status.optime) if status else 0) - position
+def excess_lag(
+    member: MemberName, position: LSN, cluster: ClusterView, settings: Settings
+) -> Reason | None:
+    """Return the verdict if `maximum_lag_on_failover` rules the member out, or else None.
+
+    The lag is measured from the LSN that the leader last published. `position` must have been
+    read after `cluster`, or else the WAL written in between counts as lag. The limit also
+    applies in synchronous mode, because some commits may not have waited for a standby.
+    """
+    status, limit = cluster.status, settings.maximum_lag_on_failover
+    if status is None or settings.is_standby_cluster:
+        return None
+    lag = (status.switch_lsn or status.optime) - position
+    if lag <= limit:
+        return None
+    return because("CANDIDATE_LAG", member=member, lag=lag, limit=limit)
 
 
 def _sync_allows(

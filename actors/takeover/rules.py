@@ -37,7 +37,7 @@ the leader key returned.
 """
 
 from regnal.actors.rule_list import RuleResult
-from regnal.actors.shared.candidates import failover_lag
+from regnal.actors.shared.candidates import excess_lag
 from regnal.actors.shared.sites import site_of
 from regnal.actors.shared.upstreams import upstream_to_follow
 from regnal.actors.takeover.local_standbys import (
@@ -52,11 +52,13 @@ from regnal.messages.base import LSN, Instant, MemberName, Seconds
 from regnal.messages.cluster import SyncState
 from regnal.messages.frozen import replace
 from regnal.messages.probes import ProbeTarget
+from regnal.messages.reasons import Reason
 from regnal.messages.takeover import (
     IgnoreBeats,
     ListenForLeader,
     ReceiveAgain,
     StopReceiving,
+    TakeoverDeclined,
     TakeoverDue,
     TakeoverVote,
     TellStance,
@@ -252,8 +254,12 @@ def take_over(state: TakeoverState, now: Instant) -> RuleResult[TakeoverState] |
     key, end = state.key, state.final_lsn
     if key is None or key.leader is None or key.takeover_after is None or end is None:
         return None
-    if not state.can_promise or state.due == key.revision or _lags_too_far(state, end):
+    if not state.can_promise or state.due == key.revision:
         return None
+    assert state.cluster is not None
+    assert state.settings is not None
+    if lag := excess_lag(state.member, end, state.cluster, state.settings):
+        return _decline(state, key, lag)
     promised, needed = _promised_votes(state), key
     if not key.lists(state.member):
         # Its own promise does not count.
@@ -288,14 +294,18 @@ def take_over(state: TakeoverState, now: Instant) -> RuleResult[TakeoverState] |
     )
 
 
-def _lags_too_far(state: TakeoverState, end: LSN) -> bool:
-    """Return True if `maximum_lag_on_failover` rules this standby out, as in an election.
-
-    The WAL that it lacks can contain commits that did not wait for a standby.
-    """
-    assert state.cluster is not None
-    assert state.settings is not None
-    return failover_lag(state.cluster, end) > state.settings.maximum_lag_on_failover
+def _decline(
+    state: TakeoverState, key: SyncState, reason: Reason
+) -> RuleResult[TakeoverState] | None:
+    """Report why this standby does not take over, once for each revision of `sync`."""
+    assert key.leader is not None
+    if state.declined == key.revision:
+        return None
+    return RuleResult(
+        replace(state, declined=key.revision),
+        emitted=(TakeoverDeclined(leader=key.leader, reason=reason),),
+        name="decline_the_takeover",
+    )
 
 
 def _wait_for_local_standbys(state: TakeoverState, key: SyncState, end: LSN) -> Seconds:

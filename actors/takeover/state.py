@@ -115,6 +115,9 @@ class TakeoverState(Facts):
     due: Revision | None = None
     """Revision of `sync` for which the election actor was asked to take over."""
 
+    declined: Revision | None = None
+    """Revision of `sync` for which this standby has reported that it lags too far."""
+
     may_try_at: Instant | None = None
     """End of the wait for better-ranked standbys, or None if this one is not waiting."""
 

@@ -41,6 +41,7 @@ from regnal.messages.takeover import (
     ReceivingStopped,
     StanceHeard,
     StopReceiving,
+    TakeoverDeclined,
     TakeoverDue,
     TakeoverVote,
     TellStance,
@@ -278,6 +279,8 @@ def test_takeover_respects_maximum_lag_on_failover(excess, is_due):
         vote_received("pg4", "promised", 800),
     )
     assert bool(harness.of(TakeoverDue)) == is_due
+    declined = [m for m in harness.all_emitted if isinstance(m, TakeoverDeclined)]
+    assert [m.reason.code for m in declined] == ([] if is_due else ["CANDIDATE_LAG"])
 
 
 def test_standby_at_same_lsn_waits_for_higher_priority() -> None:
