@@ -138,8 +138,8 @@ class MemberView(Value):
     """
 
     no_failover: str | None = None
-    """On a standby, the reason why its fencing or the incident policy forbids it to replace
-    a lost leader. None if neither does (Regnal extension).
+    """On a standby, the reason why its fencing, its lag or the incident policy forbids it to
+    replace a lost leader. None if nothing does (Regnal extension).
     """
 
     last_words: JsonText | None = None

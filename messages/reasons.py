@@ -64,6 +64,7 @@ SENTENCES = {
     # Reasons for which a member is or is not chosen in an election.
     "BEST": "is the best candidate",
     "CANDIDATE_LAG": "{member} is {lag} bytes behind, and the limit is {limit}",
+    "CANDIDATE_LAGS_TOO_FAR": "its lag exceeds maximum_lag_on_failover",
     "CANDIDATE_BEHIND": "{member} is {lag} bytes behind {best}",
     "CANDIDATE_LOWER_PRIORITY": "{member} has a lower failover_priority than {best}",
     "CANDIDATE_AT_ANOTHER_SITE": "{member} has as much WAL as {best}, but is not at the last leader's site",

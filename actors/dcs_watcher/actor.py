@@ -10,6 +10,7 @@ once when anything other than an LSN changes or a new journal head is reported.
 """
 
 from regnal.actors.dcs_watcher.history_lines import History, merge_history
+from regnal.actors.dcs_watcher.own_lag import measure_the_lag_again, track_lag
 from regnal.actors.dcs_watcher.rules import KEY_MAINTENANCE_RULES, REPORTING_RULES
 from regnal.actors.dcs_watcher.state import HEARTBEAT, TOUCH_AFTER, DcsWatcher
 from regnal.actors.rule_list import all_that_apply
@@ -39,7 +40,7 @@ from regnal.messages.settings import ConfigurationApplied
 from regnal.messages.timers import TimerFired
 from regnal.messages.upgrade import UpgradeInstalled
 
-RULES = (*REPORTING_RULES, *KEY_MAINTENANCE_RULES)
+RULES = (*REPORTING_RULES, *KEY_MAINTENANCE_RULES, measure_the_lag_again)
 
 
 def handle(
@@ -86,7 +87,8 @@ def update(
             return replace(updated, resting=(), lacks_config=_lacks_config(updated))
         case PostgresObserved():
             return replace(
-                updated, touch_due=_is_member_write_due(watcher, envelope.at)
+                track_lag(updated, envelope.at),
+                touch_due=_is_member_write_due(watcher, envelope.at),
             )
         case PostgresPromoted(timeline=timeline, history=lines):
             return _with_new_timeline(updated, timeline, lines, envelope.wall_us)

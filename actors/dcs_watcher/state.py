@@ -55,6 +55,14 @@ class DcsWatcher(MemberStatus):
     touched_at: Instant | None = None
     """Time of the last write of the member key, or None before the first."""
 
+    behind_since: Instant | None = None
+    """Time since which every poll has found this standby beyond `maximum_lag_on_failover`, or
+    None if the last one did not.
+    """
+
+    lag_poll_at: Instant | None = None
+    """Time of the next poll of the lagging standby, or None if none is scheduled."""
+
     shown: JsonText | None = None
     """The last written member key without its LSNs, or None before the first write."""
 

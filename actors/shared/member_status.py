@@ -176,6 +176,9 @@ class MemberStatus(Facts):
     hold: Reason | None = None
     """The reason why automatic failover to this member is suspended, or None if it is not."""
 
+    lags_too_far: bool = False
+    """True if `maximum_lag_on_failover` rules out this standby (`dcs_watcher/own_lag.py`)."""
+
     fencing_failure: Reason | None = None
     """The reason why a primary could not be fenced here, or None if no problem is known."""
 
@@ -443,7 +446,9 @@ class MemberStatus(Facts):
             return None
         if self.barred:
             return because("CANDIDATE_BARRED", member=self.member)
-        return self.fencing_failure or self.hold
+        # The amount is omitted, because each change of the text is published at once.
+        lag = because("CANDIDATE_LAGS_TOO_FAR") if self.lags_too_far else None
+        return self.fencing_failure or self.hold or lag
 
     @property
     def full_disk(self) -> str | None:

@@ -7,7 +7,7 @@ from regnal.actors.shared.early_takeover import early_takeover_status
 from regnal.cli.doctor.findings import DoctorFinding
 from regnal.configuration.dcs_types import DCS_TYPES, selected_dcs
 from regnal.configuration.tree import Document
-from regnal.messages.base import Seconds
+from regnal.messages.base import Bytes, Seconds
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.postgres import ControlData
 from regnal.messages.settings import Settings
@@ -15,6 +15,9 @@ from regnal.runtime.console.site_report import published_site_losses, site_warni
 from regnal.runtime.member_warnings import member_problem
 
 NO_LIMIT = -1
+
+INEFFECTIVE_LAG_LIMIT: Bytes = 10**12
+"""The `maximum_lag_on_failover` from which it is considered to be no limit."""
 
 MINIMUM_MEMBERS = 3
 """The number of members at which losing one still leaves a leader and a synchronous
@@ -30,6 +33,7 @@ def check_cluster(view: ClusterView, document: Document) -> Iterator[DoctorFindi
     yield from _check_leader(view, document)
     yield from _check_members(view, document)
     yield from _check_failover_candidates(view)
+    yield from _check_lag_limit(document)
     yield from _check_synchronous_standbys(view, document)
     yield from _check_early_takeover(view, document)
     yield from _check_slot_limit(document["postgresql"])
@@ -84,13 +88,38 @@ def _check_failover_candidates(view: ClusterView) -> Iterator[DoctorFinding]:
     if view.leader is None:
         return
     others = [member for member in view.members if member.name != view.leader_name]
-    if not any(member.tags.may_lead and member.is_running for member in others):
+    allowed = [one for one in others if one.tags.may_lead and one.is_running]
+    for member in allowed:
+        if member.no_failover:
+            yield DoctorFinding(
+                "warning",
+                member.name,
+                f"could not replace a lost leader: {member.no_failover}",
+                "see docs/configuration.md for how the new leader is chosen",
+            )
+    if all(member.no_failover for member in allowed):
         yield DoctorFinding(
             "critical",
             "cluster",
             "no replica is currently eligible for failover",
-            "add a replica, or start those that are down; the tags nofailover and "
+            "resolve the warnings about the replicas"
+            if allowed
+            else "add a replica, or start those that are down; the tags nofailover and "
             "failover_priority: 0 make a member ineligible",
+        )
+
+
+def _check_lag_limit(document: Document) -> Iterator[DoctorFinding]:
+    if document["synchronous_mode"] != "off" or document.get("standby_cluster"):
+        return
+    if document["maximum_lag_on_failover"] >= INEFFECTIVE_LAG_LIMIT:
+        yield DoctorFinding(
+            "warning",
+            "failover",
+            "a failover can lose any number of commits: replication is asynchronous, "
+            "and maximum_lag_on_failover sets no effective limit",
+            "regnalctl edit-config -s maximum_lag_on_failover=1048576, or "
+            "-s synchronous_mode=quorum",
         )
 
 

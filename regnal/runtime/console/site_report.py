@@ -76,14 +76,14 @@ def published_site_losses(
 
 def _published_status(member: MemberView, view: ClusterView) -> PeerStatus:
     position = member.position
-    if (
-        member.replication_state == "streaming"
-        and view.sync
-        and view.sync.lists(member.name)
-    ):
-        # The keys were written at different times, which would look like lag.
+    if member.replication_state == "streaming":
+        # The keys were written at different times, which would look like lag. Regnal
+        # publishes a real one in `no_failover`.
         optime = view.status.optime if view.status else 0
-        position = max(optime, *(one.position or 0 for one in view.members))
+        if view.sync and view.sync.lists(member.name):
+            position = max(optime, *(one.position or 0 for one in view.members))
+        elif member.runs_regnal:
+            position = max(optime, position)
     return PeerStatus(
         name=member.name,
         answered=True,

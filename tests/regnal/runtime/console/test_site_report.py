@@ -7,11 +7,16 @@ from typing import Any
 import pytest
 
 from regnal.cli.doctor.cluster import check_sites
+from regnal.runtime.console.site_report import published_site_losses
 from regnal.runtime.dynamic_validation import dynamic_configuration_error
 from regnal.runtime.dynamic_warnings import dynamic_configuration_warnings
+from tests.actors.builders import settings
 from tests.regnal.cli.ctl.runs import Ctl, dcs_with
 from tests.regnal.runtime.console.clusters import (
     FixedCluster,
+    cluster_view,
+    leader,
+    standby,
     stretched_cluster,
     sync_key,
 )
@@ -141,3 +146,17 @@ def test_a_mistaken_change_is_reported(tmp_path: Path) -> None:
     assert dynamic_configuration_warnings("{}", patch, True) == [
         "synchronous_cross_site has no effect without synchronous_mode"
     ]
+
+
+@pytest.mark.parametrize(
+    ("no_failover", "outcome"),
+    [(None, "failover after up to 30 s"), ("lags", "no automatic failover")],
+)
+def test_only_a_lag_that_the_replica_reports_prevents_the_failover(
+    no_failover, outcome
+):
+    """Its key is older than the leader's `status`, so its LSN proves nothing."""
+    replica = standby("pg2", lag=1 << 24, site="west", no_failover=no_failover)
+    view = cluster_view(leader(site="east"), replica)
+    east, _ = published_site_losses(view, settings(), 30, ())
+    assert east.outcome.startswith(outcome)
