@@ -10,7 +10,9 @@ bootstrap:
     ttl: 30
     loop_wait: 10
     retry_timeout: 10
-    maximum_lag_on_failover: 1048576
+    # No limit, so a failover can lose any number of commits that waited for no standby.
+    # Set one, such as 1048576, if you turn synchronous_mode off.
+    maximum_lag_on_failover: 1000000000000000
     synchronous_mode: quorum
     takeover_after: 2
     postgresql:

@@ -26,14 +26,19 @@ from regnal.bridges.postgres.server.introspection import (
 )
 from regnal.bridges.schema.addresses import HostPort, bracket_ipv6
 from regnal.cli.configuration_text import format_configuration, write_configuration
-from regnal.cli.sample import PLACEHOLDER, sample_document, with_variables
+from regnal.cli.sample import (
+    LAG_LIMIT_COMMENT,
+    PLACEHOLDER,
+    sample_document,
+    with_variables,
+)
 from regnal.configuration.schema_postgresql import CONNECTION_PARAMETERS
 from regnal.messages.masking import masked_text
 
 _HEADER = f"""\
 # Generated from the running server. Replace every {PLACEHOLDER}. The roles in
 # postgresql.authentication must exist, and pg_hba must allow the other members to connect.
-"""
+{LAG_LIMIT_COMMENT}"""
 
 _FILES = frozenset({"hba_file", "ident_file"})
 _LOOPBACK = frozenset({"localhost", "127.0.0.1", "::1"})

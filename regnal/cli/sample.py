@@ -20,21 +20,36 @@ from regnal.demo.binaries import newest_debian_bin_dir
 PLACEHOLDER = "#FIXME"
 """The placeholder for values that the administrator must supply."""
 
+LAG_LIMIT_COMMENT = """\
+#
+# maximum_lag_on_failover is so high that it sets no limit, and a bulk load cannot prevent a
+# failover. A synchronous standby has every commit that waited for it, but a failover can lose
+# any number of those that did not (synchronous_commit = local or off). If you use such commits
+# or turn synchronous_mode off, set a limit such as 1048576 (bytes).
+"""
+
 _HEADER = f"""\
 # Sample configuration. Replace every {PLACEHOLDER}. docs/options.md describes all options,
 # and `regnal validate-config FILE` checks the result.
-"""
+{LAG_LIMIT_COMMENT}"""
 _DEFAULT_DCS = "etcd3"
 """The DCS section of the sample, unless an environment variable selects another DCS."""
 
 TAKEOVER_AFTER = 2
 
+NO_LAG_LIMIT = 10**15
+"""A lag that no standby reaches. Patroni accepts only an integer, and this one stays exact in
+tools that read JSON numbers as floats.
+"""
+
 RECOMMENDED_SETTINGS: Mapping[str, Any] = {
     "synchronous_mode": "quorum",
     "takeover_after": TAKEOVER_AFTER,
+    "maximum_lag_on_failover": NO_LAG_LIMIT,
 }
 """Recommended settings for a new cluster: a failover loses no acknowledged commit, and
-standbys replace a failed leader without waiting for its lease to expire.
+standbys replace a failed leader without waiting for its lease to expire, even during a bulk
+load.
 """
 
 
@@ -88,7 +103,6 @@ def sample_document(host: str) -> dict[str, Any]:
                 "ttl": 30,
                 "loop_wait": 10,
                 "retry_timeout": 10,
-                "maximum_lag_on_failover": 1048576,
                 **RECOMMENDED_SETTINGS,
                 "postgresql": {"use_pg_rewind": True, "use_slots": True},
             },

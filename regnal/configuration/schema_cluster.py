@@ -223,7 +223,8 @@ CLUSTER: dict[str, Node] = {
         risk=(
             "In asynchronous mode, a failover can lose this much WAL, plus what the leader "
             "wrote since it last published its position, normally within `loop_wait`. If all replicas "
-            "lag by more, there is no leader until an administrator chooses one."
+            "lag by more, there is no leader until an administrator chooses one, even in "
+            "synchronous mode. The sample configuration therefore lifts the limit."
         ),
     ),
     "maximum_lag_on_syncnode": setting(

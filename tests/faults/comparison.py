@@ -82,6 +82,7 @@ def run_cell(
             results.directory / cell.name / f"evidence-{seed}",
             quorum=RECOMMENDED_SETTINGS["synchronous_mode"] == "quorum",
             takeover_after=RECOMMENDED_SETTINGS["takeover_after"],
+            lag_limit=RECOMMENDED_SETTINGS["maximum_lag_on_failover"],
             keep=True,
             program=str(patroni.absolute()) if cell.product == "patroni" else None,
             variations=set(filter(is_available, Variation)) - OMITTED,

@@ -358,6 +358,7 @@ def running(
     lease: float | None = None,
     takeover_after: float | None = None,
     frozen_after: int | None = None,
+    lag_limit: int | None = None,
     keep: bool = False,
     program: str | None = None,
     variations: Collection[Variation] = (),
@@ -369,9 +370,9 @@ def running(
     """Yield a run on a newly bootstrapped cluster, with clients writing.
 
     `quorum` selects quorum commit. `lease`, `takeover_after` and `frozen_after` set the
-    options of those names, and `failsafe` sets `failsafe_mode`. `program` is the daemon;
-    the default is Regnal. `may_be_slow` puts a proxy in front of etcd, which the faults
-    that delay its traffic need.
+    options of those names, `failsafe` sets `failsafe_mode`, and `lag_limit` sets
+    `maximum_lag_on_failover`. `program` is the daemon; the default is Regnal. `may_be_slow`
+    puts a proxy in front of etcd, which the faults that delay its traffic need.
     """
 
     def amend_all(member: DemoMember, document: Document) -> None:
@@ -387,6 +388,8 @@ def running(
             document["bootstrap"]["dcs"]["takeover_after"] = takeover_after
         if frozen_after is not None:
             document["bootstrap"]["dcs"]["frozen_after"] = frozen_after
+        if lag_limit is not None:
+            document["bootstrap"]["dcs"]["maximum_lag_on_failover"] = lag_limit
 
     with (
         member_disks() as disks,

@@ -1,10 +1,14 @@
 """Early takeover on real servers when the leader loses the DCS or a standby."""
 
 import contextlib
+import subprocess
+import sys
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
+from regnal.cli.sample import sample
 from regnal.demo.cluster import DemoMember, Document
 from regnal.messages.cluster import LeaderStatus
 from tests.bridges.dcs.members import deadline_in
@@ -205,39 +209,87 @@ def test_shorter_timeout_does_not_fence_a_healthy_primary(proxied):
     assert proxied.writer.missing_rows() == []
 
 
-def test_standbys_beyond_maximum_lag_on_failover_wait_for_the_leader(proxied, proxies):
+INSERT_4_MB = "INSERT INTO bulk VALUES (repeat('x', 4 << 20))"
+
+
+def last_view(member):
+    return journal_messages(member, "cluster_observed", 0)[-1]["data"]["view"]
+
+
+def leave_the_standbys_behind(cluster, proxies, statement):
+    """Run `statement` without sending its WAL, and publish the leader's new position."""
+    leader, standbys = cluster.leader(), cluster.replicas()
+    cluster.sql(leader, "CREATE TABLE bulk (body text)")
+    cluster.sql(leader, "ALTER TABLE bulk ALTER body SET STORAGE EXTERNAL")
+    # Otherwise the leader may drop the standbys from `sync` before it publishes its position.
+    proxies[leader.name].pause()
+    stop_sending(leader)
+    cluster.sql(leader, statement)
+    [(lsn,)] = cluster.sql(leader, "SELECT (pg_current_wal_lsn() - '0/0')::bigint")
+    with open_etcd(standbys[0]) as dcs:
+        dcs.write_status(LeaderStatus(optime=lsn), False, deadline_in())
+    cluster.wait(
+        "that position in the status key",
+        lambda: all(last_view(m)["status"]["optime"] >= lsn for m in standbys),
+    )
+
+
+def test_bulk_load_prevents_no_takeover_in_the_sample_configuration(proxied, proxies):
     """TAKE-03"""
+    leader = proxied.leader()
+    limit = sample({})["bootstrap"]["dcs"]["maximum_lag_on_failover"]
+    proxied.ctl("edit-config", "--force", "-s", f"maximum_lag_on_failover={limit}")
+    proxied.wait(
+        "that limit on every member",
+        lambda: all(str(limit) in last_view(m)["config"] for m in proxied.members),
+    )
+    leave_the_standbys_behind(proxied, proxies, f"BEGIN; {INSERT_4_MB}; ROLLBACK")
+    proxied.cluster.kill(leader)
+    successor = proxied.wait_for_another_leader(leader)
+    assert journal_messages(successor, "take_over_leader", 0)
+
+    proxies[leader.name].resume()
+    proxied.heal()
+    assert proxied.writer.missing_rows() == []
+
+
+def test_standbys_beyond_maximum_lag_on_failover_wait_for_the_leader(proxied, proxies):
+    """TAKE-03, TAKE-10"""
     leader, standbys = proxied.leader(), proxied.replicas()
     before = {member: last_record(member) for member in standbys}
-
-    def last_view(member):
-        return journal_messages(member, "cluster_observed", 0)[-1]["data"]["view"]
 
     def is_recorded(kind):
         return any(journal_messages(m, kind, before[m]) for m in standbys)
 
-    proxied.sql(leader, "CREATE TABLE bulk (body text)")
-    proxied.sql(leader, "ALTER TABLE bulk ALTER body SET STORAGE EXTERNAL")
-    # Otherwise the leader may drop the standbys from `sync` before it publishes its position.
-    proxies[leader.name].pause()
-    stop_sending(leader)
-    proxied.sql(
-        leader,
-        "SET synchronous_commit = local; INSERT INTO bulk VALUES (repeat('x', 4 << 20))",
+    def output_of(program, command):
+        file = standbys[0].configuration
+        words = ["-c", file, command] if program == "regnalctl" else [command, file]
+        path = Path(sys.executable).with_name(program)
+        return subprocess.run(
+            [path, *words], capture_output=True, text=True, check=False
+        ).stdout
+
+    leave_the_standbys_behind(
+        proxied, proxies, f"SET synchronous_commit = local; {INSERT_4_MB}"
     )
-    [(lsn,)] = proxied.sql(leader, "SELECT (pg_current_wal_lsn() - '0/0')::bigint")
-    with open_etcd(standbys[0]) as dcs:
-        dcs.write_status(LeaderStatus(optime=lsn), False, deadline_in())
     proxied.wait(
-        "that position in the status key",
-        lambda: all(last_view(m)["status"]["optime"] >= lsn for m in standbys),
+        "the lag in the member keys",
+        lambda: (
+            sum(bool(m.get("no_failover")) for m in last_view(standbys[0])["members"])
+            == 2
+        ),
     )
+    listing = output_of("regnalctl", "list")
+    assert "Takeover: not before the lease expires" in listing
+    assert "its lag exceeds maximum_lag_on_failover" in listing
+    assert "no replica is currently eligible" in output_of("regnal", "doctor")
+
     proxied.cluster.kill(leader)
     proxied.wait(
         "a takeover or the expiry of the lease",
         lambda: is_recorded("take_over_leader") or not last_view(standbys[0])["leader"],
     )
-    assert is_recorded("receiving_stopped")
+    assert is_recorded("takeover_declined")
     assert not is_recorded("take_over_leader")
 
     proxies[leader.name].resume()

@@ -14,7 +14,7 @@ bootstrap:
     ttl: 30
     loop_wait: 10
     retry_timeout: 10
-    maximum_lag_on_failover: 1048576
+    maximum_lag_on_failover: 1000000000000000
     synchronous_mode: quorum
     takeover_after: 2
     postgresql: {use_pg_rewind: true, use_slots: true}
