@@ -60,6 +60,8 @@ def proxied(
             cluster.wait("two voters", lambda: len(synchronous_standbys(cluster)) == 2)
             wait_until_takeover_is_possible(cluster, cluster.leader(), 0)
             yield cluster
+            # After a failure, the writer may still wait for a suspended WAL sender.
+            cluster.resume_all()
 
 
 def test_primary_in_failsafe_mode_outlives_its_leader_key(
