@@ -8,7 +8,7 @@ import pytest
 from regnal.actors.registry import ACTORS
 from regnal.replay.fakes.keys import ClusterKeys
 from regnal.replay.simulation.faults import parse_fault, sort_faults
-from regnal.replay.simulation.invariants import InvariantViolation
+from regnal.replay.simulation.limits import LimitReached
 from regnal.replay.simulation.network import DCS_ENDPOINT
 from regnal.replay.simulation.run import RunSpec, simulate
 from regnal.replay.simulation.world import SimulatedCluster
@@ -187,7 +187,7 @@ def empty_member_alone_with_an_empty_dcs(**settings_of_b) -> SimulatedCluster:
 def test_empty_member_bootstraps_if_no_other_reaches_the_empty_dcs() -> None:
     """The limit of KNOW-05, which docs/safety.md describes."""
     world = empty_member_alone_with_an_empty_dcs()
-    with pytest.raises(InvariantViolation, match="b creates a second database cluster"):
+    with pytest.raises(LimitReached, match="second_cluster"):
         world.run(10)
     assert world.postgres["a"].accepts_writes
 
