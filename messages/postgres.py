@@ -227,7 +227,7 @@ class PostgresStatus(Value):
 
     allows_local_commits: bool = False
     """True if this is a primary on which `synchronous_commit` is `off` or `local` for the server,
-    a role or a database. False in journals that did not record it.
+    a role or a database, or on which that is unknown. False in journals that did not record it.
     """
 
     pending_restart: bool = False

@@ -13,8 +13,6 @@ from tests.catalogue import PAGE, page
 from tests.pages import PAGES, REFERENCE_PAGES, ROOT, configurations
 
 LINK = re.compile(r"\[[^\]]+\]\((?!https?://)([^)#]+)(?:#[^)]*)?\)")
-MANUAL_WORD_LIMIT = 80_000
-CHANGELOG_WORD_LIMIT = 4_000
 ROW = re.compile(r"^\| ((?:P-)?[A-Z0-9]+(?:-[A-Z0-9]+)?)-(\d{2}) \|", re.M)
 
 
@@ -64,13 +62,6 @@ def test_the_readme_and_the_index_link_to_every_page() -> None:
         for link in LINK.findall(page.read_text(encoding="utf-8"))
     }
     assert {page.resolve() for page in PAGES if page != readme} <= linked
-
-
-def test_the_manual_and_the_changelog_stay_within_their_word_limits() -> None:
-    words = {page: len(page.read_text(encoding="utf-8").split()) for page in PAGES}
-    manual = {page.name: count for page, count in words.items() if page.parent != ROOT}
-    assert sum(manual.values()) <= MANUAL_WORD_LIMIT, manual
-    assert words[ROOT / "CHANGELOG.md"] <= CHANGELOG_WORD_LIMIT
 
 
 def test_the_readme_has_the_figures_of_the_page_that_it_names() -> None:

@@ -6,7 +6,7 @@ simulated administrator does not avoid these situations.
 
 from collections.abc import Mapping
 from math import inf
-from typing import Protocol
+from typing import NoReturn, Protocol
 
 from regnal.messages.base import Instant, MemberName, Seconds
 from regnal.messages.settings import Settings
@@ -67,6 +67,7 @@ class LimitWatch:
         self.met: set[str] = set()
         """The keys of `LIMITS` that the run has met."""
 
+        self.has_ended_run = False
         self.emptied: set[MemberName] = set()
         """Members that have lost their disk."""
 
@@ -110,7 +111,7 @@ class LimitWatch:
         """Note a member whose later record would be the only one that an empty DCS gets."""
         dcs = self._cluster.dcs
         if dcs.keys.initialize is None or dcs.is_losing_data:
-            self._end("drill_meets_empty_dcs")
+            self.end_run("drill_meets_empty_dcs")
         self._lacked_record |= dcs.keys.term is None
 
     def check_creation(self, name: MemberName) -> None:
@@ -121,7 +122,7 @@ class LimitWatch:
             return
         since = max(self._cluster.dcs.lost_at, self._cluster.now - 2 * NOTICE_TIME)
         if not any(self._has_reached(one, DCS_ENDPOINT, since) for one in with_data):
-            self._end("second_cluster")
+            self.end_run("second_cluster")
 
     def check_claim(self, name: MemberName, term: Term) -> None:
         """Raise LimitReached if a member claims without the acknowledged commits, and nothing could
@@ -133,7 +134,7 @@ class LimitWatch:
         if self.reverted and cluster.settings_of(name).is_synchronous:
             sync = cluster.dcs.keys.sync
             if sync is not None and any(map(sync.allows, self.reverted)):
-                self._end("older_disk")
+                self.end_run("older_disk")
         if not cluster.dcs.has_forgotten(term):
             return
         since = cluster.now - NOTICE_TIME
@@ -142,7 +143,7 @@ class LimitWatch:
             for other in self.find_later_records(cluster.dcs.keys.term)
             for endpoint in (DCS_ENDPOINT, name)
         ):
-            self._end("revived_term")
+            self.end_run("revived_term")
 
     def check_promotion(self, name: MemberName) -> None:
         """Raise LimitReached if nothing could show that the member comes from a drill, or the former
@@ -151,14 +152,14 @@ class LimitWatch:
         cluster = self._cluster
         is_mixed = any(host.runs_patroni for host in cluster.hosts.values())
         if cluster.postgres[name].has_drill_rows and (is_mixed or self._lacked_record):
-            self._end("drill_without_record")
+            self.end_run("drill_without_record")
         for former in cluster.primaries - {name}:
             if former in cluster.unfenced:
                 self.met.add("unfenced_primary")
             deleted_at = self._without_key.get(former, -inf)
             is_recent = cluster.now < deleted_at + cluster.settings_of(former).ttl
             if is_recent and not self._has_reached(former, name, deleted_at):
-                self._end("deleted_leader_key")
+                self.end_run("deleted_leader_key")
 
     def find_later_records(self, found: Term | None) -> list[MemberName]:
         """Return the members that have stored writes which the record `found` lacks."""
@@ -173,6 +174,7 @@ class LimitWatch:
     def _has_reached(self, name: MemberName, other: str, since: Instant) -> bool:
         return self._silent_at.get((name, other), -inf) < since
 
-    def _end(self, limit: str) -> None:
+    def end_run(self, limit: str) -> NoReturn:
         self.met.add(limit)
+        self.has_ended_run = True
         raise LimitReached(limit)

@@ -100,6 +100,9 @@ class RunResult:
     limits: tuple[str, ...] = ()
     """The documented limits that the run has met, as keys of `limits.LIMITS`."""
 
+    was_cut_short: bool = False
+    """True if the run ended at a limit after which the invariants no longer apply."""
+
     @property
     def has_failed(self) -> bool:
         return bool(self.failure)
@@ -206,7 +209,7 @@ def _fail_over_manually(cluster: SimulatedCluster) -> bool:
         if one.exists and not one.has_drill_rows
     ]
     if not candidates:
-        raise LimitReached(limit)
+        cluster.limits.end_run(limit)
     best = max(candidates, key=lambda one: (one.timeline, one.lsn)).member
     if limit in ("lost_candidates", "lag_limit"):
         cluster.accept_data_of(best)
@@ -331,6 +334,7 @@ def _build_result(
         acknowledged=len(cluster.acknowledged),
         lost=len(set(cluster.acknowledged) - rows) if leaders else 0,
         limits=tuple(sorted(cluster.limits.met)),
+        was_cut_short=cluster.limits.has_ended_run,
     )
 
 

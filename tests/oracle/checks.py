@@ -39,6 +39,8 @@ def check_run(spec):
         result, truth = observe(spec, Path(directory))
         if result.has_failed:
             return [f"failed simulation: {result.reason}"]
+        if result.was_cut_short:
+            return []
         return [
             f"{finding.kind} in {view}: {finding.text}"
             for view in draw_views(spec.seed, truth)

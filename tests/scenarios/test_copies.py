@@ -84,7 +84,7 @@ def has_stayed_out(cluster, member):
 def test_member_from_a_drill_keeps_its_data_and_stays_out(
     dcs, etcd, other_etcd, is_leader_lost
 ):
-    """KNOW-10."""
+    """KNOW-12."""
     with running_cluster(dcs) as cluster:
         leader, (standby, returning) = cluster.leader(), cluster.replicas()
         cluster.writer.stop()

@@ -45,6 +45,7 @@ from regnal.bridges.postgres.server.connections import (
     StatementFailed,
 )
 from regnal.bridges.postgres.server.exit_watcher import ExitWatcher
+from regnal.bridges.postgres.server.local_commits import LocalCommitsCheck
 from regnal.bridges.postgres.server.login_check import LOGIN_TIMEOUT
 from regnal.bridges.postgres.server.login_errors import is_starting
 from regnal.bridges.postgres.server.monitor_query import (
@@ -122,6 +123,7 @@ class _MonitorState:
     session: PostgresSession | None = None
     login: SlowLogin | None = None
     receiver_pid: int | None = None
+    local_commits: LocalCommitsCheck = field(default_factory=LocalCommitsCheck)
     watched: set[int] = field(default_factory=set)
     """PIDs of the processes whose exit triggers an observation."""
 
@@ -377,6 +379,7 @@ class Monitor:
             )
         else:
             changes["timeline_start"] = self._timeline_start(status.timeline)
+            changes["allows_local_commits"] = self._allows_local_commits()
         if status.replay_paused:
             needed = find_values_below_primary(
                 result.settings, read_fields(self._server.options)
@@ -404,6 +407,11 @@ class Monitor:
                 json.dumps(reason, sort_keys=True) if reason else None
             )
         return status.model_copy(update=changes)
+
+    def _allows_local_commits(self) -> bool:
+        session = self._state.session
+        assert session is not None
+        return self._state.local_commits.are_allowed(session, QUERY_TIMEOUT)
 
     def _timeline_start(self, timeline: Timeline) -> LSN:
         """Return the LSN at which the timeline began, or 0 if it has no history file."""

@@ -59,12 +59,6 @@ WAITING_COMMITS_QUERY = (
     "SELECT count(*) FROM pg_stat_get_activity(NULL) WHERE wait_event = 'SyncRep'"
 )
 
-LOCAL_COMMITS_QUERY = (
-    "SELECT current_setting('synchronous_commit') IN ('off', 'local')"
-    " OR EXISTS (SELECT FROM pg_db_role_setting, unnest(setconfig) AS setting"
-    " WHERE setting ~* '^synchronous_commit=(off|local|false|no|0)$')"
-)
-"""Query for settings that let commits wait for no standby. The session must not set its own."""
 
 CHECKPOINTER_QUERY = "SELECT min(pid) FROM pg_stat_get_activity(NULL) WHERE backend_type = 'checkpointer'"
 
@@ -161,7 +155,6 @@ SELECT json_build_object(
  'checkpointer_pid', ({CHECKPOINTER_QUERY}),
  'waiting_commits', ({WAITING_COMMITS_QUERY}),
  'synchronous_standby_names', current_setting('synchronous_standby_names'),
- 'allows_local_commits', CASE WHEN NOT r THEN ({LOCAL_COMMITS_QUERY}) END,
  'settings', (SELECT json_object_agg(name, setting) FROM settings WHERE is_asked),
  'pending_restart', ({_pending_query()}),
  'conninfo', CASE WHEN r THEN {conninfo} END,
@@ -213,7 +206,6 @@ def _convert_result(result: Mapping[str, Any], version: int) -> MonitorResult:
         slots=tuple(_parse_slot(row) for row in result["slots"] or ()),
         waiting_commits=result["waiting_commits"],
         synchronous_standby_names=result["synchronous_standby_names"],
-        allows_local_commits=bool(result.get("allows_local_commits")),
         pending_restart=bool(pending),
         pending_restart_reason=_json_text(pending) if pending else None,
         primary_conninfo_host=host,
