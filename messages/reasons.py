@@ -189,6 +189,9 @@ SENTENCES = {
     "TAKEOVER_VOTERS": "there is no synchronous standby",
     "TAKEOVER_PEER": "the synchronous standby {member} does not run Regnal",
     "TAKEOVER_NOFAILOVER": "the tags of all synchronous standbys forbid a failover to them",
+    "TAKEOVER_LOCAL_COMMITS": (
+        "synchronous_commit lets commits wait for no standby, and the standbys lack over 1 MB"
+    ),
     "TAKEOVER_STANDBY_NAMES": "synchronous_standby_names could not be set",
     "TAKEOVER_UNHEARD": (
         "not all synchronous standbys acknowledge heartbeats; each needs PostgreSQL 14 "

@@ -13,6 +13,7 @@ from regnal.actors.election.startup import may_restart_primary
 from regnal.actors.election.state import Election
 from regnal.actors.election.substates import PrimaryFailure
 from regnal.actors.rule_list import RuleResult, logged_as
+from regnal.actors.shared.early_takeover import MAX_ABANDONED_WAL
 from regnal.actors.shared.failover_forecast import (
     UNCONFIRMED_COMMIT_LEVELS,
     would_block_commits,
@@ -31,9 +32,6 @@ FAILOVER_TIME: Seconds = 1.0
 MAX_RECOVERY_WAL: Bytes = 32 << 20
 """The WAL that a restart can be expected to replay and to checkpoint in that time."""
 
-
-MAX_ABANDONED_WAL: Bytes = 1 << 20
-"""The WAL that only the crashed primary may have. Any session can commit without waiting."""
 
 MIN_INTERVAL: Seconds = 300.0
 """Minimum time between two such failovers. A job that crashes one primary crashes the next too."""

@@ -203,6 +203,7 @@ def _apply_divergence_check(
     # If the histories diverged on the same timeline number, pg_rewind finds nothing to
     # do and leaves a standby that can never stream (pg_rewind manual, "How It Works").
     is_same = checked.local_timeline == checked.upstream_timeline
+    withheld = supervisor.replaced_leader if supervisor.standing == "forked" else None
     return replace(
         supervisor,
         verdict=checked.verdict,
@@ -210,7 +211,9 @@ def _apply_divergence_check(
         or (checked.verdict == "diverged" and (is_same or not checked.rewind_sees_it)),
         checked_timeline=checked.local_timeline,
         checked_lsn=checked.local_lsn,
-        failure=_divergence_reason(checked) if checked.verdict == "diverged" else None,
+        failure=withheld or _divergence_reason(checked)
+        if checked.verdict == "diverged"
+        else None,
     )
 
 

@@ -4,9 +4,12 @@ expires.
 
 from typing import NamedTuple
 
-from regnal.messages.base import Seconds
+from regnal.messages.base import Bytes, Seconds
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.reasons import because
+
+MAX_ABANDONED_WAL: Bytes = 1 << 20
+"""The WAL that a faster failover may abandon, although it can hold commits that waited for no standby."""
 
 
 class EarlyTakeoverStatus(NamedTuple):

@@ -33,6 +33,7 @@ from regnal.actors.sync_standby_manager.heartbeat_targets import (
     effective_takeover_after,
     has_eligible_member,
     heartbeats_for,
+    risks_local_commits,
     targets_among,
 )
 from regnal.actors.sync_standby_manager.plan import NO_VOTERS
@@ -343,6 +344,8 @@ def _blocker(manager: SyncManager, now: Instant) -> Reason | None:
             return because("TAKEOVER_PEER", member=member.name)
     if not has_eligible_member(manager, voters):
         return because("TAKEOVER_NOFAILOVER")
+    if risks_local_commits(manager):
+        return because("TAKEOVER_LOCAL_COMMITS")
     if takeover.order is None or takeover.heard == "all":
         return None
     if now < takeover.ordered_at + ACKNOWLEDGMENT_GRACE:

@@ -59,7 +59,6 @@ WAITING_COMMITS_QUERY = (
     "SELECT count(*) FROM pg_stat_get_activity(NULL) WHERE wait_event = 'SyncRep'"
 )
 
-
 CHECKPOINTER_QUERY = "SELECT min(pid) FROM pg_stat_get_activity(NULL) WHERE backend_type = 'checkpointer'"
 
 UNARCHIVED_QUERY = (

@@ -163,3 +163,15 @@ def test_run_that_meets_a_limit_is_reported_under_its_name(limit):
 def test_manual_names_every_limit():
     manual = (ROOT / "docs/architecture.md").read_text()
     assert [name for name in LIMITS if f"`{name}`" not in manual] == []
+
+
+def test_short_outage_costs_no_commits_if_the_server_lets_them_wait_for_no_standby():
+    faults = (
+        "31 alter_system @primary 40",
+        "31 heavy_load 15 3",
+        "31 thin_link @primary 40 1",
+        "55 cut_off @primary 4",
+    )
+    assert run(SAMPLE, *faults)[0].promotions == 0
+    with patched(*mutants.TAKE_OVER_LOCAL_COMMITS):
+        assert run(SAMPLE, *faults)[0].promotions == 1
