@@ -211,6 +211,11 @@ class Facts:
             self.standing == "forked" and self.dcs_memory.is_disputed
         )
 
+    @property
+    def is_on_another_branch(self) -> bool:
+        """Return True if the stored record has forked, and is no evidence against the DCS."""
+        return self.standing == "forked" and not self.doubts_dcs
+
     def authority(self, now: Instant) -> Authority:
         is_valid = self.lease.until is not None and now < self.lease.until
         return authority(self.standing, self.term, self.claim, has_valid_lease=is_valid)

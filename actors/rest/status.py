@@ -130,7 +130,7 @@ def status_document(rest: RestState) -> JsonText:
         content["replay_stalled"] = True
     if rest.stands_aside:
         content["stands_aside"] = True
-    if _is_on_another_branch(rest) or (rest.postgres and rest.postgres.has_diverged):
+    if rest.is_on_another_branch or (rest.postgres and rest.postgres.has_diverged):
         content["diverged"] = True
     content |= _dcs_memory_fields(rest)
     if rest.trouble is not None:
@@ -149,13 +149,9 @@ def _dcs_memory_fields(rest: RestState) -> dict[str, Any]:
         content["dcs_lost_data"] = True
     if rest.trusted_sync_revision is not None and not rest.has_lease:
         content["sync_revision"] = rest.trusted_sync_revision
-    if rest.stored_term is not None and not _is_on_another_branch(rest):
+    if rest.stored_term is not None and not rest.is_on_another_branch:
         content["term"] = rest.stored_term.model_dump(exclude_defaults=True)
     return content
-
-
-def _is_on_another_branch(rest: RestState) -> bool:
-    return rest.standing == "forked" and not rest.doubts_dcs
 
 
 def _server_fields(rest: RestState, status: PostgresStatus) -> dict[str, Any]:

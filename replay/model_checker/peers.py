@@ -70,7 +70,8 @@ def _status(
         streams=server.streaming,
         takes_writes=takes_writes,
         dcs_lost_data=election.dcs_memory.lost_at is not None,
-        term=election.stored_term,
+        diverged=election.is_on_another_branch,
+        term=None if election.is_on_another_branch else election.stored_term,
     )
 
 
