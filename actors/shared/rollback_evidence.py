@@ -27,10 +27,24 @@ def weigh_rollback(
     found = cluster.term
     if found is None or found.recovered or stored.member(found.holder) is not None:
         return "restored"
-    balance = is_seen + _had_majority(stored, cluster) - _has_other_wal(stored, cluster)
-    if balance == 0:
-        return "disputed"
-    return "restored" if balance > 0 else "copy"
+    had_majority = _had_majority(stored, cluster)
+    balance = is_seen + had_majority - _has_other_wal(stored, cluster)
+    if balance < 0:
+        return "copy"
+    is_opposed = not had_majority and _has_other_members(stored, cluster)
+    return "disputed" if balance == 0 or is_opposed else "restored"
+
+
+def _has_other_members(stored: ClusterView, cluster: ClusterView) -> bool:
+    """Return True if the DCS has the key of a member that knows nothing of the later term.
+
+    It may be a standby with the last commits of a cluster that has lost only its leader. A key from
+    a backup expires.
+    """
+    return any(
+        one.disputes is None and stored.member(one.name) is None
+        for one in cluster.members
+    )
 
 
 def _had_majority(stored: ClusterView, cluster: ClusterView) -> bool:
