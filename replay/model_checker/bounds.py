@@ -117,6 +117,11 @@ class ModelBounds:
     sites: tuple[str, ...] = ()
     """The site of each member, if they have any. `symmetric` must then be False."""
 
+    drill: Literal["member", "snapshot"] | None = None
+    """What has left for a recovery drill under a second DCS, and can return at any time: the last
+    member, or a snapshot of its disk. `symmetric` must then be False.
+    """
+
     settings: dict[str, object] = field(default_factory=dict)
 
     @property

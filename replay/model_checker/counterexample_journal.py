@@ -10,6 +10,7 @@ reproduces the same decisions.
 
 from collections import deque
 from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -27,17 +28,18 @@ from regnal.messages.timers import SetTimer, TimerFired
 from regnal.replay.model_checker.canonical import NOW, shift_time
 from regnal.replay.model_checker.counterexample import apply_move
 from regnal.replay.model_checker.daemon import MODELED_ACTORS
-from regnal.replay.model_checker.explore import ExplorationResult, build_initial_state
-from regnal.replay.model_checker.scenarios import ModelScenario
-from regnal.replay.model_checker.successors import Model
-from regnal.replay.model_checker.transition import (
+from regnal.replay.model_checker.daemon_events import (
     DaemonEvent,
     DaemonExits,
     DaemonHandlesNext,
     DaemonReceives,
     DaemonStarts,
+    DrillRuns,
     TimeAdvances,
 )
+from regnal.replay.model_checker.explore import ExplorationResult, build_initial_state
+from regnal.replay.model_checker.scenarios import ModelScenario
+from regnal.replay.model_checker.successors import Model
 from regnal.replay.simulation.recording import VERSIONS, Recorder
 
 SCOPE = "model"
@@ -119,16 +121,18 @@ class RecordedCluster:
     ) -> None:
         self._elapsed: Seconds = 0
         self._moves = 0
-        clocks = HostClocks(wall=self._wall, boot=self._boot)
+        self._in_drill: list[Seconds] = [0] * scenario.bounds.members
+        """The time that has passed for each member alone."""
+
         self._members = [
             RecordedDaemon(
                 name,
                 Recorder(directory / name, name, SCOPE, actors),
                 actors,
-                clocks,
+                HostClocks(wall=self._wall, boot=partial(self._boot, index)),
                 interleaved=scenario.bounds.interleaved,
             )
-            for name in scenario.bounds.names
+            for index, name in enumerate(scenario.bounds.names)
         ]
 
     def apply_events(self, events: Sequence[DaemonEvent]) -> None:
@@ -143,10 +147,15 @@ class RecordedCluster:
                 case DaemonExits(member=index):
                     self._members[index].stop()
                 case DaemonReceives(member=index, message=message):
-                    shifted = shift_time(message, -self._elapsed)
+                    shifted = shift_time(message, NOW - self._boot(index))
                     self._members[index].receive(self._with_recorded_terms(shifted))
                 case DaemonHandlesNext(member=index):
                     self._members[index].handle_next()
+                case DrillRuns(member=index, events=own):
+                    before = self._elapsed
+                    self.apply_events(own)
+                    self._in_drill[index] += self._elapsed - before
+                    self._elapsed = before
 
     def close(self) -> None:
         for member in self._members:
@@ -163,8 +172,8 @@ class RecordedCluster:
     def _wall(self) -> Microseconds:
         return START_US + int(self._elapsed) * 1_000_000 + self._moves * TRANSITION_US
 
-    def _boot(self) -> Instant:
-        return NOW + self._elapsed
+    def _boot(self, index: int) -> Instant:
+        return NOW + self._elapsed + self._in_drill[index]
 
 
 class RecordedDaemon:

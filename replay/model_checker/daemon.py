@@ -13,6 +13,7 @@ from regnal.actors.configuration import CONFIGURATION
 from regnal.actors.dcs_cache import DCS_CACHE
 from regnal.actors.dcs_watcher.actor import DCS_WATCHER
 from regnal.actors.election.rules import ELECTION
+from regnal.actors.election.state import Election
 from regnal.actors.facts import Facts
 from regnal.actors.member import MemberState, dispatch, initial_member
 from regnal.actors.postgres_supervisor.actor import POSTGRES_SUPERVISOR
@@ -67,6 +68,10 @@ class DaemonState(NamedTuple):
 
     timers: tuple[tuple[str, int], ...]
     """Pending timers, as pairs of name and seconds until the timer fires."""
+
+    @property
+    def election(self) -> Election:
+        return next(one for one in self.states if isinstance(one, Election))
 
 
 COMMAND_TYPES = (Command, ShutdownCompleted)

@@ -13,6 +13,11 @@ from typing import Literal
 from regnal.messages.base import Seconds
 from regnal.messages.dcs_commands import WriteSync
 from regnal.replay.fakes.postgres import get_standby_names, is_acknowledged
+from regnal.replay.model_checker.drill import begin_drill
+from regnal.replay.model_checker.drill_invariants import (
+    find_drill_violation,
+    has_met_limit,
+)
 from regnal.replay.model_checker.faults import (
     MEMBER_FAULTS,
     change_settings,
@@ -22,18 +27,16 @@ from regnal.replay.model_checker.faults import (
     kill_daemon_and_guard,
 )
 from regnal.replay.model_checker.invariants import check_state_invariants
-from regnal.replay.model_checker.liveness import LivenessCheck, take_default_transition
+from regnal.replay.model_checker.liveness import (
+    LivenessCheck,
+    run_to_steady_state,
+    run_until,
+    take_default_transition,
+)
 from regnal.replay.model_checker.state import ModelState, Move
 from regnal.replay.model_checker.successors import Model
 from regnal.replay.model_checker.symmetry import Symmetry
 from regnal.replay.model_checker.transition import PendingTransition
-
-MAX_SETTLING_TRANSITIONS = 400
-"""Maximum number of transitions, per member, that a new cluster gets to reach a steady
-state.
-"""
-
-STEADY_PERIOD: Seconds = 60
 
 
 @dataclass
@@ -93,6 +96,7 @@ InitialState = Literal[
     "replaced",
     "reconfigured",
     "paused",
+    "outlived",
 ]
 """The initial state of an exploration.
 
@@ -125,6 +129,7 @@ InitialState = Literal[
 - recovering: the primary has crashed, only the first standby has the last row, and the restart is
   delayed.
 - paused: the cluster is paused, and the leader has disarmed its guard.
+- outlived: the DCS was backed up. The leader's host then died, and another member leads.
 """
 
 
@@ -135,10 +140,12 @@ def build_initial_state(model: Model, start: InitialState) -> ModelState:
     state = model.empty()
     if start == "empty":
         return _apply_budgets(model, state)
-    state = _run_to_steady_state(model, state)
+    state = run_to_steady_state(model, state)
+    if model.bounds.drill is not None:
+        state = begin_drill(model, state)
     if start == "alone":
         state = _kill_hosts(model, state, range(1, model.bounds.members))
-        state = _run_to_steady_state(model, state)
+        state = run_to_steady_state(model, state)
     elif start == "leaderless":
         state = _kill_hosts(model, state, (0,))
     elif start in ("uneven", "unread"):
@@ -146,7 +153,7 @@ def build_initial_state(model: Model, start: InitialState) -> ModelState:
         if start == "unread":
             state = _crash_standby_backend(model, state)
     elif start == "diverged":
-        state = _run_to_steady_state(
+        state = run_to_steady_state(
             model, _kill_hosts(model, _append_row(model, state, (0,)), (0,))
         )
     elif start == "unattended":
@@ -174,13 +181,16 @@ def build_initial_state(model: Model, start: InitialState) -> ModelState:
     elif start == "reconfigured":
         transition = PendingTransition(model.context, state._replace(backup=state.dcs))
         change_settings(transition, synchronous_mode_strict=True)
-        state = _run_to_steady_state(model, transition.finish())
+        state = run_to_steady_state(model, transition.finish())
     elif start == "paused":
         transition = PendingTransition(model.context, state)
         change_settings(transition, paused=True)
-        state = _run_until(
+        state = run_until(
             model, transition.finish(), lambda s: s.hosts[0].guard is None
         )
+    elif start == "outlived":
+        state = _kill_hosts(model, state._replace(backup=state.dcs), (0,))
+        state = run_to_steady_state(model, state)
     return _apply_budgets(model, state)
 
 
@@ -211,16 +221,16 @@ def _run_to_switchover_start(model: Model, state: ModelState) -> ModelState:
     _, transition = next(
         generate_admin_requests(context, bounds, state._replace(admin_requests=1))
     )
-    return _run_until(model, transition.finish(), lambda s: s.hosts[0].operations)
+    return run_until(model, transition.finish(), lambda s: s.hosts[0].operations)
 
 
 def _run_to_lease_transfer(model: Model, state: ModelState) -> ModelState:
     former, state = state.keys.holder, _run_to_switchover_start(model, state)
-    return _run_until(model, state, lambda s: s.keys.holder != former)
+    return run_until(model, state, lambda s: s.keys.holder != former)
 
 
 def _run_to_promotion(model: Model, state: ModelState) -> ModelState:
-    return _run_until(
+    return run_until(
         model,
         state,
         lambda s: any(host.server.role == "primary" for host in s.hosts[1:]),
@@ -237,7 +247,7 @@ def _run_to_restart(model: Model, state: ModelState) -> ModelState:
     """Crash the primary, and delay the command that starts it again."""
     transition = PendingTransition(model.context, state)
     transition.crash(0)
-    state = _run_until(model, transition.finish(), lambda s: s.hosts[0].operations)
+    state = run_until(model, transition.finish(), lambda s: s.hosts[0].operations)
     transition = PendingTransition(model.context, state)
     MEMBER_FAULTS["late_order"](transition, 0)
     return transition.finish()
@@ -247,7 +257,7 @@ def _run_to_heartbeat_timeout(model: Model, state: ModelState) -> ModelState:
     """Isolate the leader, and run until a standby's heartbeat timeout is due."""
     transition = PendingTransition(model.context, state)
     cut_off(transition, 0)
-    return _run_until(model, transition.finish(), _is_takeover_due)
+    return run_until(model, transition.finish(), _is_takeover_due)
 
 
 def _is_takeover_due(state: ModelState) -> bool:
@@ -257,7 +267,7 @@ def _is_takeover_due(state: ModelState) -> bool:
 def _run_unfenced(model: Model, state: ModelState) -> ModelState:
     transition = PendingTransition(model.context, state)
     kill_daemon_and_guard(transition, 0)
-    return _run_until(
+    return run_until(
         model,
         transition.finish(),
         lambda s: (
@@ -270,7 +280,7 @@ def _run_unfenced(model: Model, state: ModelState) -> ModelState:
 def _run_to_successors_commit(model: Model, state: ModelState) -> ModelState:
     transition = PendingTransition(model.context, state)
     kill_daemon_and_guard(transition, 0)
-    state = _run_to_steady_state(model, transition.finish())
+    state = run_to_steady_state(model, transition.finish())
     row = state.next_row
     state = _append_row(model, state, range(1, model.bounds.members))
     return state._replace(acknowledged=(row,))
@@ -291,32 +301,21 @@ def _run_to_lagging_successor(model: Model, state: ModelState) -> ModelState:
         model, _append_row(model, _append_row(model, state, members), members), (0,)
     )
     former = model.context.names[0]
-    return _run_until(model, state, lambda s: s.keys.holder not in (None, former))
+    return run_until(model, state, lambda s: s.keys.holder not in (None, former))
 
 
 def _run_to_sync_write(model: Model, state: ModelState) -> ModelState:
     standbys = range(1, model.bounds.members)
     transition = PendingTransition(
-        model.context, _run_to_steady_state(model, _kill_hosts(model, state, standbys))
+        model.context, run_to_steady_state(model, _kill_hosts(model, state, standbys))
     )
     for index in standbys:
         transition.start_daemon(index)
-    return _run_until(
+    return run_until(
         model,
         transition.finish(),
         lambda s: any(isinstance(r.command.value, WriteSync) for r in s.hosts[0].keys),
     )
-
-
-def _run_until(
-    model: Model, state: ModelState, is_reached: Callable[[ModelState], object]
-) -> ModelState:
-    """Take default transitions until the condition holds. Raise RuntimeError if it does not."""
-    for _ in range(MAX_SETTLING_TRANSITIONS * model.bounds.members):
-        if is_reached(state):
-            return state
-        state, _ = take_default_transition(model, state)
-    raise RuntimeError("the cluster does not reach the scenario's initial state")
 
 
 def _append_row(model: Model, state: ModelState, members: Iterable[int]) -> ModelState:
@@ -336,16 +335,6 @@ def _append_row_to_first_standby(model: Model, state: ModelState) -> ModelState:
     members = {name: name == names[1] for name in names[1:]}
     if is_acknowledged(state.hosts[0].server, members):
         return state._replace(acknowledged=(1,))
-    return state
-
-
-def _run_to_steady_state(model: Model, state: ModelState) -> ModelState:
-    elapsed = 0
-    for _ in range(MAX_SETTLING_TRANSITIONS * model.bounds.members):
-        state, seconds = take_default_transition(model, state)
-        elapsed += seconds
-        if elapsed >= STEADY_PERIOD:
-            break
     return state
 
 
@@ -389,6 +378,8 @@ def explore(
         for move, transition in model.moves(state):
             report.transitions += 1
             after = transition.finish()
+            if has_met_limit(context, after):
+                continue
             violation = find_violation(model, transition, after)
             new = symmetry.key(after)
             if violation is None and liveness is not None and new not in reached:
@@ -416,7 +407,9 @@ def find_violation(
 ) -> str | None:
     if transition.violation is not None:
         return transition.violation
-    return check_state_invariants(model.context, after)
+    return find_drill_violation(transition, after) or check_state_invariants(
+        model.context, after
+    )
 
 
 def _is_limit_reached(limits: SearchLimits, states: int, seconds: Seconds) -> bool:

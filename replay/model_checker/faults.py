@@ -2,6 +2,7 @@
 
 from collections.abc import Callable, Collection, Iterator
 
+from regnal.messages.base import MemberName
 from regnal.messages.cluster import FailoverRequest, StorePosition, StoreWentBack
 from regnal.messages.daemon import ShutdownRequested
 from regnal.messages.postgres import PostmasterExited
@@ -76,6 +77,20 @@ def _replace_keys(
 def change_settings(transition: PendingTransition, **settings: object) -> None:
     keys = edit_configuration(transition.keys, settings)
     transition.change_keys(config=keys.config, revision=keys.revision + 1)
+
+
+def request_failover(
+    transition: PendingTransition,
+    *,
+    leader: MemberName | None,
+    candidate: MemberName | None,
+) -> None:
+    """Write the `failover` key. A request that names no leader is a manual failover."""
+    revision = transition.keys.revision + 1
+    request = FailoverRequest(
+        leader=leader, candidate=candidate, scheduled_at=None, revision=revision
+    )
+    transition.change_keys(failover=request, revision=revision)
 
 
 def is_paused(keys: ClusterKeys) -> bool:
@@ -294,7 +309,7 @@ def generate_repairs(
     for index, host in enumerate(state.hosts):
         transition = PendingTransition(context, state)
         if host.daemon is None:
-            if "start daemon" in repairs:
+            if "start daemon" in repairs and not state.is_away(index):
                 transition.start_daemon(index)
                 yield Move("the daemon starts", index), transition
         elif host.frozen:
@@ -335,12 +350,8 @@ def generate_admin_requests(
     remaining = state._replace(admin_requests=state.admin_requests - 1)
     keys, leader = state.keys, state.keys.holder
     if "switchover" in bounds.request_kinds and leader is not None:
-        revision = keys.revision + 1
-        request = FailoverRequest(
-            leader=leader, candidate=None, scheduled_at=None, revision=revision
-        )
         transition = PendingTransition(context, remaining)
-        transition.change_keys(failover=request, revision=revision)
+        request_failover(transition, leader=leader, candidate=None)
         yield Move("the administrator requests a switchover"), transition
     if "shutdown" in bounds.request_kinds:
         for index, host in enumerate(state.hosts):

@@ -43,7 +43,7 @@ def _responding_election(
     host = transition.hosts[other]
     if host.daemon is None or host.frozen or not transition.can_reach(index, other):
         return None
-    return next(one for one in host.daemon.value.states if isinstance(one, Election))
+    return host.daemon.value.election
 
 
 def _status(

@@ -22,6 +22,9 @@ FIRST_LSN: LSN = 1000
 ROW_LIMIT = 1000
 """WAL records with a number below this value represent rows written by clients."""
 
+DRILL_ROW = ROW_LIMIT - 1
+"""The row that is committed in a recovery drill."""
+
 
 class ModelServer(NamedTuple):
     """One PostgreSQL server and its data directory."""

@@ -58,6 +58,10 @@ def _build_site_bounds(cross_site: str, **fields: Any) -> ModelBounds:
     )
 
 
+def _build_drill_bounds(drill: str, **fields: Any) -> ModelBounds:
+    return _build_bounds(**{"faults": 0, **fields}, drill=drill, symmetric=False)
+
+
 SCENARIOS: tuple[ModelScenario, ...] = (
     ModelScenario(
         "beginning",
@@ -343,5 +347,54 @@ SCENARIOS: tuple[ModelScenario, ...] = (
             faults=2, synchronous_mode="on", kinds=("restore_store", "kill_daemon")
         ),
         "reconfigured",
+    ),
+    ModelScenario(
+        "restored-alone",
+        "the DCS may be restored to a term that only the leader has left; its daemon may be killed",
+        _build_bounds(
+            faults=2,
+            synchronous_mode="on",
+            kinds=("restore_store", "kill_daemon"),
+            repairs=(),
+        ),
+        "outlived",
+    ),
+    ModelScenario(
+        "drill",
+        "a standby returns from a drill under a second DCS; the leader is idle or writes",
+        _build_drill_bounds("member", writes=1),
+    ),
+    ModelScenario(
+        "drill-outage",
+        "a standby returns from a drill; production is down and may come back",
+        _build_drill_bounds("member"),
+        "leaderless",
+    ),
+    ModelScenario(
+        "drill-shutdown",
+        "a standby returns from a drill; one client write, and a daemon may be stopped",
+        _build_drill_bounds(
+            "member",
+            writes=1,
+            admin_requests=1,
+            request_kinds=("shutdown",),
+            repairs=(),
+        ),
+    ),
+    ModelScenario(
+        "drill-and-fault",
+        "a standby returns from a drill; one client write, and any one fault at any time",
+        _build_drill_bounds("member", faults=1, writes=1, repairs=()),
+    ),
+    ModelScenario(
+        "drill-snapshot",
+        "quorum mode: a snapshot returns from a drill and replaces its original; one client write",
+        _build_drill_bounds("snapshot", **TAKEOVER),
+    ),
+    ModelScenario(
+        "drill-failover",
+        "a snapshot returns from a drill while the synchronous standby replaces a dead leader",
+        _build_drill_bounds("snapshot", members=3, synchronous_mode="on", repairs=()),
+        "uneven",
     ),
 )

@@ -3,9 +3,9 @@
 All times are whole seconds relative to the present.
 """
 
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
-from regnal.messages.base import Command, JsonText, MemberName, Message
+from regnal.messages.base import LSN, Command, JsonText, MemberName, Message
 from regnal.messages.cluster import ClusterView, Revision
 from regnal.messages.probes import AskFailsafe, ProbePeers
 from regnal.messages.takeover import TakeoverVote
@@ -13,6 +13,7 @@ from regnal.replay.fakes.dcs import DCSCommand
 from regnal.replay.fakes.keys import ClusterKeys, FakeSession
 from regnal.replay.model_checker.canonical import Token
 from regnal.replay.model_checker.daemon import DaemonState
+from regnal.replay.model_checker.daemon_events import DaemonEvent
 from regnal.replay.model_checker.dcs import CURRENT_SESSION
 from regnal.replay.model_checker.heartbeats import HeartbeatListener, HeartbeatState
 from regnal.replay.model_checker.postgres import ModelServer
@@ -142,6 +143,33 @@ class StrayRequest(NamedTuple):
     session: FakeSession = CURRENT_SESSION
 
 
+class DrillOutcome(NamedTuple):
+    """A member at the end of a recovery drill under a second DCS."""
+
+    name: str
+    host: ModelHost
+    events: tuple[DaemonEvent, ...]
+    """What its daemon went through, for the journals of a counterexample."""
+
+
+class Drill(NamedTuple):
+    """A recovery drill with the last member's disk (`drill.py`)."""
+
+    fork: LSN
+    """The position at which the drill's WAL leaves that of production."""
+
+    outcomes: Token[tuple[DrillOutcome, ...]] | None
+    """The states in which the member can return, or None once it has returned."""
+
+    uses_snapshot: bool
+    """True if the original continues in production until the copy takes its place."""
+
+    daemon: Literal["returned", "alone"] | None = None
+    """Set while the daemon that has led in the drill runs under the first DCS. It is `alone` once
+    that DCS has had no key of another member.
+    """
+
+
 class ModelState(NamedTuple):
     hosts: tuple[ModelHost, ...]
     dcs: Token[ClusterKeys]
@@ -154,6 +182,7 @@ class ModelState(NamedTuple):
     has_lost_keys: bool = False
     """True once the DCS has been wiped or restored."""
 
+    drill: Drill | None = None
     strays: tuple[StrayRequest, ...] = ()
     cut: tuple[tuple[int, int], ...] = ()
     """Pairs of members that cannot reach each other."""
@@ -176,6 +205,13 @@ class ModelState(NamedTuple):
     @property
     def keys(self) -> ClusterKeys:
         return self.dcs.value
+
+    def is_away(self, index: int) -> bool:
+        """Return True if the member's host is in use for a drill."""
+        drill = self.drill
+        if drill is None or drill.outcomes is None or drill.uses_snapshot:
+            return False
+        return index == len(self.hosts) - 1
 
 
 class Move(NamedTuple):

@@ -44,7 +44,13 @@ from regnal.replay.fakes.postgres_transitions import after_follow
 from regnal.replay.model_checker.bounds import ModelBounds
 from regnal.replay.model_checker.canonical import NOW, Token, TokenTable
 from regnal.replay.model_checker.daemon import MODELED_ACTORS, DaemonTransitions
+from regnal.replay.model_checker.daemon_events import (
+    DaemonHandlesNext,
+    DaemonReceives,
+    TimeAdvances,
+)
 from regnal.replay.model_checker.dcs import ATOMIC_WRITES, DCSTransitions
+from regnal.replay.model_checker.drill_return import generate_returns
 from regnal.replay.model_checker.faults import (
     generate_admin_requests,
     generate_faults,
@@ -63,6 +69,7 @@ from regnal.replay.model_checker.invariants import (
 )
 from regnal.replay.model_checker.peers import answer_probe
 from regnal.replay.model_checker.postgres import (
+    DRILL_ROW,
     ModelServer,
     connected_to,
     finish_startup,
@@ -91,11 +98,8 @@ from regnal.replay.model_checker.takeover_moves import (
     takeover_deadlines,
 )
 from regnal.replay.model_checker.transition import (
-    DaemonHandlesNext,
-    DaemonReceives,
     ModelContext,
     PendingTransition,
-    TimeAdvances,
 )
 
 Successor = tuple[Move, PendingTransition]
@@ -145,6 +149,7 @@ class Model:
                 yield advanced
         yield from generate_faults(self.context, self.bounds, state)
         yield from self._repairs(state, is_idle=is_idle)
+        yield from generate_returns(self.context, state)
         yield from generate_admin_requests(self.context, self.bounds, state)
         yield from self._write_moves(state)
 
@@ -590,7 +595,7 @@ class Model:
         if state.writes == 0:
             return
         for index, host in enumerate(state.hosts):
-            if not host.server.accepts_writes:
+            if not host.server.accepts_writes or DRILL_ROW in host.server.log:
                 continue
             row = state.next_row
             after = state._replace(

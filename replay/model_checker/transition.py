@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from math import ceil
-from typing import Any, NamedTuple
+from typing import Any
 
 from regnal.actors.shared.authority import Authority
 from regnal.bridges.dcs.key_commands import WriteCommand
@@ -61,6 +61,12 @@ from regnal.replay.fakes.keys import ClusterKeys
 from regnal.replay.fakes.postgres import build_control_data, is_acknowledged
 from regnal.replay.model_checker.canonical import NOW, Token, TokenTable
 from regnal.replay.model_checker.daemon import DaemonResult, DaemonTransitions
+from regnal.replay.model_checker.daemon_events import (
+    DaemonEvent,
+    DaemonExits,
+    DaemonReceives,
+    DaemonStarts,
+)
 from regnal.replay.model_checker.dcs import ATOMIC_WRITES, DCSTransitions, age_session
 from regnal.replay.model_checker.heartbeats import (
     HeartbeatListener,
@@ -82,42 +88,6 @@ from regnal.replay.model_checker.state import (
     PendingOperation,
     PendingProbe,
     PendingRequest,
-)
-
-
-class DaemonStarts(NamedTuple):
-    """Event: a member's daemon starts."""
-
-    member: int
-
-
-class DaemonExits(NamedTuple):
-    """Event: a member's daemon exits."""
-
-    member: int
-
-
-class DaemonReceives(NamedTuple):
-    """Event: a member's daemon receives a message from a bridge."""
-
-    member: int
-    message: Message
-
-
-class DaemonHandlesNext(NamedTuple):
-    """Event: a member's daemon handles the first message in its mailbox."""
-
-    member: int
-
-
-class TimeAdvances(NamedTuple):
-    """Event: time advances."""
-
-    seconds: int
-
-
-DaemonEvent = (
-    DaemonStarts | DaemonExits | DaemonReceives | DaemonHandlesNext | TimeAdvances
 )
 
 
@@ -178,6 +148,7 @@ class PendingTransition:
         self._receive_heartbeats()
         self._clear_stale_promises()
         self._update_unfenced()
+        self._update_drill()
         return self.state._replace(hosts=tuple(self.hosts), dcs=self.dcs)
 
     @property
@@ -652,6 +623,17 @@ class PendingTransition:
             )
             if not may_write or is_fenced:
                 self.change(index, is_unfenced=False, was_paused=False)
+
+    def _update_drill(self) -> None:
+        drill = self.state.drill
+        if drill is None or drill.daemon is None:
+            return
+        present = {self.keys.holder, *(key.name for key in self.keys.members)}
+        if self.hosts[-1].daemon is None:
+            drill = drill._replace(daemon=None)
+        elif present.isdisjoint(self.context.names[:-1]):
+            drill = drill._replace(daemon="alone")
+        self.state = self.state._replace(drill=drill)
 
     def _acknowledge(self) -> None:
         """Acknowledge each waiting row that the required standbys have confirmed."""

@@ -1,10 +1,13 @@
 """Mutants that each ignore one part of the term record, for the model checker and the simulator."""
 
+from dataclasses import replace
+
 from regnal.actors.election import term
 from regnal.actors.election.state import Election
 from regnal.actors.facts import Facts
-from regnal.actors.shared import last_dcs_state
+from regnal.actors.shared import last_dcs_state, rollback_evidence
 from regnal.replay.model_checker.scenarios import SCENARIOS
+from tests.mutations.harm_mutants import TRUST_ANY_LATER_RECORD
 from tests.mutations.mutant import Mutant, Patch, always
 
 
@@ -20,6 +23,10 @@ def _accept_older_records(compare):
     return compare_without_order
 
 
+def _ignore_restart(weigh):
+    return lambda stored, cluster, **_: weigh(stored, cluster, is_seen=True)
+
+
 IGNORE_PAUSE = (_property(Election, "may_have_unfenced_primary", lambda _: False),)
 ASSUME_OWN_LEASE = (
     _property(Election, "leader_lease", lambda state: state.settings.ttl),
@@ -33,11 +40,20 @@ TRUST_RESTORED_RECORD = (
 TRUST_RESTORED_KEY = (*TRUST_RESTORED_RECORD, always(term, "_find_later_leader", None))
 KEEP_UNUSED_CLAIM = (always(term, "_cannot_be_promoted", False),)
 IGNORE_STALLED_REPLAY = (_property(Facts, "is_replay_stalled", lambda _: False),)
+ASSUME_RESTORE, IGNORE_DISPUTES, OVERRULE_LEADER = (
+    (one,) for one in TRUST_ANY_LATER_RECORD
+)
+IGNORE_RESTART = (Patch(last_dcs_state, "weigh_rollback", _ignore_restart),)
+ASSUME_MAJORITY = (always(rollback_evidence, "_had_majority", True),)
+IGNORE_OTHER_WAL = (always(rollback_evidence, "_has_other_wal", False),)
+IGNORE_OTHER_MEMBERS = (always(rollback_evidence, "_has_other_members", False),)
 
 
-def _in(scenario, name, patches, *, recovers=False):
+def _in(scenario, name, patches, *, recovers=False, **bounds):
     (model,) = (one for one in SCENARIOS if one.name == scenario)
-    return Mutant(name, patches, model.bounds, model.initial_state, recovers)
+    return Mutant(
+        name, patches, replace(model.bounds, **bounds), model.initial_state, recovers
+    )
 
 
 TERM_MUTANTS = (
@@ -47,4 +63,19 @@ TERM_MUTANTS = (
     _in("restored", "use a restored leader key", TRUST_RESTORED_KEY),
     _in("restored-settings", "accept restored settings", TRUST_RESTORED_RECORD),
     _in("failed-promotion", "keep an unused claim", KEEP_UNUSED_CLAIM, recovers=True),
+    _in("drill", "trust a drill's record over the leader", TRUST_ANY_LATER_RECORD),
+    _in("drill-snapshot", "trust a snapshot's record", TRUST_ANY_LATER_RECORD),
+    _in("drill-outage", "trust a drill's record in an outage", TRUST_ANY_LATER_RECORD),
+    _in("drill-outage", "assume a restore without evidence", ASSUME_RESTORE),
+    _in("drill-outage", "take the stored file for a witness", IGNORE_RESTART),
+    _in("drill-outage", "take one member for a majority", ASSUME_MAJORITY),
+    _in("drill-failover", "overrule a running standby", IGNORE_OTHER_MEMBERS),
+    _in("drill", "leave a dispute unsettled", IGNORE_DISPUTES, recovers=True),
+    _in("drill-shutdown", "ignore the WAL that was published", IGNORE_OTHER_WAL),
+    _in(
+        "drill-and-fault",
+        "overrule the leader key",
+        OVERRULE_LEADER,
+        kinds=("end_session",),
+    ),
 )

@@ -22,8 +22,7 @@ from regnal.replay.model_checker.scenarios import ModelScenario
 from regnal.replay.model_checker.successors import Model
 from regnal.replay.playback.verify import verify_journal
 from tests.mutations.mutant import Mutant, mutated
-from tests.mutations.mutants import MUTANTS
-from tests.mutations.test_mutants import STATES
+from tests.mutations.test_mutants import CAUGHT, STATES
 
 pytestmark = pytest.mark.heavy
 
@@ -40,9 +39,10 @@ MUTANT_NAMES = (
     "renew after the deadline and not step down",
     "create the cluster although another does",
     "lead without the votes",
+    "overrule a running standby",
 )
-"""Mutants whose counterexamples cover a new cluster, three members, lease expiry and a
-daemon restart.
+"""Mutants whose counterexamples cover a new cluster, three members, lease expiry, a
+daemon restart and a drill.
 """
 
 
@@ -51,7 +51,7 @@ def counterexample(
     request: pytest.FixtureRequest, tmp_path_factory: Any
 ) -> Iterator[CounterexampleJournals]:
     """Keep the mutant applied, because replay needs it to reproduce the decisions."""
-    mutant: Mutant = next(one for one in MUTANTS if one.name == request.param)
+    mutant: Mutant = next(one for one in CAUGHT if one.name == request.param)
     world = ModelScenario(mutant.name, "a mutant", mutant.bounds, mutant.initial_state)
     directory = tmp_path_factory.mktemp("way")
     with mutated(mutant):
