@@ -335,7 +335,12 @@ def update_facts(facts: Facts, message: Message, now: Instant) -> Facts:
 def _update_leadership(facts: Facts, message: Message, now: Instant) -> Facts:
     is_synchronous = facts.may_be_synchronous
     memory = remember(
-        facts.dcs_memory, message, now, is_synchronous=is_synchronous, term=facts.term
+        facts.dcs_memory,
+        message,
+        now,
+        member=facts.member,
+        is_synchronous=is_synchronous,
+        term=facts.term,
     )
     claim = update_claim(facts.claim, message)
     provisional = update_provisional(facts, message)

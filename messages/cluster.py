@@ -500,11 +500,10 @@ class ClusterView(Value):
         return self.sync.term if self.sync else None
 
     @property
-    def disputant(self) -> MemberName | None:
-        """Return a member that disputes the present term record, or None."""
-        revision = None if self.sync is None else str(self.sync.revision)
-        disputing = (one for one in self.members if one.disputes is not None)
-        return next((one.name for one in disputing if one.disputes == revision), None)
+    def disputants(self) -> tuple[MemberName, ...]:
+        """Return the members that dispute the present term record."""
+        revision = str(self.sync.revision) if self.sync else ""
+        return tuple(one.name for one in self.members if one.disputes == revision)
 
     @property
     def is_initialized(self) -> bool:

@@ -549,7 +549,8 @@ class Election(Facts):
     def disputant(self) -> MemberName | None:
         """Return a member that disputes a term record which this member accepts, or None."""
         is_accepted = self.standing == "current" and self.dcs_memory.lost_at is None
-        return self.cluster.disputant if self.cluster and is_accepted else None
+        names = self.cluster.disputants if self.cluster and is_accepted else ()
+        return next(iter(names), None)
 
     @property
     def sync_revision(self) -> Revision | None:

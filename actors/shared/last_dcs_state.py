@@ -15,7 +15,7 @@ from regnal.actors.shared.upgrade import (
     has_lost_upgrade,
     only_upgrade_record,
 )
-from regnal.messages.base import Instant, Message
+from regnal.messages.base import Instant, MemberName, Message
 from regnal.messages.cluster import (
     ClusterObserved,
     ClusterView,
@@ -36,8 +36,9 @@ def remember(
     message: Message,
     now: Instant,
     *,
+    member: MemberName,
     is_synchronous: bool,
-    term: Term | None = None,
+    term: Term | None,
 ) -> DCSMemory:
     """Return the memory after `message`; the same object if that has no effect.
 
@@ -49,7 +50,9 @@ def remember(
         case StoreWentBack():
             return replace(memory, went_back=True)
         case ClusterObserved(view=view):
-            return update_memory(memory, view, now, is_synchronous=is_synchronous)
+            return update_memory(
+                memory, view, now, is_synchronous=is_synchronous, member=member
+            )
         case PostgresObserved(status=status):
             is_empty = status.data_directory in ("missing", "empty")
             if is_empty != memory.has_no_data:
@@ -89,7 +92,12 @@ def _leave_branch(memory: DCSMemory) -> DCSMemory:
 
 
 def update_memory(
-    memory: DCSMemory, cluster: ClusterView, now: Instant, *, is_synchronous: bool
+    memory: DCSMemory,
+    cluster: ClusterView,
+    now: Instant,
+    *,
+    member: MemberName,
+    is_synchronous: bool,
 ) -> DCSMemory:
     """Return the memory updated with a new DCS snapshot."""
     if memory.has_no_data:
@@ -116,7 +124,7 @@ def update_memory(
         case "forked":
             return _note_fork(memory)
         case "rolled_back":
-            verdict = weigh_rollback(past, cluster, is_seen=memory.is_seen)
+            verdict = weigh_rollback(past, cluster, member, is_seen=memory.is_seen)
             if verdict == "restored":
                 return _note_loss(memory, cluster, now)
             return _note_fork(replace(memory, is_disputed=verdict == "disputed"))
@@ -276,6 +284,7 @@ def snapshot_to_save(memory: DCSMemory) -> ClusterView | None:
                 state="unknown",
                 role="replica",
                 version=member.version,
+                timeline=member.timeline,
                 protocol=member.protocol if past.term else 0,
             )
             for member in past.members

@@ -8,6 +8,7 @@ identity and the revision of a DCS do not help, because a copy of it has them to
 from typing import Literal
 
 from regnal.actors.shared.slot_names import slot_name
+from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView
 
 RollbackVerdict = Literal["restored", "disputed", "copy"]
@@ -19,36 +20,45 @@ RollbackVerdict = Literal["restored", "disputed", "copy"]
 
 
 def weigh_rollback(
-    stored: ClusterView, cluster: ClusterView, *, is_seen: bool
+    stored: ClusterView, cluster: ClusterView, member: MemberName, *, is_seen: bool
 ) -> RollbackVerdict:
-    """Return the verdict on `cluster`. `is_seen` is True if this daemon has read `stored` from the
-    DCS, and not from its file.
+    """Return the verdict of `member` on `cluster`. `is_seen` is True if its daemon has read `stored`
+    from the DCS, and not from its file.
     """
     found = cluster.term
-    if found is None or found.recovered or stored.member(found.holder) is not None:
+    if found is None or found.recovered or (is_seen and found.holder == member):
         return "restored"
-    had_majority = _had_majority(stored, cluster)
-    balance = is_seen + had_majority - _has_other_wal(stored, cluster)
+    witnesses = _find_witnesses(stored, cluster) | {member}
+    has_majority = _is_majority(witnesses, cluster)
+    balance = is_seen + has_majority - _has_other_wal(stored, cluster)
     if balance < 0:
         return "copy"
-    is_opposed = not had_majority and _has_other_members(stored, cluster)
+    is_opposed = not has_majority and _has_other_members(witnesses, cluster)
     return "disputed" if balance == 0 or is_opposed else "restored"
 
 
-def _has_other_members(stored: ClusterView, cluster: ClusterView) -> bool:
+def _find_witnesses(stored: ClusterView, cluster: ClusterView) -> set[MemberName]:
+    """Return the members that have taken part in the later term, or know of one themselves.
+
+    A member key alone shows nothing, because it may have been copied with the DCS.
+    """
+    assert stored.term is not None
+    timeline = stored.term.timeline
+    present = {one.name for one in stored.members if one.timeline == timeline}
+    return present | set(cluster.disputants)
+
+
+def _has_other_members(witnesses: set[MemberName], cluster: ClusterView) -> bool:
     """Return True if the DCS has the key of a member that knows nothing of the later term.
 
-    It may be a standby with the last commits of a cluster that has lost only its leader. A key from
-    a backup expires.
+    It may have the last commits of a cluster that has lost only its leader. A key from a backup
+    expires.
     """
-    return any(
-        one.disputes is None and stored.member(one.name) is None
-        for one in cluster.members
-    )
+    return any(one.name not in witnesses for one in cluster.members)
 
 
-def _had_majority(stored: ClusterView, cluster: ClusterView) -> bool:
-    """Return True if most of the members that the DCS names have taken part in the later term."""
+def _is_majority(witnesses: set[MemberName], cluster: ClusterView) -> bool:
+    """Return True if these are most of the members that the DCS names."""
     assert cluster.sync is not None
     assert cluster.term is not None
     names = (cluster.term.holder, *cluster.sync.standbys)
@@ -56,8 +66,7 @@ def _had_majority(stored: ClusterView, cluster: ClusterView) -> bool:
     # The leader also names absent and asynchronous members, though only by their slots.
     slots = cluster.status.retain_slots if cluster.status else ()
     known = {*map(slot_name, names), *slots}
-    present = known & {slot_name(member.name) for member in stored.members}
-    return 2 * len(present) > len(known)
+    return 2 * len(known & set(map(slot_name, witnesses))) > len(known)
 
 
 def _has_other_wal(stored: ClusterView, cluster: ClusterView) -> bool:

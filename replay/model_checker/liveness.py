@@ -162,7 +162,7 @@ def is_term_disputed(state: ModelState) -> bool:
     than the DCS has. They are no majority, and the holder of the record in the DCS is not one.
     """
     found = state.keys.term
-    if found is None or found.recovered or state.keys.view().disputant is None:
+    if found is None or found.recovered or not state.keys.view().disputants:
         return False
     later = [
         host.daemon.value.facts.member

@@ -228,9 +228,7 @@ def _is_term_disputed(cluster: LivenessState) -> bool:
     if found is None or found.recovered:
         return False
     later = cluster.limits.find_later_records(found)
-    if found.holder in later:
-        return False
-    is_reported = cluster.dcs.view().disputant is not None
+    is_reported = bool(cluster.dcs.view().disputants)
     return is_reported and 2 * len(later) <= len(cluster.members)
 
 

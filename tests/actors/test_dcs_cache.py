@@ -59,7 +59,7 @@ EMPTY = view().model_copy(
 def after(*views: ClusterView, memory: DCSMemory | None = None) -> DCSMemory:
     known = memory or DCSMemory()
     for at, one in enumerate(views):
-        known = update_memory(known, one, float(at), is_synchronous=True)
+        known = update_memory(known, one, float(at), member="pg1", is_synchronous=True)
     return known
 
 

@@ -9,7 +9,7 @@ from tests.mutations.mutant import Patch, always
 
 TRUST_ANY_LATER_RECORD = (
     always(last_dcs_state, "weigh_rollback", "restored"),
-    Patch(ClusterView, "disputant", lambda _: property(lambda _: None)),
+    Patch(ClusterView, "disputants", lambda _: property(lambda _: ())),
     always(rules, "_may_be_working", False),
 )
 ABANDON_ANY_WAL = (always(crash_recovery, "_is_wal_replicated", True),)

@@ -44,7 +44,7 @@ ASSUME_RESTORE, IGNORE_DISPUTES, OVERRULE_LEADER = (
     (one,) for one in TRUST_ANY_LATER_RECORD
 )
 IGNORE_RESTART = (Patch(last_dcs_state, "weigh_rollback", _ignore_restart),)
-ASSUME_MAJORITY = (always(rollback_evidence, "_had_majority", True),)
+ASSUME_MAJORITY = (always(rollback_evidence, "_is_majority", True),)
 IGNORE_OTHER_WAL = (always(rollback_evidence, "_has_other_wal", False),)
 IGNORE_OTHER_MEMBERS = (always(rollback_evidence, "_has_other_members", False),)
 

@@ -49,7 +49,9 @@ def with_term(given: Election, record: Term, stored: Term | None = None) -> Elec
     for one in (stored or record, record):
         key = SyncState(leader=None, standbys=(), quorum=0, revision=3, term=one)
         given = with_cluster(given, *members, sync=key)
-        memory = update_memory(memory, given.cluster, NOW, is_synchronous=False)
+        memory = update_memory(
+            memory, given.cluster, NOW, member="pg1", is_synchronous=False
+        )
     return replace(with_settings(given, protocol=TERM_PROTOCOL), dcs_memory=memory)
 
 

@@ -48,7 +48,7 @@ def status_of_beta(model, state):
 def test_member_disputes_the_term_until_the_leader_continues_it(dcs, daemon):
     model, state = begin("drill", returns(f"{dcs}, {daemon}"))
 
-    state = run_until(model, state, lambda s: s.keys.view().disputant == "beta")
+    state = run_until(model, state, lambda s: s.keys.view().disputants == ("beta",))
     disputing = status_of_beta(model, state)
     assert disputing.term.is_later_than(state.keys.term)
     assert not disputing.diverged
@@ -56,7 +56,7 @@ def test_member_disputes_the_term_until_the_leader_continues_it(dcs, daemon):
     state = run_to_steady_state(model, state)
     forked = status_of_beta(model, state)
     assert (forked.term, forked.diverged) == (None, True)
-    assert (state.keys.holder, state.keys.view().disputant) == ("alpha", None)
+    assert (state.keys.holder, state.keys.view().disputants) == ("alpha", ())
     assert DRILL_ROW in state.hosts[1].server.rows
 
 
