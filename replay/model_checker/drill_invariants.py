@@ -63,7 +63,7 @@ def _leads_with_drill(context: ModelContext, state: ModelState) -> bool:
 def _is_deposed(
     name: str, before: ModelHost, after: ModelHost, keys: ClusterKeys
 ) -> bool:
-    """Return True if a holder's working primary is told to stop, or its record is replaced."""
+    """Return True if a holder begins to stop its working primary, or its record is replaced."""
     if before.daemon is None or after.daemon is None or not after.server.accepts_writes:
         return False
     was = before.daemon.value.election
