@@ -4,6 +4,7 @@ disk snapshots, restores by hand, and periods under Patroni.
 
 from collections.abc import Callable, Mapping
 from functools import partial
+from math import inf
 
 from regnal.messages.base import MemberName, Seconds
 from regnal.replay.fakes.keys import ClusterKeys
@@ -27,7 +28,15 @@ DRILL_ATTEMPTS = 60
 """Number of steps for which the administrator repeats the drill's manual failover."""
 
 
-def _drill(*, copies_dcs: bool, uses_snapshot: bool = False) -> InjectFault:
+def _export(keys: ClusterKeys) -> ClusterKeys:
+    """Return a copy that is made key by key. It has no leases, so its member keys never expire."""
+    members = tuple(key._replace(ends_at=inf, ttl=inf) for key in keys.members)
+    return keys._replace(members=members, lock=None)
+
+
+def _drill(
+    copy_keys: Callable[[ClusterKeys], ClusterKeys], *, uses_snapshot: bool = False
+) -> InjectFault:
     def inject(
         cluster: FaultTarget, names: tuple[str, ...], amount: float
     ) -> UndoFault:
@@ -38,7 +47,7 @@ def _drill(*, copies_dcs: bool, uses_snapshot: bool = False) -> InjectFault:
             if not uses_snapshot:
                 cluster.kill_host(name)
             if server.exists and server.saved_view is not None:
-                keys = cluster.dcs.keys if copies_dcs else ClusterKeys()
+                keys = copy_keys(cluster.dcs.keys)
                 disks.append(_run_drill(cluster, server.take_snapshot(), keys))
 
         def come_back() -> None:
@@ -192,9 +201,10 @@ def _in_steps(cluster: FaultTarget, *steps: Callable[[], None]) -> None:
 
 
 COPY_INJECTORS: Mapping[FaultKind, InjectFault] = {
-    "drill": _drill(copies_dcs=False),
-    "drill_on_dcs_copy": _drill(copies_dcs=True),
-    "drill_on_snapshot": _drill(copies_dcs=True, uses_snapshot=True),
+    "drill": _drill(lambda _: ClusterKeys()),
+    "drill_on_dcs_copy": _drill(lambda keys: keys),
+    "drill_on_dcs_export": _drill(_export),
+    "drill_on_snapshot": _drill(lambda keys: keys, uses_snapshot=True),
     "restore_disk": _restore_disk,
     "restore_by_hand": _restore_by_hand,
     "under_patroni": _under_patroni,

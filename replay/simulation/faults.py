@@ -249,6 +249,9 @@ KINDS: dict[FaultKind, FaultSpec] = {
     "drill_on_dcs_copy": FaultSpec(
         "operators", "the member leads under a copy of the DCS, and then returns"
     ),
+    "drill_on_dcs_export": FaultSpec(
+        "operators", "the member leads under a copy of the keys without their leases"
+    ),
     "drill_on_snapshot": FaultSpec(
         "operators",
         "a snapshot of the member leads under a copy of the DCS, and then replaces it",

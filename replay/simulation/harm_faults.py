@@ -13,7 +13,7 @@ from regnal.replay.simulation.targeted_faults import (
     shift_faults,
 )
 
-DRILLS = ("drill", "drill_on_dcs_copy", "drill_on_snapshot")
+DRILLS = ("drill", "drill_on_dcs_copy", "drill_on_dcs_export", "drill_on_snapshot")
 CRASHES = ("kill_backend", "kill_postgres")
 
 

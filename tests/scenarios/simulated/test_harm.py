@@ -66,7 +66,7 @@ HARM = {
     "return while all are stopped": (
         ASYNCHRONOUS,
         mutants.TRUST_ANY_LATER_RECORD,
-        "31 drill @last 45; 60 stop_daemon @standby 60; 61 stop_daemon @primary 60",
+        "31 drill_on_dcs_export @last 45; 60 stop_daemon @standby 60; 61 stop_daemon @primary 60",
     ),
 }
 
