@@ -20,7 +20,7 @@ from regnal.bridges.pgbouncer.include_file import DatabaseDefinition
 from regnal.bridges.pgbouncer.sessions import MAX_DESCRIPTION_LENGTH
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.frozen import frozen
-from regnal.runtime.pooler.health_checks import HealthChecks
+from regnal.runtime.pooler.health_checks import HealthChecks, is_listening
 from regnal.runtime.pooler.pgbouncer import PgBouncerController
 from regnal.runtime.pooler.report import describe_sessions, report_clients
 from regnal.runtime.pooler.routing import (
@@ -34,6 +34,7 @@ from regnal.runtime.pooler.routing import (
     may_resume,
     update_pause,
 )
+from regnal.runtime.pooler.stale_connections import StaleConnections
 
 logger = logging.getLogger(__name__)
 
@@ -102,10 +103,15 @@ class PoolerAgent:
         self._members = members
         self._client = client
         self._checks = HealthChecks(client)
+        self._stale = StaleConnections(pgbouncer.console, options.databases)
+        self._retargeted = asyncio.Event()
         self._woken = asyncio.Event()
         self._addresses: tuple[MemberAddress, ...] = ()
         self._primary: MemberAddress | None = None
         """The last observed primary, which may no longer be running."""
+
+        self._writers_on: MemberName | None = None
+        """The primary in the targets that PgBouncer last loaded."""
 
         self._targets: dict[str, DatabaseDefinition] = {}
         self._is_configured = False
@@ -136,10 +142,8 @@ class PoolerAgent:
         if self._pgbouncer.was_left_paused:
             deadline = time.monotonic() + self._resume_after
             self._pause = ClientPause("", deadline, None, had_no_primary=True)
-        tasks = [
-            asyncio.create_task(one)
-            for one in (stop.wait(), self._follow(), self._receive_commands())
-        ]
+        jobs = (self._follow(), self._receive_commands(), self._end_stale_readers())
+        tasks = [asyncio.create_task(one) for one in (stop.wait(), *jobs)]
         try:
             done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
             for task in done:
@@ -188,7 +192,7 @@ class PoolerAgent:
         passed = await self._checks.run(
             self._addresses,
             (PRIMARY, *(one.check for one in self._databases)),
-            is_urgent=self._pause is not None,
+            is_quiet=self._pause is not None,
         )
         primary = choose_primary(passed[PRIMARY])
         if primary is not None and primary != self._primary:
@@ -228,6 +232,17 @@ class PoolerAgent:
         self._targets, self._is_configured = found, False
         async with self._updating:
             self._is_configured = await asyncio.to_thread(update, found.values())
+        if self._is_configured:
+            self._retargeted.set()
+            if primary is not None:
+                former, self._writers_on = self._writers_on, primary.name
+                if former not in (None, primary.name):
+                    await self._stale.end_writers(primary)
+
+    async def _end_stale_readers(self) -> None:
+        while await self._retargeted.wait():
+            self._retargeted.clear()
+            await self._stale.end_readers()
 
     def _databases_on(self, primary: MemberAddress) -> tuple[str, ...]:
         """Return the databases to pause when `primary` stops. They include a database
@@ -260,7 +275,7 @@ class PoolerAgent:
         Do nothing if the former primary's PostgreSQL still listens, since its daemon
         may only be restarting.
         """
-        if await _is_listening(old_primary):
+        if await is_listening(old_primary.server, CONNECT_TIMEOUT):
             return
         deadline = time.monotonic() + self._resume_after
         self._may_pause = False
@@ -391,14 +406,3 @@ class PoolerAgent:
         if await asyncio.to_thread(self._pgbouncer.resume):
             self._pause = None
             logger.info("Resumed clients: %s.", reason)
-
-
-async def _is_listening(address: MemberAddress) -> bool:
-    """Return True if the member's PostgreSQL port accepts TCP connections."""
-    try:
-        async with asyncio.timeout(CONNECT_TIMEOUT):
-            _, writer = await asyncio.open_connection(address.host, address.port)
-    except (OSError, TimeoutError):
-        return False
-    writer.transport.abort()
-    return True

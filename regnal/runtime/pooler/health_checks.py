@@ -11,6 +11,7 @@ from regnal.bridges.http.member_client import (
     MemberRequestFailed,
     endpoint_url,
 )
+from regnal.bridges.pgbouncer.sessions import ServerAddress
 from regnal.messages.base import Seconds
 from regnal.runtime.pooler.routing import PRIMARY, MemberAddress, PassedCheck
 
@@ -26,7 +27,7 @@ class HealthChecks:
         self._client = client
         self._unreachable: set[MemberAddress] = set()
         self._failing: set[str] = set()
-        """The checks that no member passed in the last run that was not urgent."""
+        """The checks that no member passed in the last run that was not quiet."""
 
         self._probes: dict[MemberAddress, asyncio.Task[PassedCheck | None]] = {}
 
@@ -35,17 +36,17 @@ class HealthChecks:
         addresses: Iterable[MemberAddress],
         checks: Iterable[str],
         *,
-        is_urgent: bool,
+        is_quiet: bool,
     ) -> dict[str, tuple[PassedCheck, ...]]:
         """Return the members that pass each check.
 
-        If `is_urgent` is set, members that were unreachable are only probed in the
-        background. Otherwise, one lost host would add its timeout to the wait of the
-        paused clients in every switchover.
+        Members that were unreachable are only probed in the background, or one lost host
+        would add its timeout to every failover. `is_quiet` omits the warning about checks
+        that no member passes.
         """
         members, names = set(addresses), sorted(set(checks))
         self._unreachable &= members
-        skipped = set(self._unreachable) if is_urgent else set()
+        skipped = set(self._unreachable)
         self._probes = {
             one: task for one, task in self._probes.items() if not task.done()
         }
@@ -54,7 +55,7 @@ class HealthChecks:
         asked = sorted(members - skipped, key=lambda one: one.name)
         passing = await asyncio.gather(*(self._passing(asked, name) for name in names))
         passed = dict(zip(names, passing, strict=True))
-        if members and not is_urgent:
+        if members and not is_quiet:
             failing = {name for name in names if not passed[name]}
             for name in sorted(failing - self._failing):
                 logger.warning("No member passes the health check /%s.", name)
@@ -85,3 +86,14 @@ class HealthChecks:
             return None
         is_passed = response.status == HTTPStatus.OK
         return PassedCheck(address, timeline) if is_passed else None
+
+
+async def is_listening(server: ServerAddress, timeout: Seconds) -> bool:
+    """Return True if the server accepts a TCP connection in time."""
+    try:
+        async with asyncio.timeout(timeout):
+            _, writer = await asyncio.open_connection(server.host, server.port)
+    except OSError:
+        return False
+    writer.transport.abort()
+    return True

@@ -2,6 +2,7 @@
 API.
 """
 
+import asyncio
 import json
 import logging
 from collections.abc import Callable
@@ -66,12 +67,24 @@ class RestMemberSource:
         self._urls = list(urls)
         self._client = client
         self._failing: set[str] = set()
+        self._known: tuple[MemberAddress, ...] | None = None
+        self._request: asyncio.Task[None] | None = None
 
     def start(self) -> None: ...
 
     def stop(self) -> None: ...
 
     async def addresses(self) -> tuple[MemberAddress, ...] | None:
+        """Return the last list that was received, and request the next one. Waiting for
+        it would delay a failover if the URL is that of the lost host.
+        """
+        if self._request is None or self._request.done():
+            self._request = asyncio.create_task(self._refresh())
+        if self._known is None:
+            await self._request
+        return self._known
+
+    async def _refresh(self) -> None:
         for url in tuple(self._urls):
             try:
                 response = await self._client.call(
@@ -95,13 +108,13 @@ class RestMemberSource:
                         if isinstance(error, MemberRequestFailed)
                         else "the response is not a list of members",
                     )
-                # Try this URL last from now on, so that a lost host delays only one check.
+                # Try this URL last from now on, so that a lost host delays only one request.
                 self._urls.remove(url)
                 self._urls.append(url)
             else:
                 self._failing.discard(url)
-                return addresses
-        return None
+                self._known = addresses
+                return
 
 
 def member_addresses(view: ClusterView) -> tuple[MemberAddress, ...]:

@@ -65,7 +65,7 @@ class PgBouncerController:
 
     def __init__(self, options: PgBouncerOptions) -> None:
         self._options = options
-        self._console = Console(options.console)
+        self.console = Console(options.console)
         self._keeper = ResumeTimer(options.console)
         self._lock = threading.RLock()
         self._loaded_targets: tuple[DatabaseDefinition, ...] = ()
@@ -179,15 +179,15 @@ class PgBouncerController:
             with contextlib.suppress(ConsoleFailed, OSError):
                 self._record_pause((*paused, WILDCARD), self._options.resume_after)
                 self._wait_for_logins()
-                if not self._console.pause_all():
+                if not self.console.pause_all():
                     self._paused = paused
             is_loaded = self.set_targets(databases)
             # If this fails, `resume` tries again.
             with contextlib.suppress(ConsoleFailed, OSError):
                 if is_loaded:
-                    self._console.resume(paused)
+                    self.console.resume(paused)
                 if WILDCARD in self._paused:
-                    self._console.resume([WILDCARD])
+                    self.console.resume([WILDCARD])
                 self._record_pause(paused, self._options.resume_after)
             return is_loaded
 
@@ -210,7 +210,7 @@ class PgBouncerController:
         try:
             return (
                 targets
-                if single == targets or self._console.supports_host_lists()
+                if single == targets or self.console.supports_host_lists()
                 else single
             )
         except ConsoleFailed:
@@ -233,9 +233,9 @@ class PgBouncerController:
         # The result of RELOAD proves nothing. PgBouncer 1.18 reports success for an invalid
         # file, and later versions also fail for an unrelated TLS error.
         with contextlib.suppress(ConsoleFailed):
-            self._console.execute("RELOAD")
+            self.console.execute("RELOAD")
         self._override_login_retry()
-        return _are_loaded(targets, version, self._console.show("SHOW DATABASES"))
+        return _are_loaded(targets, version, self.console.show("SHOW DATABASES"))
 
     def retry_logins(self) -> None:
         """Make PgBouncer retry its failed server logins without the usual delay."""
@@ -277,12 +277,12 @@ class PgBouncerController:
                 )
                 if timeout:
                     self._wait_for_logins()
-                self._console.pause(databases)
+                self.console.pause(databases)
                 # A database that was just pointed elsewhere can still use the server.
                 named = {one.name for one in self._loaded_targets} - {WILDCARD}
                 watched = (*databases, *named)
                 _wait_while(
-                    lambda: bool(linked_servers(self._console, watched, server)),
+                    lambda: bool(linked_servers(self.console, watched, server)),
                     deadline,
                 )
                 return self.sessions(watched, server)
@@ -297,7 +297,7 @@ class PgBouncerController:
             with contextlib.suppress(ConsoleFailed):  # Resuming is more important.
                 self._override_login_retry()
             try:
-                self._console.resume(self._paused)
+                self.console.resume(self._paused)
                 self._keeper.cancel()
                 self._pause_marker.unlink(missing_ok=True)
             except (ConsoleFailed, OSError) as error:
@@ -312,8 +312,8 @@ class PgBouncerController:
         """Return the clients of the databases that hold a connection to `server`. Raises
         ConsoleFailed.
         """
-        linked = linked_servers(self._console, databases, server)
-        return sessions_in_use(self._console, linked)
+        linked = linked_servers(self.console, databases, server)
+        return sessions_in_use(self.console, linked)
 
     def remaining_sessions(
         self, databases: tuple[str, ...], server: ServerAddress
@@ -321,9 +321,9 @@ class PgBouncerController:
         """Return the clients that still hold a connection to `server` although their
         database has been pointed elsewhere. Raises ConsoleFailed.
         """
-        linked = linked_servers(self._console, databases, server)
+        linked = linked_servers(self.console, databases, server)
         obsolete = [row for row in linked if row["close_needed"] == "1"]
-        return sessions_in_use(self._console, obsolete)
+        return sessions_in_use(self.console, obsolete)
 
     def close(self) -> None:
         with self._lock:
@@ -331,7 +331,7 @@ class PgBouncerController:
                 self._restore_minimum()
             self._restore_login_retry()
         self._keeper.close()
-        self._console.close()
+        self.console.close()
 
     def _read_pause_marker(self) -> tuple[str, ...]:
         try:
@@ -344,7 +344,7 @@ class PgBouncerController:
     def _wait_for_logins(self) -> None:
         _wait_while(
             lambda: any(
-                row["state"] == "new" for row in self._console.show("SHOW SERVERS")
+                row["state"] == "new" for row in self.console.show("SHOW SERVERS")
             ),
             time.monotonic() + LOGIN_TIMEOUT,
         )
@@ -356,7 +356,7 @@ class PgBouncerController:
         has_minimum = any(
             row.get(MIN_POOL_SIZE) not in (None, "0")
             and (WILDCARD in databases or row["name"] in databases)
-            for row in self._console.show("SHOW DATABASES")
+            for row in self.console.show("SHOW DATABASES")
         )
         if has_minimum and self._loaded_targets:
             # The wildcard pauses every database.
@@ -377,10 +377,10 @@ class PgBouncerController:
             self._log_error(f"Could not restore {MIN_POOL_SIZE}: {error}")
 
     def _override_login_retry(self) -> None:
-        configured = self._console.login_retry()
+        configured = self.console.login_retry()
         if configured not in (None, "0"):
             self._remember_login_retry(configured)
-            self._console.set_login_retry("0")
+            self.console.set_login_retry("0")
         self._login_retry_overridden_at = time.monotonic()
 
     def _restore_login_retry(self) -> None:
@@ -388,7 +388,7 @@ class PgBouncerController:
             return
         try:
             # With TLS, RELOAD would make PgBouncer 1.18 replace all server connections.
-            self._console.set_login_retry(self._login_retry)
+            self.console.set_login_retry(self._login_retry)
         except ConsoleFailed as error:
             self._log_error(f"Could not restore server_login_retry: {error}")
         else:

@@ -1,4 +1,4 @@
-"""An unreachable member does not delay the paused clients (POOL-02)."""
+"""An unreachable member does not delay the discovery of a new primary (POOL-02)."""
 
 import asyncio
 import socket
@@ -13,15 +13,15 @@ from tests.servers.fake_member import fake_members
 from tests.waiting import FOREVER
 
 
-def test_urgent_check_does_not_wait_for_an_unresponsive_member(
+def test_check_does_not_wait_for_an_unresponsive_member(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     async def check(lost: MemberAddress, primary: MemberAddress) -> list[str]:
         checks = health_checks.HealthChecks(MemberClient(CLIENT))
         monkeypatch.setattr(health_checks, "CHECK_TIMEOUT", 0.01)
-        await checks.run([lost], ["primary"], is_urgent=False)
+        await checks.run([lost], ["primary"], is_quiet=False)
         monkeypatch.setattr(health_checks, "CHECK_TIMEOUT", FOREVER)
-        passed = await checks.run([lost, primary], ["primary"], is_urgent=True)
+        passed = await checks.run([lost, primary], ["primary"], is_quiet=False)
         return [one.address.name for one in passed["primary"]]
 
     with socket.create_server(("127.0.0.1", 0)) as hung, fake_members("pg2") as members:
