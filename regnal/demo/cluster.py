@@ -90,6 +90,9 @@ class ClusterPlan:
     password: str | None = None
     """The password of all accounts, or None to generate a random one."""
 
+    authority: Path | None = None
+    """The CA certificate, if the members' REST APIs are amended to use HTTPS."""
+
 
 Document = dict[str, Any]
 """The content of a member's configuration file."""
@@ -131,7 +134,9 @@ class DemoCluster:
             for member, host in zip(self.members, plan.hosts, strict=False)
         }
         self._daemons: dict[str, subprocess.Popen[bytes]] = {}
-        self._http = urllib3.PoolManager(retries=False, timeout=REST_TIMEOUT)
+        self._http = urllib3.PoolManager(
+            retries=False, timeout=REST_TIMEOUT, ca_certs=plan.authority
+        )
         for member in self.members:
             member.directory.mkdir(parents=True)
             document = self._configuration(member)
@@ -303,7 +308,8 @@ class DemoCluster:
 
     def url(self, member: DemoMember, path: str) -> str:
         """Return the URL of `path` on the member's REST API."""
-        return f"http://{member.host}:{member.rest_port}/{path}"
+        scheme = "https" if self._plan.authority else "http"
+        return f"{scheme}://{member.host}:{member.rest_port}/{path}"
 
     def connection_string_to(self, member: DemoMember) -> str:
         """Return a connection string for this member, regardless of its role."""

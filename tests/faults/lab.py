@@ -34,6 +34,7 @@ from regnal.demo.writer import DemoWriter
 from regnal.journal.paths import list_segments
 from regnal.replay.explain.investigation import Investigation
 from regnal.replay.explain.report import Story
+from tests.faults.certificates import Certificates
 from tests.faults.dcs_servers import (
     CLIENT_PORT,
     FAULTS,
@@ -196,11 +197,13 @@ def running_lab(
     member_count: int = 3,
     timings: Timings = SHORT_TIMINGS,
     sites: Mapping[str, str] | None = None,
+    tls: bool = False,
 ) -> Iterator[Lab]:
     """Yield a newly bootstrapped cluster, and remove it afterwards.
 
     `may_be_slow` allows delaying etcd's traffic. `program` is the daemon; the default
-    is Regnal. `sites` has the site of each host (`pg1`, `dcs1` and so on).
+    is Regnal. `sites` has the site of each host (`pg1`, `dcs1` and so on). With
+    `tls`, the REST APIs and PostgreSQL use certificates as in the tutorial.
     """
     directory = Path(tempfile.mkdtemp(prefix="regnal-", dir=SCRATCH))
     directory.chmod(0o755)
@@ -222,6 +225,7 @@ def running_lab(
             servers.start()
 
         clocks = {name: directory / f"{name}.clock" for name in hosts}
+        certificates = Certificates.create(directory, hosts.values()) if tls else None
 
         def amend_all(member: DemoMember, document: Document) -> None:
             if servers is not None:
@@ -229,6 +233,8 @@ def running_lab(
                 document[dcs] = servers.section
             if sites:
                 document["site"] = sites[member.name]
+            if certificates is not None:
+                certificates.amend(member, document)
             modify(member, document)
 
         plan = ClusterPlan(
@@ -244,6 +250,7 @@ def running_lab(
                 for name, host in hosts.items()
             ),
             clients=(network.subnet,),
+            authority=certificates.authority if certificates else None,
         )
         cluster = _cluster(plan, amend_all, program, variations)
         scenario = ScenarioCluster(

@@ -14,7 +14,7 @@ from tests.faults.lab import hold_for
 from tests.faults.successor_faults import POLL_INTERVAL
 from tests.scenarios.test_poolers import registered
 from tests.scenarios.test_takeover import let_standbys_take_over
-from tests.servers.members import ScenarioCluster, journal_messages
+from tests.servers.members import ScenarioCluster, may_take_over
 from tests.servers.pgbouncer import Clients, Pooler, needs_pgbouncer, pooler
 from tests.waiting import TIMEOUT
 
@@ -45,12 +45,6 @@ def bouncer(shared_cluster: ScenarioCluster) -> Iterator[Pooler]:
     folder = shared_cluster.members[0].directory.parent / "pooler"
     with pooler(folder, shared_cluster) as running:
         yield running
-
-
-def may_take_over(leader: DemoMember) -> bool:
-    """Return True if the leader reports that early takeover is possible."""
-    judged = journal_messages(leader, "takeovers_judged")
-    return bool(judged) and judged[-1]["data"] == {"after": 2.0, "reason": None}
 
 
 def pause_dcs(cluster: ScenarioCluster, seconds: float) -> None:

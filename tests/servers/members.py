@@ -272,6 +272,12 @@ def journal_messages(
     ]
 
 
+def may_take_over(leader: DemoMember) -> bool:
+    """Return True if the leader reports that early takeover is possible."""
+    judged = journal_messages(leader, "takeovers_judged")
+    return bool(judged) and judged[-1]["data"] == {"after": 2.0, "reason": None}
+
+
 def remove_from_dcs(member: DemoMember, *options: str) -> None:
     """Run `regnalctl remove` for the member's cluster, which must have no leader."""
     program = "from regnal.cli.ctl.commands import main; main()"
