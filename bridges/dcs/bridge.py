@@ -2,7 +2,8 @@
 
 It uses separate threads, so that a slow request cannot delay an urgent one. `dcs-watch`
 reports changes, `dcs-poll` does so while the watch is behind, `dcs-lease` handles only the
-leader key, and `dcs-keys` handles all other keys.
+leader key, `dcs-sync` only the `sync` key, for which promotions and commits wait, and
+`dcs-keys` all other keys.
 """
 
 import contextlib
@@ -40,7 +41,13 @@ from regnal.messages.cluster import (
     KeyWritten,
     StoreUnreachable,
 )
-from regnal.messages.dcs_commands import KeyCommand, ReadCluster, WriteFailover
+from regnal.messages.dcs_commands import (
+    DeleteSync,
+    KeyCommand,
+    ReadCluster,
+    WriteFailover,
+    WriteSync,
+)
 from regnal.messages.envelope import Envelope, PartName
 from regnal.messages.lease import LeaseCommand, LeaseUnconfirmed
 
@@ -68,7 +75,7 @@ JOIN_TIMEOUT: Seconds = 2.0
 """Time that `stop` waits for each thread. A thread blocked on the network is abandoned."""
 
 FLUSH_TIMEOUT: Seconds = 1.0
-"""Time that `stop` waits for queued key writes to finish."""
+"""Time that `stop` waits for each thread to finish its queued key writes."""
 
 QueuedCommand = Envelope[Command] | None
 """A queue item: a command, or None to make the thread exit."""
@@ -108,6 +115,7 @@ class DcsBridge:
         self._admitting = threading.Lock()
         self._stopping = threading.Event()
         self._lease_commands: queue.Queue[QueuedCommand] = queue.Queue(QUEUE_LIMIT)
+        self._sync_commands: queue.Queue[QueuedCommand] = queue.Queue(QUEUE_LIMIT)
         self._key_commands = _KeyQueue(QUEUE_LIMIT)
         self._pending = PendingWrites()
         self._latency = LatencyMeter()
@@ -118,6 +126,7 @@ class DcsBridge:
             self._thread("dcs-poll", lambda: self._lag.run(self._poll)),
             self._thread("dcs-watch", self._watch),
             self._thread("dcs-lease", self._serve_lease_commands),
+            self._thread("dcs-sync", self._serve_sync_commands),
             self._thread("dcs-keys", self._serve_key_commands),
         )
 
@@ -160,23 +169,26 @@ class DcsBridge:
     def perform(self, envelope: Envelope[Command]) -> None:
         if self._pending.merge(envelope):
             return
-        is_lease = isinstance(envelope.message, LeaseCommand)
-        commands = self._lease_commands if is_lease else self._key_commands
         try:
-            commands.put_nowait(envelope)
+            self._queue_for(envelope.message).put_nowait(envelope)
         except queue.Full:
             for one in self._pending.take(envelope):
                 self._emit_unconfirmed(one, "too many commands are queued for the DCS")
+
+    def _queue_for(self, command: Command) -> queue.Queue[QueuedCommand]:
+        if isinstance(command, LeaseCommand):
+            return self._lease_commands
+        if isinstance(command, WriteSync | DeleteSync):
+            return self._sync_commands
+        return self._key_commands
 
     def stop(self) -> None:
         self._flush_writes()
         self._stopping.set()
         self._lag.stop()
         self._dcs.close()
-        for commands in (self._lease_commands, self._key_commands):
-            # If the queue is full, its thread finds `_stopping` set.
-            with contextlib.suppress(queue.Full):
-                commands.put_nowait(None)
+        # If a queue is full, its thread finds `_stopping` set.
+        _request_exit(self._lease_commands, self._sync_commands, self._key_commands)
         for thread in self._threads:
             if thread.ident is not None:
                 thread.join(timeout=JOIN_TIMEOUT)
@@ -185,11 +197,10 @@ class DcsBridge:
         """Finish the queued key writes, the last of which publishes that this member
         has stopped.
         """
-        keys = self._threads[-1]
-        with contextlib.suppress(queue.Full):
-            self._key_commands.put_nowait(None)
-            if keys.ident is not None:
-                keys.join(timeout=FLUSH_TIMEOUT)
+        _request_exit(self._sync_commands, self._key_commands)
+        for writer in self._threads[-2:]:
+            if writer.ident is not None:
+                writer.join(timeout=FLUSH_TIMEOUT)
 
     def _thread(self, name: str, target: Callable[[], None]) -> threading.Thread:
         return threading.Thread(target=target, name=name, daemon=True)
@@ -228,6 +239,9 @@ class DcsBridge:
 
     def _serve_lease_commands(self) -> None:
         self._serve(self._lease_commands, self._perform_lease)
+
+    def _serve_sync_commands(self) -> None:
+        self._serve(self._sync_commands, self._perform_key)
 
     def _serve_key_commands(self) -> None:
         self._serve(self._key_commands, self._perform_key)
@@ -344,3 +358,9 @@ class DcsBridge:
             return  # the error was caused by `stop`
         self._on_request_failed()
         self._views.record_failure(error, cause)
+
+
+def _request_exit(*queues: queue.Queue[QueuedCommand]) -> None:
+    for commands in queues:
+        with contextlib.suppress(queue.Full):
+            commands.put_nowait(None)

@@ -359,7 +359,8 @@ def test_loss_and_recovery_of_the_majority_are_each_reported_once(
     assert local.emitter.count(StoreUnreachable) <= response_count + 3
 
 
-def test_a_stuck_write_does_not_hold_up_the_lease(join: JoinCluster) -> None:
+def test_a_stuck_write_holds_up_neither_the_lease_nor_sync(join: JoinCluster) -> None:
+    """Covers requirement DCS-14."""
     local = join("ours")
     local.acquire()
     gate = threading.Event()
@@ -377,6 +378,12 @@ def test_a_stuck_write_does_not_hold_up_the_lease(join: JoinCluster) -> None:
     history = local.send(WriteHistory(lines=(), deadline=deadline_in()))
     renewal = RenewLeader(member="ours", ttl=TTL, deadline=deadline_in())
     local.request(LeaderRenewed, renewal)
+    sync = WriteSync(
+        leader="ours", standbys=(), quorum=0, if_revision=None, deadline=deadline_in()
+    )
+    local.request(KeyWritten, sync)
+    local.request(KeyWritten, DeleteSync(if_revision=None, deadline=deadline_in()))
+    assert local.emitter.count(KeyWritten) == 2
     gate.set()
     local.emitter.wait_for_message(KeyWritten, cause=history)
 
