@@ -11,7 +11,6 @@ from dataclasses import dataclass, field, replace
 from typing import Literal
 
 from regnal.messages.base import Seconds
-from regnal.messages.dcs_commands import WriteSync
 from regnal.replay.fakes.postgres import get_standby_names, is_acknowledged
 from regnal.replay.model_checker.drill import begin_drill
 from regnal.replay.model_checker.drill_invariants import (
@@ -314,7 +313,7 @@ def _run_to_sync_write(model: Model, state: ModelState) -> ModelState:
     return run_until(
         model,
         transition.finish(),
-        lambda s: any(isinstance(r.command.value, WriteSync) for r in s.hosts[0].keys),
+        lambda s: bool(s.hosts[0].sync),
     )
 
 

@@ -218,11 +218,10 @@ def _drop_heartbeats(transition: PendingTransition, index: int) -> bool:
 def _delay_request(transition: PendingTransition, index: int) -> bool:
     """Delay, possibly forever, a DCS request that is in flight or its response."""
     host = transition.hosts[index]
-    for queue in ("lease", "keys"):
-        requests = getattr(host, queue)
-        if requests and not requests[0].held:
-            late = requests[0]._replace(held=True)
-            transition.change(index, **{queue: (late, *requests[1:])})
+    for queue, request in host.oldest_requests():
+        if not request.held:
+            late = request._replace(held=True)
+            transition.change(index, **{queue: (late, *getattr(host, queue)[1:])})
             return True
     return False
 

@@ -99,6 +99,7 @@ class LivenessCheck:
             transition.change(
                 index,
                 lease=tuple(r._replace(held=False) for r in host.lease),
+                sync=tuple(r._replace(held=False) for r in host.sync),
                 keys=tuple(r._replace(held=False) for r in host.keys),
                 operations=tuple(o._replace(held=False) for o in host.operations),
                 receiving=tuple(o._replace(held=False) for o in host.receiving),

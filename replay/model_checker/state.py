@@ -85,6 +85,7 @@ class ModelHost(NamedTuple):
     """The content of `regnal.cluster.json`."""
 
     lease: tuple[PendingRequest, ...] = ()
+    sync: tuple[PendingRequest, ...] = ()
     keys: tuple[PendingRequest, ...] = ()
     operations: tuple[PendingOperation, ...] = ()
     views: tuple[Token[ClusterView], ...] = ()
@@ -133,6 +134,11 @@ class ModelHost(NamedTuple):
     """Upper bound on the seconds for which this member can still consider its lease
     valid.
     """
+
+    def oldest_requests(self) -> list[tuple[str, PendingRequest]]:
+        """Return the name and the first request of each of the DCS bridge's queues that has one."""
+        queues = (("lease", self.lease), ("sync", self.sync), ("keys", self.keys))
+        return [(name, requests[0]) for name, requests in queues if requests]
 
 
 class StrayRequest(NamedTuple):

@@ -187,12 +187,9 @@ class Model:
         order.
         """
         for index, host in enumerate(state.hosts):
-            for request in _first(host.lease):
+            for queue, request in host.oldest_requests():
                 if not request.held:
-                    yield from self._request_moves(state, index, "lease", request)
-            for request in _first(host.keys):
-                if not request.held:
-                    yield from self._request_moves(state, index, "keys", request)
+                    yield from self._request_moves(state, index, queue, request)
             yield from self._timeout_moves(state, index)
             if not (host.operations and host.operations[0].held):
                 yield from self._postgres_moves(state, index)
@@ -207,12 +204,9 @@ class Model:
     def late_moves(self, state: ModelState) -> Iterator[Successor]:
         """Yield the transitions that a fault has delayed, which can occur now or later."""
         for index, host in enumerate(state.hosts):
-            for request in _first(host.lease):
+            for queue, request in host.oldest_requests():
                 if request.held:
-                    yield from self._request_moves(state, index, "lease", request)
-            for request in _first(host.keys):
-                if request.held:
-                    yield from self._request_moves(state, index, "keys", request)
+                    yield from self._request_moves(state, index, queue, request)
             if host.operations and host.operations[0].held:
                 yield from self._postgres_moves(state, index)
             if host.stream_held:
@@ -297,11 +291,9 @@ class Model:
         host = state.hosts[index]
         if host.frozen or host.daemon is None:
             return
-        for queue in ("lease", "keys"):
-            requests: tuple[PendingRequest, ...] = getattr(host, queue)
-            if not requests or requests[0].expires_in > 0:
+        for queue, request in host.oldest_requests():
+            if request.expires_in > 0:
                 continue
-            request = requests[0]
             transition = PendingTransition(self.context, state)
             self._pop_request(transition, index, queue)
             if request.held and request.response is None:
@@ -639,6 +631,7 @@ class Model:
         return host._replace(
             guard=None if host.guard is None else max(0, host.guard - seconds),
             lease=tuple(self._advance_request(r, seconds) for r in host.lease),
+            sync=tuple(self._advance_request(r, seconds) for r in host.sync),
             keys=tuple(self._advance_request(r, seconds) for r in host.keys),
             operations=tuple(
                 o._replace(command=self._advance_token(o.command, seconds))
@@ -729,7 +722,7 @@ def _host_deadlines(host: ModelHost) -> Iterator[int]:
         return
     for _, due in host.daemon.value.timers:
         yield due
-    for request in (*host.lease[:1], *host.keys[:1]):
+    for _, request in host.oldest_requests():
         yield request.expires_in
     if host.probe is not None:
         yield host.probe.due_in

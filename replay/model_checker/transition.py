@@ -18,7 +18,7 @@ from regnal.messages.base import JsonText, MemberName, Message, kind_of
 from regnal.messages.cluster import StoreAnswered, StoreUnreachable
 from regnal.messages.daemon import ExitDaemon, ShutdownCompleted
 from regnal.messages.dcs_cache import ClusterRecalled, KeepClusterMemory
-from regnal.messages.dcs_commands import ReadCluster
+from regnal.messages.dcs_commands import DeleteSync, ReadCluster, WriteSync
 from regnal.messages.fencing import ArmGuard, DisarmGuard, GuardArmed
 from regnal.messages.lease import LeaseCommand
 from regnal.messages.postgres import (
@@ -274,6 +274,7 @@ class PendingTransition:
             daemon=None,
             frozen=False,
             lease=(),
+            sync=(),
             keys=(),
             operations=(),
             views=(),
@@ -451,6 +452,8 @@ class PendingTransition:
                 self.stop_daemon(index)
             case _ if isinstance(command, LeaseCommand):
                 self.change(index, lease=(*host.lease, self._build_request(command)))
+            case WriteSync() | DeleteSync():
+                self.change(index, sync=(*host.sync, self._build_request(command)))
             case _ if isinstance(command, WriteCommand):
                 self.change(index, keys=(*host.keys, self._build_request(command)))
                 self.drain_key_requests(index)
