@@ -8,6 +8,7 @@ import socket
 import subprocess
 import sys
 from abc import ABC, abstractmethod
+from collections.abc import Mapping
 from pathlib import Path
 
 from regnal.demo.cluster import Document
@@ -25,10 +26,21 @@ ACCOUNT, ROOT = "member", "root"
 
 FAULTS = Path(__file__).parent
 
+ServerSettings = Mapping[str, object]
+"""Settings in the server's own terms, which override those of the lab."""
+
+NONE: ServerSettings = {}
+
 
 class DCSOnHosts(ABC):
-    def __init__(self, folder: Path, hosts: list[NetworkHost]) -> None:
+    section_name: str
+    """The name of the DCS section in a member's configuration."""
+
+    def __init__(
+        self, folder: Path, hosts: list[NetworkHost], settings: ServerSettings = NONE
+    ) -> None:
         self.hosts = hosts
+        self._settings = settings
         self._folder = folder
         self._processes: dict[str, subprocess.Popen[bytes]] = {}
 
@@ -42,9 +54,8 @@ class DCSOnHosts(ABC):
     def urls(self) -> list[str]:
         return [f"{host.address}:{CLIENT_PORT}" for host in self.hosts]
 
-    @property
-    def section(self) -> Document:
-        """The DCS section of a member's configuration."""
+    def section(self, address: str) -> Document:
+        """Return the DCS section of the member whose host has this address."""
         return {"hosts": self.urls}
 
     def start(self) -> None:
@@ -70,9 +81,13 @@ class DCSOnHosts(ABC):
         for host in self.hosts[:count]:
             self.kill_on(host)
 
+    def leader(self) -> NetworkHost:
+        """Return the host of the DCS leader."""
+        return next(host for host in self.hosts if self._is_leader(host))
+
     def kill_leader(self) -> None:
         """Kill the DCS leader with SIGKILL."""
-        self.kill_on(next(host for host in self.hosts if self._is_leader(host)))
+        self.kill_on(self.leader())
 
     def kill_on(self, host: NetworkHost) -> None:
         """Kill the server on this host with SIGKILL."""
@@ -98,10 +113,13 @@ class DCSOnHosts(ABC):
 class EtcdOnHosts(DCSOnHosts):
     """An etcd cluster with one server on each host."""
 
+    section_name = "etcd3"
+
     def __init__(
         self,
         folder: Path,
         hosts: list[NetworkHost],
+        settings: ServerSettings = NONE,
         *,
         may_be_slow: bool = False,
         latency: float = 0.0,
@@ -110,17 +128,16 @@ class EtcdOnHosts(DCSOnHosts):
         """`latency` is the round-trip time for clients, in seconds. `prefix` enables
         authentication, and limits the members' account to these keys.
         """
-        super().__init__(folder, hosts)
+        super().__init__(folder, hosts, settings)
         self._proxies: list[subprocess.Popen[bytes]] = []
         self._may_be_slow = may_be_slow or latency > 0
         self._latency = latency
         self._prefix = prefix
         self._delay = folder / "etcd.delay"
 
-    @property
-    def section(self) -> Document:
+    def section(self, address: str) -> Document:
         account = {"username": ACCOUNT, "password": ACCOUNT} if self._prefix else {}
-        return super().section | account
+        return super().section(address) | account
 
     def start(self) -> None:
         super().start()
@@ -176,6 +193,7 @@ class EtcdOnHosts(DCSOnHosts):
             "--bcrypt-cost=4",
             "--heartbeat-interval=100",
             "--election-timeout=1000",
+            *(f"--{name}={value}" for name, value in self._settings.items()),
         ]
 
     def _start_proxy(self, host: NetworkHost) -> None:
@@ -288,8 +306,19 @@ class EtcdOnHosts(DCSOnHosts):
         super().stop()
 
 
+class Etcd2OnHosts(EtcdOnHosts):
+    """An etcd cluster whose members use API v2."""
+
+    section_name = "etcd"
+
+    def _command(self, host: NetworkHost) -> list[str]:
+        return [*super()._command(host), "--enable-v2"]
+
+
 class ZooKeeperOnHosts(DCSOnHosts):
     """Three ZooKeeper servers that detect a failure after one second, like etcd."""
+
+    section_name = "zookeeper"
 
     def _command(self, host: NetworkHost) -> list[str]:
         data = self._folder / host.name
@@ -308,6 +337,8 @@ class ZooKeeperOnHosts(DCSOnHosts):
                 f"server.{number}={one.address}:{PEER_PORT}:{ELECTION_PORT}"
                 for number, one in enumerate(self.hosts, 1)
             ),
+            # The last line wins. ZooKeeper reads unknown names as `zookeeper.NAME` properties.
+            *(f"{name}={value}" for name, value in self._settings.items()),
         )
         (data / "zoo.cfg").write_text("".join(f"{line}\n" for line in lines))
         return java_command(data / "zoo.cfg")

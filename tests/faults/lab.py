@@ -53,6 +53,8 @@ KEEP_VARIABLE = "REGNAL_KEEP_LABS"
 """Set this environment variable to keep logs and journals for debugging."""
 
 DCSName = Literal["etcd3", "zookeeper", "raft"]
+CreateServers = Callable[[Path, list[NetworkHost]], DCSOnHosts]
+"""A function of the servers' directory and hosts."""
 
 READY_TIMEOUT = 30.0
 
@@ -186,7 +188,7 @@ class ExternalDaemonCluster(DemoCluster):
 
 @contextlib.contextmanager
 def running_lab(
-    dcs: DCSName = "etcd3",
+    dcs: DCSName | CreateServers = "etcd3",
     modify: Amend = leave_unchanged,
     *,
     synchronous: bool = False,
@@ -230,7 +232,7 @@ def running_lab(
         def amend_all(member: DemoMember, document: Document) -> None:
             if servers is not None:
                 del document["raft"]
-                document[dcs] = servers.section
+                document[servers.section_name] = servers.section(member.host)
             if sites:
                 document["site"] = sites[member.name]
             if certificates is not None:
@@ -272,13 +274,13 @@ def running_lab(
         yield lab
 
 
-def supports(dcs: DCSName, variation: Variation) -> bool:
+def supports(dcs: DCSName | CreateServers, variation: Variation) -> bool:
     """Return True if a lab with this DCS can apply the variation."""
     return dcs == "etcd3" or variation not in ETCD_ONLY
 
 
 def _dcs_servers(
-    dcs: DCSName,
+    dcs: DCSName | CreateServers,
     folder: Path,
     network: Network,
     variations: Collection[Variation],
@@ -294,6 +296,8 @@ def _dcs_servers(
     folder.mkdir()
     hosts = list(network.hosts) if Variation.COLOCATED_DCS in variations else []
     hosts += [network.add(f"dcs{number}") for number in (1, 2, 3)[len(hosts) :]]
+    if callable(dcs):
+        return dcs(folder, hosts)
     if dcs == "zookeeper":
         return ZooKeeperOnHosts(folder, hosts)
     return EtcdOnHosts(
