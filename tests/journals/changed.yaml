@@ -720,3 +720,53 @@
     38cfe64/switchover_rest/0002: { 343: begin_the_switchover }
     db97242/switchover_rest/0002: { 280: begin_the_switchover }
     ef7dc73/manual_failover_rest/0001: { 332: begin_the_switchover }
+
+- why: >-
+    The saved copy of the keys has the timeline of each member, which shows who took part in a term
+    (KNOW-12).
+  actor: cluster_keeper
+  records:
+    38cfe64/dcs_wiped/0001:
+      { 92: keep_what_the_store_says, 101: keep_what_the_store_says }
+    38cfe64/dcs_wiped/0002:
+      { 203: keep_what_the_store_says }
+    38cfe64/dcs_wiped/0003:
+      { 94: keep_what_the_store_says, 104: keep_what_the_store_says }
+    38cfe64/disk_full_data/0001:
+      { 137: keep_what_the_store_says, 149: keep_what_the_store_says, 303: null, 404: null,
+        461: keep_what_the_store_says, 508: null, 579: keep_what_the_store_says }
+    38cfe64/disk_full_data/0002:
+      { 248: keep_what_the_store_says, 420: null, 421: null, 590: null,
+        665: keep_what_the_store_says, 718: null, 747: keep_what_the_store_says }
+    38cfe64/disk_full_data/0003:
+      { 199: keep_what_the_store_says, 346: null, 466: null, 522: keep_what_the_store_says,
+        556: null, 577: keep_what_the_store_says }
+    38cfe64/host_lost_and_back/0001:
+      { 105: null, 233: null, 410: keep_what_the_store_says, 529: keep_what_the_store_says,
+        535: null, 780: keep_what_the_store_says }
+    38cfe64/host_lost_and_back/0002:
+      { 103: null, 234: null, 240: null, 424: keep_what_the_store_says,
+        461: keep_what_the_store_says, 465: null, 505: null, 658: keep_what_the_store_says }
+    38cfe64/host_lost_and_back/0003:
+      { 378: keep_what_the_store_says, 402: keep_what_the_store_says, 431: keep_what_the_store_says
+        }
+    38cfe64/leader_isolated_healed/0001:
+      { 216: keep_what_the_store_says, 237: keep_what_the_store_says, 681: keep_what_the_store_says,
+        704: keep_what_the_store_says }
+    38cfe64/leader_isolated_healed/0002:
+      { 141: keep_what_the_store_says, 149: keep_what_the_store_says, 272: null,
+        464: keep_what_the_store_says, 558: keep_what_the_store_says, 569: null,
+        615: keep_what_the_store_says }
+    38cfe64/leader_isolated_healed/0003:
+      { 89: keep_what_the_store_says, 102: keep_what_the_store_says, 227: null, 228: null,
+        408: keep_what_the_store_says, 440: keep_what_the_store_says, 444: null, 481: null,
+        502: keep_what_the_store_says }
+    38cfe64/switchover_rest/0001:
+      { 93: keep_what_the_store_says, 167: null, 209: null, 278: keep_what_the_store_says,
+        290: null, 377: keep_what_the_store_says }
+    38cfe64/switchover_rest/0002:
+      { 198: keep_what_the_store_says, 259: null, 298: null, 429: keep_what_the_store_says,
+        443: keep_what_the_store_says }
+    38cfe64/switchover_rest/0003:
+      { 105: keep_what_the_store_says, 211: null, 229: null, 299: keep_what_the_store_says,
+        307: null, 332: keep_what_the_store_says }
