@@ -21,6 +21,7 @@ import psycopg2
 import urllib3
 import yaml
 
+from benchmarks.silence import silenced
 from regnal.demo.binaries import postgres_directory
 from regnal.demo.cluster import SCOPE, Amend, DemoMember, Document, member_pids
 from regnal.demo.ports import free_ports
@@ -169,6 +170,7 @@ class BenchmarkCluster(Servers):
         self.postgres_ports, self.rest_ports = free_ports(3), free_ports(3)
         self._raft_ports = free_ports(3)
         self.daemons: dict[int, subprocess.Popen[bytes]] = {}
+        self._silence = contextlib.ExitStack()
         for i in range(3):
             self._home(i).mkdir()
             document = self._configuration(i)
@@ -187,7 +189,8 @@ class BenchmarkCluster(Servers):
         return self.directory / f"m{i}.yml"
 
     def start(self, i: int) -> None:
-        with (self.directory / f"m{i}.log").open("ab") as log:
+        self._silence.close()
+        with self._log(i).open("ab") as log:
             self.daemons[i] = subprocess.Popen(
                 [*self.product.daemon, str(self.config(i))],
                 stdout=log,
@@ -265,13 +268,29 @@ class BenchmarkCluster(Servers):
         os.kill(self._postmaster(leader), signal.SIGKILL)
 
     def kill_host(self) -> int:
+        """Cut the leader's power. Its host stays silent until it is started again."""
         leader = self.running_leader()
+        pids = self._freeze(leader)
+        survivors = [
+            pid
+            for i in self.daemons
+            if i != leader
+            for pid in member_pids(self._member(i))
+        ]
+        ports = self.postgres_ports, self.rest_ports, self._raft_ports
+        self._silence.enter_context(
+            silenced(pids, survivors, [port[leader] for port in ports])
+        )
         self._power_off(leader)
         return leader
+
+    def wait_for_cycle(self) -> None:
+        wait_for_cycle(self._log(self.running_leader()))
 
     def stop(self) -> None:
         for i in list(self.daemons):
             self._power_off(i)
+        self._silence.close()
         subprocess.run(["rm", "-rf", str(self.directory)], check=False)
 
     def _postmaster(self, i: int) -> int:
@@ -281,16 +300,20 @@ class BenchmarkCluster(Servers):
     def _home(self, i: int) -> Path:
         return self.directory / f"m{i}"
 
+    def _log(self, i: int) -> Path:
+        return self.directory / f"m{i}.log"
+
     def _power_off(self, i: int) -> None:
-        """Freeze all of a member's processes before killing any, so that none of them can
-        tell the other members that another has exited.
-        """
+        _send(signal.SIGKILL, self._freeze(i))
+        self.daemons.pop(i).wait()
+
+    def _freeze(self, i: int) -> set[int]:
+        """Stop all of a member's processes, so that none can report that another has exited."""
         frozen: set[int] = set()
         while running := set(member_pids(self._member(i))) - frozen:
             _send(signal.SIGSTOP, running)
             frozen |= running
-        _send(signal.SIGKILL, frozen)
-        self.daemons.pop(i).wait()
+        return frozen
 
     def _member(self, i: int) -> DemoMember:
         ports = self.postgres_ports[i], self.rest_ports[i], self._raft_ports[i]
@@ -359,6 +382,16 @@ def wait_for(
         if time.monotonic() > deadline:
             raise TimeoutError(f"waited {seconds} s for {description}")
         time.sleep(pause)
+
+
+def wait_for_cycle(log: Path) -> None:
+    """Return when the leader with this log has just renewed its lease in a routine cycle."""
+
+    def cycles() -> int:
+        return log.read_bytes().count(b"the leader with the lock")
+
+    before = cycles()
+    wait_for("the leader's next cycle", 60, lambda: cycles() > before)
 
 
 def cpu_seconds(process: psutil.Process) -> float:

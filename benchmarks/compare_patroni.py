@@ -31,12 +31,14 @@ from typing import Any
 import psutil
 import pytest
 
+from benchmarks.applications import measure_paths
 from benchmarks.busy_database import BusyDatabase
 from benchmarks.cluster import BenchmarkCluster, Product, Servers, cpu_seconds, wait_for
 from benchmarks.comparison_table import (
     PRODUCTS,
     Figure,
     SavedResults,
+    format_paths,
     format_table,
     write_documents,
 )
@@ -46,6 +48,8 @@ from regnal.cli.sample import RECOMMENDED_SETTINGS
 from regnal.configuration.dcs_types import DCS_TYPES
 from regnal.demo.cluster import Amend, DemoMember, Document, leave_unchanged
 from regnal.demo.writer import DemoWriter
+from tests.faults.consul_servers import ConsulOnHosts
+from tests.faults.dcs_servers import EtcdOnHosts
 from tests.released.installation import installed_release
 from tests.servers.dcs_backends import DCS_BACKENDS
 from tests.servers.members import DCSControl, EmbeddedRaft, ExternalDCS
@@ -57,7 +61,7 @@ FAULTS: Mapping[str, Callable[[Servers], object]] = {
 }
 MAIN_DCS = "etcd3"
 OTHER_DCS = tuple(name for name in DCS_BACKENDS if name != MAIN_DCS)
-PARTS = ("sample", "asynchronous", "busy", *OTHER_DCS)
+PARTS = ("applications", "sample", "asynchronous", "busy", *OTHER_DCS)
 CONCURRENT_CLUSTERS = 3
 SETTLE_SECONDS = 5
 """The wait before an idle period, for the DCS writes that follow a cluster's start."""
@@ -73,6 +77,13 @@ class Comparison:
     """Held while a cluster starts, stops or has a short outage that others must not disturb."""
 
     def run(self, parts: Sequence[str]) -> None:
+        if "applications" in parts:
+            for product in self.products:
+                if product.name != "Release":  # The recipes belong to this version.
+                    self.attempt(
+                        f"applications, {product.name}",
+                        partial(self.measure_applications, product),
+                    )
         if "sample" in parts:
             self.attempt("sample", self.measure_sample)
         if "asynchronous" in parts:
@@ -100,14 +111,22 @@ class Comparison:
             self.failures.append(name)
         print(f"{name} took {time.monotonic() - started:.0f} s", flush=True)
 
+    def measure_applications(self, product: Product) -> None:
+        program = product.daemon[0] if product.name == "Patroni" else None
+        for dcs in (*[EtcdOnHosts] * self.args.rounds, ConsulOnHosts):
+            for figure, seconds in measure_paths(dcs, program):
+                self.record(product, figure, seconds)
+
     def measure_sample(self) -> None:
         """Let the clusters take turns, so that changes in the machine's speed affect all."""
         with contextlib.ExitStack() as cleanup:
             clusters = self.measure_idle("sample", RECOMMENDED_SETTINGS, cleanup)
             for one in clusters * self.args.rounds:
-                self.record(one, Figure("sample", "`ctl list`"), _time_ctl_list(one))
                 self.record(
-                    one,
+                    one.product, Figure("sample", "`ctl list`"), _time_ctl_list(one)
+                )
+                self.record(
+                    one.product,
                     Figure("sample", "1,000 health checks"),
                     _time_health_checks(one),
                 )
@@ -169,7 +188,7 @@ class Comparison:
                     members.start_missing()
                     wait_for("the standbys", 300, members.is_redundant, pause=0.5)
                     figure = Figure(setup, f"{fault}, until redundant again")
-                    self.record(members, figure, time.monotonic() - since)
+                    self.record(members.product, figure, time.monotonic() - since)
 
     def measure_dcs(self, name: str, product: Product) -> None:
         setup = f"sample on `{name}`"
@@ -248,6 +267,9 @@ class Comparison:
         _wait_until_complete(members)
         with members.writing() as writer:
             _wait_for_commits(writer)
+            if fault == "host lost":
+                assert isinstance(members, BenchmarkCluster)
+                members.wait_for_cycle()
             since, failed = time.monotonic(), _count_failed_commits(writer)
             FAULTS[fault](members)
             wait_for(
@@ -259,7 +281,9 @@ class Comparison:
                 _wait_for_commits(writer)
             finally:
                 self.record(
-                    members, Figure(setup, fault), writer.longest_outage(since).seconds
+                    members.product,
+                    Figure(setup, fault),
+                    writer.longest_outage(since).seconds,
                 )
             if lost := writer.missing_rows():
                 self.failures.append(
@@ -275,7 +299,7 @@ class Comparison:
         requests = REQUEST_COUNTERS[name](dcs.servers) - before
         print(f"{setup}, {members.product.name}: {dict(requests)}")
         figure = Figure(setup, "idle cluster, DCS requests per minute", "")
-        self.record(members, figure, requests.total() * 60 / self.args.idle)
+        self.record(members.product, figure, requests.total() * 60 / self.args.idle)
 
     @contextlib.contextmanager
     def metering_leader(self, members: BenchmarkCluster, setup: str) -> Iterator[None]:
@@ -283,14 +307,17 @@ class Comparison:
         before = cpu_seconds(leader)
         yield
         cpu = (cpu_seconds(leader) - before) * 60 / self.args.idle
-        self.record(members, Figure(setup, "idle leader, CPU time per minute"), cpu)
+        self.record(
+            members.product, Figure(setup, "idle leader, CPU time per minute"), cpu
+        )
         memory = leader.memory_info().rss / 2**20
-        self.record(members, Figure(setup, "idle leader, memory (RSS)", "MiB"), memory)
+        self.record(
+            members.product, Figure(setup, "idle leader, memory (RSS)", "MiB"), memory
+        )
 
-    def record(self, members: Servers, figure: Figure, value: float) -> None:
-        product = members.product.name
-        print(f"{figure.setup}, {figure.name}, {product}: {value:.3f}", flush=True)
-        self.results.add(figure, product, value)
+    def record(self, product: Product, figure: Figure, value: float) -> None:
+        print(f"{figure.setup}, {figure.name}, {product.name}: {value:.3f}", flush=True)
+        self.results.add(figure, product.name, value)
 
 
 def _wait_until_complete(members: Servers) -> None:
@@ -355,7 +382,9 @@ def parse_arguments() -> argparse.Namespace:
         help="default: all; an empty list measures nothing",
     )
     parser.add_argument("--products", nargs="+", choices=PRODUCTS, default=PRODUCTS)
-    parser.add_argument("--rounds", type=int, default=3, help="of the sample setup")
+    parser.add_argument(
+        "--rounds", type=int, default=3, help="of the applications and the sample"
+    )
     parser.add_argument("--idle", type=int, default=60, help="seconds")
     parser.add_argument(
         "--size", type=float, default=1, help="factor for the size of the busy database"
@@ -367,7 +396,7 @@ def parse_arguments() -> argparse.Namespace:
         help="for results and logs (default: %(default)s)",
     )
     parser.add_argument(
-        "--write", action="store_true", help="update docs/compare.md and README.md"
+        "--write", action="store_true", help="update the manual and the README"
     )
     args = parser.parse_args()
     if min(args.rounds, args.idle, args.size) <= 0:
@@ -388,7 +417,7 @@ def main() -> None:
         selected = [one for one in products if one.name in args.products]
         comparison = Comparison(args, selected, results)
         comparison.run(PARTS if args.parts is None else args.parts)
-    print(f"\n{format_table(results.read())}")
+    print(f"\n{format_paths(results.read())}\n\n{format_table(results.read())}")
     if comparison.failures:
         sys.exit(f"Failed: {'; '.join(comparison.failures)}. See {args.directory}.")
     if args.write:

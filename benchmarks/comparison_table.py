@@ -8,16 +8,13 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.applications.clients import KINDS
+
 ROOT = Path(__file__).parents[1]
 BEGIN, END = "<!-- begin: make bench -->", "<!-- end: make bench -->"
 PRODUCTS = ("Regnal", "Release", "Patroni")
 COLUMNS = (*PRODUCTS, "PostgreSQL alone")
-HEADLINES = {
-    "a switchover is requested": "switchover",
-    "PostgreSQL is killed on the leader": "postmaster killed",
-    "the leader's host is lost": "host lost",
-}
-"""The README's rows, and the figure that each one quotes."""
+APPLICATIONS = "applications"
 
 
 class Figure(NamedTuple):
@@ -25,6 +22,29 @@ class Figure(NamedTuple):
     name: str
     unit: str = "s"
 
+
+def path_figure(path: str, kind: str) -> Figure:
+    return Figure(APPLICATIONS, f"{path}, {kind}")
+
+
+DATABASE = Figure(APPLICATIONS, "the database itself")
+
+HEADLINES = {
+    "the leader's host loses power; clients use HAProxy": [
+        path_figure("libpq through HAProxy", kind) for kind in KINDS
+    ],
+    "the same with PgBouncer": [
+        path_figure("libpq through PgBouncer", kind) for kind in KINDS
+    ],
+    "the same without a proxy, with libpq": [
+        path_figure("libpq with all hosts", kind) for kind in KINDS
+    ],
+    "a switchover is requested; clients use libpq": [Figure("sample", "switchover")],
+    "PostgreSQL is killed on the leader; clients use libpq": [
+        Figure("sample", "postmaster killed")
+    ],
+}
+"""The README's rows. Each quotes the largest of its figures."""
 
 Results = dict[Figure, dict[str, list[float]]]
 """The values of each figure by product."""
@@ -55,40 +75,56 @@ class SavedResults:
 
 def format_table(results: Results) -> str:
     """Return a Markdown table of medians."""
-    figures = sorted(results, key=lambda one: (one.setup != "sample", one))
+    figures = sorted(
+        (one for one in results if one.setup != APPLICATIONS),
+        key=lambda one: (one.setup != "sample", one),
+    )
     rows = [
-        [one.setup, one.name, *(_format_cell(results, one, name) for name in COLUMNS)]
+        [one.setup, one.name, *(_format_cell(results, name, one) for name in COLUMNS)]
         for one in figures
     ]
     return _markdown(["Setup", "Figure", *COLUMNS], rows)
 
 
-def _format_headlines(results: Results) -> str:
-    columns = {
-        f"{product}, {load}": (setup, product)
-        for setup, load in (("sample", "light load"), ("busy", "busy"))
-        for product in ("Regnal", "Patroni")
+def format_paths(results: Results) -> str:
+    """Return a table with a row for each path. Patroni's column has its slowest client."""
+    paths = dict.fromkeys(
+        one.name.rpartition(", ")[0]
+        for one in results
+        if one.setup == APPLICATIONS and one != DATABASE
+    )
+    figures = {DATABASE.name: [DATABASE] * len(KINDS)} | {
+        path: [path_figure(path, kind) for kind in KINDS] for path in paths
     }
     rows = [
         [
-            event,
-            *(
-                _format_cell(results, Figure(setup, name), product)
-                for setup, product in columns.values()
-            ),
+            path,
+            *(_format_cell(results, "Regnal", one) for one in clients),
+            _format_cell(results, "Patroni", *clients),
         ]
-        for event, name in HEADLINES.items()
+        for path, clients in figures.items()
     ]
-    return _markdown(["Event", *columns], rows)
+    return _markdown(["Path", *map(str.title, KINDS), "Patroni, slowest client"], rows)
 
 
-def _format_cell(results: Results, figure: Figure, product: str) -> str:
-    values = results.get(figure, {}).get(product)
-    if not values:
+def _format_headlines(results: Results) -> str:
+    products = ("Regnal", "Patroni")
+    rows = [
+        [event, *(_format_cell(results, product, *figures) for product in products)]
+        for event, figures in HEADLINES.items()
+    ]
+    return _markdown(["Event", *products], rows)
+
+
+def _format_cell(results: Results, product: str, *figures: Figure) -> str:
+    """Return the largest of the figures' medians."""
+    measured = [results.get(figure, {}).get(product, []) for figure in figures]
+    if not all(measured):
         return "\N{EN DASH}"
-    value = statistics.median(values)
-    digits = 0 if figure.unit != "s" else 2 if value < 5 else 1
-    return f"{value:.{digits}f} {figure.unit}".rstrip()
+    value, unit = max(map(statistics.median, measured)), figures[0].unit
+    is_precise = value < 5 and figures[0].setup != APPLICATIONS
+    digits = 0 if unit != "s" else 2 if is_precise else 1
+    return f"{value:.{digits}f} {unit}".rstrip()
 
 
 def _markdown(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
@@ -98,6 +134,7 @@ def _markdown(header: Sequence[str], rows: Sequence[Sequence[str]]) -> str:
 
 def write_documents(results: Results, root: Path = ROOT) -> None:
     _replace(root / "docs/compare.md", format_table(results))
+    _replace(root / "docs/applications.md", format_paths(results))
     _replace(root / "README.md", _format_headlines(results))
 
 

@@ -11,21 +11,19 @@ a standby, so it includes no timeout of a client. The run fails if an acknowledg
 import argparse
 import contextlib
 import functools
-import random
 import statistics
 import sys
-import time
 from dataclasses import replace
 from typing import NamedTuple
 
-import psycopg2
-import urllib3
 import yaml
 
 from benchmarks.cluster import DEFAULT_TIMINGS, Timings, wait_for
+from benchmarks.lost_host import lose_primary, make_primary
 from regnal.bridges.dcs.clock import boottime
 from regnal.bridges.dcs.raft.node import RaftNode
 from regnal.bridges.dcs.raft.settings import raft_settings
+from regnal.cli.sample import RECOMMENDED_SETTINGS
 from regnal.demo.cluster import DemoMember, Document
 from tests.faults.consul_servers import ConsulOnHosts
 from tests.faults.dcs_servers import (
@@ -36,13 +34,9 @@ from tests.faults.dcs_servers import (
     ServerSettings,
     ZooKeeperOnHosts,
 )
-from tests.faults.lab import CreateServers, DCSName, Lab, hold_for, running_lab
+from tests.faults.lab import CreateServers, DCSName, Lab, running_lab
 from tests.faults.nats_servers import NatsOnHosts
-from tests.servers.members import synchronous_standbys
 from tests.servers.variations import Variation
-
-SETTLE_SECONDS = 5.0
-"""Minimum time between the switchover and the fault. A random part of `loop_wait` is added."""
 
 
 class Setup(NamedTuple):
@@ -123,7 +117,7 @@ def measure_outage(case: Case, setup: Setup) -> float:
         variations={Variation.COLOCATED_DCS},
         timings=setup.timings,
     ) as lab:
-        outage = _lose_host(lab, _move_primary_to_dcs_leader(lab))
+        _, outage = lose_primary(lab, _move_primary_to_dcs_leader(lab))
         lab.scenario.wait_for_commits()
         if missing := lab.scenario.writer.missing_rows():
             sys.exit(f"{case.title}: {len(missing)} acknowledged rows were lost")
@@ -132,30 +126,14 @@ def measure_outage(case: Case, setup: Setup) -> float:
 
 
 def _use_sample_settings(member: DemoMember, document: Document) -> None:
-    document["bootstrap"]["dcs"] |= {
-        "synchronous_mode": "quorum",
-        "takeover_after": 2,
-        "maximum_lag_on_failover": 10**15,
-    }
+    document["bootstrap"]["dcs"] |= RECOMMENDED_SETTINGS
 
 
 def _move_primary_to_dcs_leader(lab: Lab) -> DemoMember:
     """Return the member that leads both, after the cluster has settled."""
-    scenario = lab.scenario
-
-    def has_settled() -> bool:
-        return lab.cluster.is_complete() and len(synchronous_standbys(scenario)) == 2
-
     for _ in range(5):
-        scenario.wait("two synchronous standbys", has_settled)
-        primary, target = scenario.leader(), _find_dcs_leader(lab)
-        if primary is not target:
-            body = {"leader": primary.name, "candidate": target.name}
-            url = lab.cluster.url(primary, "switchover")
-            urllib3.request("POST", url, json=body, timeout=60)
-            scenario.wait("two synchronous standbys", has_settled)
-        hold_for(SETTLE_SECONDS + random.uniform(0, lab.timings.loop_wait))
-        if scenario.leader() is target is _find_dcs_leader(lab):
+        make_primary(lab, target := _find_dcs_leader(lab))
+        if lab.scenario.leader() is target is _find_dcs_leader(lab):
             return target
     sys.exit("could not move the primary to the host that leads the DCS")
 
@@ -177,30 +155,6 @@ def _find_raft_leader(member: DemoMember) -> str:
         wait_for("the Raft leader", 30, lambda: node.in_contact)
         assert node._raft is not None
         return str(node._raft._getLeader().host)
-
-
-def _lose_host(lab: Lab, primary: DemoMember) -> float:
-    """Return the seconds until one of the standbys commits."""
-    with contextlib.ExitStack() as cleanup:
-        cursors = []
-        for standby in lab.scenario.replicas():
-            session = psycopg2.connect(lab.cluster.connection_string_to(standby))
-            cleanup.callback(session.close)
-            session.autocommit = True
-            cursors.append(session.cursor())
-        lost_at = time.monotonic()
-        lab.lose_host(primary)
-        wait_for("a commit", 120, lambda: any(map(_commit, cursors)), pause=0.02)
-        return time.monotonic() - lost_at
-
-
-def _commit(cursor: psycopg2.extensions.cursor) -> bool:
-    """Commit a row, or return False if the server is a standby."""
-    cursor.execute("SELECT pg_is_in_recovery()")
-    if cursor.fetchall() == [(True,)]:
-        return False
-    cursor.execute("INSERT INTO regnal_demo VALUES (0)")
-    return True
 
 
 def _cells(case: Case, setup: Setup | None, rounds: int) -> str:

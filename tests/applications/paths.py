@@ -15,16 +15,20 @@ from regnal.demo.cluster import DemoMember, Document
 from tests.applications import virtual_ip
 from tests.applications.clients import KINDS, TABLE, Clients
 from tests.applications.host import ApplicationHost
-from tests.faults.lab import DCSName, Lab, running_lab
+from tests.faults.consul_servers import ConsulOnHosts
+from tests.faults.dcs_servers import DCSOnHosts
+from tests.faults.lab import Lab, running_lab
 from tests.servers.members import may_take_over
 from tests.servers.variations import Variation
+
+CONSUL_DNS = "libpq with Consul DNS"
 
 HEADINGS = {
     "libpq through HAProxy": "HAProxy",
     "libpq through PgBouncer": "PgBouncer",
     "libpq with all hosts": "libpq and psycopg",
     "libpq with a virtual IP address": "Virtual IP address",
-    "libpq with Consul DNS": "Consul DNS",
+    CONSUL_DNS: "Consul DNS",
 }
 """The paths that are a connection string, with the section that has it."""
 
@@ -55,6 +59,11 @@ class Applications:
         self.lab.lose_host(leader)
         virtual_ip.forget_address(leader)
         return leader, now
+
+    def wait_until_connected(self, primary: DemoMember) -> None:
+        """Return when every client works on this member, and the waiting ones wait there."""
+        self.wait_for_commits(primary, 0.0, ("waiting",))
+        self.wait_for_commits(primary, time.monotonic(), ("busy", "new"))
 
     def wait_for_commits(
         self, member: DemoMember, since: float, kinds: tuple[str, ...] = KINDS
@@ -88,7 +97,7 @@ def _configure(member: DemoMember, document: Document) -> None:
 
 @contextlib.contextmanager
 def running_applications(
-    dcs: DCSName, program: str | None = None
+    dcs: type[DCSOnHosts], program: str | None = None
 ) -> Iterator[Applications]:
     """Yield when all clients commit. Only a lab on Consul has the path through its DNS."""
     with contextlib.ExitStack() as cleanup:
@@ -112,15 +121,15 @@ def running_applications(
         )
         haproxy = host.start_haproxy()
         host.start_pgbouncer()
-        if dcs == "consul":
+        if dcs is ConsulOnHosts:
             host.start_dnsmasq()
         strings = {
             path: host.recipe(heading, "text").strip()
             for path, heading in HEADINGS.items()
-            if dcs == "consul" or heading != "Consul DNS"
+            if dcs is ConsulOnHosts or path != CONSUL_DNS
         }
         clients = {path: host.run_libpq(path, dsn) for path, dsn in strings.items()}
         clients |= {JDBC: host.run_jdbc(JDBC), NODE: host.run_node(NODE)}
         applications = Applications(lab, host, haproxy, strings, clients)
-        applications.wait_for_commits(leader, 0.0)
+        applications.wait_until_connected(leader)
         yield applications

@@ -12,6 +12,7 @@ from psycopg2.extensions import make_dsn
 from tests.applications.host import missing_programs
 from tests.applications.paths import execute, running_applications
 from tests.applications.virtual_ip import forget_address
+from tests.faults.dcs_servers import EtcdOnHosts
 from tests.faults.lab import hold_for
 from tests.faults.network import needs_namespaces
 from tests.waiting import TIMEOUT, wait_for
@@ -35,7 +36,7 @@ CREATE TRIGGER stall BEFORE INSERT ON stalling FOR EACH ROW EXECUTE FUNCTION sta
 
 @pytest.fixture(scope="module")
 def shared_applications():
-    with running_applications("etcd3") as running:
+    with running_applications(EtcdOnHosts) as running:
         yield running
 
 

@@ -85,6 +85,14 @@ class DCSOnHosts(ABC):
         """Return the host of the DCS leader."""
         return next(host for host in self.hosts if self._is_leader(host))
 
+    def move_leader_from(self, host: NetworkHost) -> None:
+        """Restart the server on this host if it is the leader."""
+        if self._is_leader(host):
+            self.terminate_on(host)
+            others = [one for one in self.hosts if one is not host]
+            wait_for("another DCS leader", lambda: any(map(self._is_leader, others)))
+            self._start(host)
+
     def kill_leader(self) -> None:
         """Kill the DCS leader with SIGKILL."""
         self.kill_on(self.leader())

@@ -13,8 +13,11 @@ from regnal.demo.binaries import unprivileged_user
 from tests.servers.scratch import SCRATCH
 
 ROOT = Path(__file__).parents[2]
-RELEASE = "0ef17483"
+RELEASE = "b26eee5e"
 """The last release."""
+
+RELEASE_WITHOUT_TERMS = "0ef17483"
+"""The last release that writes no term record."""
 
 ADAPTED_RELEASE = "38cfe64e"
 """The release whose running daemons need the modules in `UPGRADE_ADAPTERS`."""

@@ -16,6 +16,7 @@ from regnal.demo.cluster import DemoCluster, DemoMember, Document, member_pids
 from tests.released.installation import (
     ADAPTED_RELEASE,
     RELEASE,
+    RELEASE_WITHOUT_TERMS,
     installed_release,
     upgrade,
 )
@@ -78,7 +79,7 @@ def test_members_are_upgraded_and_downgraded_one_at_a_time(tmp_path, synchronous
     upgraded = set()
     with (
         DCS_BACKENDS["etcd3"](tmp_path) as dcs,
-        installed_release(RELEASE) as site_packages,
+        installed_release(RELEASE_WITHOUT_TERMS) as site_packages,
     ):
 
         class RollingPair(pair_from(site_packages)):
