@@ -42,6 +42,7 @@ from benchmarks.cluster import (
 from benchmarks.pgbench import under_pgbench
 from regnal.cli.sample import RECOMMENDED_SETTINGS
 from regnal.demo.ports import free_ports
+from tests.servers.haproxy import CONFIGURATION, HAPROXY
 
 CLIENTS = 4
 PAUSE = 0.005
@@ -52,21 +53,6 @@ TARGET_WAIT = 1.0
 
 PATH = f"{os.environ['PATH']}:/usr/sbin"
 PGBOUNCER = shutil.which("pgbouncer", path=PATH)
-HAPROXY = shutil.which("haproxy", path=PATH)
-HAPROXY_CONFIGURATION = """\
-defaults
-    mode tcp
-    timeout client 30m
-    timeout server 30m
-    timeout connect 4s
-    timeout check 5s
-    default-server inter 1s fastinter 500ms fall 2 rise 1 on-marked-down shutdown-sessions
-listen primary
-    bind 127.0.0.1:{port}
-    option httpchk GET /primary
-    http-check expect status 200
-"""
-"""The HAProxy configuration, with the settings of deploy/haproxy/haproxy.cfg."""
 
 
 class Client(threading.Thread):
@@ -161,6 +147,30 @@ def run_pgbouncer(members: BenchmarkCluster, etcd: EtcdCluster) -> Iterator[str]
         yield f"{dsn} dbname=app"
 
 
+def configure_haproxy(members: BenchmarkCluster, port: int) -> str:
+    """Return the shipped configuration for these members, with the primary on `port`."""
+    replicas, statistics_port, role = free_ports(3)
+    text = (
+        CONFIGURATION.read_text()
+        .replace("*:5000", f"127.0.0.1:{port}")
+        .replace("*:5001", f"127.0.0.1:{replicas}")
+        .replace("*:7000", f"127.0.0.1:{statistics_port}")
+        .replace(":7001", f":{role}")
+        .replace("port 7001", f"port {role}")
+    )
+    ports = list(zip(members.postgres_ports, members.rest_ports, strict=True))
+
+    def localize(section: str) -> str:
+        for number, (postgres, rest) in enumerate(ports, 1):
+            # The checks of `listen primary` go to HAProxy itself.
+            check = "" if section.startswith("listen primary") else f" port {rest}"
+            address = f"127.0.0.1:{postgres}{check}"
+            section = section.replace(f"member{number}:5432", address)
+        return section
+
+    return "\n\n".join(map(localize, text.split("\n\n")))
+
+
 @contextlib.contextmanager
 def run_haproxy(members: BenchmarkCluster) -> Iterator[str]:
     """Start an HAProxy that finds the primary by REST health checks, and yield its
@@ -168,20 +178,14 @@ def run_haproxy(members: BenchmarkCluster) -> Iterator[str]:
     """
     assert HAPROXY is not None, "haproxy is not installed"
     (port,) = free_ports(1)
-    servers = "".join(
-        f"    server m{postgres} 127.0.0.1:{postgres} check port {rest}\n"
-        for postgres, rest in zip(
-            members.postgres_ports, members.rest_ports, strict=True
-        )
-    )
     file = members.directory / "haproxy.cfg"
-    file.write_text(HAPROXY_CONFIGURATION.format(port=port) + servers)
+    file.write_text(configure_haproxy(members, port))
     process = subprocess.Popen([HAPROXY, "-q", "-db", "-f", file])
     dsn = f"host=127.0.0.1 port={port} user=postgres password=secret dbname=postgres"
 
     def is_routing_to_primary() -> bool:
         """Return True if HAProxy routes only to the primary. It treats a server as
-        healthy until two checks have failed.
+        healthy until its first check has failed.
         """
         try:
             for _ in range(2 * len(members.postgres_ports)):

@@ -10,6 +10,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.servers.haproxy import CONFIGURATION
+
 ROOT = Path(__file__).parent.parent
 
 pytestmark = [
@@ -25,7 +27,7 @@ set -eux
 mount -t tmpfs tmpfs "$1"
 mkdir "$1/upper" "$1/work" "$1/root"
 mount -t overlay overlay -o "lowerdir=/,upperdir=$1/upper,workdir=$1/work" "$1/root"
-cp "$2"/*.deb "$1/root/tmp/"
+cp "$2"/*.deb "$3" "$1/root/tmp/"
 mount --bind /dev "$1/root/dev"
 exec chroot "$1/root" /bin/sh -eux -c '
 mount -t proc proc /proc
@@ -42,6 +44,7 @@ regnal version | grep -x "regnal ${VERSION%+*}"
 regnal generate-sample-config sample.yml
 regnalctl --help > /dev/null
 regnal manual docs/safety.md > /dev/null
+cmp haproxy.cfg /usr/share/regnal/haproxy.cfg
 regnal demo > demo.txt
 grep "^Rows acknowledged" demo.txt
 dpkg-deb --contents regnal_*_amd64.deb | grep -c "/man1/regnal.*1.gz" | grep -x 2
@@ -67,6 +70,7 @@ regnal version
 
 dpkg --purge regnal-patroni-names regnal
 test ! -e /usr/lib/regnal
+test ! -e /usr/share/regnal
 test ! -e /usr/bin/regnal
 test "$(cat /etc/regnal/regnal.yml)" = "scope: mine"
 test "$(cat /var/lib/postgresql/15/main/PG_VERSION)" = 15
@@ -83,7 +87,7 @@ def test_the_package_is_installed_upgraded_and_removed(tmp_path: Path) -> None:
     result = subprocess.run(
         [
             *("unshare", "--mount", "--pid", "--fork", "--kill-child", "sh", "-c"),
-            *(SCRIPT, "sh", str(copy), str(tmp_path / "dist")),
+            *(SCRIPT, "sh", str(copy), str(tmp_path / "dist"), str(CONFIGURATION)),
         ],
         env={"PATH": os.environ["PATH"], "VERSION": version},
         capture_output=True,

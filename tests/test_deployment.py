@@ -1,12 +1,11 @@
 """Deployment files: the Compose file, service unit, HAProxy and example configurations.
 
 No container engine is needed. The Compose file is validated against its schema, and
-HAProxy checks its own configurations.
+HAProxy checks its own configuration.
 """
 
 import json
 import re
-import shutil
 import subprocess
 import tomllib
 from configparser import ConfigParser
@@ -21,6 +20,7 @@ from packaging.requirements import Requirement
 
 from regnal.configuration.source import ConfigurationSource
 from regnal.runtime.client_options import dcs_options
+from tests.servers.haproxy import CONFIGURATION, HAPROXY
 
 ROOT = Path(__file__).parent.parent
 EXAMPLES = ("regnal0.yml", "regnal1.yml", "regnal2.yml")
@@ -195,18 +195,26 @@ def test_system_psycopg2_satisfies_the_dependency() -> None:
     assert needed.specifier.contains(other["version"])
 
 
-def test_haproxy_accepts_the_example() -> None:
-    assert_haproxy_accepts(ROOT / "examples" / "haproxy.cfg")
+def test_compose_file_uses_the_shipped_haproxy_configuration(
+    compose: dict[str, Any],
+) -> None:
+    (volume,) = compose["services"]["haproxy"]["volumes"]
+    assert ROOT / volume.partition(":")[0] == CONFIGURATION
+    hosts = re.findall(r"^ +server \w+ (\w+):", CONFIGURATION.read_text(), re.M)
+    assert set(hosts) == set(compose["services"]["haproxy"]["depends_on"])
+
+
+def test_rpm_lists_the_shipped_haproxy_configuration() -> None:
+    """No suite builds the RPM, and rpmbuild rejects an installed file that is not listed."""
+    script = (ROOT / "tools" / "install-program").read_text()
+    (directory,) = re.findall(r'"\$2(\S+)/haproxy\.cfg"', script)
+    spec = (ROOT / "deploy" / "rpm" / "regnal.spec").read_text()
+    assert directory in spec.partition("\n%files\n")[2].partition("\n\n")[0].split()
 
 
 @pytest.mark.server
-def test_haproxy_accepts_the_configuration_of_the_compose_file() -> None:
-    assert_haproxy_accepts(ROOT / "deploy" / "haproxy" / "haproxy.cfg")
-
-
-def assert_haproxy_accepts(path: Path) -> None:
-    haproxy = shutil.which("haproxy") or "/usr/sbin/haproxy"
-    checked = subprocess.run(
-        [haproxy, "-c", "-f", str(path)], capture_output=True, text=True, check=False
-    )
+def test_haproxy_accepts_the_shipped_configuration() -> None:
+    assert HAPROXY is not None, "haproxy is not installed"
+    command = [HAPROXY, "-c", "-f", str(CONFIGURATION)]
+    checked = subprocess.run(command, capture_output=True, text=True, check=False)
     assert checked.returncode == 0, checked.stdout + checked.stderr

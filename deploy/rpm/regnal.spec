@@ -48,6 +48,7 @@ while read -r target link; do ln -s "../${target#usr/}" "%{buildroot}/$link"; do
 /usr/lib/regnal
 /usr/lib/systemd/system/*
 /usr/share/man/man1/regnal*
+/usr/share/regnal
 
 %files patroni-names
 /usr/bin/patroni*
