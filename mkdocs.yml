@@ -38,6 +38,7 @@ nav:
       - Maintenance and monitoring: operate.md
       - Other ways to install: install.md
       - Migrating from Patroni: migrate.md
+      - Connecting applications: applications.md
       - Configuration: configuration.md
       - Choosing and operating a DCS: stores.md
       - Backups: backups.md

@@ -16,6 +16,12 @@ PAGES_BY_TEST = {
         f"{LOST_HOST}[raft]": "stores",
         f"{LOST_HOST}[nats_kv]": "stores",
     },
+    "applications/test_recipes.py": {
+        "test_no_client_hangs_after_a_silent_loss_of_the_leader": "applications poolers",
+        "test_long_queries_and_stalled_bulk_loads_continue": "applications",
+        "test_sessions_survive_a_stall_of_one_second": "applications",
+        "test_sessions_survive_a_restart_of_the_leaders_daemon": "applications",
+    },
     "faults/test_rounds.py": {
         "test_nothing_acknowledged_is_lost_in_synchronous_mode[partition]": "safety",
     },

@@ -14,7 +14,12 @@ from xdist.remote import Producer
 from xdist.scheduler import LoadFileScheduling
 from xdist.workermanage import WorkerController
 
-CLUSTER_TESTS = ("tests/scenarios/test_", "tests/faults/", "tests/contract/")
+CLUSTER_TESTS = (
+    "tests/scenarios/test_",
+    "tests/faults/",
+    "tests/contract/",
+    "tests/applications/",
+)
 """Path prefixes of the tests that run whole clusters. They start first."""
 
 CONTRACT_TESTS = ("tests/contract/",)

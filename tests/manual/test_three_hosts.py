@@ -1,5 +1,5 @@
-"""Run the commands of docs/start.md, poolers.md, migrate.md and operate.md verbatim on
-fresh Debian machines."""
+"""Run the commands of docs/start.md, applications.md, poolers.md, migrate.md and operate.md
+verbatim on fresh Debian machines."""
 
 import re
 import subprocess
@@ -24,6 +24,7 @@ WantedBy=multi-user.target
 """
 
 LIST = "regnalctl -c /etc/regnal/regnal.yml list"
+TAKEOVER_IS_POSSIBLE = "Takeover: after the leader is unresponsive for 2 s"
 SKIPPED_SECTIONS = {
     "Preventive checks": "doctor reports warnings in a container",
     "Save data that exists on only one member": "needs a member that has such rows",
@@ -194,19 +195,24 @@ def client(
     client.stop()
 
 
-def test_haproxy_routes_to_the_primary(group: MachineGroup, client: Client) -> None:
-    heading = "5. A client that finds the primary"
-    (file,) = blocks_under("start.md", heading, "haproxy")
-    install, use = blocks_under("start.md", heading)[3:5]
+@pytest.fixture(scope="module")
+def haproxy_host(group: MachineGroup, client: Client) -> Machine:
+    """The client's host, after the recipe of docs/applications.md."""
+    (install,) = blocks_under("applications.md", "HAProxy")
     machine = group.machines["client"]
-    machine.run(install)
-    machine.write("/etc/haproxy/haproxy.cfg", group.localize(file))
+    machine.receive(any_member(group).root / "usr/share/regnal/haproxy.cfg")
+    machine.run(group.localize(install))
     machine.run("echo '*:*:*:app:change-me-3' > ~/.pgpass; chmod 600 ~/.pgpass")
-    restart, command = use.splitlines()
-    machine.run(restart)
+    return machine
+
+
+def test_haproxy_routes_to_the_primary(
+    group: MachineGroup, haproxy_host: Machine
+) -> None:
+    command = blocks_under("start.md", "5. A client that finds the primary")[3].strip()
     wait_for(
         "HAProxy",
-        lambda: leader(group).address in machine.run(f"{command} || true"),
+        lambda: leader(group).address in haproxy_host.run(f"{command} || true"),
     )
 
 
@@ -338,6 +344,40 @@ def test_migration_to_patroni_and_back(group: MachineGroup, client: Client) -> N
         former.run(change)
         wait_until_complete(group)
     client.is_writing()
+
+
+def test_last_step_of_a_migration_enables_early_takeover(
+    group: MachineGroup, haproxy_host: Machine, tmp_path: Path
+) -> None:
+    (enable,) = blocks_under("migrate.md", "Enable synchronous mode and early takeover")
+    load, _, explain, measure = blocks_under("migrate.md", "Test the loss of a host")
+    disable = (
+        "regnalctl edit-config --force -s synchronous_mode=off -s takeover_after=null"
+    )
+    lost = leader(group)
+    lost.run(with_exports(disable))
+    wait_for("asynchronous mode", lambda: "Quorum Standby" not in lost.run(LIST))
+    lost.run(with_exports(enable))
+    wait_for("early takeover", lambda: TAKEOVER_IS_POSSIBLE in lost.run(LIST))
+
+    rows = tmp_path / "rows"
+    writer = haproxy_host.run_in_background(f"echo $$ > /run/drill.pid\n{load}", rows)
+    try:
+        wait_for("a row", lambda: lost.address in rows.read_text())
+        successors = [one.address for one in members(group) if one is not lost]
+        lost.lose_power()
+        wait_for(
+            "a row on the successor",
+            lambda: set(successors) & set(rows.read_text().split()),
+        )
+    finally:
+        haproxy_host.run("kill $(cat /run/drill.pid)")
+        writer.wait()
+    report = any_member(group).run(with_exports(explain))
+    lost.switch_on()
+    assert f"host of {lost.name} was lost" in report, report
+    assert "00:00:" in haproxy_host.run(f"{load.splitlines()[0]}\n{measure}")
+    wait_until_complete(group)
 
 
 def substitute_member_names(text: str, first: Machine, second: Machine) -> str:
