@@ -5,6 +5,7 @@ import json
 import urllib3
 
 from regnal.demo.cluster import Document
+from tests.faults.certificates import Certificates
 from tests.faults.dcs_servers import CLIENT_PORT, ELECTION_PORT, PEER_PORT, DCSOnHosts
 from tests.faults.network import NetworkHost
 from tests.servers.consul import BINARY
@@ -40,7 +41,9 @@ class ConsulOnHosts(DCSOnHosts):
         }
         file = self._folder / f"{host.name}.json"
         file.write_text(json.dumps(configuration))
-        return [str(BINARY), "agent", f"-config-file={file}"]
+        # The agents check the members' REST APIs, which may use TLS.
+        trust = f"SSL_CERT_FILE={Certificates(self._folder.parent).authority}"
+        return ["env", trust, str(BINARY), "agent", f"-config-file={file}"]
 
     def _is_leader(self, host: NetworkHost) -> bool:
         url = f"http://{host.address}:{CLIENT_PORT}/v1/status/leader"

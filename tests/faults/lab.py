@@ -216,6 +216,7 @@ def running_lab(
         network = cleanup.enter_context(Network())
         names = [f"pg{number}" for number in range(1, member_count + 1)]
         hosts = {name: network.add(name) for name in names}
+        certificates = Certificates.create(directory, hosts.values()) if tls else None
         servers = _dcs_servers(
             dcs, directory / "dcs", network, variations, may_be_slow=may_be_slow
         )
@@ -227,7 +228,6 @@ def running_lab(
             servers.start()
 
         clocks = {name: directory / f"{name}.clock" for name in hosts}
-        certificates = Certificates.create(directory, hosts.values()) if tls else None
 
         def amend_all(member: DemoMember, document: Document) -> None:
             if servers is not None:
