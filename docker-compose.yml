@@ -111,6 +111,7 @@ services:
     restart: unless-stopped
     networks: [cluster]
     depends_on: [member1, member2, member3]
+    environment: {FOLLOW_DNS: "1"}
     volumes:
       - ./deploy/haproxy/haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro
     ports:

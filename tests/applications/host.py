@@ -12,7 +12,7 @@ import psycopg2
 import yaml
 from psycopg2.extensions import connection, parse_dsn
 
-from regnal.demo.binaries import User, unprivileged_user
+from regnal.demo.binaries import User, postgres_directory, unprivileged_user
 from regnal.demo.cluster import SCOPE
 from tests.applications.clients import Clients
 from tests.faults.certificates import Certificates
@@ -117,22 +117,27 @@ class ApplicationHost:
         lines = lines.replace("/var/lib/regnal/pgbouncer.ini", str(include))
         settings = PGBOUNCER_SETTINGS.format(folder=self._folder) + lines
         self._write("users", '"{user}" "{password}"\n'.format(**self._account))
-        files = (
-            self._write("pooler.yml", yaml.safe_dump(agent)),
-            self._write("pgbouncer.ini", settings),
-        )
+        self._write("pooler.yml", yaml.safe_dump(agent))
+        file = self._write("pgbouncer.ini", settings)
         user.chown_tree(self._folder)
-        command = (sys.executable, "-m", "regnal", "pooler", "-c", str(files[0]))
-        self._start("agent", *command, user=user)
+        self.start_agent()
         wait_for("the included file", include.exists)
-        self._start("pgbouncer", str(PGBOUNCER), str(files[1]), user=user)
+        self._start("pgbouncer", str(PGBOUNCER), str(file), user=user)
+
+    def start_agent(self) -> None:
+        command = ("-m", "regnal", "pooler", "-c", str(self._folder / "pooler.yml"))
+        self.agent = self._start(
+            "agent", sys.executable, *command, user=unprivileged_user()
+        )
 
     def connect_to_pgbouncer(self, database: str) -> connection:
         """Connect from this process, through PgBouncer's Unix socket."""
         account = {name: self._account[name] for name in ("user", "password")}
-        return psycopg2.connect(
+        session = psycopg2.connect(
             host=self._folder, port=6432, dbname=database, **account
         )
+        self._cleanup.callback(session.close)  # PgBouncer's shutdown can wait for it.
+        return session
 
     def start_dnsmasq(self) -> None:
         """Make the clients that start later resolve names through Consul."""
@@ -165,6 +170,10 @@ class ApplicationHost:
     def start_stalled_load(self, dsn: str) -> "subprocess.Popen[bytes]":
         program = str(PROGRAMS / "stalled_load.py")
         return self._start("loads", sys.executable, program, dsn)
+
+    def start_query(self, dsn: str, query: str) -> "subprocess.Popen[bytes]":
+        psql = str(postgres_directory() / "psql")
+        return self._start("queries", psql, "-X", "-c", query, dsn)
 
     def _write(self, name: str, text: str) -> Path:
         (self._folder / name).write_text(text)

@@ -1,4 +1,4 @@
-"""The shipped HAProxy configuration finds members by name, wherever the name is defined."""
+"""The shipped HAProxy configuration finds members by name, and follows DNS if asked to."""
 
 import contextlib
 import csv
@@ -28,14 +28,16 @@ DEFAULT_HOLD = 30
 """Seconds after which HAProxy would disable a server that the name server does not know."""
 
 
-def test_names_from_any_name_server_or_the_hosts_file_stay_in_use(tmp_path):
+@pytest.mark.parametrize("follows", [False, True])
+def test_names_from_any_name_server_or_the_hosts_file_stay_in_use(tmp_path, follows):
     (tmp_path / "resolv.conf").write_text("nameserver 127.0.0.1\n")
     (tmp_path / "hosts").write_text("127.0.0.21 member1\n")
     zone = tmp_path / "zone"
     zone.write_text("127.0.0.22 member2\n")
     file = tmp_path / "haproxy.cfg"
     legends = "stats enable\n    stats show-legends"
-    file.write_text(CONFIGURATION.read_text().replace("stats enable", legends))
+    text = CONFIGURATION.read_text().replace("stats enable", legends)
+    file.write_text(text if follows else text.replace("20d", "1s"))
 
     with Network() as network, contextlib.ExitStack() as cleanup:
         host = network.add("app")
@@ -67,11 +69,14 @@ def test_names_from_any_name_server_or_the_hosts_file_stay_in_use(tmp_path):
 
         options = ("--no-daemon", "--no-resolv", "--no-hosts", "--local=//")
         names = start("dnsmasq", *options, "--conf-file=", f"--addn-hosts={zone}")
-        start(HAPROXY, "-db", "-q", "-f", file)
+        start("env", *["FOLLOW_DNS=1"] * follows, HAPROXY, "-db", "-q", "-f", file)
         wait_for(
             "HAProxy", lambda: addresses() == ["127.0.0.21:5432", "127.0.0.22:5432"]
         )
         hold_for(DEFAULT_HOLD + 5)
+        assert addresses() == ["127.0.0.21:5432", "127.0.0.22:5432"]
+        if not follows:
+            return
         zone.write_text("127.0.0.32 member2\n127.0.0.33 member3\n")
         names.send_signal(signal.SIGHUP)
         moved = ["127.0.0.21:5432", "127.0.0.32:5432", "127.0.0.33:5432"]

@@ -65,6 +65,14 @@ def test_no_client_hangs_after_a_silent_loss_of_the_leader(applications):
     applications.wait_for_commits(successor, since)
 
 
+def test_no_client_hangs_if_the_pooler_agent_starts_after_the_failover(applications):
+    applications.host.agent.kill()
+    lost, since = applications.lose_leader()
+    successor = applications.lab.scenario.wait_for_another_leader(lost)
+    applications.host.start_agent()
+    applications.wait_for_commits(successor, since)
+
+
 def ask_for_the_member(session):
     """Return a future for the server's name. The transaction stays open."""
 
@@ -139,6 +147,29 @@ def test_sessions_survive_a_restart_of_the_leaders_daemon(applications):
     assert scenario.leader() is leader
     scenario.ctl("resume", "--wait")
     assert ended_sessions(applications, since) == {}
+    assert applications.clients["libpq through HAProxy"].errors("new", since) == []
+
+
+def test_readers_survive_a_restart_of_the_standbys_daemons(applications):
+    scenario, host = applications.lab.scenario, applications.host
+    dsn = applications.connection_strings["libpq through HAProxy"]
+    dsn = make_dsn(dsn, port=5001, target_session_attrs="standby")
+    reader = host.start_query(dsn, "SELECT pg_sleep(3600)")
+    query = "SELECT 1 FROM pg_stat_activity WHERE query = 'SELECT pg_sleep(3600)'"
+
+    def servers():
+        return [one for one in scenario.replicas() if scenario.sql(one, query)]
+
+    wait_for("the reader", servers)
+    (standby,) = servers()
+    scenario.ctl("pause", "--wait")
+    scenario.cluster.stop_daemon(standby)
+    hold_for(1)
+    scenario.cluster.start(standby)
+    scenario.wait_until_healthy()
+    scenario.ctl("resume", "--wait")
+    assert reader.poll() is None
+    scenario.sql(standby, query.replace("1", "pg_terminate_backend(pid)", 1))
 
 
 def test_proxies_end_the_sessions_of_a_frozen_host(applications):

@@ -236,7 +236,7 @@ class PoolerAgent:
             self._retargeted.set()
             if primary is not None:
                 former, self._writers_on = self._writers_on, primary.name
-                if former not in (None, primary.name):
+                if former != primary.name:
                     await self._stale.end_writers(primary)
 
     async def _end_stale_readers(self) -> None:
