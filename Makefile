@@ -122,7 +122,7 @@ deb:  ## build a package of HEAD for this system in dist/
 packages:  ## build packages for Debian 12 and 13, Ubuntu 24.04 and Red Hat, and a single file, in dist/
 	@tools/build-packages dist debian12 debian13 ubuntu24.04 rpm file
 
-bench: servers  ## compare outages and idle cost with the last release and Patroni (about 20 minutes)
+bench: servers  ## compare outages and idle cost with the last release and Patroni (about 30 minutes)
 	$(BIN)/python -m benchmarks.compare_patroni --patroni $(VENV)-peer $(ARGS)
 
 # Shorthands for subsets of the suites above, which `make help` omits.
