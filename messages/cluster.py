@@ -63,6 +63,16 @@ class SlotAtRisk(Value):
     why: str
 
 
+class MemberRisk(Value):
+    """A condition of a member that will stop writes, or make it a bad leader."""
+
+    code: str
+    text: str
+    """One short sentence without the member's name, such as "its certificate expires on 1 May"."""
+
+    remedy: str
+
+
 class MemberView(Value):
     """The status that a member published in its member key."""
 
@@ -125,6 +135,9 @@ class MemberView(Value):
     """Logical slots that a failover to this member would lose. On the leader, the slots
     that any failover would lose (Regnal extension).
     """
+
+    risks: tuple[MemberRisk, ...] = ()
+    """The results of the member's periodic checks (Regnal extension)."""
 
     citus_problems: tuple[str, ...] = ()
     """On the leader of a Citus group, what is wrong with the metadata of Citus (Regnal
@@ -347,12 +360,23 @@ class SlotPosition(Value):
     lsn: LSN
 
 
+class KnownMember(Value):
+    """A member that has belonged to the cluster, whether or not it has a key now."""
+
+    name: MemberName
+    api_url: str | None = None
+    site: str | None = None
+
+
 class LeaderStatus(Value):
     """The `status` key, which holds the leader's last published LSN and its slots."""
 
     optime: LSN
     slots: tuple[SlotPosition, ...] = ()
     retain_slots: tuple[str, ...] = ()
+    roster: tuple[KnownMember, ...] = ()
+    """The members that the leaders have seen, except for retired ones (Regnal extension)."""
+
     left_by: MemberName | None = None
     """The leader that shut down cleanly at `optime` and might return with commits that
     no other member has. None if the key's writer still leads or did not shut down

@@ -109,11 +109,12 @@ class Callbacks(Value):
     pre_promote: bool = False
 
 
-PROTOCOL = 5
+PROTOCOL = 6
 """Version of the protocol between Regnal members.  From 2 on, a standby reports when it has left
 a deposed leader, and heartbeats are signed with the cluster key.  From 3 on, standbys check that
 their takeover votes can reach each other.  From 4 on, a primary publishes the LSN at which its
-timeline began.  From 5 on, members keep the term record."""
+timeline began.  From 5 on, members keep the term record.  From 6 on, the leader keeps the roster
+of members, and members publish their risks."""
 
 
 class Settings(Value):
@@ -190,6 +191,7 @@ class Settings(Value):
     slots: tuple[PermanentSlot, ...] = ()
     ignore_slots: tuple[SlotMatcher, ...] = ()
     member_slots_ttl: Seconds = 1800
+    retired_members: tuple[MemberName, ...] = ()
 
     use_pg_rewind: bool = False
     remove_data_directory_on_rewind_failure: bool = False

@@ -17,7 +17,7 @@ from regnal.bridges.dcs.json_values import (
     replace_surrogates,
 )
 from regnal.messages.base import MemberName
-from regnal.messages.cluster import MemberView, SlotAtRisk, Tags
+from regnal.messages.cluster import MemberRisk, MemberView, SlotAtRisk, Tags
 
 
 @lru_cache(maxsize=256)  # most keys are unchanged between snapshots
@@ -58,6 +58,7 @@ def parse_member(name: MemberName, text: str) -> MemberView:
         trouble=as_text(data.get("trouble")),
         trouble_code=as_text(data.get("trouble_code")),
         slots_at_risk=_slots_at_risk(data.get("slots_at_risk")),
+        risks=_risks(data.get("risks")),
         citus_problems=_texts(data.get("citus_problems")),
         no_takeover=as_text(data.get("no_takeover")),
         no_failover=as_text(data.get("no_failover")),
@@ -140,6 +141,16 @@ def _slots_at_risk(value: Any) -> tuple[SlotAtRisk, ...]:
     return tuple(
         SlotAtRisk(name=replace_surrogates(name), why=as_text(why) or "")
         for name, why in sorted(slots.items())
+    )
+
+
+def _risks(value: Any) -> tuple[MemberRisk, ...]:
+    return tuple(
+        MemberRisk(code=code, text=text, remedy=as_text(one.get("remedy")) or "")
+        for one in (value if isinstance(value, list) else ())
+        if isinstance(one, dict)
+        and (code := as_text(one.get("code")))
+        and (text := as_text(one.get("text")))
     )
 
 
