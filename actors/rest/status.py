@@ -8,7 +8,6 @@ from typing import Any
 
 from regnal.actors.rest.state import RestState, ScheduledRestart
 from regnal.actors.shared.cross_site import REMOTE_MODES
-from regnal.actors.shared.early_takeover import early_takeover_status
 from regnal.actors.shared.failover_forecast import are_commits_remote
 from regnal.actors.shared.member_status import MemberStatus
 from regnal.messages.base import LSN, JsonText, WallTime
@@ -292,7 +291,7 @@ def metrics(rest: RestState) -> JsonText:
         values |= _server_metrics(status)
     if rest.postgres is not None:
         values["patroni_pending_restart"] = int(rest.postgres.pending_restart)
-    values |= _takeover_metrics(rest) | _backup_metrics(rest) | _citus_metrics(rest)
+    values |= _backup_metrics(rest) | _citus_metrics(rest)
     values |= _site_metrics(rest)
     if settings is not None:
         listed = view.failsafe if view is not None and view.failsafe else ()
@@ -307,22 +306,6 @@ def metrics(rest: RestState) -> JsonText:
             "patroni_failover_priority": tags.failover_priority if tags.may_lead else 0,
         }
     return json.dumps(values)
-
-
-def _takeover_metrics(rest: RestState) -> dict[str, float | str]:
-    """Return the early takeover metrics, only on the leader and if `takeover_after` is
-    set.
-    """
-    settings, view = rest.settings, rest.cluster
-    if settings is None or view is None or view.leader_name != rest.member:
-        return {}
-    if settings.takeover_after is None and settings.no_takeover is None:
-        return {}
-    found = early_takeover_status(view)
-    return {
-        "regnal_takeover_possible": int(found.after is not None),
-        "regnal_takeover_hindrance": found.blocker,
-    }
 
 
 def _site_metrics(rest: RestState) -> dict[str, float | str]:

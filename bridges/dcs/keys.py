@@ -32,6 +32,7 @@ from regnal.messages.cluster import (
     FailsafeMember,
     FirstStandbys,
     HistoryLine,
+    KnownMember,
     LeaderStatus,
     LeaderView,
     MemberView,
@@ -223,6 +224,8 @@ def status_document(status: LeaderStatus) -> JsonText:
         fields["slots"] = {slot.name: slot.lsn for slot in status.slots}
     if status.retain_slots:
         fields["retain_slots"] = list(status.retain_slots)
+    if status.roster:
+        fields["roster"] = [one.model_dump(exclude_none=True) for one in status.roster]
     if status.left_by is not None:
         fields["left_by"] = status.left_by
     if status.switch_lsn is not None:
@@ -366,8 +369,21 @@ def _parse_status(key: StoredKey | None) -> LeaderStatus | None:
         )
         if isinstance(retained, list)
         else (),
+        roster=_parse_roster(value.get("roster")),
         left_by=as_text(value.get("left_by")),
         switch_lsn=_parse_padding(value.get("padding"), value.get("optime")),
+    )
+
+
+def _parse_roster(value: Any) -> tuple[KnownMember, ...]:
+    return tuple(
+        KnownMember(
+            name=name,
+            api_url=as_text(one.get("api_url")),
+            site=as_text(one.get("site")),
+        )
+        for one in (value if isinstance(value, list) else ())
+        if isinstance(one, dict) and (name := as_text(one.get("name")))
     )
 
 

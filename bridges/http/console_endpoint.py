@@ -3,10 +3,11 @@
 import asyncio
 import json
 import logging
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any, Protocol
 
 from regnal.bridges.http.responses import JSON, Response, text
+from regnal.bridges.metric import Measurement
 from regnal.messages.base import JsonText, Seconds
 
 logger = logging.getLogger(__name__)
@@ -37,6 +38,10 @@ class ConsoleSource(Protocol):
 
     async def refresh_incidents(self) -> None:
         """Query the other members for their incidents, unless that was done recently."""
+        ...
+
+    def measurements(self) -> Sequence[Measurement]:
+        """Return the metrics of the cluster's verdict. This is fast and thread-safe."""
         ...
 
     def trends(self, minutes: int) -> Mapping[str, Any]: ...

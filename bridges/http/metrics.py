@@ -139,15 +139,6 @@ METRICS = (
     ),
 )
 
-TAKEOVER_POSSIBLE = Metric(
-    "regnal_takeover_possible",
-    "gauge",
-    "Value is 1 if standbys may replace this leader before its lease expires, 0 if they must wait for it to expire.",
-)
-"""Reported by a leader with `takeover_after`. The `why` label names what prevents a
-takeover.
-"""
-
 COMMITS_CROSS_SITE = Metric(
     "regnal_commits_cross_site",
     "gauge",
@@ -198,14 +189,10 @@ def snapshot_metrics(snapshot: StatusSnapshot) -> Sequence[Measurement]:
         for one in (*BACKUP_METRICS, CITUS_PROBLEMS, COMMITS_CROSS_SITE)
         if one.name in values
     ]
-    for metric, reason in (
-        (TAKEOVER_POSSIBLE, "regnal_takeover_hindrance"),
-        (BACKUPS_IN_ORDER, "regnal_backups_trouble"),
-    ):
-        value, why = values.get(metric.name), values.get(reason)
-        if value is not None:
-            sample = Sample(value, {"why": why} if why else {})
-            found.append(Measurement(metric, (sample,)))
+    if BACKUPS_IN_ORDER.name in values:
+        why = values.get("regnal_backups_trouble")
+        sample = Sample(values[BACKUPS_IN_ORDER.name], {"why": why} if why else {})
+        found.append(Measurement(BACKUPS_IN_ORDER, (sample,)))
     return found
 
 

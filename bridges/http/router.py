@@ -200,7 +200,8 @@ class RestRouter:
     def measurements(self) -> Sequence[Measurement]:
         """Return the values of GET /metrics."""
         more = self._more_metrics() if self._more_metrics is not None else ()
-        return [*snapshot_metrics(self._served.snapshot), *more]
+        verdict = self._console.measurements() if self._console is not None else ()
+        return [*snapshot_metrics(self._served.snapshot), *verdict, *more]
 
     def is_alive(self) -> bool:
         served = self._served

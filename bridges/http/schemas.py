@@ -248,6 +248,23 @@ _RESPONSES: Mapping[str, Schema] = {
                 incident=typed("string|null", "Its unacknowledged incident."),
             )
         ),
+        verdict=_object(
+            "level leader_loss findings",
+            level=typed("string", "`safe`, `at_risk` or `down`."),
+            leader_loss=typed(
+                "string|null", "What the loss of the leader's host would cost."
+            ),
+            findings=array(
+                _object(
+                    "code severity subject text remedy",
+                    code=STRING,
+                    severity=typed("string", "`note`, `warning` or `critical`."),
+                    subject=typed("string", "A member, a feature, or `cluster`."),
+                    text=STRING,
+                    remedy=STRING,
+                )
+            ),
+        ),
         lease_left=typed("number|null", "Seconds until the leader lease expires."),
         heartbeat_age=typed("number", "Seconds since the last `loop_wait` cycle."),
         ttl=typed("number"),

@@ -393,6 +393,13 @@ CLUSTER: dict[str, Node] = {
             "retained WAL uses disk space."
         ),
     ),
+    "retired_members": Items(
+        Option(Text()),
+        description=(
+            "The members that are gone for good. The cluster forgets them, and no longer "
+            "reports them as absent."
+        ),
+    ),
     "slots": Section(
         others=_SLOT,
         description=(

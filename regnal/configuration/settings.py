@@ -143,6 +143,7 @@ def _derived_fields(document: Document) -> dict[str, Any]:
             PermanentSlot(name=name, **slot)
             for name, slot in document.get("slots", {}).items()
         ),
+        "retired_members": tuple(document.get("retired_members", ())),
         "ignore_slots": tuple(
             SlotMatcher(**matcher) for matcher in document.get("ignore_slots", [])
         ),

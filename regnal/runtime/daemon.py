@@ -66,9 +66,9 @@ from regnal.runtime.bus import Bus
 from regnal.runtime.client_options import ctl_options, dcs_options
 from regnal.runtime.clock_skew import RemoteClocks
 from regnal.runtime.configuration_bridge import ConfigurationBridge
-from regnal.runtime.console.shared_hosts import configured_dcs_hosts, ensemble_hosts
 from regnal.runtime.console.source import ClusterConsole
 from regnal.runtime.console.survey import member_fetcher
+from regnal.runtime.dcs_servers import dcs_layout
 from regnal.runtime.decision_log import DecisionLogger
 from regnal.runtime.dynamic_validation import dynamic_configuration_error
 from regnal.runtime.dynamic_warnings import dynamic_configuration_warnings
@@ -145,8 +145,7 @@ class Daemon:
         self._logs = logs
         self._arena_max = os.environ.get("PG_MALLOC_ARENA_MAX")
         self._client = ctl_options(effective)
-        self._dcs_hosts = configured_dcs_hosts(dcs_options(effective))
-        self._ensemble = ensemble_hosts(dcs_options(effective))
+        self._dcs_layout = dcs_layout(dcs_options(effective))
         self._settings = effective.settings
         self._journal = open_journal(effective)
         self._clocks = RemoteClocks(self._journal.stamper)
@@ -353,8 +352,7 @@ class Daemon:
         if isinstance(self._dcs_client, ReconfigurableDCS):
             try:
                 self._dcs_client.reconfigure(dcs_options(effective).options)
-                self._dcs_hosts = configured_dcs_hosts(dcs_options(effective))
-                self._ensemble = ensemble_hosts(dcs_options(effective))
+                self._dcs_layout = dcs_layout(dcs_options(effective))
             except DCSMisconfigured as error:
                 logger.error(
                     "Could not apply the new DCS options; keeping the old ones: %s",
@@ -455,12 +453,11 @@ class Daemon:
                 lambda: self._bus.facts,
                 member_fetcher(lambda: self._client),
                 boot_clock,
-                lambda: self._dcs_hosts,
+                lambda: self._dcs_layout,
                 lambda: (
                     isinstance(self._dcs_client, EmbeddedDCS)
                     and self._dcs_client.lacks_spare_voter()
                 ),
-                lambda: self._ensemble,
             ),
         )
 

@@ -40,9 +40,9 @@ from regnal.runtime.build_info import boot_id, versions
 from regnal.runtime.bus import Bus
 from regnal.runtime.client_options import ctl_options, dcs_options
 from regnal.runtime.clock_skew import RemoteClocks
-from regnal.runtime.console.shared_hosts import configured_dcs_hosts, ensemble_hosts
 from regnal.runtime.console.source import ClusterConsole
 from regnal.runtime.console.survey import member_fetcher
+from regnal.runtime.dcs_servers import dcs_layout
 from regnal.runtime.explain_process import Explainer
 from regnal.runtime.lazy_imports import (
     LazyEventSource,
@@ -102,13 +102,12 @@ class Observer:
             effective, identity, directory, self._journal
         )
         client = ctl_options(effective)
-        dcs_hosts = configured_dcs_hosts(dcs_options(effective))
+        layout = dcs_layout(dcs_options(effective))
         self._console = ClusterConsole(
             lambda: bus.facts,
             member_fetcher(lambda: client),
             boot_clock,
-            lambda: dcs_hosts,
-            ensemble=lambda: ensemble_hosts(dcs_options(effective)),
+            lambda: layout,
         )
         self._status_bridges = self._create_status_bridges(effective, directory, listen)
         self._bridges: tuple[Bridge, ...] = (
@@ -176,7 +175,10 @@ class Observer:
             effective.settings,
             lambda: self._bus.facts,
             lambda: incidents.incidents,
-            lambda: publisher_metrics((*self._publishers, *senders)),
+            lambda: [
+                *self._console.measurements(),
+                *publisher_metrics((*self._publishers, *senders)),
+            ],
             self._console.details,
         )
         self._bus.listen(incidents.receive)

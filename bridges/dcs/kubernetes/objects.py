@@ -163,7 +163,7 @@ def status_annotations(document: JsonText) -> Annotations:
     parsed = parse_object(document)
     return {
         name: _text(parsed[name]) if name in parsed else None
-        for name in (*STATUS_FIELDS, "left_by", "padding")
+        for name in (*STATUS_FIELDS, "roster", "left_by", "padding")
     }
 
 
@@ -246,7 +246,7 @@ def address_of(pod: Mapping[str, Any], ip: str | None) -> Mapping[str, Any]:
 
 def _status_document(annotations: Mapping[str, str]) -> JsonText:
     fields: dict[str, Any] = {"optime": parse(annotations["optime"])}
-    for name in ("slots", "retain_slots", "padding"):
+    for name in ("slots", "retain_slots", "roster", "padding"):
         if name in annotations:
             fields[name] = parse(annotations[name])
     if "left_by" in annotations:

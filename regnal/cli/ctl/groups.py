@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from regnal.messages.cluster import ClusterView, MemberView
+from regnal.runtime.client_options import DCSOptions
 
 GROUP_REQUIRED = "For Citus clusters the --group must me specified"
 """The text is that of patronictl, including its misspelling."""
@@ -22,6 +23,7 @@ class Groups(NamedTuple):
     views: Mapping[int | None, ClusterView]
     """The snapshots in ascending order of group. A cluster without Citus has the one key None."""
 
+    dcs: DCSOptions
     spans_all: bool = False
     """True if these are all groups of a Citus cluster, of which there may be none."""
 

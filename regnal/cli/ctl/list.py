@@ -9,7 +9,6 @@ from typing import Any, TypeVar
 
 import click
 
-from regnal.actors.shared.early_takeover import early_takeover_status
 from regnal.actors.shared.upgrade import describe_upgrade
 from regnal.cli.ctl.groups import Groups
 from regnal.cli.ctl.invocation import is_patronictl
@@ -18,6 +17,7 @@ from regnal.cli.ctl.member_rows import (
     CLUSTER_COLUMN,
     GROUP_COLUMN,
     StatusAge,
+    absent_rows,
     as_tree,
     cluster_title,
     columns_for,
@@ -27,12 +27,17 @@ from regnal.cli.ctl.member_rows import (
 )
 from regnal.cli.ctl.member_selection import group_option
 from regnal.cli.ctl.session import CtlSession, GroupsHandle, pass_session
-from regnal.cli.ctl.settings import ClusterSettings, dynamic_configuration
+from regnal.cli.ctl.settings import ClusterSettings
+from regnal.cli.ctl.verdict_lines import (
+    describe_problems,
+    describe_sites,
+    describe_takeover,
+    describe_verdict,
+    judge,
+)
 from regnal.cli.table import FORMATS, Format, print_table
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView
-from regnal.runtime.client_options import DCSOptions
-from regnal.runtime.member_warnings import member_problem
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -126,7 +131,7 @@ def list_command(
                 ages=_ask_ages(session, groups, output, age),
                 write_blocker=cluster.find_write_blocker() if is_table else None,
                 last_changes=_ask_last_changes(session, groups) if is_table else None,
-                dcs=None if is_patronictl() else cluster.cluster.dcs.options,
+                with_verdict=not is_patronictl(),
             )
 
     if clusters:
@@ -209,19 +214,22 @@ def print_members(
     ages: Mapping[int | None, Mapping[MemberName, StatusAge]] | None = None,
     write_blocker: str | None = None,
     last_changes: Mapping[int | None, str | None] | None = None,
-    dcs: DCSOptions | None = None,
+    with_verdict: bool = False,
 ) -> None:
     """Print the member table. In the `pretty` format, each group's warnings and status
     follow it. `write_blocker` is the reason why the DCS rejects writes, if one is known.
-    With `dcs`, the status includes the sites.
+    `with_verdict` adds the absent members, the sites and the verdict to that format.
     """
     ages = ages or {}
     rows: list[dict[str, Any]] = []
+    verdicts = {group: judge(groups, group, write_blocker) for group in groups.views}
     for group, view in groups.views.items():
-        own = member_rows(groups, group)
+        own = member_rows(groups, group, verdicts[group])
         if ages:
             own = [row | ages[group][row["Member"]].cells() for row in own]
         rows += as_tree(view, own) if tree else own
+        if with_verdict and output == "pretty":
+            rows += absent_rows(verdicts[group], group)
     columns = columns_for(rows, extended=extended) + ((AGE_COLUMN,) if ages else ())
     if groups.spans_all or (output != "pretty" and None not in groups.views):
         columns = (GROUP_COLUMN, *columns)
@@ -238,13 +246,18 @@ def print_members(
             "table may be out of date."
         )
     for group, view in groups.views.items():
+        verdict, may_promote = verdicts[group], write_blocker is None
         lines = [
             *_describe_ages(ages.get(group, {})),
-            *_describe_problems(view),
-            *_describe_status(view, may_promote=write_blocker is None),
-            *(_describe_sites(view, dcs) if dcs and write_blocker is None else ()),
-            *filter(None, [(last_changes or {}).get(group)]),
+            *describe_problems(verdict),
+            *(describe_takeover(verdict) if may_promote else ()),
+            *_describe_status(view),
         ]
+        if with_verdict and may_promote:
+            lines += describe_sites(groups, group, verdict)
+        lines += filter(None, [(last_changes or {}).get(group)])
+        if with_verdict:
+            lines += describe_verdict(verdict)
         if lines and groups.spans_all:
             click.echo(f"Citus group: {group}")
         for line in lines:
@@ -259,51 +272,10 @@ def _describe_ages(ages: Mapping[MemberName, StatusAge]) -> Iterator[str]:
             yield f"{name}: {age.progress}"
 
 
-def _describe_problems(cluster: ClusterView) -> Iterator[str]:
-    """Yield the problems of the members and of Citus, and the logical replication slots that
-    would not survive a failover now.
-    """
-    for member in cluster.members:
-        problem = member_problem(cluster, member)
-        if problem is not None:
-            yield f"{member.name}: {problem}"
-    if (leader := cluster.leader_member) is not None:
-        yield from (f"Citus: {problem}" for problem in leader.citus_problems)
-    for member in cluster.members:
-        is_leader = member.name == cluster.leader_name
-        when = "any failover" if is_leader else f"a failover to {member.name}"
-        for slot in member.slots_at_risk:
-            yield f"Logical slot {slot.name} would not survive {when}: {slot.why}"
-
-
-def _describe_sites(cluster: ClusterView, dcs: DCSOptions) -> Iterator[str]:
-    is_configured = "synchronous_cross_site" in (dynamic_configuration(cluster) or {})
-    if is_configured or any(member.site for member in cluster.members):
-        module = import_module("regnal.cli.ctl.site_lines")  # lazily, as in `_ask_ages`
-        yield from module.describe_sites(cluster, dcs)
-
-
-def _takeover_time(cluster: ClusterView) -> str:
-    """Describe when the standbys would replace the leader."""
-    status = early_takeover_status(cluster)
-    if status.after:
-        return f"after the leader is unresponsive for {status.after:g} s"
-    if status.is_overdue:
-        return f"overdue, and may have to wait for the lease: {status.blocker}"
-    return f"not before the lease expires: {status.blocker}"
-
-
-def _describe_status(cluster: ClusterView, *, may_promote: bool) -> Iterator[str]:
-    settings = ClusterSettings.of(cluster)
-    if (
-        may_promote
-        and settings.is_early_takeover_enabled
-        and cluster.leader is not None
-    ):
-        yield f"Takeover: {_takeover_time(cluster)}"
+def _describe_status(cluster: ClusterView) -> Iterator[str]:
     if (upgrade := describe_upgrade(cluster)) is not None:
         yield f"Upgrade: {upgrade}"
-    if settings.paused:
+    if ClusterSettings.of(cluster).paused:
         yield "Maintenance mode: on"
     planned = cluster.failover
     if planned is not None and planned.scheduled_at:

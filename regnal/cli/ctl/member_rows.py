@@ -9,7 +9,6 @@ from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
-from regnal.actors.shared.early_takeover import early_takeover_status
 from regnal.actors.shared.stale_status import for_display, is_stale
 from regnal.actors.shared.upstreams import configured_upstream
 from regnal.cli.ctl.groups import Groups
@@ -17,7 +16,7 @@ from regnal.cli.ctl.settings import ClusterSettings
 from regnal.cli.table import Column, Row, column, yaml_flow
 from regnal.messages.base import LSN, Seconds, format_lsn
 from regnal.messages.cluster import ClusterView, MemberView
-from regnal.runtime.member_warnings import member_problem
+from regnal.runtime.verdict.model import Verdict
 
 MEGABYTE = 1024 * 1024
 POSTGRES_PORT = 5432
@@ -102,7 +101,9 @@ def columns_for(rows: Sequence[Row], *, extended: bool) -> tuple[Column, ...]:
     return sites + STANDARD_COLUMNS + optional
 
 
-def member_rows(groups: Groups, group: int | None) -> list[dict[str, Any]]:
+def member_rows(
+    groups: Groups, group: int | None, verdict: Verdict
+) -> list[dict[str, Any]]:
     """Return one row per member of the group, sorted by name."""
     cluster = groups.views[group]
     settings = ClusterSettings.of(cluster)
@@ -110,9 +111,18 @@ def member_rows(groups: Groups, group: int | None) -> list[dict[str, Any]]:
     first = {CLUSTER_COLUMN.key: groups.scope}
     numbered = {} if group is None else {GROUP_COLUMN.key: group}
     return [
-        {**first, **numbered, **_row(cluster, settings, member, with_port)}
+        {**first, **numbered, **_row(cluster, settings, member, with_port, verdict)}
         for member in cluster.members
     ]
+
+
+def absent_rows(verdict: Verdict, group: int | None) -> list[dict[str, Any]]:
+    """Return the rows of the `pretty` format for the members that have no key."""
+    rows = (
+        {"Group": group, "Site": one.site, "Member": one.name, "State": "absent"}
+        for one in verdict.absent
+    )
+    return [{k: v for k, v in row.items() if v is not None} for row in rows]
 
 
 def _row(
@@ -120,6 +130,7 @@ def _row(
     settings: ClusterSettings,
     member: MemberView,
     with_port: bool,
+    verdict: Verdict,
 ) -> dict[str, Any]:
     role = member_role(cluster, settings, member)
     shown = for_display(cluster, member)
@@ -133,8 +144,7 @@ def _row(
     }
     if member.name != cluster.leader_name:
         row |= _positions(cluster, shown)
-    elif settings.is_early_takeover_enabled:
-        found = early_takeover_status(cluster)
+    elif (found := verdict.takeover) is not None:
         row |= {"Takeover after": found.after, "No takeover": found.blocker}
     if member.pending_restart:
         row["Pending restart"] = "*"
@@ -142,7 +152,7 @@ def _row(
     row["Scheduled restart"] = _scheduled_restart(member)
     row["Tags"] = json_object(member.tags.document) or None
     # This is not a table column. The `pretty` format prints it below the table.
-    row["Trouble"] = member_problem(cluster, member)
+    row["Trouble"] = verdict.problems.get(member.name)
     row["Slots at risk"] = {
         slot.name: slot.why for slot in member.slots_at_risk
     } or None

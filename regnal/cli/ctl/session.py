@@ -216,7 +216,7 @@ class ClusterHandle(NamedTuple):
 
     def as_groups(self, view: ClusterView) -> Groups:
         """Return a snapshot of this cluster together with its name and group."""
-        return Groups(self.scope, {self.group: view})
+        return Groups(self.scope, {self.group: view}, self.dcs.options)
 
 
 class GroupsHandle(NamedTuple):
@@ -234,7 +234,9 @@ class GroupsHandle(NamedTuple):
         views = cluster.dcs.read_groups()
         if not views:
             cluster.on_absent(cluster)
-        return Groups(cluster.scope, dict(views.items()), spans_all=True)
+        return Groups(
+            cluster.scope, dict(views.items()), cluster.dcs.options, spans_all=True
+        )
 
     def find_write_blocker(self) -> str | None:
         return self.cluster.dcs.find_write_blocker()

@@ -20,11 +20,6 @@ class ClusterSettings(NamedTuple):
     synchronous_mode: bool
     is_quorum_mode: bool
     is_standby_cluster: bool
-    is_early_takeover_enabled: bool
-    """True if early takeover is enabled, so that standbys can replace the leader before
-    its lease expires.
-    """
-
     is_strict: bool = False
     """True if `synchronous_mode_strict` is on, so that commits block when there is no
     synchronous standby.
@@ -47,8 +42,6 @@ class ClusterSettings(NamedTuple):
             synchronous_mode=not is_standby and mode not in _FALSE,
             is_quorum_mode=not is_standby and mode == "quorum",
             is_standby_cluster=is_standby,
-            is_early_takeover_enabled=not is_standby
-            and config.get("takeover_after") is not None,
             is_strict=str(config.get("synchronous_mode_strict", "")).lower() in _TRUE,
             synchronous_node_count=_count(config.get("synchronous_node_count")),
             ttl=_seconds(config.get("ttl"), default_of("ttl")),

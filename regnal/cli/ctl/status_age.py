@@ -18,7 +18,7 @@ from regnal.cli.ctl.session import CtlSession
 from regnal.cli.rest_client import MemberUnreachable
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView, MemberView
-from regnal.runtime.member_warnings import key_age
+from regnal.runtime.verdict.member_problems import key_age
 
 REQUEST_TIMEOUT: Seconds = 1.0
 MAXIMUM_THREADS = 32
@@ -38,10 +38,12 @@ def _status_age(client: CtlMemberClient, member: MemberView) -> StatusAge:
     try:
         response = client.request(member, "GET", "patroni", timeout=REQUEST_TIMEOUT)
     except (MemberUnreachable, click.ClickException) as error:
-        return StatusAge(key_age(member), str(error))
+        return StatusAge(key_age(member, time.time()), str(error))
     seen_at = response.document().get("dcs_last_seen")
     if not isinstance(seen_at, int) or not 0 < seen_at < 2**63:
-        return StatusAge(key_age(member), "it reports no contact with the DCS")
+        return StatusAge(
+            key_age(member, time.time()), "it reports no contact with the DCS"
+        )
     copy = None if member.is_running else ask_copy_status(client, member)
     progress = None if copy is None else str(copy)
     return StatusAge(max(0.0, time.time() - seen_at), progress=progress)

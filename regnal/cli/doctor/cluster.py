@@ -1,18 +1,21 @@
 """Checks of `regnal doctor` that use the cluster's DCS keys and configuration."""
 
-from collections.abc import Iterator, Sequence
+import time
+from collections.abc import Iterator
 from typing import Any
 
-from regnal.actors.shared.early_takeover import early_takeover_status
 from regnal.cli.doctor.findings import DoctorFinding
 from regnal.configuration.dcs_types import DCS_TYPES, selected_dcs
 from regnal.configuration.tree import Document
-from regnal.messages.base import Bytes, Seconds
-from regnal.messages.cluster import ClusterView, MemberView
+from regnal.messages.base import Bytes
+from regnal.messages.cluster import ClusterView
 from regnal.messages.postgres import ControlData
 from regnal.messages.settings import Settings
-from regnal.runtime.console.site_report import published_site_losses, site_warnings
-from regnal.runtime.member_warnings import member_problem
+from regnal.runtime.verdict.judge import judge_cluster
+from regnal.runtime.verdict.members import CITUS_PROBLEM
+from regnal.runtime.verdict.model import DCSLayout, Observations
+from regnal.runtime.verdict.published import published_responses
+from regnal.runtime.verdict.sites import site_losses
 
 NO_LIMIT = -1
 
@@ -25,88 +28,28 @@ standby.
 """
 
 
-def check_cluster(view: ClusterView, document: Document) -> Iterator[DoctorFinding]:
-    """Check the cluster's state and settings.
-
-    `document` is the effective configuration, including the dynamic configuration.
-    """
-    yield from _check_leader(view, document)
-    yield from _check_members(view, document)
-    yield from _check_failover_candidates(view)
-    yield from _check_lag_limit(document)
-    yield from _check_synchronous_standbys(view, document)
-    yield from _check_early_takeover(view, document)
-    yield from _check_slot_limit(document["postgresql"])
-
-
-def check_sites(
-    view: ClusterView, settings: Settings, ttl: Seconds, ensemble: Sequence[str]
+def check_verdict(
+    view: ClusterView, settings: Settings, dcs: DCSLayout
 ) -> Iterator[DoctorFinding]:
-    """Report the loss of each site. `ensemble` has the host of each DCS server."""
-    for warning in site_warnings(view, settings):
-        yield DoctorFinding("warning", "sites", *warning)
-    for loss in published_site_losses(view, settings, ttl, ensemble):
+    """Report the findings of the cluster's verdict, and what the loss of a site would cause."""
+    verdict = judge_cluster(view, settings, Observations(time.time(), dcs))
+    for one in verdict.findings:
+        # `check_groups` has these, and a cluster that is yet to be created needs no leader.
+        if one.code != CITUS_PROBLEM and (view.is_initialized or view.members):
+            yield DoctorFinding(one.severity, one.subject, one.text, one.remedy)
+    for loss in site_losses(view, settings, published_responses(view), dcs.ensemble):
         text = f"if {loss.site} is lost: {loss.outcome}"
         yield DoctorFinding("note", "sites", text, "see docs/two-sites.md")
 
 
-def _check_leader(view: ClusterView, document: Document) -> Iterator[DoctorFinding]:
-    if document.get("pause"):
-        yield DoctorFinding(
-            "warning",
-            "cluster",
-            "the cluster is paused: automatic failover is disabled",
-            "regnalctl resume, when the maintenance is finished",
-        )
-    if view.is_initialized and view.leader is None:
-        yield DoctorFinding(
-            "critical",
-            "cluster",
-            "the cluster has no leader: the database does not accept writes",
-            "regnalctl list shows why no member is promoted; see docs/troubleshoot.md",
-        )
+def check_cluster(view: ClusterView, document: Document) -> Iterator[DoctorFinding]:
+    """Recommend settings.
 
-
-def _check_members(view: ClusterView, document: Document) -> Iterator[DoctorFinding]:
-    scope, citus = document["scope"], document.get("citus")
-    group = f" --group {citus['group']}" if citus else ""
-    for member in view.members:
-        problem = member_problem(view, member)
-        if problem is not None:
-            text, _, remedy = problem.partition("; ")
-            yield DoctorFinding("warning", member.name, text, remedy or "see its log")
-        if member.pending_restart:
-            yield DoctorFinding(
-                "note",
-                member.name,
-                "has changed settings that require a restart",
-                f"regnalctl restart {scope} {member.name}{group} --pending, at a quiet time",
-            )
-
-
-def _check_failover_candidates(view: ClusterView) -> Iterator[DoctorFinding]:
-    if view.leader is None:
-        return
-    others = [member for member in view.members if member.name != view.leader_name]
-    allowed = [one for one in others if one.tags.may_lead and one.is_running]
-    for member in allowed:
-        if member.no_failover:
-            yield DoctorFinding(
-                "warning",
-                member.name,
-                f"could not replace a lost leader: {member.no_failover}",
-                "see docs/configuration.md for how the new leader is chosen",
-            )
-    if all(member.no_failover for member in allowed):
-        yield DoctorFinding(
-            "critical",
-            "cluster",
-            "no replica is currently eligible for failover",
-            "resolve the warnings about the replicas"
-            if allowed
-            else "add a replica, or start those that are down; the tags nofailover and "
-            "failover_priority: 0 make a member ineligible",
-        )
+    `document` is the effective configuration, including the dynamic configuration.
+    """
+    yield from _check_lag_limit(document)
+    yield from _check_early_takeover(view, document)
+    yield from _check_slot_limit(document["postgresql"])
 
 
 def _check_lag_limit(document: Document) -> Iterator[DoctorFinding]:
@@ -123,52 +66,12 @@ def _check_lag_limit(document: Document) -> Iterator[DoctorFinding]:
         )
 
 
-def _check_synchronous_standbys(
-    view: ClusterView, document: Document
-) -> Iterator[DoctorFinding]:
-    """Check that there are enough standbys for synchronous mode. Strict mode needs a
-    spare one, or else the loss of a standby blocks commits.
-    """
-    if document["synchronous_mode"] == "off" or document.get("standby_cluster"):
-        return
-    required = int(document["synchronous_node_count"])
-    available = [member for member in view.members if _can_be_synchronous(member, view)]
-    if len(available) > required:
-        return
-    is_strict = document["synchronous_mode_strict"]
-    counted = f"{len(available)} of the {required} required synchronous standbys"
-    if len(available) < required:
-        yield DoctorFinding(
-            "critical" if is_strict else "warning",
-            "synchronous mode",
-            f"only {counted} are available: "
-            + (
-                "commits are blocked"
-                if is_strict
-                else "commits have fewer copies than configured"
-            ),
-            "add replicas, or start those that are down",
-        )
-    elif is_strict:
-        yield DoctorFinding(
-            "warning",
-            "synchronous mode",
-            f"{counted} are available, with no spare: the loss of one stops all writes",
-            "add a replica, or turn synchronous_mode_strict off",
-        )
-
-
 def _check_early_takeover(
     view: ClusterView, document: Document
 ) -> Iterator[DoctorFinding]:
-    """Report what prevents early takeover if it is enabled. If it is disabled although
-    the cluster could use it, recommend it.
-    """
+    """Recommend early takeover if it is disabled although the cluster could use it."""
     dcs = selected_dcs(document)
-    if document.get("standby_cluster"):
-        return
-    if document.get("takeover_after") is not None:
-        yield from _check_takeover_blocker(view, document)
+    if document.get("standby_cluster") or document.get("takeover_after") is not None:
         return
     if dcs is None or not DCS_TYPES[dcs].supports_takeover:
         return
@@ -186,26 +89,6 @@ def _check_early_takeover(
         f"regnalctl edit-config {synchronous}-s takeover_after={after} reduces this to 3 s, "
         "without data loss; see docs/safety.md for the trade-offs",
     )
-
-
-def _check_takeover_blocker(
-    view: ClusterView, document: Document
-) -> Iterator[DoctorFinding]:
-    found = early_takeover_status(view)
-    if found.after is None and view.leader is not None and not document.get("pause"):
-        yield DoctorFinding(
-            "warning",
-            "takeover",
-            f"standbys would wait up to {document['ttl']} s for the lease to expire, "
-            f"despite takeover_after: {found.blocker}",
-            "see docs/safety.md for the requirements of early takeover; after a change of "
-            "leader or standbys, check again in a few seconds",
-        )
-
-
-def _can_be_synchronous(member: MemberView, view: ClusterView) -> bool:
-    is_leader = member.name == view.leader_name
-    return not is_leader and member.tags.may_be_synchronous and member.is_running
 
 
 def _check_slot_limit(postgresql: Document) -> Iterator[DoctorFinding]:

@@ -29,7 +29,7 @@ from regnal.cli.doctor.cluster import (
     check_cluster,
     check_control_data,
     check_dcs_latency,
-    check_sites,
+    check_verdict,
 )
 from regnal.cli.doctor.findings import EXIT_STATUS, DoctorFinding, exit_status
 from regnal.cli.doctor.members import check_dcs_servers, check_members, running_daemon
@@ -41,7 +41,7 @@ from regnal.configuration.source import ConfigurationSource, EffectiveConfigurat
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.runtime.client_options import ctl_options, dcs_options
-from regnal.runtime.console.shared_hosts import ensemble_hosts
+from regnal.runtime.dcs_servers import dcs_layout
 from regnal.runtime.options import journal_options, postgres_options
 from regnal.runtime.preflight import validation_problems
 
@@ -125,11 +125,11 @@ def _run_checks(
     uses_rewind = effective.document["postgresql"]["use_pg_rewind"]
     yield from doctor_host.check_programs(options, uses_rewind=uses_rewind)
     yield from check_dcs_latency(slowest, effective.document)
+    layout = dcs_layout(dcs_options(effective))
+    # `fencing.lease` may shorten this member's lease, but not that of another leader.
+    settings = effective.settings.model_copy(update={"ttl": effective.document["ttl"]})
+    yield from check_verdict(view, settings, layout)
     yield from check_cluster(view, effective.document)
-    ensemble = ensemble_hosts(dcs_options(effective))
-    yield from check_sites(
-        view, effective.settings, effective.document["ttl"], ensemble
-    )
     if options.citus is not None:
         parameters = effective.document["postgresql"].get("parameters", {})
         yield from check_library(options, parameters)

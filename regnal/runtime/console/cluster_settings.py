@@ -6,13 +6,15 @@ from regnal.configuration.dynamic import check_dynamic
 from regnal.configuration.merge import merge
 from regnal.configuration.settings import make_settings, with_recovery_policy
 from regnal.messages.base import JsonText
-from regnal.messages.settings import Settings
+from regnal.messages.settings import CitusGroup, Settings
 
 _PLACEHOLDER_ADDRESS = {"listen": "localhost:1"}
 
 
 @lru_cache(maxsize=256)
-def cluster_settings(scope: str, config: JsonText | None) -> Settings:
+def cluster_settings(
+    scope: str, config: JsonText | None, group: int | None = None
+) -> Settings:
     """Return the settings of a nameless member that sets no local option.
 
     Raise ConfigurationError if `config` is not a JSON object.
@@ -27,4 +29,8 @@ def cluster_settings(scope: str, config: JsonText | None) -> Settings:
     }
     dynamic = check_dynamic(config or "{}").document
     settings, _ = make_settings(merge(dynamic, local), "{}", "{}")
+    if group is not None:
+        settings = settings.model_copy(
+            update={"citus": CitusGroup(group=group, database="")}
+        )
     return with_recovery_policy(settings, dynamic)

@@ -2,7 +2,8 @@
 
 import asyncio
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from datetime import UTC, datetime
 from typing import Any, NamedTuple
 
 from regnal.actors.facts import Facts
@@ -11,23 +12,29 @@ from regnal.actors.rest.cluster import leader_position
 from regnal.actors.shared.stale_status import for_display
 from regnal.actors.shared.upstreams import configured_upstream
 from regnal.bridges.interface import Clock
+from regnal.bridges.metric import Measurement
 from regnal.configuration.problems import ConfigurationError
 from regnal.messages.base import Instant, JsonText, MemberName, Seconds
 from regnal.messages.cluster import ClusterView
+from regnal.messages.frozen import replace
 from regnal.messages.settings import Settings
 from regnal.runtime.console.cluster_settings import cluster_settings
 from regnal.runtime.console.forecast import forecast_document
 from regnal.runtime.console.incidents import MemberIncidents
-from regnal.runtime.console.lost_members import LostMembers
 from regnal.runtime.console.survey import Fetch, survey_members
-from regnal.runtime.console.trends import Trends, TrendSample, Writes
-from regnal.runtime.console.writes import may_block_commits, write_availability
-from regnal.runtime.member_warnings import member_problem
+from regnal.runtime.console.trends import Trends, TrendSample
+from regnal.runtime.console.verdict_outputs import verdict_document, verdict_metrics
+from regnal.runtime.verdict.judge import WITHOUT_DCS, judge_cluster
+from regnal.runtime.verdict.model import DCSLayout, Observations, Responses, Verdict
+from regnal.runtime.verdict.writes import Writes, write_availability
 
 SURVEY_LIFETIME: Seconds = 4.0
 """The time for which all clients share one survey, which bounds the load that they can
 put on the members.
 """
+
+RESPONSE_LIFETIME: Seconds = 10.0
+"""The time for which the verdict prefers a survey to the member keys."""
 
 MISSED_CYCLES = 3
 """The number of `loop_wait` cycles without a sample that makes a gap in the trends."""
@@ -47,25 +54,26 @@ class ClusterConsole:
         facts: Callable[[], Facts],
         fetch: Fetch,
         clock: Clock,
-        dcs_hosts: Callable[[], Sequence[str]],
+        dcs: Callable[[], DCSLayout],
         dcs_lacks_spare: Callable[[], bool] = lambda: False,
-        ensemble: Callable[[], Sequence[str]] = tuple,
     ) -> None:
         """`facts` must be fast and thread-safe. Only its settings, DCS snapshot and DCS
-        reachability are used. `dcs_hosts` returns the hosts of the configured DCS servers.
-        `dcs_lacks_spare` is `EmbeddedDCS.lacks_spare_voter`. `ensemble` returns
-        `ensemble_hosts`.
+        reachability are used. `dcs_lacks_spare` is `EmbeddedDCS.lacks_spare_voter`.
         """
-        self._dcs_hosts = dcs_hosts
+        self._dcs = dcs
         self._dcs_lacks_spare = dcs_lacks_spare
-        self._ensemble = ensemble
         self._facts = facts
         self._fetch = fetch
         self._clock = clock
         self._trends = Trends()
         self.incidents = MemberIncidents(fetch)
         self._incidents_at: Instant | None = None
-        self._lost = LostMembers()
+        self._absent_since: Mapping[MemberName, str] = {}
+        """When this process first reported each absent member."""
+
+        self._responses: tuple[MemberName | None, Instant, Responses] | None = None
+        """The last survey's leader, its end, and its result."""
+
         self._recorded: ClusterView | None = None
         self._was_local_primary = False
         self._survey: _RunningSurvey | None = None
@@ -95,8 +103,6 @@ class ClusterConsole:
         )
         self._trends.add(sample, self._clock())
         self._recorded = view
-        if view is not None:
-            self._lost.record(view)
         # A primary that has stopped remains a witness until another member leads.
         self._was_local_primary = is_local_primary or (
             self._was_local_primary and leader == facts.member and writes == "refused"
@@ -112,23 +118,70 @@ class ClusterConsole:
         view = facts.cluster
         members = view.members if view else ()
         current, settings = _current_view(facts), facts.settings
+        verdict = self._judge(facts, self._recent_responses(view))
         return {
+            "verdict": verdict_document(verdict),
             "writes": write_availability(current, settings)
             if current and settings
             else "unknown",
             "upstreams": {
                 one.name: configured_upstream(view, one) for one in members if view
             },
-            "problems": _problems(view, settings) if view else {},
+            "problems": verdict.problems,
             "blocked_actions": _blocked_actions(current),
             "cluster_incidents": self.incidents.rows(),
             "incidents_unknown": self.incidents.unknown,
-            "lost_members": self._lost.document(
-                view, self.incidents.merged, settings.ttl
-            )
-            if view and settings
-            else [],
+            "lost_members": self._describe_absent(verdict),
         }
+
+    def measurements(self) -> Sequence[Measurement]:
+        """They do not depend on whether a page is open, so they use no survey."""
+        facts = self._facts()
+        is_leader = (
+            facts.cluster is not None and facts.cluster.leader_name == facts.member
+        )
+        return list(verdict_metrics(self._judge(facts, None), is_leader=is_leader))
+
+    def _judge(self, facts: Facts, responses: Responses | None) -> Verdict:
+        view, settings = facts.cluster, facts.settings
+        if view is None or settings is None or facts.store_lost_at is not None:
+            return WITHOUT_DCS
+        observed = Observations(
+            time.time(),
+            self._dcs(),
+            lacks_spare_voter=self._dcs_lacks_spare(),
+            responses=responses,
+        )
+        return judge_cluster(view, _with_longest_lease(view, settings), observed)
+
+    def _recent_responses(self, view: ClusterView | None) -> Responses | None:
+        if self._responses is None or view is None:
+            return None
+        leader, ended_at, responses = self._responses
+        names = {one.name for one in responses.peers}
+        is_same = (leader, names) == (view.leader_name, {m.name for m in view.members})
+        is_recent = self._clock() - ended_at < RESPONSE_LIFETIME
+        return responses if is_same and is_recent else None
+
+    def _describe_absent(self, verdict: Verdict) -> list[dict[str, Any]]:
+        now = datetime.now(UTC).isoformat()
+        self._absent_since = since = {
+            one.name: self._absent_since.get(one.name, now) for one in verdict.absent
+        }
+        incidents = {
+            one.get("member"): one["name"]
+            for one in reversed(self.incidents.merged)
+            if one["open"] and not one["acknowledged"]
+        }
+        return [
+            {
+                "name": one.name,
+                "site": one.site,
+                "since": since[one.name],
+                "incident": incidents.get(one.name),
+            }
+            for one in verdict.absent
+        ]
 
     async def refresh_incidents(self) -> None:
         facts, now, last = self._facts(), self._clock(), self._incidents_at
@@ -151,7 +204,7 @@ class ClusterConsole:
             or survey.leader != view.leader_name
             or (survey.document.done() and now - survey.started_at >= SURVEY_LIFETIME)
         ):
-            task = asyncio.create_task(self._run_survey(view, settings, now))
+            task = asyncio.create_task(self._run_survey(facts, now))
             survey = self._survey = _RunningSurvey(view.leader_name, now, task)
         # Other clients wait for the same task, so one that disconnects must not cancel it.
         document = await asyncio.shield(survey.document)
@@ -161,11 +214,6 @@ class ClusterConsole:
             document = document | {"sites": [], "site_warnings": []}
         elif view.leader is None:
             unknown = "the cluster has no leader"
-        elif document["failover"]["successor"] and self._dcs_lacks_spare():
-            unknown = (
-                "this process reaches no spare voter of the DCS, which may lose its "
-                "majority with the leader's host"
-            )
         return document | {
             "age": round(self._clock() - survey.started_at, 1),
             "unknown": unknown,
@@ -179,18 +227,23 @@ class ClusterConsole:
         if view is None or settings is None:
             return {"members": [], "slots": {}}
         survey = await survey_members(view, settings, self._fetch)
-        return candidates_document(survey.peers, view, settings)
+        return candidates_document(survey.responses.peers, view, settings)
 
-    async def _run_survey(
-        self, view: ClusterView, settings: Settings, now: Instant
-    ) -> dict[str, Any]:
+    async def _run_survey(self, facts: Facts, now: Instant) -> dict[str, Any]:
+        view, settings = facts.cluster, facts.settings
+        assert view is not None
+        assert settings is not None
         survey = await survey_members(view, settings, self._fetch)
-        for peer in survey.peers:
+        self._responses = view.leader_name, self._clock(), survey.responses
+        for peer in survey.responses.peers:
             if (peer.role, peer.state) == ("primary", "running"):
                 self._trends.confirm(peer.name, now)
-        lease = _longest_lease(view, settings)
         return forecast_document(
-            view, settings, survey, lease, self._dcs_hosts(), self._ensemble()
+            view,
+            _with_longest_lease(view, settings),
+            survey,
+            self._judge(replace(facts, store_lost_at=None), survey.responses),
+            self._dcs().ensemble,
         )
 
 
@@ -209,31 +262,17 @@ def _current_view(facts: Facts) -> ClusterView | None:
     return facts.cluster if facts.store_lost_at is None else None
 
 
-def _longest_lease(view: ClusterView, settings: Settings) -> Seconds:
-    """Return the TTL of the leader's lease, or an upper bound. A shorter `fencing.lease`
-    is known only to the member that sets it.
+def _with_longest_lease(view: ClusterView, settings: Settings) -> Settings:
+    """Return the settings with the TTL of the leader's lease, or an upper bound. A shorter
+    `fencing.lease` is known only to the member that sets it.
     """
     if view.leader_name == settings.name:
-        return settings.ttl
+        return settings
     try:
-        return max(settings.ttl, cluster_settings(settings.scope, view.config).ttl)
+        ttl = cluster_settings(settings.scope, view.config).ttl
     except ConfigurationError:
-        return settings.ttl
-
-
-def _problems(view: ClusterView, settings: Settings | None) -> dict[MemberName, str]:
-    problems = {
-        one.name: problem
-        for one in view.members
-        if (problem := member_problem(view, one))
-    }
-    if settings and view.leader_name and may_block_commits(view, settings):
-        problems.setdefault(
-            view.leader_name,
-            "commits are probably blocked, because no synchronous standby is running "
-            "(synchronous_mode_strict)",
-        )
-    return problems
+        return settings
+    return settings.model_copy(update={"ttl": max(settings.ttl, ttl)})
 
 
 def _shows_activity(before: ClusterView | None, view: ClusterView | None) -> bool:

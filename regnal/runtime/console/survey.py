@@ -22,6 +22,7 @@ from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.probes import PeerStatus
 from regnal.messages.reasons import Reason, because
 from regnal.messages.settings import Settings
+from regnal.runtime.verdict.model import Responses
 
 REQUEST_TIMEOUT: Seconds = 2.0
 
@@ -57,14 +58,8 @@ class BackupStatus(NamedTuple):
 class Survey(NamedTuple):
     """The responses of all members."""
 
-    peers: tuple[PeerStatus, ...]
+    responses: Responses
     streams: dict[MemberName, Stream]
-    holds: dict[MemberName, Reason]
-    """The members that `min_time_between_failovers` keeps out of an election."""
-
-    obsolete: dict[MemberName, Reason]
-    """The members whose data an upgrade or its undo has made obsolete."""
-
     backup: BackupStatus
 
 
@@ -115,13 +110,9 @@ async def survey_members(view: ClusterView, settings: Settings, fetch: Fetch) ->
             )
         )
     }
-    return Survey(
-        peers=tuple(peer for peer, _ in statuses),
-        streams=streams,
-        holds={m.name: why for m, why in zip(may_be_held, holds, strict=True) if why},
-        obsolete=obsolete,
-        backup=backup,
-    )
+    held = {m.name: why for m, why in zip(may_be_held, holds, strict=True) if why}
+    peers = tuple(peer for peer, _ in statuses)
+    return Survey(Responses(peers, held, obsolete), streams, backup)
 
 
 async def _query_status(

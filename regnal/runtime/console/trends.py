@@ -14,9 +14,10 @@ import threading
 from array import array
 from collections import deque
 from collections.abc import Mapping
-from typing import Any, Literal, NamedTuple
+from typing import Any, NamedTuple
 
 from regnal.messages.base import Bytes, Instant, MemberName, Seconds
+from regnal.runtime.verdict.writes import Writes
 
 BUCKET: Seconds = 10
 """The resolution of the lag history."""
@@ -35,9 +36,6 @@ MAX_PERIODS = 1000
 
 _NO_VALUE = -1.0
 _EMPTY_RING = array("f", [_NO_VALUE]) * BUCKET_COUNT
-
-Writes = Literal["accepted", "refused", "standby", "unknown"]
-"""Write availability. `standby` is a standby cluster, which never accepts writes."""
 
 
 class TrendSample(NamedTuple):

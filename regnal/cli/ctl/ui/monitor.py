@@ -17,9 +17,9 @@ from regnal.messages.base import Instant, Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.messages.frozen import replace
 from regnal.runtime.console.cluster_settings import cluster_settings
-from regnal.runtime.console.shared_hosts import configured_dcs_hosts, ensemble_hosts
 from regnal.runtime.console.source import ClusterConsole
 from regnal.runtime.console.survey import Fetch
+from regnal.runtime.dcs_servers import dcs_layout
 from regnal.runtime.incident_lists import ServedIncident
 
 logger = logging.getLogger(__name__)
@@ -38,14 +38,13 @@ class ClusterMonitor:
         self.scope = scope
         self.group = dcs.options.group
         self.facts = Facts(member="")
-        hosts = configured_dcs_hosts(dcs.options)
+        layout = dcs_layout(dcs.options)
         self.console = ClusterConsole(
             lambda: self.facts,
             fetch,
             boottime,
-            lambda: hosts,
+            lambda: layout,
             dcs.lacks_spare_voter,
-            lambda: ensemble_hosts(dcs.options),
         )
         self._dcs = dcs
         self._read_at: Instant | None = None
@@ -130,7 +129,7 @@ class ClusterMonitor:
     def _update(self, view: ClusterView) -> None:
         self._error = None
         try:
-            settings = cluster_settings(self.scope, view.config)
+            settings = cluster_settings(self.scope, view.config, self.group)
         except ConfigurationError as error:
             # The members also keep their previous settings.
             settings = self.facts.settings or cluster_settings(self.scope, None)

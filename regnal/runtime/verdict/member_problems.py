@@ -2,14 +2,14 @@
 missing replication, or a leader that is down.
 """
 
-import time
-
 from regnal.actors.shared.stale_status import is_stale
 from regnal.actors.shared.upgrade import is_switching
 from regnal.bridges.error_text import without_errno
 from regnal.journal.hlc import parse_hlc
-from regnal.messages.base import Seconds
+from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView, MemberView
+from regnal.messages.settings import Settings
+from regnal.runtime.verdict.writes import may_block_commits
 
 STREAMING_GRACE_PERIOD: Seconds = 10.0
 """Grace period for a standby to start streaming after a state change, such as a
@@ -17,10 +17,28 @@ switchover.
 """
 
 
-def member_problem(cluster: ClusterView, member: MemberView) -> str | None:
+def member_problems(
+    view: ClusterView, settings: Settings, now: float
+) -> dict[MemberName, str]:
+    """Return the description of each member's problem. `now` is the Unix time."""
+    problems = {
+        one.name: problem
+        for one in view.members
+        if (problem := member_problem(view, one, now))
+    }
+    if view.leader_name and may_block_commits(view, settings):
+        problems.setdefault(
+            view.leader_name,
+            "commits are probably blocked, because no synchronous standby is running "
+            "(synchronous_mode_strict)",
+        )
+    return problems
+
+
+def member_problem(cluster: ClusterView, member: MemberView, now: float) -> str | None:
     """Return a description of the member's problem, or None if it has none."""
     if is_stale(cluster, member):
-        return _describe_stale_status(cluster, member)
+        return _describe_stale_status(cluster, member, now)
     leader = cluster.leader_member
     if member.trouble is not None:
         return without_errno(member.trouble)
@@ -28,7 +46,7 @@ def member_problem(cluster: ClusterView, member: MemberView) -> str | None:
         if is_switching(cluster):
             return None
         return _describe_stopped_leader(member) or _describe_lone_leader(
-            cluster, member
+            cluster, member, now
         )
     is_empty = member.role == "uninitialized" and member.state == "stopped"
     if is_empty and (leader is None or not leader.is_running):
@@ -41,7 +59,7 @@ def member_problem(cluster: ClusterView, member: MemberView) -> str | None:
             f"transactions that {leader.name} lacks"
         )
     streams = member.replication_state is not None or member.tags.nostream
-    if streams or member.role != "replica" or _has_just_changed(member):
+    if streams or member.role != "replica" or _has_just_changed(member, now):
         return None
     if member.is_running and leader.is_running and leader.role == "primary":
         # Without an LSN, the daemon could not query PostgreSQL, which may be streaming.
@@ -54,7 +72,7 @@ def member_problem(cluster: ClusterView, member: MemberView) -> str | None:
     return None
 
 
-def key_age(member: MemberView) -> Seconds | None:
+def key_age(member: MemberView, now: float) -> Seconds | None:
     """Return the time since the timestamp in the member's key, or None if it has none.
 
     The daemon was running at that time. It renews the key, and updates its WAL positions, without
@@ -64,7 +82,7 @@ def key_age(member: MemberView) -> Seconds | None:
         changed = parse_hlc(member.hlc or "")
     except ValueError:
         return None
-    return max(0.0, time.time() - changed.wall_us / 1e6)
+    return max(0.0, now - changed.wall_us / 1e6)
 
 
 def _describe_stopped_leader(leader: MemberView) -> str | None:
@@ -77,7 +95,9 @@ def _describe_stopped_leader(leader: MemberView) -> str | None:
     )
 
 
-def _describe_lone_leader(cluster: ClusterView, leader: MemberView) -> str | None:
+def _describe_lone_leader(
+    cluster: ClusterView, leader: MemberView, now: float
+) -> str | None:
     """Return a warning if the standbys that had followed the leader have all lost their stream.
 
     The key of a failed leader describes a running primary until it expires.
@@ -103,28 +123,28 @@ def _describe_lone_leader(cluster: ClusterView, leader: MemberView) -> str | Non
     ):
         return None  # its PostgreSQL responds, and the standby shows the error
     return (
-        f"no standby streams from it, so its status may be stale{_age_note(leader)}; "
+        f"no standby streams from it, so its status may be stale{_age_note(leader, now)}; "
         "check whether its host is running"
     )
 
 
-def _describe_stale_status(cluster: ClusterView, member: MemberView) -> str:
+def _describe_stale_status(cluster: ClusterView, member: MemberView, now: float) -> str:
     return (
-        f"its status is stale{_age_note(member)}: it dates from before {cluster.leader_name} "
+        f"its status is stale{_age_note(member, now)}: it dates from before {cluster.leader_name} "
         "became the leader; check whether its host and daemon are running"
     )
 
 
-def _age_note(member: MemberView) -> str:
-    age = key_age(member)
+def _age_note(member: MemberView, now: float) -> str:
+    age = key_age(member, now)
     return (
         "" if age is None else f" (unchanged for {age:.0f} s apart from WAL positions)"
     )
 
 
-def _has_just_changed(member: MemberView) -> bool:
+def _has_just_changed(member: MemberView, now: float) -> bool:
     """Return True if the member updated its key within `STREAMING_GRACE_PERIOD`, or if the key
     has no timestamp.
     """
-    age = key_age(member)
+    age = key_age(member, now)
     return age is None or age < STREAMING_GRACE_PERIOD

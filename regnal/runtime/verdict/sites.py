@@ -1,6 +1,6 @@
 """Describe what the loss of each site would cause, for `list`, `doctor` and the console."""
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -19,12 +19,14 @@ from regnal.actors.shared.failover_forecast import (
 from regnal.actors.shared.sites import known_sites
 from regnal.configuration.dynamic import check_dynamic
 from regnal.configuration.problems import ConfigurationError
-from regnal.messages.base import MemberName, Seconds
+from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView, MemberView
-from regnal.messages.probes import PeerStatus
-from regnal.messages.reasons import Reason
 from regnal.messages.settings import Settings
-from regnal.runtime.console.shared_hosts import members_on
+from regnal.runtime.verdict.dcs_layout import members_on
+from regnal.runtime.verdict.model import Responses
+
+SITES = "SITES"
+"""The code of the findings that `site_warnings` gives."""
 
 _OPTION = "synchronous_cross_site"
 
@@ -50,50 +52,19 @@ class SiteWarning(NamedTuple):
 def site_losses(
     view: ClusterView,
     settings: Settings,
-    peers: tuple[PeerStatus, ...],
-    holds: Mapping[MemberName, Reason],
-    lease: Seconds,
+    responses: Responses,
     ensemble: Sequence[str],
 ) -> Iterator[SiteLoss]:
     """Yield the outcome for each site. `ensemble` has the host of each DCS server."""
     servers = [members_on(host, view) for host in ensemble]
-    for one in forecast_sites(view, settings, peers, holds, servers):
+    peers = tuple(one for one in responses.peers if one.name not in responses.obsolete)
+    for one in forecast_sites(view, settings, peers, responses.holds, servers):
         outage = _describe_outage(one, settings)
-        parts = [outage or _describe_downtime(one, lease)]
+        parts = [outage or _describe_downtime(one, settings.ttl)]
         may_lose = not (one.keeps_commits or settings.is_standby_cluster)
         parts.append("data loss possible" if may_lose else "no data loss expected")
         parts.append(_DCS_OUTCOMES[one.keeps_dcs])
         yield SiteLoss(one.site, "; ".join(parts), may_lose or outage is not None)
-
-
-def published_site_losses(
-    view: ClusterView, settings: Settings, lease: Seconds, ensemble: Sequence[str]
-) -> Iterator[SiteLoss]:
-    """Yield the outcomes that follow from the DCS keys, without querying the members."""
-    peers = tuple(_published_status(one, view) for one in view.members)
-    return site_losses(view, settings, peers, {}, lease, ensemble)
-
-
-def _published_status(member: MemberView, view: ClusterView) -> PeerStatus:
-    position = member.position
-    if member.replication_state == "streaming":
-        # The keys were written at different times, which would look like lag. Regnal
-        # publishes a real one in `no_failover`.
-        optime = view.status.optime if view.status else 0
-        if view.sync and view.sync.lists(member.name):
-            position = max(optime, *(one.position or 0 for one in view.members))
-        elif member.runs_regnal:
-            position = max(optime, position)
-    return PeerStatus(
-        name=member.name,
-        answered=True,
-        role=member.role,
-        state=member.state,
-        timeline=member.timeline,
-        position=position,
-        nofailover=not member.tags.may_lead or member.no_failover is not None,
-        barred=member.barred,
-    )
 
 
 def _describe_outage(forecast: SiteForecast, settings: Settings) -> str | None:

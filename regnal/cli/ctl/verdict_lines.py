@@ -1,0 +1,90 @@
+"""The verdict on a cluster, and the lines that it adds below the table of `list`."""
+
+import time
+from collections.abc import Iterator
+
+from regnal.cli.ctl.groups import Groups
+from regnal.configuration.problems import ConfigurationError
+from regnal.messages.settings import Settings
+from regnal.runtime.console.cluster_settings import cluster_settings
+from regnal.runtime.dcs_servers import dcs_layout
+from regnal.runtime.verdict.failover import (
+    DCS_REJECTS_WRITES,
+    NO_EARLY_TAKEOVER,
+    PAUSED,
+)
+from regnal.runtime.verdict.judge import judge_cluster
+from regnal.runtime.verdict.members import CITUS_PROBLEM, MEMBER_PROBLEM, SLOT_AT_RISK
+from regnal.runtime.verdict.model import Observations, Verdict
+from regnal.runtime.verdict.published import published_responses
+from regnal.runtime.verdict.sites import SITES, site_losses
+
+_OWN_LINES = frozenset(
+    {
+        CITUS_PROBLEM,
+        DCS_REJECTS_WRITES,
+        MEMBER_PROBLEM,
+        NO_EARLY_TAKEOVER,
+        PAUSED,
+        SITES,
+        SLOT_AT_RISK,
+    }
+)
+"""The findings that `list` shows in lines of their own, which precede the verdict."""
+
+
+def judge(groups: Groups, group: int | None, write_blocker: str | None) -> Verdict:
+    observed = Observations(
+        time.time(), dcs_layout(groups.dcs), dcs_write_blocker=write_blocker
+    )
+    return judge_cluster(groups.views[group], _settings(groups, group), observed)
+
+
+def describe_problems(verdict: Verdict) -> Iterator[str]:
+    for name, problem in verdict.problems.items():
+        yield f"{name}: {problem}"
+    yield from (str(one) for one in verdict.findings if one.code == CITUS_PROBLEM)
+    for one in verdict.findings:
+        if one.code == SLOT_AT_RISK:
+            yield f"{one.subject} {one.text}"
+
+
+def describe_takeover(verdict: Verdict) -> Iterator[str]:
+    status, loss = verdict.takeover, verdict.leader_loss
+    if status is None or loss is None:
+        return
+    if status.after:
+        yield f"Takeover: after the leader is unresponsive for {status.after:g} s"
+    elif status.is_overdue:
+        yield f"Takeover: overdue, and may have to wait for the lease: {status.blocker}"
+    elif loss.obstacle is not None:
+        yield f"Takeover: not expected: {loss.obstacle.text}"
+    else:
+        yield f"Takeover: not before the lease expires: {status.blocker}"
+
+
+def describe_sites(
+    groups: Groups, group: int | None, verdict: Verdict
+) -> Iterator[str]:
+    yield from (f"Sites: {one.text}" for one in verdict.findings if one.code == SITES)
+    view, ensemble = groups.views[group], dcs_layout(groups.dcs).ensemble
+    responses = published_responses(view)
+    for loss in site_losses(view, _settings(groups, group), responses, ensemble):
+        yield f"If {loss.site} is lost: {loss.outcome}"
+
+
+def describe_verdict(verdict: Verdict) -> Iterator[str]:
+    if verdict.leader_loss is not None:
+        yield f"If the leader's host is lost: {verdict.leader_loss}"
+    yield f"Verdict: {verdict.level.replace('_', ' ')}"
+    for one in verdict.findings:
+        if one.severity != "note" and one.code not in _OWN_LINES:
+            yield f"- {one}"
+            yield f"  Remedy: {one.remedy}"
+
+
+def _settings(groups: Groups, group: int | None) -> Settings:
+    try:
+        return cluster_settings(groups.scope, groups.views[group].config, group)
+    except ConfigurationError:
+        return cluster_settings(groups.scope, None, group)

@@ -1,0 +1,157 @@
+"""What the loss of the leader's host would cost, and the findings that follow from it."""
+
+from collections.abc import Iterator
+
+from regnal.actors.shared.early_takeover import (
+    EarlyTakeoverStatus,
+    early_takeover_status,
+)
+from regnal.actors.shared.failover_forecast import (
+    FailoverForecast,
+    forecast_failover,
+    would_block_commits,
+)
+from regnal.messages.cluster import ClusterView, KnownMember
+from regnal.messages.frozen import replace
+from regnal.messages.settings import Settings
+from regnal.runtime.verdict.dcs_layout import Member, find_host_problem
+from regnal.runtime.verdict.model import (
+    CLUSTER,
+    Finding,
+    LeaderLoss,
+    Observations,
+)
+from regnal.runtime.verdict.published import published_responses
+
+PAUSED = "PAUSED"
+NO_EARLY_TAKEOVER = "NO_EARLY_TAKEOVER"
+DCS_REJECTS_WRITES = "DCS_REJECTS_WRITES"
+SUCCESSOR_BLOCKS_COMMITS = "SUCCESSOR_BLOCKS_COMMITS"
+
+_BLOCKERS = {
+    "paused": "the cluster is paused, which disables automatic failover",
+    "no_candidate": "no other member was found to be eligible",
+}
+
+
+def leader_loss(
+    view: ClusterView,
+    settings: Settings,
+    observed: Observations,
+    absent: tuple[KnownMember, ...],
+) -> LeaderLoss | None:
+    if view.leader is None:
+        return None
+    responses = observed.responses or published_responses(view)
+    peers = tuple(one for one in responses.peers if one.name not in responses.obsolete)
+    forecast = forecast_failover(view, settings, peers, responses.holds)
+    if forecast.successor is None:
+        blocker = _BLOCKERS.get(str(forecast.blocker), str(forecast.blocker))
+        return LeaderLoss(forecast, blocker, None, None, within=None, loss=None)
+    silent = {one.name for one in responses.peers if not one.answered}
+    lost: list[Member] = [*absent, *(m for m in view.members if m.name in silent)]
+    problem = _write_blocker(observed) or find_host_problem(
+        view, forecast.successor, lost, observed
+    )
+    is_doubt = problem is not None and problem.severity == "note"
+    loss = LeaderLoss(
+        forecast,
+        blocker=None,
+        obstacle=None if is_doubt else problem,
+        doubt=problem if is_doubt else None,
+        within=forecast.takeover_after or settings.ttl,
+        loss="none" if forecast.keeps_commits else "possible",
+    )
+    return replace(loss, loss="upstream") if settings.is_standby_cluster else loss
+
+
+def takeover_status(
+    view: ClusterView, settings: Settings, loss: LeaderLoss | None
+) -> EarlyTakeoverStatus | None:
+    """Return what `sync` permits, unless the forecast contradicts it."""
+    if settings.takeover_after is None and settings.no_takeover is None:
+        return None
+    permitted = early_takeover_status(view)
+    if loss is None or permitted.after is None:
+        return permitted
+    if loss.obstacle is not None:
+        return EarlyTakeoverStatus(None, loss.obstacle.text)
+    if not loss.is_early:
+        unlisted = f"{loss.forecast.successor} is not listed in sync, or too few standbys respond"
+        return EarlyTakeoverStatus(None, loss.blocker or unlisted)
+    return permitted
+
+
+def failover_findings(
+    view: ClusterView,
+    settings: Settings,
+    observed: Observations,
+    loss: LeaderLoss | None,
+    takeover: EarlyTakeoverStatus | None,
+) -> Iterator[Finding]:
+    if rejection := _write_blocker(observed):
+        yield rejection
+    if settings.paused:
+        yield Finding(
+            PAUSED,
+            "warning",
+            CLUSTER,
+            "the cluster is paused: automatic failover is disabled",
+            "regnalctl resume, when the maintenance is finished",
+        )
+    if loss is None or settings.paused:
+        return
+    if loss.blocker is not None:
+        yield _no_successor(view, loss.forecast, loss.blocker)
+        return
+    if (problem := loss.obstacle or loss.doubt) and problem != rejection:
+        yield problem
+    if takeover is not None and takeover.after is None and loss.obstacle is None:
+        yield Finding(
+            NO_EARLY_TAKEOVER,
+            "warning",
+            "takeover",
+            f"standbys would wait up to {settings.ttl:g} s for the lease to expire, "
+            f"despite takeover_after: {takeover.blocker}",
+            "see docs/safety.md for the requirements of early takeover; after a change of "
+            "leader or standbys, check again in a few seconds",
+        )
+    if successor_blocks_commits(loss.forecast, view, settings):
+        yield Finding(
+            SUCCESSOR_BLOCKS_COMMITS,
+            "warning",
+            "synchronous mode",
+            f"commits on {loss.forecast.successor} may block after a failover, because no "
+            "other member could be its synchronous standby (synchronous_mode_strict)",
+            "add a replica, or turn synchronous_mode_strict off",
+        )
+
+
+def successor_blocks_commits(
+    forecast: FailoverForecast, view: ClusterView, settings: Settings
+) -> bool:
+    # Candidates without a position did not respond or are not running.
+    responding = {c.member for c in forecast.candidates if c.position is not None}
+    return would_block_commits(forecast.successor, responding, view, settings)
+
+
+def _no_successor(view: ClusterView, forecast: FailoverForecast, why: str) -> Finding:
+    if forecast.blocker != "no_candidate":
+        text = f"no member could replace the leader: {why}"
+        remedy = "see docs/troubleshoot.md for why no member is promoted"
+    else:
+        text = "no replica is currently eligible for failover"
+        reasons = [str(one.verdict) for one in forecast.candidates]
+        remedy = (
+            f"resolve one of these: {'; '.join(reasons)}"
+            if len(view.members) > 1
+            else "add a replica, or start those that are down"
+        )
+    return Finding("NO_SUCCESSOR", "critical", CLUSTER, text, remedy)
+
+
+def _write_blocker(observed: Observations) -> Finding | None:
+    if observed.dcs_write_blocker is None:
+        return None
+    text, _, remedy = observed.dcs_write_blocker.partition("; ")
+    return Finding(DCS_REJECTS_WRITES, "critical", "DCS", text, remedy or "see its log")
