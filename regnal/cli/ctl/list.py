@@ -218,7 +218,8 @@ def print_members(
 ) -> None:
     """Print the member table. In the `pretty` format, each group's warnings and status
     follow it. `write_blocker` is the reason why the DCS rejects writes, if one is known.
-    `with_verdict` adds the absent members, the sites and the verdict to that format.
+    `with_verdict` adds the absent members, the sites and the verdict to that format. A
+    pipe gets the verdict only if the cluster is not safe.
     """
     ages = ages or {}
     rows: list[dict[str, Any]] = []
@@ -256,7 +257,7 @@ def print_members(
         if with_verdict and may_promote:
             lines += describe_sites(groups, group, verdict)
         lines += filter(None, [(last_changes or {}).get(group)])
-        if with_verdict:
+        if with_verdict and (verdict.level != "safe" or sys.stdout.isatty()):
             lines += describe_verdict(verdict)
         if lines and groups.spans_all:
             click.echo(f"Citus group: {group}")

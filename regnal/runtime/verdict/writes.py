@@ -44,7 +44,7 @@ def write_findings(
             "critical" if view.is_initialized else "warning",
             CLUSTER,
             f"the cluster has no leader: the database {effect} writes",
-            "regnalctl list shows why no member is promoted; see docs/troubleshoot.md",
+            "see the members' problems for why none is promoted, and docs/troubleshoot.md",
             stops_writes=is_down,
         )
         return

@@ -16,6 +16,7 @@ from regnal.messages.cluster import (
 )
 from regnal.messages.settings import Settings
 from regnal.runtime.console.source import ClusterConsole
+from regnal.runtime.verdict.model import DCSLayout
 from tests.actors import builders
 
 LSN = 10**9
@@ -78,10 +79,13 @@ class FixedCluster:
             self._facts,
             self.fetch,
             lambda: self.now,
-            lambda: self.dcs_hosts,
+            self.layout,
             lambda: self.lacks_spare_voter,
-            lambda: self.dcs_hosts,
         )
+
+    def layout(self) -> DCSLayout:
+        hosts = self.dcs_hosts
+        return DCSLayout("etcd", hosts, hosts if len(hosts) >= 3 else ())
 
     def forecast(self) -> dict[str, Any]:
         return asyncio.run(self.console.forecast())

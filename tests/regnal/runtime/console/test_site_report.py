@@ -6,8 +6,7 @@ from typing import Any
 
 import pytest
 
-from regnal.cli.doctor.cluster import check_sites
-from regnal.runtime.console.site_report import published_site_losses
+from regnal.runtime.verdict.sites import site_losses
 from regnal.runtime.dynamic_validation import dynamic_configuration_error
 from regnal.runtime.dynamic_warnings import dynamic_configuration_warnings
 from tests.actors.builders import settings
