@@ -39,6 +39,7 @@ nav:
       - Other ways to install: install.md
       - Migrating from Patroni: migrate.md
       - Connecting applications: applications.md
+      - Is the cluster safe?: verdict.md
       - Configuration: configuration.md
       - Choosing and operating a DCS: stores.md
       - Backups: backups.md

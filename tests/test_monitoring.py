@@ -15,7 +15,6 @@ from regnal.bridges.http.metrics import (
     BACKUPS_IN_ORDER,
     CITUS_PROBLEMS,
     METRICS,
-    TAKEOVER_POSSIBLE,
 )
 from regnal.cli.ctl.commands import COMMANDS
 from regnal.messages.identity import MemberIdentity
@@ -33,7 +32,14 @@ needs_promtool = pytest.mark.skipif(
 
 def exported_metrics() -> set[str]:
     publisher = OtlpMetricsBridge(("demo", "pg1"), list, UnavailableExporter(""), 1.0)
-    special = (TAKEOVER_POSSIBLE, BACKUPS_IN_ORDER, CITUS_PROBLEMS, *BACKUP_METRICS)
+    special = (
+        VERDICT,
+        FINDING,
+        TAKEOVER_POSSIBLE,
+        BACKUPS_IN_ORDER,
+        CITUS_PROBLEMS,
+        *BACKUP_METRICS,
+    )
     return {metric.name for metric in (*METRICS, *special)} | {
         one.metric.name for one in publisher_metrics([publisher])
     }

@@ -1,4 +1,5 @@
-# Alerts for Regnal clusters. They also work for Patroni, which uses the same metric names.
+# Alerts for Regnal clusters. Those on `patroni_` metrics observe single servers, so they also work
+# for Patroni, and without the DCS. The others follow the cluster's verdict.
 #
 #   rule_files: [alerts.yml]
 #   scrape_configs:
@@ -11,14 +12,28 @@ groups:
   - name: postgresql-cluster
     rules:
       - alert: ClusterHasNoPrimary
-        expr: max by (scope, citus_group) (patroni_primary + patroni_standby_leader) == 0
+        expr: >-
+          max by (scope, citus_group) (regnal_cluster_verdict) == 2
+          or max by (scope, citus_group) (patroni_primary + patroni_standby_leader) == 0
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} accepts no writes"
           description: >-
-            There is no leader. `regnalctl list` shows why each member cannot take over (pause,
-            tags, lag, DCS unreachable). `regnalctl explain` reports what happened.
+            There is no leader, or it refuses writes. `regnalctl list` shows why, and `regnalctl explain`
+            reports what happened.
+
+      - alert: ClusterIsAtRisk
+        # The omitted findings have rules of their own.
+        expr: >-
+          max by (scope, citus_group, code, subject) (regnal_cluster_finding{level!="note",
+          code!~"NO_LEADER|NO_WRITES|DCS_UNREACHABLE|PAUSED|NO_EARLY_TAKEOVER|TOO_FEW_SYNCHRONOUS_STANDBYS|CITUS_PROBLEM"})
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} is at risk: {{ $labels.code }} ({{ $labels.subject }})"
+          description: >-
+            `regnalctl list` describes the finding and its remedy.
 
       - alert: ClusterHasTwoPrimaries
         expr: sum by (scope, citus_group) (patroni_primary) > 1
@@ -116,14 +131,13 @@ groups:
 
       - alert: NoSynchronousStandby
         expr: >-
-          sum by (scope, citus_group) (patroni_sync_standby + patroni_quorum_standby) == 0
-          and max_over_time(sum by (scope, citus_group) (patroni_sync_standby + patroni_quorum_standby)[6h:1m]) > 0
+          max by (scope, citus_group) (regnal_cluster_finding{code="TOO_FEW_SYNCHRONOUS_STANDBYS"})
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} has lost its synchronous standby"
+          summary: "{{ $labels.scope }}{{ with $labels.citus_group }}/{{ . }}{{ end }} has too few synchronous standbys"
           description: >-
-            No member can take over without losing commits, and in strict mode commits block.
+            Commits have fewer copies than configured, and in strict mode they block.
             Restore a replica; `regnalctl list` shows the state of each.
 
   - name: postgresql-backups
@@ -162,7 +176,7 @@ groups:
   - name: postgresql-left-behind
     rules:
       - alert: AutomaticFailoverIsOff
-        expr: max by (scope, citus_group) (patroni_is_paused) == 1
+        expr: max by (scope, citus_group) (regnal_cluster_finding{code="PAUSED"})
         for: 4h
         labels: {severity: warning}
         annotations:

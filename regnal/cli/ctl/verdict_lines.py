@@ -14,7 +14,7 @@ from regnal.runtime.verdict.failover import (
     PAUSED,
 )
 from regnal.runtime.verdict.judge import judge_cluster
-from regnal.runtime.verdict.members import CITUS_PROBLEM, MEMBER_PROBLEM, SLOT_AT_RISK
+from regnal.runtime.verdict.members import CITUS_PROBLEM, SLOT_AT_RISK
 from regnal.runtime.verdict.model import Observations, Verdict
 from regnal.runtime.verdict.published import published_responses
 from regnal.runtime.verdict.sites import SITES, site_losses
@@ -23,7 +23,6 @@ _OWN_LINES = frozenset(
     {
         CITUS_PROBLEM,
         DCS_REJECTS_WRITES,
-        MEMBER_PROBLEM,
         NO_EARLY_TAKEOVER,
         PAUSED,
         SITES,
@@ -78,7 +77,8 @@ def describe_verdict(verdict: Verdict) -> Iterator[str]:
         yield f"If the leader's host is lost: {verdict.leader_loss}"
     yield f"Verdict: {verdict.level.replace('_', ' ')}"
     for one in verdict.findings:
-        if one.severity != "note" and one.code not in _OWN_LINES:
+        is_shown = one.is_member_problem or one.code in _OWN_LINES
+        if one.severity != "note" and not is_shown:
             yield f"- {one}"
             yield f"  Remedy: {one.remedy}"
 

@@ -46,20 +46,11 @@ def verdict_document(verdict: Verdict) -> dict[str, Any]:
 
 def verdict_metrics(verdict: Verdict, *, is_leader: bool) -> Iterator[Measurement]:
     yield Measurement(VERDICT, (Sample(get_args(Level).index(verdict.level)),))
-    # Prometheus rejects a response that has the same labels twice.
-    findings = dict.fromkeys(verdict.findings)
+    # The texts are no labels, because each change would start a new series.
+    findings = {(one.code, one.severity, one.subject) for one in verdict.findings}
     samples = [
-        Sample(
-            1,
-            {
-                "code": one.code,
-                "severity": "down" if one.stops_writes else one.severity,
-                "subject": one.subject,
-                "why": str(one),
-                "remedy": one.remedy,
-            },
-        )
-        for one in findings
+        Sample(1, {"code": code, "level": severity, "subject": subject})
+        for code, severity, subject in sorted(findings)
     ]
     if samples:
         yield Measurement(FINDING, samples)

@@ -9,7 +9,6 @@ from regnal.messages.cluster import ClusterView, KnownMember, MemberView
 from regnal.messages.settings import Settings
 from regnal.runtime.verdict.model import Finding, Responses
 
-MEMBER_PROBLEM = "MEMBER_PROBLEM"
 SLOT_AT_RISK = "SLOT_AT_RISK"
 CITUS_PROBLEM = "CITUS_PROBLEM"
 
@@ -64,7 +63,12 @@ def member_findings(
         if name in problems:
             text, _, remedy = problems[name].partition("; ")
             yield Finding(
-                MEMBER_PROBLEM, "warning", name, text, remedy or "see its log"
+                member.problem or "MEMBER_PROBLEM",
+                "warning",
+                name,
+                text,
+                remedy or "see its log",
+                is_member_problem=True,
             )
         elif name in silent and not is_leader:
             remedy = "check its host, its daemon and the network"
@@ -106,7 +110,7 @@ def _failover_findings(member: MemberView, view: ClusterView) -> Iterator[Findin
             "warning",
             f"Logical slot {slot.name}",
             f"would not survive {when}: {slot.why}",
-            "see docs/configuration.md for logical replication slots",
+            "see docs/logical-slots.md",
         )
 
 

@@ -75,6 +75,8 @@ class Finding:
 
     remedy: str
     stops_writes: bool = False
+    is_member_problem: bool = False
+    """True if `Verdict.problems` has it too."""
 
     def __str__(self) -> str:
         return self.text if self.subject == CLUSTER else f"{self.subject}: {self.text}"

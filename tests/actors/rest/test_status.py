@@ -624,47 +624,6 @@ def test_the_state_can_be_written_and_read(reported: ActorHarness[RestState]) ->
     assert adapter.validate_json(adapter.dump_json(reported.state)) == reported.state
 
 
-@pytest.mark.parametrize(
-    ("sync_after", "fields", "possible", "reason"),
-    [
-        (2.0, {}, 1, ""),
-        (None, {}, 0, "the leader has not confirmed yet that its standbys are ready"),
-        (None, {"no_takeover": "there is none"}, 0, "there is none"),
-    ],
-)
-def test_leader_metrics_show_whether_takeover_is_possible(
-    sync_after: float | None, fields: dict[str, Any], possible: int, reason: str
-) -> None:
-    """TAKE-10: the metric is absent on standbys and when takeover is not configured."""
-    sync = SyncState(
-        leader="pg1",
-        standbys=("pg2",),
-        quorum=0,
-        revision="5",
-        takeover_after=sync_after,
-    )
-    observed = cluster_observed(
-        member("pg1", hlc="x", **fields), "pg2", leader="pg1", sync=sync
-    )
-    requested = configured(synchronous_mode="quorum", takeover_after=2.0)
-    values = metrics(leader().receive(requested, observed))
-    assert values["regnal_takeover_possible"] == possible
-    assert values["regnal_takeover_hindrance"] == reason
-    assert "regnal_takeover_possible" not in metrics(leader().receive(observed))
-    assert "regnal_takeover_possible" not in metrics(
-        replica().receive(requested, observed)
-    )
-
-
-def test_takeover_is_not_said_to_await_standbys_that_do_not_exist() -> None:
-    """TAKE-10."""
-    sync = SyncState(leader="pg1", standbys=(), quorum=0, revision="5")
-    observed = cluster_observed(member("pg1", hlc="x"), "pg2", leader="pg1", sync=sync)
-    requested = configured(synchronous_mode="quorum", takeover_after=2.0)
-    values = metrics(leader().receive(requested, observed))
-    assert values["regnal_takeover_hindrance"] == "there is no synchronous standby"
-
-
 def test_primary_metrics_include_backups() -> None:
     """BACK-05: only if backups are monitored."""
     values = metrics(leader().receive(primary(unarchived="")))

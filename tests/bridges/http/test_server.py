@@ -149,24 +149,6 @@ def test_additional_metrics_have_the_same_labels() -> None:
         assert any(line.startswith("patroni_version{") for line in lines)
 
 
-@pytest.mark.parametrize(
-    ("possible", "reason", "line"),
-    [
-        (1, "", 'regnal_takeover_possible{scope="demo",name="pg1"} 1'),
-        (0, "so", 'regnal_takeover_possible{scope="demo",name="pg1",why="so"} 0'),
-    ],
-)
-def test_takeover_metric_is_exported_when_known(
-    api: RunningApi, possible: int, reason: str, line: str
-) -> None:
-    """Covers requirement TAKE-10."""
-    api.publish(snapshot())
-    assert "regnal_takeover" not in api.request("GET", "/metrics").text
-    found = {"regnal_takeover_possible": possible, "regnal_takeover_hindrance": reason}
-    api.publish(snapshot(metrics=json.dumps(found)))
-    assert line in api.request("GET", "/metrics").text.splitlines()
-
-
 def test_backup_metrics_are_exported_when_known(api: RunningApi) -> None:
     """Covers requirement BACK-05."""
     found = {

@@ -75,18 +75,24 @@ tests:
                 A replica that exceeds `maximum_lag_on_failover` cannot take over. Check for a long
                 query that blocks replay, a slow disk, or a slow network.
 
-  - name: the synchronous standby is gone, where there was one
+  - name: the findings of the verdict, once for each cluster
     interval: 1m
     input_series:
-      - {series: 'patroni_sync_standby{scope="demo",name="pg2"}', values: 1x10 0x20}
-      - {series: 'patroni_quorum_standby{scope="demo",name="pg2"}', values: 0x30}
-      - {series: 'patroni_sync_standby{scope="far",name="pg2"}', values: 0x30}
-      - {series: 'patroni_quorum_standby{scope="far",name="pg2"}', values: 0x30}
+      - {series: 'regnal_cluster_finding{scope="demo",name="pg1",code="TOO_FEW_SYNCHRONOUS_STANDBYS",level="warning",subject="synchronous mode"}', values: 1x30}
+      - {series: 'regnal_cluster_finding{scope="demo",name="pg1",code="MEMBER_ABSENT",level="warning",subject="pg3"}', values: 1x30}
+      - {series: 'regnal_cluster_finding{scope="demo",name="pg2",code="MEMBER_ABSENT",level="warning",subject="pg3"}', values: 1x30}
+      - {series: 'regnal_cluster_finding{scope="far",name="pg1",code="RESTART_PENDING",level="note",subject="pg1"}', values: 1x30}
+      - {series: 'regnal_cluster_verdict{scope="demo",name="pg1"}', values: 1x30}
+      - {series: 'regnal_cluster_verdict{scope="stuck",name="pg1"}', values: 2x30}
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 20m
         exp_samples:
           - labels: ALERTS{alertname="NoSynchronousStandby",alertstate="firing",scope="demo",severity="warning"}
+            value: 1
+          - labels: ALERTS{alertname="ClusterIsAtRisk",alertstate="firing",scope="demo",code="MEMBER_ABSENT",subject="pg3",severity="warning"}
+            value: 1
+          - labels: ALERTS{alertname="ClusterHasNoPrimary",alertstate="firing",scope="stuck",severity="critical"}
             value: 1
 
   - name: archiving that fails, and a backup that is too old

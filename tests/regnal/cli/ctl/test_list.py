@@ -60,7 +60,7 @@ def test_output_matches_patronictl(cluster: str, file: str, tmp_path: Path) -> N
         pytest.skip("intentional difference, covered by another test")
     ctl = Ctl(tmp_path, MemoryDCS(keys_of(cluster)))
 
-    result = ctl(*COMMANDS[file])
+    result = ctl(*COMMANDS[file], program="patronictl")
 
     assert result.stdout == (DATA / cluster / file).read_text()
     assert result.stderr == ""
@@ -75,7 +75,7 @@ def test_member_problem_is_shown_below_the_table(tmp_path: Path) -> None:
     keys[key] = json.dumps({**json.loads(keys[key]), "trouble": reason})
     ctl = Ctl(tmp_path, MemoryDCS(keys))
 
-    assert ctl("list").stdout.endswith(f"+\n {name}: {reason}\n")
+    assert ctl("list", program="patronictl").stdout.endswith(f"+\n {name}: {reason}\n")
     (row,) = (r for r in json.loads(ctl("list", "-f", "json").stdout) if "Trouble" in r)
     assert (row["Member"], row["Trouble"]) == (name, reason)
 
@@ -246,7 +246,7 @@ def test_takeover_status_is_shown_below_the_table(
     keys["config"] = json.dumps({**json.loads(keys["config"]), "takeover_after": 2})
     ctl = Ctl(tmp_path, MemoryDCS(keys))
 
-    assert ctl("list").stdout == f"{before} Takeover: {expected_text}\n"
+    assert ctl("list").stdout.startswith(f"{before} Takeover: {expected_text}\n")
     leader = json.loads(ctl("list", "-f", "json").stdout)[0]
     assert {name: leader[name] for name in leader if "akeover" in name} == row
 

@@ -10,7 +10,6 @@ import pytest
 from click.testing import CliRunner
 
 from regnal.cli.doctor.cluster import (
-    check_cluster,
     check_control_data,
     check_dcs_latency,
 )
@@ -32,9 +31,11 @@ from regnal.runtime.client_options import DCSOptions
 from tests.actors.builders import member, view
 from tests.bridges.postgres.provision.test_divergence import CONTROL
 from tests.bridges.postgres.servers import options_for
+from tests.regnal.cli.doctor.clusters import findings_of
 from tests.regnal.configuration.builders import document
 from tests.servers.certificates import make_certificates
 
+PRIMARY = member("pg1", role="primary")
 NOW = datetime(2026, 12, 23, 3, 0, tzinfo=UTC)
 
 
@@ -52,13 +53,11 @@ def cluster_findings(
 ) -> list[tuple[str, str]]:
     limit = {"parameters": {"max_slot_wal_keep_size": "10GB"}}
     merged = source.merged_with(json.dumps({"postgresql": limit, **dynamic}))
-    return [
-        (one.severity, one.subject) for one in check_cluster(cluster, merged.document)
-    ]
+    return [(one.severity, one.subject) for one in findings_of(cluster, merged)]
 
 
 def test_healthy_cluster_has_no_findings(source: ConfigurationSource) -> None:
-    assert cluster_findings(source, view("pg1", "pg2")) == []
+    assert cluster_findings(source, view(PRIMARY, "pg2")) == []
 
 
 def test_nats_sync_interval_that_cannot_be_checked_is_noted() -> None:
@@ -88,7 +87,7 @@ def test_a_cluster_without_a_leader_is_critical(source: ConfigurationSource) -> 
 
 
 def test_paused_cluster_is_a_warning(source: ConfigurationSource) -> None:
-    assert cluster_findings(source, view("pg1", "pg2"), pause=True) == [
+    assert cluster_findings(source, view(PRIMARY, "pg2"), pause=True) == [
         ("warning", "cluster")
     ]
 
@@ -107,10 +106,8 @@ def test_member_problem_is_reported_with_its_remedy(
     source: ConfigurationSource,
 ) -> None:
     cluster = view("pg1", "pg2", member("pg3", trouble="its disk is full; make room"))
-    merged = source.merged_with("{}").document
-    finding = next(
-        one for one in check_cluster(cluster, merged) if one.subject == "pg3"
-    )
+    merged = source.merged_with("{}")
+    finding = next(one for one in findings_of(cluster, merged) if one.subject == "pg3")
     assert (finding.text, finding.remedy) == ("its disk is full", "make room")
 
 
@@ -119,12 +116,10 @@ def test_pending_restart_is_reported_with_the_command_to_run(
 ) -> None:
     """`regnalctl` interprets the first argument as the cluster name."""
     cluster = view("pg1", member("pg2", pending_restart=True))
-    merged = source.merged_with("{}").document
-    finding = next(
-        one for one in check_cluster(cluster, merged) if one.subject == "pg2"
-    )
+    merged = source.merged_with("{}")
+    finding = next(one for one in findings_of(cluster, merged) if one.subject == "pg2")
     assert finding.remedy.startswith(
-        f"regnalctl restart {merged['scope']} pg2 --pending"
+        f"regnalctl restart {merged.document['scope']} pg2 --pending"
     )
 
 
@@ -154,7 +149,7 @@ def test_synchronous_mode_without_enough_standbys_is_reported(
 
 
 def test_slots_without_a_limit_are_a_warning(source: ConfigurationSource) -> None:
-    assert cluster_findings(source, view("pg1", "pg2"), postgresql={}) == [
+    assert cluster_findings(source, view(PRIMARY, "pg2"), postgresql={}) == [
         ("warning", "slots")
     ]
 

@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from regnal.cli.doctor.cluster import check_cluster
 from regnal.cli.doctor.findings import DoctorFinding
 from regnal.configuration.source import ConfigurationSource
 from regnal.messages.cluster import ClusterView, MemberView, SyncState
 from tests.actors.builders import member, view
+from tests.regnal.cli.doctor.clusters import findings_of
 from tests.regnal.configuration.builders import document
 
 THREE_MEMBERS = [member(name, hlc="1") for name in ("pg1", "pg2", "pg3")]
@@ -24,8 +24,8 @@ def takeover_findings(
     file.write_text(json.dumps(document()))
     source = ConfigurationSource(file, {})
     source.load()
-    merged = source.merged_with(json.dumps(dynamic)).document
-    return [one for one in check_cluster(cluster, merged) if one.subject == "takeover"]
+    merged = source.merged_with(json.dumps(dynamic))
+    return [one for one in findings_of(cluster, merged) if one.subject == "takeover"]
 
 
 @pytest.mark.parametrize(

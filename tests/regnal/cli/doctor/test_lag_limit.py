@@ -4,11 +4,11 @@ import json
 
 import pytest
 
-from regnal.cli.doctor.cluster import check_cluster
 from regnal.cli.sample import RECOMMENDED_SETTINGS
 from regnal.configuration.source import ConfigurationSource
 from regnal.messages.cluster import LeaderStatus
 from tests.actors.builders import member, view
+from tests.regnal.cli.doctor.clusters import findings_of
 from tests.regnal.configuration.builders import document
 
 
@@ -19,7 +19,7 @@ def findings(tmp_path):
     source = ConfigurationSource(file, {})
     source.load()
     return lambda cluster, dynamic: list(
-        check_cluster(cluster, source.merged_with(json.dumps(dynamic)).document)
+        findings_of(cluster, source.merged_with(json.dumps(dynamic)))
     )
 
 
@@ -42,9 +42,21 @@ def test_asynchronous_mode_without_a_limit_is_a_warning(findings, change, is_rep
 def test_only_replicas_that_report_their_lag_are_ineligible(findings, lagging):
     """TAKE-10: the LSNs in the keys were written at different times, and prove nothing."""
     replicas = [
-        member(name, xlog_location=1, no_failover="lags" if name in lagging else None)
+        member(
+            name,
+            xlog_location=1,
+            replication_state="streaming",
+            no_failover="lags" if name in lagging else None,
+        )
         for name in ("pg2", "pg3")
     ]
-    found = findings(view("pg1", *replicas, status=LeaderStatus(optime=1 << 30)), {})
+    found = findings(
+        view(
+            member("pg1", role="primary"),
+            *replicas,
+            status=LeaderStatus(optime=1 << 30),
+        ),
+        {},
+    )
     assert tuple(one.subject for one in found if one.text.endswith(": lags")) == lagging
     assert any(one.severity == "critical" for one in found) == (len(lagging) == 2)

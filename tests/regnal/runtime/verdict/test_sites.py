@@ -6,9 +6,11 @@ from typing import Any
 
 import pytest
 
-from regnal.runtime.verdict.sites import site_losses
+from regnal.cli.doctor.cluster import check_verdict
 from regnal.runtime.dynamic_validation import dynamic_configuration_error
 from regnal.runtime.dynamic_warnings import dynamic_configuration_warnings
+from regnal.runtime.verdict.published import published_responses
+from regnal.runtime.verdict.sites import site_losses
 from tests.actors.builders import settings
 from tests.regnal.cli.ctl.runs import Ctl, dcs_with
 from tests.regnal.runtime.console.clusters import (
@@ -23,6 +25,11 @@ from tests.regnal.runtime.console.clusters import (
 REMOTE = sync_key("pg3", takeover_after=2)
 
 
+def site_findings(cluster):
+    found = check_verdict(cluster.view, cluster.settings, cluster.layout())
+    return [one for one in found if one.subject == "sites"]
+
+
 def outcomes(cluster: FixedCluster) -> list[str]:
     return [one["outcome"] for one in cluster.forecast()["sites"]]
 
@@ -33,7 +40,7 @@ def test_a_quorum_that_one_site_can_fill_does_not_survive_it() -> None:
     east, west = outcomes(cluster)
     assert east.startswith("no automatic failover; data loss possible")
     assert west.startswith("no downtime; no data loss expected")
-    warning, *notes = check_sites(cluster.view, cluster.settings, 30, ())
+    warning, *notes = site_findings(cluster)
     assert (warning.severity, warning.text) == (
         "warning",
         "commits can stay in east and be lost with it",
@@ -157,5 +164,5 @@ def test_only_a_lag_that_the_replica_reports_prevents_the_failover(
     """Its key is older than the leader's `status`, so its LSN proves nothing."""
     replica = standby("pg2", lag=1 << 24, site="west", no_failover=no_failover)
     view = cluster_view(leader(site="east"), replica)
-    east, _ = published_site_losses(view, settings(), 30, ())
+    east, _ = site_losses(view, settings(), published_responses(view), ())
     assert east.outcome.startswith(outcome)

@@ -1,0 +1,183 @@
+"""The verdict on a cluster, and that each view of it says the same."""
+
+import json
+
+import pytest
+
+from regnal.bridges.metric import render_prometheus
+from regnal.cli.doctor.cluster import check_verdict
+from regnal.messages.cluster import KnownMember, LeaderStatus, MemberRisk
+from regnal.runtime.verdict.judge import judge_cluster
+from regnal.runtime.verdict.model import DCSLayout, Observations
+from tests.actors.builders import settings
+from tests.regnal.cli.ctl.runs import Ctl, dcs_with
+from tests.regnal.runtime.console.clusters import (
+    LSN,
+    FixedCluster,
+    cluster_view,
+    leader,
+    standby,
+    sync_key,
+)
+
+HOSTS = ("10.0.0.1", "10.0.0.2", "10.0.0.3")
+SAMPLE = {"synchronous_mode": "quorum", "takeover_after": 2.0}
+
+
+def url(number):
+    return f"http://10.0.0.{number}:8008/patroni"
+
+
+def cluster(*standbys, known=3, dcs=HOSTS, options=SAMPLE, **of_leader):
+    """Return pg1 and these standbys, each on its own host, of `known` members."""
+    members = [
+        leader(api_url=url(1), conn_url=None, **of_leader),
+        *(standby(f"pg{n}", api_url=url(n), conn_url=None) for n in standbys),
+    ]
+    roster = [KnownMember(name=f"pg{n}", api_url=url(n)) for n in range(1, known + 1)]
+    names = [one.name for one in members[1:]]
+    sync = sync_key(*names, quorum=max(0, len(names) - 1), takeover_after=2)
+    status = LeaderStatus(optime=LSN, roster=tuple(roster))
+    view = cluster_view(*members, sync=sync, status=status)
+    return FixedCluster(view, settings(**options), dcs_hosts=dcs)
+
+
+def judged(fixed):
+    return judge_cluster(fixed.view, fixed.settings, Observations(0, fixed.layout()))
+
+
+def codes(fixed):
+    return [one.code for one in judged(fixed).findings if one.severity != "note"]
+
+
+def metrics(fixed):
+    return render_prometheus({}, fixed.console.measurements())
+
+
+def test_a_complete_cluster_is_safe():
+    verdict = judged(cluster(2, 3))
+    assert (verdict.level, verdict.findings) == ("safe", ())
+    assert str(verdict.leader_loss) == "failover after about 2 s; no data loss expected"
+    assert "regnal_takeover_possible{} 1" in metrics(cluster(2, 3))
+
+
+def test_every_view_says_that_one_of_three_hosts_is_down():
+    """Covers requirement TAKE-10."""
+    fixed = cluster(2)
+    verdict = judged(fixed)
+    assert (verdict.level, codes(fixed)) == (
+        "at_risk",
+        ["MEMBER_ABSENT", "DCS_MAJORITY"],
+    )
+    assert str(verdict.leader_loss) == "no automatic failover"
+    reason = verdict.findings[1].text
+    assert reason.startswith("etcd would lose its majority")
+
+    assert f'regnal_takeover_possible{{why="{reason}"}} 0' in metrics(fixed)
+    assert "regnal_cluster_verdict{} 1" in metrics(fixed)
+    assert 'regnal_cluster_finding{code="MEMBER_ABSENT"' in metrics(fixed)
+    doctor = check_verdict(fixed.view, fixed.settings, fixed.layout())
+    assert [one.text for one in doctor] == [one.text for one in verdict.findings]
+    overview = fixed.console.details()
+    assert overview["verdict"]["level"] == "at_risk"
+    assert [one["name"] for one in overview["lost_members"]] == ["pg3"]
+    assert fixed.forecast()["failover"]["doubt"] == reason
+
+
+@pytest.mark.parametrize(
+    ("standbys", "known", "dcs", "loses_majority"),
+    [
+        ((2,), 2, HOSTS, False),  # the third host is a witness
+        ((2,), 3, ("10.0.1.1", "10.0.1.2", "10.0.1.3"), False),
+        ((2,), 3, ("10.0.1.1", "10.0.0.2", "10.0.0.3"), False),
+        ((2, 3), 4, HOSTS, False),
+        ((2,), 3, ("127.0.0.1",), True),
+        ((2,), 2, ("127.0.0.1",), False),  # it may be an agent, so this is only a note
+        ((2, 3), 3, ("10.0.0.1", "10.0.0.1", "10.0.0.2"), True),
+    ],
+)
+def test_only_the_servers_on_lost_hosts_count(standbys, known, dcs, loses_majority):
+    fixed = cluster(*standbys, known=known, dcs=dcs)
+    assert ("DCS_MAJORITY" in codes(fixed)) == loses_majority
+    assert judged(fixed).leader_loss.has_failover != loses_majority
+
+
+def test_a_retired_member_is_not_missed():
+    options = {**SAMPLE, "retired_members": ("pg3",)}
+    assert judged(cluster(2, options=options)).level == "safe"
+    (note,) = judged(cluster(2, 3, options=options)).findings
+    assert (note.code, note.subject) == ("RETIRED_MEMBER_PRESENT", "pg3")
+
+
+def test_a_retained_slot_shows_the_member_that_patroni_has_lost():
+    status = LeaderStatus(optime=LSN, retain_slots=("pg1", "pg_2", "pg3"))
+    view = cluster_view(leader(), standby("pg-2"), status=status)
+    verdict = judge_cluster(view, settings(), Observations(0, DCSLayout()))
+    assert [one.name for one in verdict.absent] == ["pg3"]
+
+
+@pytest.mark.parametrize(
+    ("of_leader", "level"),
+    [
+        ({"state": "stopped"}, "down"),
+        ({"trouble": "commits wait", "trouble_code": "COMMITS_WAIT"}, "down"),
+        ({"trouble": "archiving fails; repair it"}, "at_risk"),
+        ({"risks": (MemberRisk(code="X", text="x", remedy="y"),)}, "at_risk"),
+        ({"pending_restart": True}, "safe"),
+    ],
+)
+def test_the_level_follows_the_worst_finding(of_leader, level):
+    assert judged(cluster(2, 3, **of_leader)).level == level
+
+
+def test_a_process_without_the_dcs_promises_nothing():
+    fixed = cluster(2, 3)
+    fixed.has_dcs = False
+    assert fixed.console.details()["verdict"]["leader_loss"] is None
+    assert "regnal_cluster_verdict{} 1" in metrics(fixed)
+    assert "regnal_takeover_possible{} 1" not in metrics(fixed)
+
+
+@pytest.mark.parametrize(
+    ("no_takeover", "standbys", "why"),
+    [
+        (
+            None,
+            ("pg2",),
+            "the leader has not confirmed yet that its standbys are ready",
+        ),
+        ("there is none", ("pg2",), "there is none"),
+        (None, (), "there is no synchronous standby"),
+    ],
+)
+def test_the_leaders_metric_says_why_no_takeover_is_possible(
+    no_takeover, standbys, why
+):
+    """TAKE-10: the metric is absent on standbys and when takeover is not configured."""
+    members = leader(no_takeover=no_takeover), standby("pg2")
+    view = cluster_view(*members, sync=sync_key(*standbys))
+    line = f'regnal_takeover_possible{{why="{why}"}} 0'
+    assert line in metrics(FixedCluster(view, settings(**SAMPLE)))
+    for options in ({}, {**SAMPLE, "name": "pg2"}):
+        assert "takeover_possible" not in metrics(
+            FixedCluster(view, settings(**options))
+        )
+
+
+def test_only_regnalctl_lists_an_absent_member(tmp_path):
+    """Operators parse the output of `patronictl`, and programs that of the other formats."""
+    dcs = dcs_with({"n1": None, "n2": None}, n2={"xlog_location": 83886408})
+    ctl = Ctl(tmp_path, dcs)
+    before = ctl("list", program="patronictl").stdout, ctl("list", "-f", "json").stdout
+    assert ctl("list").stdout == before[0]
+    status = json.loads(dcs.keys["status"])
+    dcs.keys["status"] = json.dumps(status | {"roster": [{"name": "n3"}]})
+
+    listed = ctl("list").stdout.splitlines()
+
+    (row,) = (line for line in listed if line.startswith("| n3 "))
+    assert "| absent " in row
+    assert listed[-3:-1] == [" Verdict: at risk", " - n3: is absent"]
+    peer = ctl("list", program="patronictl")
+    assert (peer.stdout, ctl("list", "-f", "json").stdout) == before
+    assert peer.stderr == ""
