@@ -22,6 +22,9 @@ PAGES_BY_TEST = {
         "test_sessions_survive_a_stall_of_one_second": "applications",
         "test_sessions_survive_a_restart_of_the_leaders_daemon": "applications",
     },
+    "faults/test_verdict.py": {
+        "test_a_lost_member_is_absent_until_it_is_retired": "verdict",
+    },
     "faults/test_rounds.py": {
         "test_nothing_acknowledged_is_lost_in_synchronous_mode[partition]": "safety",
     },

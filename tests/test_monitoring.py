@@ -18,6 +18,7 @@ from regnal.bridges.http.metrics import (
 )
 from regnal.cli.ctl.commands import COMMANDS
 from regnal.messages.identity import MemberIdentity
+from regnal.runtime.console.verdict_outputs import FINDING, TAKEOVER_POSSIBLE, VERDICT
 from regnal.runtime.publishing_metrics import publisher_metrics
 from regnal.runtime.telemetry import OtlpMetricsBridge, UnavailableExporter
 

@@ -166,7 +166,8 @@ def test_the_leaders_metric_says_why_no_takeover_is_possible(
 
 def test_only_regnalctl_lists_an_absent_member(tmp_path):
     """Operators parse the output of `patronictl`, and programs that of the other formats."""
-    dcs = dcs_with({"n1": None, "n2": None}, n2={"xlog_location": 83886408})
+    replica = {"xlog_location": 83886408, "replication_state": "streaming"}
+    dcs = dcs_with({"n1": None, "n2": None}, n2=replica)
     ctl = Ctl(tmp_path, dcs)
     before = ctl("list", program="patronictl").stdout, ctl("list", "-f", "json").stdout
     assert ctl("list").stdout == before[0]
