@@ -68,7 +68,8 @@ def test_the_readme_has_the_figures_of_the_page_that_it_names() -> None:
     """Covers requirement OPS-12."""
     readme = (ROOT / "README.md").read_text(encoding="utf-8")
     (table,) = re.findall(r"\| Event \|.*?\[The full comparison", readme, re.S)
-    page = (ROOT / "docs" / "compare.md").read_text(encoding="utf-8")
+    pages = (ROOT / "docs" / name for name in ("compare.md", "applications.md"))
+    page = "".join(one.read_text(encoding="utf-8") for one in pages)
     figures = re.findall(r"\d+\.\d+ s\b|\d+ to \d+ s\b", table)
     assert len(figures) >= 5
     assert [one for one in figures if one not in page] == []

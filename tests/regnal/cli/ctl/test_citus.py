@@ -107,7 +107,7 @@ def test_list_prints_the_status_and_problems_of_each_group(ctl: Citus) -> None:
     ctl.groups[0].put("members/c1", member_key("c1", citus_problems=["outdated"]))
     ctl.groups[2].put("config", '{"pause": true}')
 
-    assert ctl("list").stdout.endswith(
+    assert ctl("list", program="patronictl").stdout.endswith(
         "+\nCitus group: 0\n Citus: row 2 is stale\nCitus group: 2\n Maintenance mode: on\n"
     )
     rows = json.loads(ctl("list", "-f", "json").stdout)

@@ -171,8 +171,7 @@ def test_only_regnalctl_lists_an_absent_member(tmp_path):
     ctl = Ctl(tmp_path, dcs)
     before = ctl("list", program="patronictl").stdout, ctl("list", "-f", "json").stdout
     assert ctl("list").stdout == before[0]
-    status = json.loads(dcs.keys["status"])
-    dcs.keys["status"] = json.dumps(status | {"roster": [{"name": "n3"}]})
+    dcs.put("status", json.dumps({"optime": 83886408, "roster": [{"name": "n3"}]}))
 
     listed = ctl("list").stdout.splitlines()
 
