@@ -70,6 +70,16 @@ SENTENCES = {
     "CANDIDATE_AT_ANOTHER_SITE": "{member} has as much WAL as {best}, but is not at the last leader's site",
     "CANDIDATE_REFUSES_CLIENTS": "{member} has as much WAL as {best}, but refuses every new session",
     "CANDIDATE_REPLAY_STALLED": "{member} has as much WAL as {best}, but does not replay it",
+    "CANDIDATE_OTHER_COLLATIONS": "{member} has as much WAL as {best}, but has other collations",
+    "CANDIDATE_NEEDS_CONSENT": (
+        "{member} has other collations than the databases ({collations}), so its indexes "
+        "would be corrupted until they are rebuilt; to consent, name it as the candidate and "
+        "add --accept-collations, or accept_collations in the REST API"
+    ),
+    "WRAPAROUND": (
+        "PostgreSQL refuses all writes to avoid a transaction ID wraparound, because {cause}; "
+        "{remedy}"
+    ),
     "CANDIDATE_NOFAILOVER": "{member} is tagged nofailover",
     "CANDIDATE_NOT_SYNCHRONOUS": "{member} is not a synchronous standby",
     "CANDIDATE_NOT_STREAMING": "{member} is not streaming and would miss the last WAL records",
