@@ -139,6 +139,11 @@ class MemberView(Value):
     risks: tuple[MemberRisk, ...] = ()
     """The results of the member's periodic checks (Regnal extension)."""
 
+    other_collations: str | None = None
+    """The names and local versions of the collations whose versions differ from those that the
+    databases have recorded, or None if none is known to differ (Regnal extension).
+    """
+
     citus_problems: tuple[str, ...] = ()
     """On the leader of a Citus group, what is wrong with the metadata of Citus (Regnal
     extension).
@@ -200,7 +205,8 @@ class MemberView(Value):
     @property
     def is_impaired(self) -> bool:
         """Return True if the member should lead only if no equal member can."""
-        return self.refuses_clients or self.disk_full or self.replay_stalled
+        is_unfit = self.refuses_clients or self.disk_full or self.replay_stalled
+        return is_unfit or self.other_collations is not None
 
     @property
     def is_running(self) -> bool:
@@ -229,8 +235,8 @@ class MemberView(Value):
     @property
     def blocks_writes(self) -> bool:
         """Return True if the member reports that its clients cannot connect or commit."""
-        waits = "COMMITS_WAIT", "UPGRADE_COMMITS_WAIT", "CLIENTS_WAIT"
-        return self.refuses_clients or self.problem in waits
+        codes = "COMMITS_WAIT", "UPGRADE_COMMITS_WAIT", "CLIENTS_WAIT", "WRAPAROUND"
+        return self.refuses_clients or self.problem in codes
 
     @property
     def runs_regnal(self) -> bool:

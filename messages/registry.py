@@ -249,6 +249,7 @@ from regnal.messages.requests import (
     SwitchoverCancelRequested,
     SwitchoverRequested,
 )
+from regnal.messages.risks import RisksChecked
 from regnal.messages.settings import (
     ApplyDynamicConfiguration,
     ConfigurationApplied,
@@ -394,6 +395,7 @@ _MESSAGE_CLASSES: tuple[type[Message], ...] = (
     ServiceObserved,
     ServerKilled,
     LoginChecked,
+    RisksChecked,
     ReloadChecked,
     UpstreamLoginChecked,
     StartDelayed,

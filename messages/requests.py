@@ -50,6 +50,9 @@ class SwitchoverRequested(Observation):
     site: str | None = None
     """If set, the new leader is the best candidate at this site."""
 
+    accept_collations: bool = False
+    """True if the caller consents to a candidate with other collations."""
+
 
 class SwitchoverCancelRequested(Observation):
     """`DELETE /switchover`."""

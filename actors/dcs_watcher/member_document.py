@@ -8,6 +8,7 @@ from regnal.actors.shared.member_status import MemberStatus
 from regnal.messages.base import JsonText
 from regnal.messages.cluster import ClusterView
 from regnal.messages.postgres import PostgresStatus
+from regnal.messages.risks import RisksChecked
 from regnal.messages.settings import Settings
 
 _STATES_WITH_POSITION = ("running", "restarting", "starting")
@@ -97,7 +98,7 @@ def build_member_content(own: MemberStatus) -> dict[str, Any]:
         content["slots_at_risk"] = {
             slot.name: str(slot.reason) for slot in own.slots_at_risk
         }
-    return content
+    return content | _check_results(own.checks)
 
 
 def compact_json(content: dict[str, Any]) -> JsonText:
@@ -108,6 +109,15 @@ def compact_json(content: dict[str, Any]) -> JsonText:
 def without_positions(content: dict[str, Any]) -> dict[str, Any]:
     """Return the content without the LSNs. A change in the rest is published at once."""
     return {key: value for key, value in content.items() if key not in _POSITION_KEYS}
+
+
+def _check_results(checks: RisksChecked | None) -> dict[str, Any]:
+    content: dict[str, Any] = {}
+    if checks is not None and checks.risks:
+        content["risks"] = [risk.model_dump() for risk in checks.risks]
+    if checks is not None and checks.other_collations is not None:
+        content["other_collations"] = checks.other_collations
+    return content
 
 
 def _server_fields(status: PostgresStatus, state: str) -> dict[str, Any]:

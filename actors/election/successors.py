@@ -2,9 +2,15 @@
 
 from regnal.actors.election.state import Election
 from regnal.actors.election.substates import SwitchoverState
-from regnal.actors.shared.candidates import ElectionCandidate, rank_candidates
+from regnal.actors.shared.candidates import (
+    ElectionCandidate,
+    impairment,
+    rank_candidates,
+)
+from regnal.actors.shared.collation_consent import reason_for_consent
 from regnal.messages.application_name import sender_key
 from regnal.messages.base import LSN, MemberName, Timeline
+from regnal.messages.cluster import ClusterView
 from regnal.messages.frozen import replace
 from regnal.messages.probes import PeerStatus
 from regnal.messages.reasons import because
@@ -45,16 +51,34 @@ def candidates_for(
         allow_asynchronous=allow_asynchronous,
         site=state.settings.site,
     )
+    if requested is None and not state.shutdown.asked:
+        candidates = _without_other_collations(candidates, state.cluster)
     if allow_asynchronous or state.is_standby_cluster:
         return candidates
     # Each of these gets all WAL, so its current lead is no reason to choose an impaired one.
-    impaired = {peer.name for peer in peers if peer.is_impaired}
+    severity = {peer.name: impairment(peer, state.cluster).severity for peer in peers}
     eligible = sorted(
         (one for one in candidates if _receives_all_wal(state, one)),
-        key=lambda one: (not one.may_lead, one.may_lead and one.member in impaired),
+        key=lambda one: (not one.may_lead, severity[one.member] if one.may_lead else 0),
     )
     others = (one for one in candidates if one not in eligible)
     return (*eligible, *(_mark_not_streaming(one) for one in others))
+
+
+def _without_other_collations(
+    candidates: tuple[ElectionCandidate, ...], cluster: ClusterView
+) -> tuple[ElectionCandidate, ...]:
+    """Reject the candidates that need consent, which only a request that names one can give.
+
+    A leader that shuts down has no such choice, because the cluster would have no leader.
+    """
+    judged = (
+        replace(one, verdict=reason)
+        if one.may_lead and (reason := reason_for_consent(cluster, one.member))
+        else one
+        for one in candidates
+    )
+    return tuple(sorted(judged, key=lambda one: not one.may_lead))
 
 
 def _receives_all_wal(state: Election, candidate: ElectionCandidate) -> bool:

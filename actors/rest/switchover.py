@@ -16,6 +16,7 @@ from regnal.actors.rest.responses import (
 from regnal.actors.rest.schedule import BadSchedule, parse_schedule
 from regnal.actors.rest.state import LeaderChange, PendingSwitchoverCancel, RestState
 from regnal.actors.rule_list import RuleResult
+from regnal.actors.shared.collation_consent import reason_for_consent
 from regnal.actors.shared.sites import best_at_site, describe_missing_candidate
 from regnal.actors.shared.upgrade import UPGRADE_IN_PROGRESS, is_switching
 from regnal.messages.base import MemberName, Message, Seconds
@@ -82,26 +83,37 @@ def change_the_leader(
         return respond(
             rest, request_message.request, 503, "The DCS has not responded yet"
         )
+    if leader_change.action == "switchover" and not request_message.accept_collations:
+        reason = reason_for_consent(view, leader_change.candidate)
+        if reason is not None:
+            text = f"switchover is not possible: {reason}"
+            return respond(rest, request_message.request, 412, text)
     if leader_change.scheduled_at is not None:
         return write_failover_key(
             add_pending(rest, leader_change), leader_change, received_at
         )
+    return _probe_candidates(rest, view, leader_change)
+
+
+def _probe_candidates(
+    rest: RestState, view: ClusterView, leader_change: LeaderChange
+) -> RuleResult[RestState]:
     problem = _check_against_cluster(rest, view, leader_change)
     if problem is not None:
-        return respond(rest, request_message.request, 412, problem)
+        return respond(rest, leader_change.request, 412, problem)
     if (
         leader_change.action == "failover"
         and leader_change.candidate == view.leader_name
     ):
         text = f"Failover failed ({leader_change.candidate} is already the leader)"
-        return respond(rest, request_message.request, 503, text)
+        return respond(rest, leader_change.request, 503, text)
     targets = _targets(rest, view, leader_change)
     if not targets:
         return respond(
-            rest, request_message.request, 412, describe_no_candidates(leader_change)
+            rest, leader_change.request, 412, describe_no_candidates(leader_change)
         )
     probe = ProbePeers(
-        targets=targets, timeout=PROBE_TIMEOUT, request=request_message.request
+        targets=targets, timeout=PROBE_TIMEOUT, request=leader_change.request
     )
     return RuleResult(add_pending(rest, leader_change), (probe,))
 

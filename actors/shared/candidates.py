@@ -32,12 +32,22 @@ class ElectionCandidate:
         return self.verdict.code in ELIGIBLE_VERDICTS
 
 
+@frozen
+class Impairment:
+    severity: int
+    """0 for a healthy member. Of members with equal WAL, the lowest value wins."""
+
+    code: str
+    """The verdict on a member that loses for this reason."""
+
+
 EQUAL_WAL_VERDICTS = (
     "CANDIDATE_LEVEL",
     "CANDIDATE_LOWER_PRIORITY",
     "CANDIDATE_AT_ANOTHER_SITE",
     "CANDIDATE_REFUSES_CLIENTS",
     "CANDIDATE_REPLAY_STALLED",
+    "CANDIDATE_OTHER_COLLATIONS",
 )
 """Verdicts of candidates that have as much WAL as the best one but are not preferred."""
 
@@ -134,12 +144,12 @@ def rank_candidates(
         for peer in peers
         if site is None or _site(peer, cluster, settings) == site
     }
-    impaired = {peer.name: _impairment(peer) for peer in peers if peer.is_impaired}
+    impaired = {peer.name: impairment(peer, cluster) for peer in peers}
     eligible.sort(key=lambda c: c.member)
     eligible.sort(
         key=lambda c: (
             wal_ends[c.member],
-            c.member not in impaired,
+            -impaired[c.member].severity,
             c.member in at_site,
             c.priority,
         ),
@@ -151,13 +161,20 @@ def rank_candidates(
     return (*_explain_ranking(eligible, wal_ends, impaired, at_site), *ineligible)
 
 
-def _impairment(peer: PeerStatus) -> str:
-    """Return the code of the verdict on an impaired member."""
-    return (
-        "CANDIDATE_REPLAY_STALLED"
-        if peer.replay_stalled
-        else "CANDIDATE_REFUSES_CLIENTS"
-    )
+def impairment(peer: PeerStatus, cluster: ClusterView) -> Impairment:
+    """Return the reason to prefer an equal member to this one.
+
+    Other collations rank last, because only they damage the data. They are read from the member
+    key, so that all members find the same order.
+    """
+    member = cluster.member(peer.name)
+    if member is not None and member.other_collations is not None:
+        return Impairment(2, "CANDIDATE_OTHER_COLLATIONS")
+    if peer.replay_stalled:
+        return Impairment(1, "CANDIDATE_REPLAY_STALLED")
+    if peer.is_impaired:
+        return Impairment(1, "CANDIDATE_REFUSES_CLIENTS")
+    return Impairment(0, "BEST")
 
 
 def _checked_against_voters(
@@ -285,7 +302,7 @@ def _cap_former_leader_priority(
 def _explain_ranking(
     eligible: list[ElectionCandidate],
     wal_ends: dict[MemberName, WalEnd],
-    impaired: dict[MemberName, str],
+    impaired: dict[MemberName, Impairment],
     at_site: set[MemberName],
 ) -> tuple[ElectionCandidate, ...]:
     """Give each eligible candidate after the first the reason why it is not the best."""
@@ -305,7 +322,7 @@ def _why_not_best(
     candidate: ElectionCandidate,
     best: ElectionCandidate,
     wal_ends: dict[MemberName, WalEnd],
-    impaired: dict[MemberName, str],
+    impaired: dict[MemberName, Impairment],
     at_site: set[MemberName],
 ) -> Reason:
     (newest, end), (timeline, position) = (
@@ -327,8 +344,8 @@ def _why_not_best(
             lag=behind,
             best=best.member,
         )
-    if best.member not in impaired and candidate.member in impaired:
-        code = impaired[candidate.member]
+    if impaired[best.member].severity < impaired[candidate.member].severity:
+        code = impaired[candidate.member].code
         return because(code, member=candidate.member, best=best.member)
     if best.member in at_site and candidate.member not in at_site:
         return because(

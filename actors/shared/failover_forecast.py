@@ -10,6 +10,7 @@ from typing import Literal
 from regnal.actors.shared.candidates import (
     EQUAL_WAL_VERDICTS,
     ElectionCandidate,
+    impairment,
     rank_candidates,
     running_primary,
 )
@@ -259,7 +260,7 @@ def _local_successor(
         one
         for one in others
         if one.name not in holds
-        and not one.is_impaired
+        and not impairment(one, view).severity
         and _is_unlisted_local(one.name, view, settings)
         and _takeover_delay(one, others, view, settings)
     )

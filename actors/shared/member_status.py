@@ -67,6 +67,7 @@ from regnal.messages.postgres import (
 )
 from regnal.messages.reasons import NO_LEADER_REMEDIES, Reason, because
 from regnal.messages.requests import ScheduledRestartChanged
+from regnal.messages.risks import RisksChecked
 from regnal.messages.settings import ConfigurationApplied
 from regnal.messages.slots import LogicalSlotsJudged, SlotReadiness
 from regnal.messages.takeover import RecoverySkipped, TakeoversJudged
@@ -113,6 +114,7 @@ MEMBER_STATUS_MESSAGES: tuple[type[Message], ...] = (
     BackupsObserved,
     BackupsNotWatched,
     CitusProblemsChanged,
+    RisksChecked,
 )
 
 TEMPORARY_STOP_INTENTS = ("restart_in_place", "reinitialize_member")
@@ -215,6 +217,9 @@ class MemberStatus(Facts):
     slots_at_risk: tuple[SlotReadiness, ...] = ()
     """Logical slots that would be lost or unusable if this member became the leader."""
 
+    checks: RisksChecked | None = None
+    """The results of the periodic checks, or None if they have never found anything."""
+
     citus_problems: tuple[Reason, ...] = ()
     asks_to_be_replaced: bool = False
     """True if this standby is waiting to be replaced as a synchronous standby before it
@@ -281,6 +286,8 @@ class MemberStatus(Facts):
         is_monitored = self.postgres is not None and self.postgres.is_accepting
         if login_failure and (self.refuses_every_client or not is_monitored):
             return login_failure
+        if self.checks and self.checks.wraparound and self.phase == "primary":
+            return self.checks.wraparound
         if (mismatch := self._system_mismatch) is not None:
             return mismatch
         if (obsolete := self.obsolete_data) is not None:
@@ -621,6 +628,8 @@ def update(before: Facts, own: M, message: Message) -> M:
             return replace(own, slots_at_risk=at_risk)
         case CitusProblemsChanged(problems=problems):
             return replace(own, citus_problems=problems)
+        case RisksChecked():
+            return replace(own, checks=message)
         case ServiceObserved(waits_for=waits_for):
             return replace(own, clients_miss=waits_for)
         case IntentDelayed(intent="reinitialize_member", reason=reason):

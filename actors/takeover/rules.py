@@ -487,7 +487,7 @@ def _ranks_higher(other: TakeoverVote, end: LSN, state: TakeoverState) -> bool:
 
 def _rank(
     state: TakeoverState, name: MemberName, end: LSN, priority: int
-) -> tuple[int, bool, bool, int, MemberName]:
+) -> tuple[int, bool, bool, bool, int, MemberName]:
     """Return a sort key that puts the best candidate first, in the order of an election.
 
     It uses the member keys even for this member, so that all standbys find the same order.
@@ -496,4 +496,6 @@ def _rank(
     members, member = state.cluster.members, state.cluster.member(name)
     site = site_of(state.cluster.leader_name, members)
     is_remote = site is not None and site_of(name, members) != site
-    return -end, member is not None and member.is_impaired, is_remote, -priority, name
+    sorts_differently = member is not None and member.other_collations is not None
+    is_impaired = member is not None and member.is_impaired
+    return -end, sorts_differently, is_impaired, is_remote, -priority, name

@@ -59,6 +59,7 @@ def parse_member(name: MemberName, text: str) -> MemberView:
         trouble_code=as_text(data.get("trouble_code")),
         slots_at_risk=_slots_at_risk(data.get("slots_at_risk")),
         risks=_risks(data.get("risks")),
+        other_collations=as_text(data.get("other_collations")),
         citus_problems=_texts(data.get("citus_problems")),
         no_takeover=as_text(data.get("no_takeover")),
         no_failover=as_text(data.get("no_failover")),

@@ -97,6 +97,7 @@ def _change_of_leader(
         candidate=candidate,
         scheduled_at=_text(document, "scheduled_at"),
         site=_text(document, "site"),
+        accept_collations=_flag(document, "accept_collations"),
     )
 
 

@@ -421,7 +421,14 @@ _SITE = typed("string", "Select the best member at this site, instead of `candid
 
 _REQUESTS: Mapping[str, Schema] = {
     "SwitchoverRequest": _object(
-        "leader", leader=_LEADER, candidate=_CANDIDATE, site=_SITE, scheduled_at=_TIME
+        "leader",
+        leader=_LEADER,
+        candidate=_CANDIDATE,
+        site=_SITE,
+        scheduled_at=_TIME,
+        accept_collations=typed(
+            "boolean", "Consent to a named candidate that has other collations."
+        ),
     ),
     "FailoverRequest": {
         **_object(

@@ -17,6 +17,7 @@ from regnal.actors.registry import ACTORS, ALL_ACTORS
 from regnal.actors.routing import RoutingTable
 from regnal.actors.step import ActorDefinition
 from regnal.bridges.backups.bridge import BackupsBridge
+from regnal.bridges.checks.bridge import ChecksBridge
 from regnal.bridges.citus.bridge import CitusBridge
 from regnal.bridges.citus.groups import GroupDirectory
 from regnal.bridges.citus.notifier import Notifier
@@ -63,6 +64,7 @@ from regnal.messages.reasons import because
 from regnal.runtime.bridge_worker import BridgeWorker
 from regnal.runtime.build_info import boot_id, versions
 from regnal.runtime.bus import Bus
+from regnal.runtime.certificate_uses import certificate_uses
 from regnal.runtime.client_options import ctl_options, dcs_options
 from regnal.runtime.clock_skew import RemoteClocks
 from regnal.runtime.configuration_bridge import ConfigurationBridge
@@ -198,6 +200,12 @@ class Daemon:
         self._backups = BackupsBridge(
             backup_monitoring_options(effective), self._bus.emitter("backups")
         )
+        self._checks = ChecksBridge(
+            self._postgres.server,
+            certificate_uses(effective),
+            self._bus.emitter(ChecksBridge.name),
+        )
+        self._postgres.on_status(self._checks.note_status)
         configuration = ConfigurationBridge(
             source,
             effective,
@@ -244,6 +252,7 @@ class Daemon:
                 boot_clock,
             ),
             self._backups,
+            self._checks,
             configuration,
         )
 
@@ -342,6 +351,7 @@ class Daemon:
         self._logs.configure(log_options(effective.document))
         self._postgres.reconfigure(daemon_postgres_options(effective, self._arena_max))
         self._backups.reconfigure(backup_monitoring_options(effective))
+        self._checks.reconfigure(certificate_uses(effective))
         is_needed = effective.settings.takeover_after is not None
         self._key_sharing.reconfigure(is_needed=is_needed)
         self._client = client = ctl_options(effective)

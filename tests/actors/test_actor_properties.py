@@ -122,6 +122,7 @@ from regnal.messages.requests import (
     Caller,
     ScheduledRestartChanged,
 )
+from regnal.messages.risks import RisksChecked
 from regnal.messages.settings import ConfigurationRejected, PermanentSlot
 from regnal.messages.slots import (
     LogicalSlotsCompared,
@@ -281,6 +282,7 @@ ANYTHING: tuple[Message, ...] = (
     TakeoversJudged(after=2.0, reason=because("TAKEOVER_VOTERS")),
     ServerKilled(postmaster_pid=1),
     ReloadChecked(error="syntax error"),
+    RisksChecked(other_collations="en_US.UTF-8 2.17"),
     UpstreamLoginChecked(upstream="pg2", error="FATAL"),
     StartDelayed(reason=because("START_SLOW")),
     OperationDelayed(reason=because("SLOW_STOP")),

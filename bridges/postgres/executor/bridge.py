@@ -48,6 +48,7 @@ from regnal.messages.postgres import (
     CopyLogicalSlots,
     ObservePostgres,
     OperatorCommand,
+    PostgresStatus,
     ReconnectStandby,
 )
 from regnal.messages.takeover import PromiseFound
@@ -93,7 +94,10 @@ class PostgresBridge:
         )
         self._server.on_postmaster = self._on_postmaster_found
         self._monitor.on_accepting = self._operation_executor.connect
-        self._monitor.on_status = self._upstream_check.note_status
+        self._status_listeners: list[Callable[[PostgresStatus], None]] = [
+            self._upstream_check.note_status
+        ]
+        self._monitor.on_status = self._note_status
         self._monitor.on_upstream_lost = self._operation_executor.wake_standby
 
     @property
@@ -116,6 +120,10 @@ class PostgresBridge:
         """
         self._server.on_login_rejected = callback
 
+    def on_status(self, callback: Callable[[PostgresStatus], None]) -> None:
+        """Register a callback for each observation. It must not block. Call this before `start`."""
+        self._status_listeners.append(callback)
+
     def set_hold_clients(self, hold_clients: HoldClients) -> None:
         """Register the function that asks the connection poolers to pause their clients
         before a stop. Call this before `start`.
@@ -125,6 +133,10 @@ class PostgresBridge:
     def set_notify_coordinator(self, notify: NotifyBeforeStop) -> None:
         """Register the function that sends the notice of a stop. Call this before `start`."""
         self._server.notify_coordinator = notify
+
+    @property
+    def server(self) -> LocalServer:
+        return self._server
 
     @property
     def options(self) -> PostgresOptions:
@@ -227,6 +239,10 @@ class PostgresBridge:
 
     def _on_postmaster_found(self, postmaster: PostmasterHandle) -> None:
         self._watcher.watch_postmaster(postmaster)
+
+    def _note_status(self, status: PostgresStatus) -> None:
+        for listener in self._status_listeners:
+            listener(status)
 
     def _request_observation(self) -> None:
         self._monitor.request_observation()

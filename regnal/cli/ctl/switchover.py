@@ -11,6 +11,7 @@ from typing import Literal
 
 import click
 
+from regnal.actors.shared.collation_consent import reason_for_consent
 from regnal.actors.shared.sites import best_at_site, describe_missing_candidate
 from regnal.bridges.dcs.interface import FailoverDraft
 from regnal.cli.ctl.completion import complete_members
@@ -33,7 +34,7 @@ from regnal.cli.ctl.unknown_cluster import is_absent
 from regnal.cli.rest_client import MemberUnreachable, RestResponse
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView
-from regnal.messages.frozen import frozen
+from regnal.messages.frozen import frozen, replace
 
 Action = Literal["switchover", "failover"]
 
@@ -52,12 +53,14 @@ class LeaderChangeRequest:
 
     candidate: MemberName | None
     scheduled_at: str | None
+    accept_collations: bool = False
 
     def body(self) -> dict[str, object]:
         fields = {
             "leader": self.leader,
             "candidate": self.candidate,
             "scheduled_at": self.scheduled_at,
+            "accept_collations": self.accept_collations or None,
         }
         return {key: value for key, value in fields.items() if value is not None}
 
@@ -104,6 +107,11 @@ site_option = click.option("--site", help="Choose the best candidate at this sit
     help="Timestamp of a scheduled switchover in unambiguous format (e.g. ISO 8601)",
 )
 @site_option
+@click.option(
+    "--accept-collations",
+    is_flag=True,
+    help="Consent to a candidate whose collations differ from those of the databases",
+)
 @hold_option
 @force_option
 @pass_session
@@ -115,6 +123,7 @@ def switchover_command(
     candidate: str | None,
     scheduled: str | None,
     site: str | None,
+    accept_collations: bool,
     hold: HoldMode,
     force: bool,
 ) -> None:
@@ -127,6 +136,7 @@ def switchover_command(
     request = _prepare_switchover(
         cluster.scope, view, leader, candidate, scheduled, force
     )
+    request = replace(request, accept_collations=accept_collations)
     if hold == "must" and request.scheduled_at is not None:
         click.echo(
             "Warning: --hold must does not apply to a scheduled switchover, which takes "
@@ -355,6 +365,17 @@ def _confirm_or_abort(question: str, request: LeaderChangeRequest) -> None:
         raise click.ClickException(f"Aborting {kind}{request.action}")
 
 
+def _check_collations(view: ClusterView, request: LeaderChangeRequest) -> None:
+    """Raise ClickException if a switchover lacks the consent that it needs.
+
+    The REST API checks that too, but the request may go to Patroni or to the DCS.
+    """
+    if request.action == "switchover" and not request.accept_collations:
+        reason = reason_for_consent(view, request.candidate)
+        if reason is not None:
+            raise click.ClickException(f"Switchover is not possible: {reason}")
+
+
 def _perform(
     session: CtlSession,
     cluster: ClusterHandle,
@@ -362,6 +383,7 @@ def _perform(
     request: LeaderChangeRequest,
 ) -> bool:
     """Submit the request, and return False if it was rejected or failed."""
+    _check_collations(view, request)
     try:
         response = _send_request(session, view, request)
     except MemberUnreachable as error:

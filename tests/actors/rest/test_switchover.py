@@ -8,6 +8,7 @@ from regnal.actors.rest.actor import REST
 from regnal.actors.rest.state import RestState
 from regnal.messages.candidacy import SwitchoverRefused
 from regnal.messages.cluster import (
+    ClusterObserved,
     FailoverRequest,
     KeyRefused,
     KeyUnconfirmed,
@@ -543,3 +544,41 @@ def test_cancel_without_scheduled_switchover_returns_404(
         CANCEL_SWITCHOVER
     )
     assert responses(harness) == [(404, "no switchover is scheduled")]
+
+
+def with_other_collations(*names: str) -> ClusterObserved:
+    return cluster_observed(
+        *(
+            one.model_copy(update={"other_collations": "de_DE 2.17"})
+            if one.name in names
+            else one
+            for one in MEMBERS
+        )
+    )
+
+
+@pytest.mark.parametrize(
+    "asked", [switchover(), switchover(scheduled_at=AT), switchover(action="failover")]
+)
+def test_switchover_to_other_collations_is_refused_without_consent(asked) -> None:
+    """CHECK-03"""
+    refused = leader(with_other_collations("pg2"), asked)
+    ((status, text),) = responses(refused)
+    assert status == 412
+    assert "de_DE 2.17" in text
+    assert "accept_collations" in text
+    assert not refused.of(WriteFailover)
+
+
+@pytest.mark.parametrize(
+    ("names", "asked"),
+    [
+        (["pg2"], switchover().model_copy(update={"accept_collations": True})),
+        (["pg2"], failover()),
+        (["pg1", "pg2"], switchover()),
+        (["pg1"], switchover()),
+    ],
+)
+def test_consent_is_given_or_not_needed(names, asked) -> None:
+    """CHECK-03"""
+    assert leader(with_other_collations(*names), asked).of(ProbePeers)

@@ -1,9 +1,13 @@
 """The status that this member publishes."""
 
+import json
+
 import pytest
 
+from regnal.actors.dcs_watcher.member_document import build_member_content
 from regnal.actors.facts import update_facts, with_facts
 from regnal.actors.shared.member_status import MemberStatus, update
+from regnal.bridges.dcs.member_values import parse_member
 from regnal.messages.availability import (
     LoginChecked,
     OperationDelayed,
@@ -19,6 +23,7 @@ from regnal.messages.host import DiskSpace
 from regnal.messages.operations import IntentDelayed, IntentFailed
 from regnal.messages.postgres import PostgresStarted, PostmasterExited, SlotRefused
 from regnal.messages.reasons import because
+from regnal.messages.risks import RisksChecked
 from tests.actors.builders import (
     cluster_observed,
     configured,
@@ -116,6 +121,20 @@ def test_a_failed_login_is_published_until_the_server_is_restarted() -> None:
     assert "password authentication failed" in (after(*history).trouble or "")
     assert not after(*history).refuses_every_client
     assert after(*history, standby(postmaster_pid=8)).trouble is None
+
+
+def test_a_wraparound_blocks_writes_only_on_the_primary() -> None:
+    """CHECK-04."""
+    reason = because("WRAPAROUND", cause="a slot", remedy="drop it")
+    history = (
+        configured(protocol=6),
+        primary(),
+        phase("primary"),
+        RisksChecked(wraparound=reason),
+    )
+    published = json.dumps(build_member_content(after(*history)))
+    assert parse_member("pg1", published).blocks_writes
+    assert after(*history, standby(), phase("standby")).trouble is None
 
 
 def test_a_refusal_by_the_upstream_is_published_while_it_lasts() -> None:

@@ -199,6 +199,7 @@ def test_several_synchronous_standbys() -> None:
             [member("pg3", tags=tags(failover_priority=2))], "pg3", id="P-SYNC-15"
         ),
         pytest.param([member("pg2", refuses_clients=True)], "pg3", id="CONN-03"),
+        pytest.param([member("pg2", other_collations="de 2")], "pg3", id="CHECK-02"),
         pytest.param([member("pg2", replay_stalled=True)], "pg3", id="stalled replay"),
         pytest.param(
             [member("pg3", replay_stalled=True, tags=tags(sync_priority=2))],

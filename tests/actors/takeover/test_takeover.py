@@ -306,6 +306,7 @@ def test_standby_at_same_lsn_waits_for_higher_priority() -> None:
         ({}, True),
         ({"disk_full": True}, False),
         ({"refuses_clients": True}, False),
+        ({"other_collations": "en_US.UTF-8 2.17"}, False),
         ({"site": "far"}, False),
     ],
 )

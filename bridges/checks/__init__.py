@@ -1,0 +1,1 @@
+"""The checks that each member runs every few minutes (docs/checks.md)."""

@@ -1,0 +1,49 @@
+"""The session of a check, and the parameters that several checks read through it."""
+
+from regnal.bridges.postgres.process.run import CancelToken
+from regnal.bridges.postgres.server.connections import PostgresSession, Row
+from regnal.messages.base import Seconds
+from regnal.messages.frozen import frozen
+
+MAX_NAMES = 5
+"""Number of names in a risk's text, which becomes part of the member key."""
+
+CURRENT_SETTINGS_QUERY = """
+SELECT name, setting FROM pg_settings
+ WHERE name IN ('ssl', 'ssl_cert_file', 'dynamic_library_path', 'shared_buffers', 'block_size',
+                'huge_pages', 'huge_page_size', 'shared_memory_size_in_huge_pages')
+    OR name ~ '_preload_libraries$'"""
+
+FILE_SETTINGS_QUERY = """
+SELECT lower(name), setting FROM pg_file_settings
+ WHERE lower(name) IN ('huge_pages', 'shared_preload_libraries') ORDER BY seqno"""
+
+
+@frozen
+class Queries:
+    session: PostgresSession
+    timeout: Seconds
+    cancel: CancelToken
+
+    @property
+    def version(self) -> int:
+        """Return the server's major version, which is 9 for 9.6."""
+        return self.session.server_version // 10000
+
+    def rows(self, statement: str) -> list[Row]:
+        """Raises SessionFailed, StatementFailed and Cancelled."""
+        return self.session.query(statement, timeout=self.timeout, cancel=self.cancel)
+
+
+def read_next_settings(queries: Queries) -> dict[str, str]:
+    """Return the parameters of the checks, with those that can prevent a start as the next start
+    will read them. A parameter that this version lacks is omitted.
+    """
+    rows = queries.rows(CURRENT_SETTINGS_QUERY) + queries.rows(FILE_SETTINGS_QUERY)
+    return {row[0]: row[1] for row in rows}
+
+
+def list_names(names: set[str]) -> str:
+    shown = ", ".join(sorted(names)[:MAX_NAMES])
+    more = len(names) - MAX_NAMES
+    return f"{shown} and {more} more" if more > 0 else shown

@@ -1,0 +1,142 @@
+"""The checks that query a real server (CHECK-01, CHECK-04)."""
+
+import subprocess
+from contextlib import closing
+
+import psycopg2
+import pytest
+
+from regnal.bridges.checks import collations, server
+from regnal.bridges.checks.bridge import ChecksBridge
+from regnal.bridges.checks.server import ServerChecks
+from regnal.bridges.postgres.process.run import CancelToken, find_binary
+from regnal.messages.postgres import PostgresStarted, PostgresStopped
+from regnal.messages.risks import RisksChecked
+from tests.bridges.postgres.recorder import START_PRIMARY, STOP_FAST, MemberHarness
+from tests.bridges.postgres.servers import connect, sql
+
+pytestmark = pytest.mark.server
+
+OLD_COLLATION = "CREATE COLLATION old (provider = icu, locale = 'de', version = '1.0')"
+
+
+@pytest.fixture
+def checks(primary):
+    with CancelToken() as cancel:
+        yield ServerChecks(primary.bridge.server, cancel)
+
+
+def find_risks(checks: ServerChecks) -> dict[str, str]:
+    checks.check_transaction_ids()
+    checks.check_installation()
+    return {risk.code: risk.text for risk in checks.risks}
+
+
+def run_in(member: MemberHarness, database: str, *statements: str) -> None:
+    with closing(connect(member.options, database)) as session:
+        for statement in statements:
+            session.cursor().execute(statement)
+
+
+def leave_transaction_ids(member: MemberHarness, count: int) -> None:
+    """Restart the server with about `count` IDs left until it refuses writes."""
+    ((oldest, version),) = sql(
+        member.options,
+        "SELECT min(datfrozenxid::text::int), current_setting('server_version_num')::int"
+        " FROM pg_database",
+    )
+    xid = oldest + 2**31 - (3 if version >= 140000 else 1) * 10**6 - count
+    member.do(STOP_FAST, PostgresStopped)
+    data = member.options.data_dir
+    program = find_binary(member.options, "pg_resetwal")
+    subprocess.run([program, "-x", str(xid), data], check=True, capture_output=True)
+    (data / "pg_xact" / f"{xid >> 20:04X}").write_bytes(bytes(256 << 10))
+    member.do(START_PRIMARY, PostgresStarted)
+
+
+def test_collation_counts_while_an_index_uses_it(primary, checks):
+    sql(primary.options, "CREATE DATABASE app")
+    run_in(primary, "app", OLD_COLLATION, "CREATE TABLE t (a text COLLATE old)")
+    assert find_risks(checks) == {}
+
+    run_in(primary, "app", "CREATE INDEX ON t (a)")
+    assert "instead of 1.0" in find_risks(checks)["OTHER_COLLATIONS"]
+    assert checks.other_collations.startswith("old ")
+
+    run_in(primary, "app", "ALTER COLLATION old REFRESH VERSION")
+    assert (find_risks(checks), checks.other_collations) == ({}, None)
+
+
+def test_imported_collation_stands_in_for_an_unrecorded_default(
+    primary, checks, monkeypatch
+):
+    monkeypatch.setattr(collations, "DEFAULT_VERSION_SINCE", 99)
+    assert find_risks(checks) == {}
+    sql(
+        primary.options,
+        "UPDATE pg_collation SET collversion = '1.0' FROM pg_database"
+        " WHERE datname = 'postgres' AND lower(collname) ="
+        " lower(replace(datcollate, '-', ''))",
+    )
+    assert "OTHER_COLLATIONS" in find_risks(checks)
+
+
+def test_later_rounds_visit_the_remaining_databases(primary, checks, monkeypatch):
+    monkeypatch.setattr(server, "MAX_DATABASES", 1)
+    sql(primary.options, "CREATE DATABASE z")
+    run_in(primary, "z", "UPDATE pg_extension SET extname = 'gone'")
+    assert find_risks(checks) == {}
+    for _ in range(2):
+        assert "(gone)" in find_risks(checks)["EXTENSION_MISSING"]
+    sql(primary.options, "DROP DATABASE z")
+    assert find_risks(checks) == {}
+
+
+def test_files_that_the_next_start_or_an_extension_needs_are_missed(primary, checks):
+    sql(
+        primary.options,
+        "ALTER SYSTEM SET shared_preload_libraries = plpgsql, '$libdir/plpgsql', absent",
+        "UPDATE pg_proc SET probin = '$libdir/gone' WHERE proname = 'plpgsql_validator'",
+    )
+    assert find_risks(checks) == {
+        "LIBRARY_MISSING": "its host lacks absent of shared_preload_libraries",
+        "EXTENSION_MISSING": "its host lacks the files of an installed extension (plpgsql)",
+    }
+
+
+def test_wraparound_is_announced_and_then_reported_exactly(new_member):
+    member = new_member.make()
+    member.bridge.reconfigure(member.with_parameters(max_prepared_transactions="1"))
+    member.do(START_PRIMARY, PostgresStarted)
+    sql(member.options, "BEGIN", "CREATE TABLE t ()", "PREPARE TRANSACTION 'left'")
+    leave_transaction_ids(member, 20)
+    with CancelToken() as cancel:
+        checks = ServerChecks(member.bridge.server, cancel)
+        texts = set()
+        while risks := find_risks(checks):
+            texts.add(risks["TRANSACTION_IDS_LOW"])
+            sql(member.options, "SELECT txid_current()")
+
+    (text,) = texts
+    assert "fewer than 1 million" in text
+    assert "prepared transaction 'left'" in text
+    assert "prepared transaction 'left'" in str(checks.transaction_ids.wraparound)
+    with pytest.raises(psycopg2.Error, match="wraparound"):
+        sql(member.options, "SELECT txid_current()")
+
+
+@pytest.mark.slow
+def test_reload_starts_a_round_whose_result_is_reported(primary):
+    bridge = ChecksBridge(primary.bridge.server, (), primary.emitter)
+    sql(primary.options, "ALTER SYSTEM SET shared_preload_libraries = absent")
+    bridge.note_status(primary.observe())
+    bridge.start()
+    try:
+        primary.emitter.wait_for(RisksChecked, lambda one: one.message.risks, "a risk")
+        sql(primary.options, "ALTER SYSTEM RESET shared_preload_libraries")
+        bridge.reconfigure(())
+        primary.emitter.wait_for(
+            RisksChecked, lambda one: not one.message.risks, "its end"
+        )
+    finally:
+        bridge.stop()
