@@ -40,6 +40,7 @@ IncidentKind = Literal[
     "switchover_failed",
     "synchronous_changed",
     "commits_waited",
+    "wraparound",
     "paused",
     "cluster_stopped",
     "cluster_created",
@@ -168,6 +169,8 @@ FAULT_KINDS = (*DAEMON_FAULT_KINDS, "store_outage", "second_primary")
 def _find_owner(
     outages: Sequence[DetectedIncident], minor_incident: MinorIncident
 ) -> int | None:
+    if minor_incident.kind == "wraparound":
+        return None  # A change of leader neither causes nor ends it.
     for index, outage in enumerate(outages):
         if _is_independent(minor_incident, outage):
             continue

@@ -30,6 +30,7 @@ MinorIncidentKind = Literal[
     "switchover_failed",
     "synchronous_changed",
     "commits_waited",
+    "wraparound",
     "paused",
     "cluster_created",
 ]

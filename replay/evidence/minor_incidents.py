@@ -48,6 +48,7 @@ from regnal.replay.evidence.standbys import (
     find_standby_exits,
 )
 from regnal.replay.evidence.terms import LeadershipTerm
+from regnal.replay.evidence.wraparounds import find_wraparounds
 from regnal.replay.evidence.write_intervals import get_stall_duration
 
 
@@ -341,6 +342,7 @@ FINDERS: tuple[Finder, ...] = (
     find_dcs_outages,
     find_lost_replicas,
     find_commit_waits,
+    find_wraparounds,
     find_standby_exits,
     find_expired_members,
     find_rebuilt_replicas,

@@ -325,6 +325,12 @@ CAUSES: Mapping[str, CauseDescription] = {
         "correct the error that `regnalctl list` quotes for {member}; if a password was "
         "changed, correct it in the configuration and reload",
     ),
+    "wraparound": CauseDescription(
+        "PostgreSQL on {member} ran out of transaction IDs",
+        "the daemon found the oldest unfrozen transaction ID at PostgreSQL's limit",
+        "remove the slot or transaction that prevents freezing, and run VACUUM in every "
+        "database; a failover does not help",
+    ),
     "paused": CauseDescription(
         "automatic failover was paused",
         "the configuration in effect had `pause` set",

@@ -57,6 +57,7 @@ DEFAULT_CAUSES = {
     "logins_failed": "login_failed",
     "synchronous_changed": "standbys_changed",
     "commits_waited": "no_synchronous_standby",
+    "wraparound": "wraparound",
     "cluster_created": "bootstrap",
     "replica_rebuilt": "replica_rebuilt",
     "switchover_failed": "no_eligible_candidate",

@@ -62,6 +62,7 @@ KINDS = {
     "switchover_failed": "a switchover failed",
     "synchronous_changed": "the synchronous standbys changed",
     "commits_waited": "commits waited for a standby",
+    "wraparound": "PostgreSQL refused writes to avoid a wraparound",
     "paused": "automatic failover was paused",
     "cluster_stopped": "the cluster was stopped",
     "warning_logged": "a log shows a problem",

@@ -2,6 +2,7 @@
 
 import pytest
 
+from regnal.messages.reasons import because
 from regnal.replay.explain.classify import analyze_incident
 from regnal.replay.explain.report import IncidentTold
 from regnal.replay.explain.report_builder import build_list_entry
@@ -66,3 +67,17 @@ def test_smart_shutdown_is_reported_while_it_lasts() -> None:
     analysis = analyze_incident(scenario.evidence(), incident)
     assert analysis.cause.code == "postgres_stopped_by_hand"
     assert incident.severity == "outage"
+
+
+def test_wraparound_is_one_outage_until_writes_are_possible() -> None:
+    """CHECK-04"""
+    scenario = Scenario("pg1", "pg2")
+    for at, cause in (50.0, "a slot"), (60.0, "old rows"), (70.0, None):
+        reason = (
+            cause
+            and because("WRAPAROUND", cause=cause, remedy="run VACUUM").model_dump()
+        )
+        scenario.mark("pg1", at, "risks_checked", wraparound=reason)
+    (incident,) = (one for one in scenario.incidents() if one.kind == "wraparound")
+    assert (incident.severity, incident.ended - incident.started) == ("outage", 20.0)
+    assert analyze_incident(scenario.evidence(), incident).cause.code == "wraparound"
