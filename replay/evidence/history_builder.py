@@ -104,6 +104,7 @@ EVENT_TYPES = frozenset(
         "intent_failed",
         "intent_refused",
         "login_checked",
+        "risks_checked",
         "upstream_login_checked",
         "stop_for_shutdown",
         # Major version upgrades.
