@@ -43,7 +43,7 @@ def test_member_with_other_collations_leads_only_with_consent():
         leader = cluster.leader()
         create = "CREATE DATABASE app TEMPLATE template0 LOCALE 'en_US.UTF-8'"
         cluster.sql(leader, create)
-        exists = "SELECT FROM pg_database WHERE datname = 'app'"
+        exists = "SELECT 1 FROM pg_database WHERE datname = 'app'"
         cluster.wait("the database", lambda: cluster.sql(different, exists))
         cluster.ctl("reload", "demo", "--force")
         cluster.wait("the risk", lambda: "2.17" in cluster.cluster.ctl("list").stdout)
@@ -60,7 +60,7 @@ def test_member_with_other_collations_leads_only_with_consent():
         cluster.cluster.kill(leader)
         assert cluster.wait_for_another_leader(leader) is not different
 
-        streams = "SELECT FROM pg_stat_replication WHERE state = 'streaming'"
+        streams = "SELECT 1 FROM pg_stat_replication WHERE state = 'streaming'"
         cluster.wait("streaming", lambda: cluster.sql(cluster.leader(), streams))
         cluster.ctl(*switchover, "--accept-collations")
         assert cluster.leader() is different
