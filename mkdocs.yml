@@ -40,6 +40,7 @@ nav:
       - Migrating from Patroni: migrate.md
       - Connecting applications: applications.md
       - Is the cluster safe?: verdict.md
+      - What each member checks: checks.md
       - Configuration: configuration.md
       - Choosing and operating a DCS: stores.md
       - Backups: backups.md

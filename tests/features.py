@@ -25,6 +25,9 @@ PAGES_BY_TEST = {
     "faults/test_verdict.py": {
         "test_a_lost_member_is_absent_until_it_is_retired": "verdict",
     },
+    "scenarios/test_checks.py": {
+        "test_member_with_other_collations_leads_only_with_consent": "checks",
+    },
     "faults/test_rounds.py": {
         "test_nothing_acknowledged_is_lost_in_synchronous_mode[partition]": "safety",
     },
