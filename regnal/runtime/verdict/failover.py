@@ -27,6 +27,8 @@ PAUSED = "PAUSED"
 NO_EARLY_TAKEOVER = "NO_EARLY_TAKEOVER"
 DCS_REJECTS_WRITES = "DCS_REJECTS_WRITES"
 SUCCESSOR_BLOCKS_COMMITS = "SUCCESSOR_BLOCKS_COMMITS"
+SUCCESSOR_DISK_FULL = "SUCCESSOR_DISK_FULL"
+SUCCESSOR_REPLAY_STALLED = "SUCCESSOR_REPLAY_STALLED"
 
 _BLOCKERS = {
     "paused": "the cluster is paused, which disables automatic failover",
@@ -50,8 +52,10 @@ def leader_loss(
         return LeaderLoss(forecast, blocker, None, None, within=None, loss=None)
     silent = {one.name for one in responses.peers if not one.answered}
     lost: list[Member] = [*absent, *(m for m in view.members if m.name in silent)]
-    problem = _write_blocker(observed) or find_host_problem(
-        view, forecast.successor, lost, observed
+    problem = (
+        _write_blocker(observed)
+        or _full_disks(view, forecast)
+        or find_host_problem(view, forecast.successor, lost, observed)
     )
     is_doubt = problem is not None and problem.severity == "note"
     loss = LeaderLoss(
@@ -116,6 +120,7 @@ def failover_findings(
             "see docs/safety.md for the requirements of early takeover; after a change of "
             "leader or standbys, check again in a few seconds",
         )
+    yield from _stalled_replay(view, loss.forecast)
     if successor_blocks_commits(loss.forecast, view, settings):
         yield Finding(
             SUCCESSOR_BLOCKS_COMMITS,
@@ -148,6 +153,28 @@ def _no_successor(view: ClusterView, forecast: FailoverForecast, why: str) -> Fi
             else "add a replica, or start those that are down"
         )
     return Finding("NO_SUCCESSOR", "critical", CLUSTER, text, remedy)
+
+
+def _full_disks(view: ClusterView, forecast: FailoverForecast) -> Finding | None:
+    """A promotion creates a WAL segment. The keys do not show which volume is full."""
+    full = {one.name for one in view.members if one.disk_full}
+    if any(one.may_lead and one.member not in full for one in forecast.candidates):
+        return None
+    text = f"{forecast.successor} may lack the disk space for a promotion"
+    remedy = "free space on its volumes"
+    return Finding(SUCCESSOR_DISK_FULL, "critical", CLUSTER, text, remedy)
+
+
+def _stalled_replay(view: ClusterView, forecast: FailoverForecast) -> Iterator[Finding]:
+    """This is only a note, because an ordinary query on a standby can cause it."""
+    if any(m.replay_stalled for m in view.members if m.name == forecast.successor):
+        yield Finding(
+            SUCCESSOR_REPLAY_STALLED,
+            "note",
+            CLUSTER,
+            f"a failover would take longer, because replay has stalled on {forecast.successor}",
+            "end the query that blocks it, or lower max_standby_streaming_delay",
+        )
 
 
 def _write_blocker(observed: Observations) -> Finding | None:

@@ -30,4 +30,7 @@ def _published_status(member: MemberView, view: ClusterView) -> PeerStatus:
         position=position,
         nofailover=not member.tags.may_lead or member.no_failover is not None,
         barred=member.barred,
+        refuses_clients=member.refuses_clients,
+        disk_full=member.disk_full,
+        replay_stalled=member.replay_stalled,
     )
