@@ -93,9 +93,10 @@ test-features: servers  ## run a cluster scenario for every feature of the manua
 test-release: release-servers  ## run all other tests, or one PART=3 of them (as root; 4 hours)
 	$(BIN)/python -m tests.suites release $(if $(PART),--part $(PART)) -- -n $(WORKERS) $(ARGS)
 
-soak: venv  ## simulate all fault profiles with new seeds for MINUTES=30, and check reports
+soak: venv  ## simulate all fault profiles with new seeds for MINUTES=30, and check reports and forecasts
 	$(BIN)/python -m tests.soak.campaign $(MINUTES)
 	$(BIN)/python -m tests.oracle $$(date +%s)000 200
+	$(BIN)/python -m tests.forecast $$(date +%s)000 500
 
 compare: servers  ## run the same faults against Regnal and Patroni (as root; 90 minutes; resumable)
 	$(BIN)/python -m tests.faults.comparison $(ARGS)

@@ -1,0 +1,1 @@
+"""Compare the verdict's forecast with what follows the loss of the leader's host."""
