@@ -68,27 +68,29 @@ def forecast_document(
 def _describe(
     loss: LeaderLoss, view: ClusterView, settings: Settings
 ) -> dict[str, Any]:
-    forecast, doubt = loss.forecast, loss.obstacle or loss.doubt
+    """An election that cannot take place has no successor."""
+    forecast = loss.forecast
+    successor = forecast.successor if loss.has_failover else None
     timing = (
         "An early takeover does not wait for the lease (takeover_after)."
         if loss.is_early
         else "The leader's lease must expire first (ttl)."
     )
     return {
-        "successor": forecast.successor,
-        "blocker": loss.blocker,
+        "successor": successor,
+        "blocker": loss.obstacle.text if loss.obstacle else loss.blocker,
         "alternatives": [
             one.member
             for one in forecast.candidates
-            if one.may_lead and forecast.successor not in (None, one.member)
+            if one.may_lead and successor not in (None, one.member)
         ],
         "ineligible": [str(c.verdict) for c in forecast.candidates if not c.may_lead],
-        "doubt": doubt and doubt.text,
-        "within": loss.within,
-        "is_early": loss.is_early,
-        "timing": None if forecast.successor is None else timing,
+        "doubt": loss.doubt and loss.doubt.text,
+        "within": loss.within if successor else None,
+        "is_early": loss.is_early and loss.has_failover,
+        "timing": timing if successor else None,
         "crash": _describe_crash(forecast, view, settings),
-        "loss": loss.loss,
+        "loss": loss.loss if successor else None,
         "missing_wal": forecast.missing_wal,
         "replay_backlog": forecast.replay_backlog,
     }

@@ -40,8 +40,15 @@ MISSED_CYCLES = 3
 """The number of `loop_wait` cycles without a sample that makes a gap in the trends."""
 
 
-class _RunningSurvey(NamedTuple):
+class _Membership(NamedTuple):
+    """A survey applies only while this is unchanged."""
+
     leader: MemberName | None
+    names: frozenset[MemberName]
+
+
+class _RunningSurvey(NamedTuple):
+    membership: _Membership
     started_at: Instant
     document: "asyncio.Task[dict[str, Any]]"
 
@@ -71,8 +78,8 @@ class ClusterConsole:
         self._absent_since: Mapping[MemberName, str] = {}
         """When this process first reported each absent member."""
 
-        self._responses: tuple[MemberName | None, Instant, Responses] | None = None
-        """The last survey's leader, its end, and its result."""
+        self._responses: tuple[_Membership, Instant, Responses] | None = None
+        """The last survey's members, its end, and its result."""
 
         self._recorded: ClusterView | None = None
         self._was_local_primary = False
@@ -157,11 +164,9 @@ class ClusterConsole:
     def _recent_responses(self, view: ClusterView | None) -> Responses | None:
         if self._responses is None or view is None:
             return None
-        leader, ended_at, responses = self._responses
-        names = {one.name for one in responses.peers}
-        is_same = (leader, names) == (view.leader_name, {m.name for m in view.members})
+        membership, ended_at, responses = self._responses
         is_recent = self._clock() - ended_at < RESPONSE_LIFETIME
-        return responses if is_same and is_recent else None
+        return responses if is_recent and membership == _membership(view) else None
 
     def _describe_absent(self, verdict: Verdict) -> list[dict[str, Any]]:
         now = datetime.now(UTC).isoformat()
@@ -201,11 +206,11 @@ class ClusterConsole:
             }
         if (
             survey is None
-            or survey.leader != view.leader_name
+            or survey.membership != _membership(view)
             or (survey.document.done() and now - survey.started_at >= SURVEY_LIFETIME)
         ):
             task = asyncio.create_task(self._run_survey(facts, now))
-            survey = self._survey = _RunningSurvey(view.leader_name, now, task)
+            survey = self._survey = _RunningSurvey(_membership(view), now, task)
         # Other clients wait for the same task, so one that disconnects must not cancel it.
         document = await asyncio.shield(survey.document)
         unknown = None
@@ -234,7 +239,7 @@ class ClusterConsole:
         assert view is not None
         assert settings is not None
         survey = await survey_members(view, settings, self._fetch)
-        self._responses = view.leader_name, self._clock(), survey.responses
+        self._responses = _membership(view), self._clock(), survey.responses
         for peer in survey.responses.peers:
             if (peer.role, peer.state) == ("primary", "running"):
                 self._trends.confirm(peer.name, now)
@@ -255,6 +260,10 @@ _EMPTY_FORECAST: dict[str, Any] = {
     "site_warnings": [],
     "backup": {"ended": None, "problem": None, "unknown": "the leader is unknown"},
 }
+
+
+def _membership(view: ClusterView) -> _Membership:
+    return _Membership(view.leader_name, frozenset(one.name for one in view.members))
 
 
 def _current_view(facts: Facts) -> ClusterView | None:

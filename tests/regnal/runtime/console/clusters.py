@@ -9,6 +9,7 @@ from regnal.actors.facts import Facts
 from regnal.bridges.http.member_client import MemberRequestFailed
 from regnal.messages.cluster import (
     ClusterView,
+    KnownMember,
     LeaderStatus,
     MemberView,
     SyncState,
@@ -53,6 +54,17 @@ def sync_key(*standbys: str, quorum: int = 0, **fields: Any) -> SyncState:
 
 def cluster_view(*members: MemberView, **fields: Any) -> ClusterView:
     return builders.view(*members, **{"status": LeaderStatus(optime=LSN), **fields})
+
+
+def without_member(view: ClusterView, name: str) -> ClusterView:
+    """Return the view after the member's key has expired."""
+    roster = tuple(
+        KnownMember(name=one.name, api_url=one.api_url, site=one.site)
+        for one in view.members
+    )
+    members = tuple(one for one in view.members if one.name != name)
+    status = LeaderStatus(optime=LSN, roster=roster)
+    return view.model_copy(update={"members": members, "status": status})
 
 
 @dataclass

@@ -1,4 +1,4 @@
-"""The console's merged incidents and lost members."""
+"""The console's merged incidents and absent members."""
 
 import asyncio
 import json
@@ -6,15 +6,18 @@ from datetime import UTC, datetime
 
 import pytest
 
+from tests.actors.builders import settings
 from tests.regnal.runtime.console.clusters import (
     FixedCluster,
     cluster_view,
     failover_record,
     leader,
     standby,
+    without_member,
 )
 
 PAIR = cluster_view(leader(), standby("pg2"))
+WITHOUT_PG9 = without_member(cluster_view(*PAIR.members, standby("pg9")), "pg9")
 
 
 def details(cluster, *own):
@@ -24,14 +27,6 @@ def details(cluster, *own):
 
 def lost(cluster, *own):
     return [one["name"] for one in details(cluster, *own)["lost_members"]]
-
-
-def cluster_that_lost(member):
-    cluster = FixedCluster(cluster_view(*PAIR.members, member))
-    cluster.run_for(10)
-    cluster.view = PAIR
-    cluster.run_for(20)
-    return cluster
 
 
 def test_own_incidents_are_listed_if_another_member_does_not_respond():
@@ -56,25 +51,24 @@ def test_one_dcs_outage_is_one_row_with_the_report_of_a_witness():
 
 
 @pytest.mark.parametrize("name", ["pg9", "renamed"])
-def test_member_is_lost_until_it_returns(name):
-    member = standby("pg9")
-    cluster = cluster_that_lost(member)
+def test_member_is_absent_until_it_returns(name):
+    cluster = FixedCluster(WITHOUT_PG9)
     assert lost(cluster) == ["pg9"]
-    cluster.view = cluster_view(*PAIR.members, standby(name, api_url=member.api_url))
-    cluster.run_for(10)
+    returned = standby(name, api_url=standby("pg9").api_url)
+    cluster.view = cluster_view(*PAIR.members, returned, status=WITHOUT_PG9.status)
     assert lost(cluster) == []
 
 
-def test_stopped_member_is_not_lost():
-    assert lost(cluster_that_lost(standby("pg9", state="stopped"))) == []
+def test_retired_member_is_not_absent_despite_its_open_incident():
+    cluster = FixedCluster(WITHOUT_PG9, settings(retired_members=("pg9",)))
+    assert lost(cluster, failover_record()) == []
 
 
-def test_open_incident_reveals_an_earlier_loss():
-    assert lost(FixedCluster(PAIR), failover_record()) == ["pg9"]
-
-
-def test_only_an_acknowledgment_of_this_loss_hides_the_member():
-    cluster = cluster_that_lost(standby("pg9"))
-    old = failover_record(open=False, acknowledged="2001-01-01T00:00:00+00:00")
-    assert lost(cluster, old) == ["pg9"]
-    assert lost(cluster, old | {"acknowledged": datetime.now(UTC).isoformat()}) == []
+def test_acknowledgment_does_not_hide_an_absent_member():
+    cluster = FixedCluster(WITHOUT_PG9)
+    (before,) = details(cluster, failover_record())["lost_members"]
+    assert before["incident"] == "reign-7"
+    record = failover_record(open=False, acknowledged=datetime.now(UTC).isoformat())
+    after = details(cluster, record)
+    assert after["lost_members"] == [before | {"incident": None}]
+    assert after["verdict"]["level"] == "at_risk"

@@ -19,9 +19,11 @@ from tests.regnal.runtime.console.clusters import (
     leader,
     standby,
     sync_key,
+    without_member,
 )
 
 PAIR = cluster_view(leader(), standby("pg2", lag=40))
+TRIO = cluster_view(leader(), standby("pg2"), standby("pg3"))
 
 
 def test_the_forecast_uses_responses_and_not_the_keys_of_failed_members() -> None:
@@ -74,8 +76,10 @@ def test_consequences_for_slots_and_strict_mode_are_named() -> None:
     )
     options = settings(synchronous_mode="on", synchronous_mode_strict=True)
     slot, strict = FixedCluster(view, options).forecast()["failover"]["warnings"]
-    assert slot == "logical slot cdc is at risk: it has no copy"
-    assert strict.startswith("commits on pg2 may block")
+    assert slot == (
+        "Logical slot cdc: would not survive a failover to pg2: it has no copy"
+    )
+    assert "commits on pg2 may block" in strict
 
 
 @pytest.mark.parametrize(("year", "successor"), [(2001, "pg2"), (2999, None)])
@@ -113,9 +117,10 @@ def test_backups_are_unknown_without_a_report() -> None:
 
 
 def test_no_successor_is_promised_if_the_dcs_has_no_spare_voter() -> None:
-    found = FixedCluster(PAIR, lacks_spare_voter=True).forecast()
-    assert found["failover"] is None
-    assert "may lose its majority" in found["unknown"]
+    found = FixedCluster(TRIO, lacks_spare_voter=True).forecast()["failover"]
+    assert found["blocker"] == "etcd would lose its majority"
+    promises = ("successor", "alternatives", "within", "is_early", "timing", "loss")
+    assert [name for name in promises if found[name]] == []
 
 
 def test_an_unresponsive_standby_does_not_satisfy_strict_mode() -> None:
@@ -123,29 +128,42 @@ def test_an_unresponsive_standby_does_not_satisfy_strict_mode() -> None:
     options = settings(synchronous_mode="on", synchronous_mode_strict=True)
     assert FixedCluster(view, options).forecast()["failover"]["warnings"] == []
     found = FixedCluster(view, options, unresponsive={"pg3"}).forecast()
-    assert found["failover"]["warnings"][0].startswith("commits on pg2 may block")
+    assert "commits on pg2 may block" in found["failover"]["warnings"][0]
 
 
+@pytest.mark.parametrize("is_absent", [False, True], ids=["silent", "absent"])
 @pytest.mark.parametrize(
-    ("dcs_hosts", "down", "doubt"),
+    ("dcs_hosts", "blocker"),
     [
-        ("pg1 pg2 pg3", "", None),
-        ("etcd1 etcd2 etcd3", "pg3", None),
-        ("127.0.0.1", "", None),
-        ("pg1 pg2 pg3", "pg3", "configured DCS address"),
-        ("pg1 pg2 expired", "", "configured DCS address"),
-        ("PG1", "", "configured DCS address"),
-        ("127.0.0.1", "pg3", "DCS address is local"),
+        ("etcd1 etcd2 etcd3", None),
+        ("pg1 pg2 etcd3", None),
+        ("pg1 pg2 pg3", "unless its server on the host of pg3 still works"),
+        ("127.0.0.1", "if its servers are the members' hosts"),
     ],
 )
-def test_a_takeover_is_in_doubt_if_the_dcs_may_need_the_leaders_host(
-    dcs_hosts: str, down: str, doubt: str | None
+def test_no_successor_is_promised_if_a_lost_host_had_the_spare_dcs_server(
+    dcs_hosts: str, blocker: str | None, is_absent: bool
 ) -> None:
-    view = cluster_view(leader(), standby("pg2"), standby("pg3"))
-    hosts = tuple(dcs_hosts.split())
-    cluster = FixedCluster(view, unresponsive={down}, dcs_hosts=hosts)
-    found = cluster.forecast()["failover"]["doubt"]
-    assert found is None if doubt is None else doubt in found
+    cluster = FixedCluster(TRIO, dcs_hosts=tuple(dcs_hosts.split()))
+    found = cluster.forecast()["failover"]
+    assert (found["successor"], found["doubt"]) == ("pg2", None)
+    if is_absent:
+        cluster.view = without_member(TRIO, "pg3")  # this ends the survey's lifetime
+    else:
+        cluster.unresponsive = {"pg3"}
+        cluster.now += SURVEY_LIFETIME
+    found = cluster.forecast()["failover"]
+    if blocker is None:
+        assert (found["successor"], found["blocker"]) == ("pg2", None)
+    else:
+        assert found["successor"] is None
+        assert blocker in found["blocker"]
+
+
+def test_a_takeover_is_in_doubt_if_the_only_dcs_address_is_the_leaders() -> None:
+    found = FixedCluster(TRIO, dcs_hosts=("PG1",)).forecast()["failover"]
+    assert found["successor"] == "pg2"
+    assert "only configured address of etcd" in found["doubt"]
 
 
 def test_a_successor_on_the_leaders_host_is_in_doubt() -> None:
