@@ -19,7 +19,9 @@ TERMINAL = (
     '<!doctype html><meta charset="utf-8"><pre style="display: inline-block; margin: 0; '
     'padding: 20px; font: 14px/1.3 monospace; color: #e6edf3; background: #161b22">{}</pre>'
 )
-CHART_MINUTES = 5
+CHART_SPAN = 150
+"""Seconds of data in the chart, with a failover in the middle."""
+
 PICTURES = {
     "page-light.png": ("light", 1200, 1010),
     "page-dark.png": ("dark", 1200, 1010),
@@ -48,8 +50,8 @@ def capture_console(browser):
     with running_cluster(
         EmbeddedRaft(), use_sample_settings, synchronous=True
     ) as scenario:
-        chart_full_at = time.monotonic() + 60 * CHART_MINUTES
-        time.sleep(60 * (CHART_MINUTES - 1))
+        chart_full_at = time.monotonic() + CHART_SPAN
+        time.sleep(CHART_SPAN / 2)
         former = scenario.leader()
         scenario.cluster.kill(former)
         successor = scenario.wait_for_another_leader(former)
@@ -57,9 +59,7 @@ def capture_console(browser):
         time.sleep(max(0, chart_full_at - time.monotonic()))
         browser.open(scenario.cluster.url(successor, "ui"))
         scenario.wait("the diagnosis", lambda: "cause: " in browser.text("#incidents"))
-        legend = browser.text("#writes-legend")
-        browser.click(f'#ranges [value="{CHART_MINUTES}"]')
-        scenario.wait("the chart", lambda: browser.text("#writes-legend") != legend)
+        scenario.wait("the chart", lambda: browser.count("#writes-legend li"))
         for name, (scheme, width, height) in PICTURES.items():
             browser.media(scheme=scheme)
             browser.size(width, height)

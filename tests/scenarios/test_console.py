@@ -35,17 +35,21 @@ def test_console_follows_a_switchover(cluster, tmp_path):
         assert cluster.leader().name == successor
 
 
-def test_standby_shows_the_lost_leader_and_the_diagnosis(cluster, tmp_path):
+def test_standby_shows_the_absent_leader_and_the_diagnosis(cluster, tmp_path):
     former = cluster.leader()
     cluster.cluster.kill(former)
     successor = cluster.wait_for_another_leader(former)
     (standby,) = (one for one in cluster.members if one not in (former, successor))
     with chromium(tmp_path) as browser:
         browser.open(cluster.cluster.url(standby, "ui"))
-        cluster.wait("the lost member", lambda: browser.count(".node.lost"))
-        assert browser.text(".node.lost b") == former.name
+        cluster.wait("the absent member", lambda: browser.count(".node.absent"))
+        assert browser.text(".node.absent b") == former.name
         row = "#incidents tbody tr"
         cluster.wait("the diagnosis", lambda: "cause: " in browser.text(row))
         assert f"failover from {former.name} to {successor.name}" in browser.text(row)
         browser.click(f"{row} button")
-        cluster.wait("the acknowledgment", lambda: not browser.count(".node.lost"))
+        cluster.wait("the acknowledgment", lambda: not browser.count(f"{row} button"))
+        assert browser.text("#members .absent th") == former.name
+        assert " of 2 standbys" in browser.text("#verdict.at_risk h1")
+        cluster.ctl("edit-config", "--force", "-s", f"retired_members=[{former.name}]")
+        cluster.wait("the retirement", lambda: not browser.count(".absent"))

@@ -2,7 +2,7 @@
 
 Each page is one self-contained response, with no build step and no external resources.
 It polls the server that sent it, and renders all data from members as plain text. The
-scripts only present: every conclusion about a failover comes from the server.
+scripts only present: the verdict and the forecast come from the server.
 """
 
 import base64

@@ -5,6 +5,7 @@ const PROBE_LIFETIME = 20000; // milliseconds for which the result of a probe co
 const SLOTS_INTERVAL = 10000; // milliseconds between requests for the replication slots
 const OVERVIEW_INCIDENTS = 10;
 const MAX_EVENTS = 12;
+const OPENING_MINUTES = 60; // the longest period that the chart shows until the user chooses one
 
 /* `regnalctl ui` serves each cluster under its own path. */
 const BASE = location.pathname.match(/^\/clusters\/[^/]+/)?.[0] ?? "";
@@ -14,7 +15,7 @@ const ownAddress = (path) => location.origin + (location.pathname.match(/^(.*?)\
 
 const state = {
   credentials: null, authorized: true, forbidden: false, streaming: false, overview: null, at: 0, clockOffset: 0,
-  forecast: null, probeResults: new Map(), probedAt: 0, slots: null, slotsAskedAt: 0, trends: null, minutes: 60,
+  forecast: null, probeResults: new Map(), probedAt: 0, slots: null, slotsAskedAt: 0, trends: null, minutes: null,
 };
 
 /* An observer is read-only, and its page has no buttons. */
@@ -44,10 +45,12 @@ async function poll() {
   // The ages must also advance while a frozen member leaves the requests unanswered.
   if (state.overview && Date.now() - state.at > 1.5 * POLL_INTERVAL) show(state.overview);
   try {
+    const before = state.overview;
     state.overview = await fetchDocument("/overview");
     state.at = Date.now();
     if (isObserver() && !recentForecast()) recordProbe(state.overview.answers, state.at);
     if (state.forecast && state.forecast.leader !== (leaderOf(state.overview)?.name ?? null)) state.probedAt = 0;
+    if (before && before.verdict.leader_loss !== state.overview.verdict.leader_loss) state.probedAt = 0;
   } catch (error) {
     // The page shows the age of the data.
   }
@@ -86,7 +89,8 @@ async function probe() {
 async function loadTrends() {
   const minutes = state.minutes;
   try {
-    const trends = await fetchDocument(`/trends?minutes=${minutes}`);
+    const trends = await fetchDocument(`/trends?minutes=${minutes ?? OPENING_MINUTES}`);
+    if (minutes === null) trends.since = startOfData(trends);
     state.clockOffset = trends.until - Date.now() / 1000;
     const oldest = !hasMergedIncidents(state.overview) && state.overview?.incidents[OVERVIEW_INCIDENTS - 1];
     if (oldest && Date.parse(oldest.began) / 1000 > trends.since) trends.incidents = await fetchDocument("/incidents");

@@ -1,7 +1,6 @@
 /* Present the server's failover forecast and the age of the last backup. */
 
 const MAX_NAMED = 4; // members or reasons that are listed before "and N more"
-const BACKUP_DELAY = "The leader checks about once an hour, so a newer backup may exist.";
 
 function showForecast(overview) {
   const forecast = recentForecast();
@@ -14,16 +13,13 @@ function showForecast(overview) {
     : failover.doubt ? `A takeover by ${failover.successor} is in doubt` : `Expected successor: ${failover.successor}`);
   setText($("outcome-note"), !failover ? `No forecast, because ${unknown}.`
     : failover.blocker ? `Reason: ${failover.blocker}.`
-      : failover.doubt ? `Reason: ${failover.doubt}. If the takeover succeeds:`
-      : failover.alternatives.length ? `It ranks first now. Also eligible: ${abbreviate(failover.alternatives).join(", ")}.` : "No other member was found to be eligible.");
+      : failover.doubt ? `Reason: ${failover.doubt}.`
+      : failover.alternatives.length ? `It now ranks ahead of ${abbreviate(failover.alternatives).join(", ")}.` : "No other member was found to be eligible.");
   pairs($("consequences"), failover?.successor ? [
     ["Downtime", `${describeDelay(failover)}, plus the election, ${describeReplay(failover)} and promotion`, failover.timing],
     ["Data loss", ...describeExpectedLoss(failover)],
   ] : []);
-  setChildren($("obstacles"), failover ? [
-    ...failover.warnings.map((text) => createElement("li", text, "warn")),
-    ...abbreviate(failover.ineligible).map((text) => createElement("li", text, failover.successor ? "" : "bad")),
-  ] : []);
+  setChildren($("obstacles"), abbreviate(failover?.ineligible ?? []).map((text) => createElement("li", text)));
   $("assumption").hidden = !failover?.successor;
   setText($("crash"), failover?.successor ? failover.crash : "");
   setText($("forecast-age"), isCurrent ? `checked ${secondsSince(forecast.at)} s ago` : "");
@@ -38,19 +34,20 @@ const describeReplay = ({ replay_backlog: backlog }) => (backlog ? `WAL replay (
 function describeExpectedLoss({ loss, missing_wal: missing, successor }) {
   if (loss === "none") return ["none expected", "This covers only commits that waited for a synchronous standby.", "good-word"];
   if (loss === "upstream") return ["none here", "A standby cluster accepts no writes."];
-  const amount = missing === null ? "The amount is unknown." : `${successor} was ${size(missing)} behind.`;
-  return ["possible", `Commits are not certain to have reached a standby. ${amount}`, "warn-word"];
+  const note = missing ? `${successor} was ${size(missing)} behind.` : "Commits are not certain to have reached a standby.";
+  return ["possible", note, "warn-word"];
 }
 
-function showSiteLosses({ sites = [], site_warnings: warnings = [] }) {
-  $("site-forecast").hidden = !sites.length && !warnings.length;
+function showSiteLosses({ sites = [] }) {
+  $("site-forecast").hidden = !sites.length;
   pairs($("site-losses"), sites.map((one) => [one.site, one.outcome, "", one.is_harmful ? "warn-word" : ""]));
-  setChildren($("site-warnings"), abbreviate(warnings).map((text) => createElement("li", text, "warn")));
 }
 
 function showBackup({ ended, problem, unknown }) {
   $("backup-age").className = problem ? "bad-word" : ended ? "" : "muted";
   setText($("backup-age"), ended ? `${duration(serverTime() - ended)} ago` : "Unknown");
-  const notes = [ended && `It ended at ${formatTime(ended * 1000)}.`, problem && sentence(`Problem: ${problem}`), unknown ? sentence(`Not known, because ${unknown}`) : BACKUP_DELAY];
-  setText($("backup-note"), notes.filter(Boolean).join(" "));
+  const note = problem ? `Problem: ${problem}` : unknown ? `Not known, because ${unknown}`
+    : `The leader checks hourly, so a ${ended ? "newer " : ""}backup may exist`;
+  setText($("backup-note"), sentence(note));
+  $("backup-age").title = ended ? `It ended at ${formatTime(ended * 1000)}.` : "";
 }

@@ -43,8 +43,8 @@ function reportAddress(incident) {
   return member ? memberAddress(member, path) : null;
 }
 
-function acknowledgeButton(subject, onclick) {
-  return Object.assign(createElement("button", "Acknowledge"), { type: "button", title: `Acknowledge ${subject}`, onclick });
+function acknowledgeButton(names) {
+  return Object.assign(createElement("button", "Acknowledge"), { type: "button", title: `Acknowledge ${names.join(", ")}`, onclick: () => acknowledge(names) });
 }
 
 function incidentRow(incident, ownName) {
@@ -57,7 +57,7 @@ function incidentRow(incident, ownName) {
   const summary = createElement(href ? "a" : "span", summarizeIncident(incident), incident.open ? "unread" : "");
   Object.assign(summary, { title: incident.sentence ?? incident.text }, href && { href, target: "_blank", rel: "noopener" });
   const status = cell("", incident.state, "muted");
-  if (!BASE && incident.open_on?.includes(ownName)) status.append(acknowledgeButton(incident.names.join(", "), () => acknowledge(incident.names)));
+  if (!BASE && incident.open_on?.includes(ownName)) status.append(acknowledgeButton(incident.names));
   const row = createElement("tr");
   row.append(
     noted("", [time(startOf(incident))]), noted("", [summary, describeCause(incident)]),

@@ -1,11 +1,12 @@
 /* Render the overview of one cluster. */
 
+const DEFAULT_TAGS = { nofailover: false, failover_priority: 1, nosync: false, sync_priority: 1, clonefrom: false, noloadbalance: false, nostream: false };
+
 function show(overview) {
   const stale = staleness(overview);
-  const summary = stale
-    ? { title: `${stale}: the state of the cluster is unknown`, level: "bad", warnings: [BASE ? "The data below is stale." : "The data below is stale. Open the page of another member."] }
-    : headline(overview, recentProbe);
-  document.title = `${clusterTitle(overview)}: ${summary.title}`;
+  const title = stale ? `${stale}: the state of the cluster is unknown` : headline(overview, recentProbe);
+  const staleNote = createElement("li", `The data below is stale${BASE ? "" : "; open the page of another member"}.`, "critical");
+  document.title = `${clusterTitle(overview)}: ${title}`;
   document.body.classList.toggle("stale", stale !== null);
   document.body.classList.toggle("no-dcs", !overview.store_answers);
   $("all-clusters").hidden = !BASE;
@@ -13,9 +14,9 @@ function show(overview) {
   for (const element of [$("self"), ...document.querySelectorAll(".self")]) setText(element, overview.name);
   const age = dcsAge(overview);
   for (const element of document.querySelectorAll(".dcs-age")) setText(element, age === null ? "age unknown" : `DCS contact ${duration(age)} ago`);
-  $("verdict").className = summary.level;
-  setText($("verdict").querySelector("h1"), summary.title);
-  setChildren($("verdict").querySelector("ul"), abbreviate(summary.warnings).map((text) => createElement("li", text)));
+  $("verdict").className = stale ? "unknown" : overview.verdict.level;
+  setText($("verdict").querySelector("h1"), title);
+  setChildren($("verdict").querySelector("ul"), stale ? [staleNote] : findingItems(overview));
   showForecast(overview);
   showTopology(overview);
   showMembers(overview);
@@ -38,26 +39,39 @@ function staleness(overview) {
 function showMembers(overview) {
   const body = $("members").querySelector("tbody");
   const focused = document.activeElement?.dataset?.member;
-  setChildren(body, overview.cluster.members.toSorted(byName).map((member) => {
-    const row = createElement("tr");
-    const isStale = isUnresponsive(member) || staleness(overview) !== null;
-    row.className = isStale ? "stale" : "";
-    const name = createElement("th");
-    name.scope = "row";
-    name.append(member.name === overview.name || isObserver() || BASE ? member.name : memberLink(member));
-    if (member.host) name.append(createElement("small", `${member.host}:${member.port}`));
-    row.append(
-      name,
-      cell("", overview.cluster_is_known ? ROLES[member.role] ?? member.role : "unknown"),
-      cell("", isStale && member.state !== "unknown" ? `${member.state} (stale)` : member.state, HEALTHY.includes(member.state) && !isStale ? "" : "bad-word"),
-      cell("timeline", member.timeline ?? "", "number"),
-      cell("lag", isLeader(member) ? "" : size((overview.cluster_is_known ? lagOf(member) : null) ?? "unknown"), "number"),
-      reachabilityCell(member.name),
-      cell("", notes(member)),
-    );
-    return row;
-  }));
+  const members = [...overview.cluster.members, ...overview.lost_members].toSorted(byName);
+  setChildren(body, members.map((one) => (overview.lost_members.includes(one) ? absentRow(one) : memberRow(one, overview))));
   if (focused) body.querySelector(`[data-member="${CSS.escape(focused)}"]`)?.focus();
+}
+
+function memberRow(member, overview) {
+  const isStale = isUnresponsive(member) || staleness(overview) !== null;
+  const row = createElement("tr", null, isStale ? "stale" : "");
+  const name = rowHeader(member.name === overview.name || isObserver() || BASE ? member.name : memberLink(member));
+  if (member.host) name.append(createElement("small", `${member.host}:${member.port}`));
+  row.append(
+    name,
+    cell("", overview.cluster_is_known ? ROLES[member.role] ?? member.role : "unknown"),
+    cell("", isStale && member.state !== "unknown" ? `${member.state} (stale)` : member.state, HEALTHY.includes(member.state) && !isStale ? "" : "bad-word"),
+    cell("timeline", member.timeline ?? "", "number"),
+    cell("lag", isLeader(member) ? "" : size((overview.cluster_is_known ? lagOf(member) : null) ?? "unknown"), "number"),
+    reachabilityCell(member.name),
+    cell("", notes(member, overview)),
+  );
+  return row;
+}
+
+function absentRow({ name }) {
+  const row = createElement("tr", null, "absent");
+  row.append(rowHeader(name), cell(), cell("", "absent", "bad-word"), cell(), cell(), cell(), cell("", "not registered in the DCS"));
+  return row;
+}
+
+function rowHeader(content) {
+  const header = createElement("th");
+  header.scope = "row";
+  header.append(content);
+  return header;
 }
 
 function cell(name, text, kind) {
@@ -96,14 +110,19 @@ function reachabilityCell(name) {
   return element;
 }
 
-function notes(member) {
+function notes(member, overview) {
   const items = [];
+  const planned = isLeader(member) && overview.cluster.scheduled_switchover;
+  if (planned) items.push(`switches over${planned.to ? ` to ${planned.to}` : ""} at ${formatTime(planned.at)}`);
   if (member.pending_restart) items.push("pending restart");
   if (member.scheduled_restart?.schedule) items.push(`restarts at ${formatTime(member.scheduled_restart.schedule)}`);
-  for (const [name, value] of Object.entries(member.tags ?? {})) items.push(`${name}: ${typeof value === "string" ? value : JSON.stringify(value)}`);
+  for (const [name, value] of Object.entries(member.tags ?? {}).filter(isSetTag)) items.push(`${name}: ${typeof value === "string" ? value : JSON.stringify(value)}`);
   for (const [slot, reason] of Object.entries(member.slots_at_risk ?? {})) items.push(`slot ${slot}: ${reason}`);
   return items.join("; ");
 }
+
+/* A tag can also be written as a string, such as "False" or "1". */
+const isSetTag = ([name, value]) => ![null, ""].includes(value) && !(Object.hasOwn(DEFAULT_TAGS, name) && String(value).toLowerCase() === String(DEFAULT_TAGS[name]));
 
 function showOwn(overview) {
   const own = overview.own;

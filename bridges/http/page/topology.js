@@ -7,17 +7,15 @@ const CORNER = 7;             // radius in pixels of a line's corners
 let connections = [];
 
 function showTopology(overview) {
-  const lost = lostMembers(overview);
-  const members = [...overview.cluster.members, ...lost].toSorted(byName);
-  const links = new Map(members.map((one) => [one.name, lost.includes(one) ? {} : linkOf(one, overview)]));
+  const absent = overview.lost_members;
+  const members = [...overview.cluster.members, ...absent].toSorted(byName);
+  const links = new Map(members.map((one) => [one.name, absent.includes(one) ? {} : linkOf(one, overview)]));
   const leader = leaderOf(overview);
   const sites = [...new Set([...(leader ? [leader] : []), ...members].map((one) => one.site ?? ""))];
-  const nodes = new Map(members.map((one) => [one.name, lost.includes(one) ? lostNode(one, overview) : memberNode(one, links.get(one.name), leader)]));
+  const nodes = new Map(members.map((one) => [one.name, absent.includes(one) ? absentNode(one) : memberNode(one, links.get(one.name), leader)]));
   $("top").classList.toggle("large", members.length > MAX_NARROW_MEMBERS);
-  const focused = [...$("sites").querySelectorAll("button")].indexOf(document.activeElement);
   $("sites").replaceChildren(...sites.map((site) =>
     siteBand(site || (sites.length > 1 ? "No site" : ""), members.filter((one) => (one.site ?? "") === site), links, nodes)));
-  $("sites").querySelectorAll("button")[focused]?.focus({ preventScroll: true });
   if (!members.length) $("sites").append(createElement("p", "No members are known.", "muted"));
   connections = members
     .map((one) => ({ ...links.get(one.name), from: nodes.get(links.get(one.name).upstream), to: nodes.get(one.name) }))
@@ -27,11 +25,17 @@ function showTopology(overview) {
 
 /* Return the member's upstream and the kind of connection. Only a sender's report confirms one. */
 function linkOf(member, overview) {
-  if (isLeader(member)) return isLeaderConfirmed(overview, recentProbe) || recentProbe(member.name)?.answered ? {} : { kind: "unconfirmed" };
+  if (isLeader(member)) return isLeaderConfirmed(member, overview) ? {} : { kind: "unconfirmed" };
   const probed = recentProbe(member.name);
   // The member's key can be newer than the probe.
   if (probed?.upstream && member.state === "streaming") return { upstream: probed.upstream, kind: ["sync", "quorum"].includes(probed.sync_state) ? "sync" : "async", mode: probed.sync_state };
   return { upstream: entry(overview.upstreams, member.name), kind: member.state === "streaming" || isUnresponsive(member) ? "unconfirmed" : "broken" };
+}
+
+/* The key of a failed leader remains until it expires, so the key alone does not show that it is running. */
+function isLeaderConfirmed(leader, overview) {
+  const hasStream = overview.cluster.members.some((one) => one !== leader && one.state === "streaming" && !isUnresponsive(one));
+  return recentProbe(leader.name)?.answered || (overview.store_answers && (leader.name === overview.name || hasStream));
 }
 
 function memberNode(member, link, leader) {
@@ -55,15 +59,9 @@ function memberNode(member, link, leader) {
   return node;
 }
 
-function lostNode(member, overview) {
-  const node = createElement("div", null, "node unhealthy lost");
-  node.append(Object.assign(createElement("b", member.name), { title: member.name }), createElement("span", "lost", "status"));
-  if (member.incident) return node;
-  const button = acknowledgeButton(`the loss of ${member.name} in this browser`, () => {
-    browserStorage[lossKey(overview, member)] = member.since;
-    show(state.overview);
-  });
-  node.append(Object.assign(button, { className: "figure" }));
+function absentNode({ name }) {
+  const node = createElement("div", null, "node unhealthy absent");
+  node.append(Object.assign(createElement("b", name), { title: name }), createElement("span", "absent", "status"));
   return node;
 }
 

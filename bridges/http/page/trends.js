@@ -2,6 +2,7 @@
 
 const CHART = { left: 72, right: 6, incidents: 13, writes: 30, barHeight: 22, top: 86, bottom: 206, height: 230 };
 const MIN_OUTAGE_WIDTH = 3; // pixels, so that an outage of a fraction of a second is visible
+const MIN_SPAN = 60;        // seconds that the chart covers at least
 const COLORED_MEMBERS = 6;  // the members with the highest lag get a color
 const TICK_STEPS = [60, 120, 300, 600, 900, 1800, 3600, 7200, 10800]; // seconds
 const WRITE_STATES = { accepted: "primary running", refused: "no writable leader", standby: "standby cluster, read-only" };
@@ -27,6 +28,12 @@ function showTrends() {
   const totals = [...Object.entries(WRITE_STATES).map(([kind, text]) => [kind, text, total(kind)]), ["unknown", "unknown", trends.until - trends.since - total()]];
   setChildren($("writes-legend"), totals.filter(([, , seconds]) => seconds >= 0.01).map(([kind, text, seconds]) => createElement("li", `${text}: ${kind === "refused" ? outageLength(outagesIn(trends)) : duration(seconds)}`, `swatch ${kind}`)));
   setText($("trends-age"), `until ${formatTime(trends.until * 1000, { withDate: false })}`);
+}
+
+/* Return the time from which the trends have data. */
+function startOfData({ since, until, writes, lag, lag_since: lagSince, lag_step: step }) {
+  const lagStarts = Object.values(lag).map((values) => lagSince + (values.findIndex((one) => one !== null) + 1) * step);
+  return Math.max(since, Math.min(until - MIN_SPAN, writes[0]?.since ?? until, ...lagStarts));
 }
 
 /* Join the consecutive periods without a writable leader. Next to an unknown period, an outage may have been longer. */

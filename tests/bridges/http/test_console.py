@@ -24,6 +24,7 @@ from tests.regnal.runtime.console.clusters import (
     standby,
     stretched_cluster,
     sync_key,
+    without_member,
 )
 from tests.servers.chromium import Browser, browser_skip_reason, chromium
 
@@ -67,6 +68,8 @@ def overlap(one: dict[str, float], other: dict[str, float]) -> bool:
 def test_the_diagram_and_the_forecast_show_the_servers_data(browser: Browser) -> None:
     with serving_cluster(small_cluster()) as api:
         open_console(browser, api)
+        title = "Safe: pg1 is the leader; 2 of 2 standbys stream"
+        assert browser.text("#verdict.safe h1") == title
         assert browser.text(".node.sync b") == "pg2"
         assert browser.text(".nested .node") == "pg3asynchronous from pg2lag 4.0 KiB"
         assert (browser.count(".link.sync"), browser.count(".link.async")) == (1, 1)
@@ -143,11 +146,22 @@ def test_an_incident_is_marked_at_its_outage_in_local_time(browser: Browser) -> 
             "return document.querySelector('rect.refused').x.baseVal.value"
         )
         assert mark == pytest.approx(outage, abs=20)
-        assert "no writable leader: 20 sunknown: 40 min" in browser.text(
-            "#writes-legend"
-        )
+        assert "no writable leader: 20 s" in browser.text("#writes-legend")
         local = began + timedelta(hours=5, minutes=30)
         assert browser.text("#incidents time") == f"{local:%Y-%m-%d %H:%M:%S} UTC+05:30"
+
+
+def test_the_chart_opens_on_the_period_that_has_data(browser: Browser) -> None:
+    cluster = small_cluster()
+    cluster.run_for(1200, is_local_primary=True)
+    with serving_cluster(cluster) as api:
+        open_console(browser, api)
+        bar, axis = browser.box("rect.accepted"), browser.box("rect.unknown:not(.gap)")
+        assert bar["width"] > 0.95 * axis["width"]
+        browser.click('#ranges [value="60"]')
+        browser.wait(
+            "the hour", lambda: "unknown: 40 min" in browser.text("#writes-legend")
+        )
 
 
 def test_a_dcs_outage_names_the_member_that_reports_it(browser: Browser) -> None:
@@ -180,34 +194,45 @@ def test_an_outage_after_an_unknown_period_is_a_lower_bound(browser: Browser) ->
         assert "no writable leader for at least 20 s" in browser.text("#readout")
 
 
-def test_the_leaders_key_alone_does_not_prove_writes(browser: Browser) -> None:
+def test_a_standby_in_archive_recovery_does_not_stream(browser: Browser) -> None:
     from_archive = standby("pg3", replication_state="in archive recovery")
     view = cluster_view(leader("pg2"), from_archive, leader="pg2")
     with serving_cluster(FixedCluster(view)) as api:
         open_console(browser, api)
-        assert browser.text("h1") == "pg2 holds the leader key; 0 of 1 standbys stream"
+        assert browser.text("h1").endswith("pg2 is the leader; 0 of 1 standbys stream")
+
+
+def test_a_leader_that_accepts_no_writes_is_down(browser: Browser) -> None:
+    view = cluster_view(leader(state="stopped"), standby("pg2"))
+    with serving_cluster(FixedCluster(view)) as api:
+        open_console(browser, api)
+        assert browser.text("#verdict.down h1") == "Down: pg1 accepts no writes"
+        assert "(stopped)" in browser.text("#verdict .critical")
+
+
+def test_only_tags_that_differ_from_their_default_are_shown(browser: Browser) -> None:
+    tags = {"nofailover": False, "failover_priority": 1, "replicatefrom": None}
+    tags |= {"clonefrom": True, "sync_priority": 2, "canary": False}
+    view = cluster_view(leader(), standby("pg2", tags=tags))
+    with serving_cluster(FixedCluster(view)) as api:
+        open_console(browser, api)
+        notes = browser.text("#members tbody tr:last-child td:last-child")
+        assert notes == "clonefrom: true; sync_priority: 2; canary: false"
 
 
 @pytest.mark.parametrize(
-    ("replication_state", "title", "level"),
-    [
-        ("streaming", "pg1 is the standby leader; 1 of 1 standbys stream", "good"),
-        (
-            None,
-            "pg1 is the standby leader, but reports no replication from its source",
-            "bad",
-        ),
-    ],
+    ("replication_state", "level"), [("streaming", "safe"), (None, "at_risk")]
 )
 def test_a_standby_cluster_is_healthy_only_while_it_replicates(
-    browser: Browser, replication_state: str | None, title: str, level: str
+    browser: Browser, replication_state: str | None, level: str
 ) -> None:
     first = standby("pg1", role="standby_leader", replication_state=replication_state)
     options = settings(standby_cluster=StandbyCluster(host="source"))
     cluster = FixedCluster(cluster_view(first, standby("pg2")), options)
     with serving_cluster(cluster) as api:
         open_console(browser, api)
-        assert (browser.text("h1"), browser.count(f"#verdict.{level}")) == (title, 1)
+        assert "pg1 is the standby leader" in browser.text(f"#verdict.{level} h1")
+        assert ("no replication" in browser.text("#verdict ul")) == (level != "safe")
 
 
 def test_strict_mode_without_a_standby_is_an_alarm_under_patroni(
@@ -217,9 +242,7 @@ def test_strict_mode_without_a_standby_is_an_alarm_under_patroni(
     view = cluster_view(leader(hlc=None), sync=sync_key())
     with serving_cluster(FixedCluster(view, options)) as api:
         open_console(browser, api)
-        assert (
-            browser.text("#verdict.bad h1") == "pg1 is the leader, but writes may fail"
-        )
+        assert "writes may fail" in browser.text("#verdict.at_risk .critical")
         assert "commits are probably blocked" in browser.text("#verdict ul")
 
 
@@ -233,6 +256,7 @@ def test_actions_that_need_the_dcs_are_disabled_with_the_reason(
         assert browser.count("#cluster-buttons button:disabled") == 2
         assert "the DCS is unreachable" in browser.text("#cluster-buttons-reason")
         assert browser.count("#own-buttons button:enabled") == 1
+        assert browser.text("h1") == "At risk: pg1 was the last known leader"
         assert browser.text("#outcome") == "Unknown"
 
 
@@ -242,7 +266,7 @@ def test_a_dcs_on_the_leaders_host_puts_the_takeover_in_doubt(browser: Browser) 
     with serving_cluster(cluster) as api:
         open_console(browser, api)
         assert browser.text("#outcome") == "A takeover by pg2 is in doubt"
-        assert "configured DCS address" in browser.text("#outcome-note")
+        assert "only configured address" in browser.text("#outcome-note")
 
 
 @pytest.mark.slow_cases
@@ -266,7 +290,7 @@ def test_a_denied_request_is_not_repeated(
             assert sum(one.endswith(path) for one in urls) == 1
 
 
-def test_headline_is_not_healthy_before_the_standbys_are_queried(browser, monkeypatch):
+def test_headline_says_that_the_standbys_were_not_queried(browser, monkeypatch):
     cluster = small_cluster()
 
     async def hang():
@@ -276,16 +300,6 @@ def test_headline_is_not_healthy_before_the_standbys_are_queried(browser, monkey
     with serving_cluster(cluster) as api:
         open_console(browser, api)
         assert browser.text("h1").endswith("2 of 2 standbys last reported streaming")
-        assert browser.count("#verdict.unknown") == 1
-
-
-def test_member_that_is_gone_after_its_incident_is_named_in_the_headline(browser):
-    began = datetime.now(UTC).isoformat()
-    incident = {"name": "r", "member": "pg9", "text": "x", "began": began, "open": True}
-    with serving_cluster(small_cluster()) as api:
-        api.daemon.perform(PublishIncidents(document=json.dumps([incident])))
-        open_console(browser, api)
-        assert browser.text("#verdict.warn li").startswith("pg9 has an unacknowledged")
 
 
 @pytest.mark.slow
@@ -321,7 +335,6 @@ def test_incident_has_the_diagnosis_of_another_member(browser):
             "at most 4.10 s",
             "at least 2.0 KiB of WAL",
         ]
-        assert browser.text(".node.lost b") == HOSTILE
         assert browser.count("img") == 0
         for loss, text in (
             (None, "unknown"),
@@ -334,20 +347,38 @@ def test_incident_has_the_diagnosis_of_another_member(browser):
             assert browser.run("return describeLoss(arguments[0])[0]", incident) == text
 
 
-def test_lost_standby_stays_in_the_diagram_until_it_is_acknowledged(browser):
-    cluster = small_cluster()
-    cluster.run_for(10)
-    cluster.view = cluster_view(leader(), standby("pg2"))
+def test_absent_member_is_shown_until_it_is_retired(browser):
+    view = cluster_view(leader(), standby("pg2"), standby(HOSTILE))
+    cluster = FixedCluster(without_member(view, HOSTILE))
     with serving_cluster(cluster) as api:
         open_console(browser, api)
-        assert browser.text(".node.lost").startswith("pg3lost")
-        browser.run("document.querySelector('.node.lost button').click()")
+        title = "At risk: pg1 is the leader; 1 of 2 standbys stream"
+        assert browser.text("#verdict.at_risk h1") == title
+        assert browser.text("#verdict .warning").startswith(f"{HOSTILE}: is absent")
+        assert "retired_members" in browser.text("#verdict .warning small")
+        assert browser.text(".node.absent") == f"{HOSTILE}absent"
+        assert browser.text("tr.absent").startswith(f"{HOSTILE}absent")
+        assert browser.count("img") == 0
+        cluster.settings = settings(retired_members=(HOSTILE,))
+        browser.run("return poll()")
+        assert browser.text("#verdict.safe h1").endswith("1 of 1 standbys stream")
+        assert browser.count(".absent") == 0
+
+
+def test_no_takeover_is_promised_if_the_dcs_would_lose_its_majority(browser):
+    cluster = small_cluster()
+    cluster.view = without_member(cluster.view, "pg3")
+    cluster.dcs_hosts = ("pg1", "pg2", "pg3")
+    with serving_cluster(cluster) as api:
         open_console(browser, api)
-        assert browser.count(".node.lost") == 0
+        assert browser.text("#outcome") == "No takeover is expected"
+        for part in ("#outcome-note", "#verdict.at_risk ul"):
+            assert "etcd would lose its majority" in browser.text(part)
+        assert browser.text("#consequences") == ""
 
 
 def test_the_loss_of_each_site_is_forecast(browser: Browser) -> None:
     with serving_cluster(stretched_cluster("east east west", sync_key())) as api:
         open_console(browser, api)
         assert "eastno automatic failover" in browser.text("#site-losses")
-        assert "despite remote_only" in browser.text("#site-warnings")
+        assert "despite remote_only" in browser.text("#verdict ul")

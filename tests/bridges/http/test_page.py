@@ -11,7 +11,7 @@ from typing import Any
 import pytest
 
 from regnal.bridges.http.options import RestOptions
-from regnal.messages.cluster import LeaderStatus, SlotPosition
+from regnal.messages.cluster import ClusterView, LeaderStatus, SlotPosition
 from regnal.messages.requests import (
     CandidatesAsked,
     ConfigPatchRequested,
@@ -21,6 +21,7 @@ from regnal.messages.requests import (
 from regnal.messages.status import PublishIncidents
 from tests.bridges.http.api_harness import (
     PLAIN,
+    Responder,
     RunningApi,
     boot_clock,
     primary,
@@ -93,12 +94,22 @@ def respond(message: Any) -> RequestAnswered | None:
     return respond_with(200, 'Successfully switched over to "pg2"')(message)
 
 
-def serving_page(options: RestOptions = PLAIN) -> AbstractContextManager[RunningApi]:
+VIEW = cluster_view(
+    leader(),
+    standby("pg2"),
+    standby("pg3", pending_restart=True),
+    status=LeaderStatus(optime=LSN, slots=(SlotPosition(name="cdc", lsn=LSN - 5),)),
+)
+
+
+def serving_page(
+    options: RestOptions = PLAIN,
+    responder: Responder = respond,
+    view: ClusterView = VIEW,
+) -> AbstractContextManager[RunningApi]:
     """Serve the page of a cluster in which pg3 does not respond."""
-    status = LeaderStatus(optime=LSN, slots=(SlotPosition(name="cdc", lsn=LSN - 5),))
-    view = cluster_view(leader(), standby("pg2"), standby("pg3"), status=status)
     cluster = FixedCluster(view, unresponsive={"pg3"})
-    return serving(options, responder=respond, console=cluster.console)
+    return serving(options, responder=responder, console=cluster.console)
 
 
 def publish_cluster(api: RunningApi, **fields: Any) -> None:
@@ -169,22 +180,22 @@ class TestInABrowser:
         with serving_page() as api:
             publish_cluster(api)
             open_page(browser, api)
-            assert "pg1 is the primary; 1 of 2 standbys stream" in browser.text("h1")
+            assert "pg1 is the leader; 1 of 2 standbys" in browser.text("h1")
             members = browser.text("#members")
             assert "3.0 MiB" in members
             assert HOSTILE in members
             assert browser.count("#members img") == 0
-            assert "pg3 needs a restart" in browser.text("#verdict")
+            assert "pg3: has changed settings" in browser.text("#verdict")
             browser.wait("the slots", lambda: "cdc" in browser.text("#slots"))
             origin_url = f"http://127.0.0.1:{api.port}/"
             urls = [one for one in browser.requests() if one.startswith("http")]
             assert all(one.startswith(origin_url) for one in urls), urls
 
     def test_missing_leader_is_the_headline(self, browser: Browser) -> None:
-        with serving_page() as api:
+        with serving_page(view=VIEW.model_copy(update={"leader": None})) as api:
             publish_cluster(api, cluster=leaderless_document())
             open_page(browser, api)
-            assert browser.text("h1").startswith("No leader")
+            assert browser.text("#verdict.down h1") == "Down: no leader"
 
     def test_primary_is_not_presented_as_a_replica_during_a_dcs_outage(
         self, browser: Browser
@@ -215,18 +226,29 @@ class TestInABrowser:
             return "does not respond" in browser.text("h1")
 
         browser.wait("the headline to change", is_withdrawn)
-        assert browser.count("body.stale") == 1
+        assert browser.count("body.stale #verdict.unknown") == 1
         assert browser.count("#members tbody tr:not(.stale)") == 0
 
-    def test_unresponsive_leader_is_the_headline(self, browser: Browser) -> None:
-        with serving_page() as api:
+    def test_unresponsive_leader_is_a_finding(self, browser: Browser) -> None:
+        view = cluster_view(standby("pg1"), standby("pg2"), leader("pg3"), leader="pg3")
+        with serving_page(view=view) as api:
             members = json.loads(cluster_document())["members"]
             members[0]["role"] = "replica"
             members[2] |= {"role": "leader", "state": "running"}
             publish_cluster(api, cluster=json.dumps({"members": members}))
             open_page(browser, api)
-            expected = "pg3 is the leader, but does not respond"
-            browser.wait("the headline", lambda: browser.text("h1") == expected)
+            browser.wait("the finding", lambda: browser.count("#verdict .critical"))
+            finding = browser.text("#verdict.at_risk .critical")
+            assert finding.startswith("pg3: is the leader, but does not respond")
+
+    def test_scheduled_switchover_is_a_note_on_the_leader(
+        self, browser: Browser
+    ) -> None:
+        planned = {"at": "2999-01-01T12:00:00+00:00", "from": "pg1", "to": "pg2"}
+        with serving_page() as api:
+            publish_cluster(api, cluster=cluster_document(scheduled_switchover=planned))
+            open_page(browser, api)
+            assert "switches over to pg2 at 2999" in browser.text("#members tbody tr")
 
     def test_events_are_labeled_with_their_names(self, browser: Browser) -> None:
         with serving_page() as api:
@@ -262,7 +284,7 @@ class TestInABrowser:
             eligible("pg3", "BEST", "is the best candidate"),
         ]
         responder = respond_with(200, json.dumps({"members": members, "slots": {}}))
-        with serving(responder=responder) as api:
+        with serving_page(responder=responder) as api:
             publish_cluster(api, cluster=leaderless_document())
             open_page(browser, api)
             browser.click("#cluster-buttons button")
@@ -275,7 +297,7 @@ class TestInABrowser:
     ) -> None:
         members = [eligible("pg2", "CANDIDATE_LAG", "lags") | {"may_lead": False}]
         responder = respond_with(200, json.dumps({"members": members, "slots": {}}))
-        with serving(responder=responder) as api:
+        with serving_page(responder=responder) as api:
             publish_cluster(api, cluster=leaderless_document())
             open_page(browser, api)
             browser.click("#cluster-buttons button")

@@ -54,6 +54,8 @@ class FakeObserverStatus:
                 "cluster_is_known": True,
                 "answers": [{"name": "b", "answered": True}],
                 "incidents": [INCIDENT],
+                "verdict": {"level": "safe", "leader_loss": None, "findings": []},
+                "lost_members": [],
             }
         )
 

@@ -170,9 +170,11 @@ def test_a_loopback_console_rejects_other_host_names(tmp_path: Path) -> None:
 def test_the_list_leads_to_each_clusters_page(tmp_path: Path) -> None:
     with running(tmp_path) as console, chromium(tmp_path / "profile") as browser:
         browser.open(f"http://127.0.0.1:{console.port}/")
-        expected = "2 of 2 clusters need attention"
+        expected = "1 of 2 clusters needs attention"
         browser.wait("the clusters", lambda: browser.text("h1") == expected)
         assert "in doubtn2 has the same host address" in browser.text("#clusters")
+        assert browser.text(".card.safe h2") == "demo"
+        assert "regnalctl resume" in browser.text(".card.at_risk .findings small")
         assert (browser.text("#clusters h2"), browser.count("img")) == (HOSTILE, 0)
         browser.open(browser.run("return document.querySelector('#clusters a').href"))
         browser.wait("the forecast", lambda: "paused" in browser.text("#forecast"))
