@@ -68,7 +68,9 @@ def describe_sites(
     yield from (f"Sites: {one.text}" for one in verdict.findings if one.code == SITES)
     view, ensemble = groups.views[group], dcs_layout(groups.dcs).ensemble
     responses = published_responses(view)
-    for loss in site_losses(view, _settings(groups, group), responses, ensemble):
+    for loss in site_losses(
+        view, _settings(groups, group), responses, ensemble, verdict
+    ):
         yield f"If {loss.site} is lost: {loss.outcome}"
 
 

@@ -37,7 +37,8 @@ def check_verdict(
         # `check_groups` has these, and a cluster that is yet to be created needs no leader.
         if one.code != CITUS_PROBLEM and (view.is_initialized or view.members):
             yield DoctorFinding(one.severity, one.subject, one.text, one.remedy)
-    for loss in site_losses(view, settings, published_responses(view), dcs.ensemble):
+    responses = published_responses(view)
+    for loss in site_losses(view, settings, responses, dcs.ensemble, verdict):
         text = f"if {loss.site} is lost: {loss.outcome}"
         yield DoctorFinding("note", "sites", text, "see docs/two-sites.md")
 

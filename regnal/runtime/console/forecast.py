@@ -54,7 +54,7 @@ def forecast_document(
         failover["warnings"] = [
             str(one) for one in verdict.findings if one.code in _WARNINGS
         ]
-    losses = site_losses(view, settings, survey.responses, ensemble)
+    losses = site_losses(view, settings, survey.responses, ensemble, verdict)
     return {
         "members": members,
         "leader": view.leader_name,

@@ -23,7 +23,7 @@ from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.settings import Settings
 from regnal.runtime.verdict.dcs_layout import members_on
-from regnal.runtime.verdict.model import Responses
+from regnal.runtime.verdict.model import Responses, Verdict
 
 SITES = "SITES"
 """The code of the findings that `site_warnings` gives."""
@@ -54,12 +54,13 @@ def site_losses(
     settings: Settings,
     responses: Responses,
     ensemble: Sequence[str],
+    verdict: Verdict,
 ) -> Iterator[SiteLoss]:
     """Yield the outcome for each site. `ensemble` has the host of each DCS server."""
     servers = [members_on(host, view) for host in ensemble]
     peers = tuple(one for one in responses.peers if one.name not in responses.obsolete)
     for one in forecast_sites(view, settings, peers, responses.holds, servers):
-        outage = _describe_outage(one, settings)
+        outage = _describe_outage(one, settings, verdict)
         parts = [outage or _describe_downtime(one, settings.ttl)]
         may_lose = not (one.keeps_commits or settings.is_standby_cluster)
         parts.append("data loss possible" if may_lose else "no data loss expected")
@@ -67,10 +68,14 @@ def site_losses(
         yield SiteLoss(one.site, "; ".join(parts), may_lose or outage is not None)
 
 
-def _describe_outage(forecast: SiteForecast, settings: Settings) -> str | None:
+def _describe_outage(
+    forecast: SiteForecast, settings: Settings, verdict: Verdict
+) -> str | None:
     """Return the outage that lasts until the site returns or an operator acts, if any."""
     failover, lacks_dcs = forecast.failover, forecast.keeps_dcs is False
-    if failover is not None and (lacks_dcs or failover.successor is None):
+    # The leader's host is lost with its site.
+    obstacle = verdict.leader_loss and verdict.leader_loss.obstacle
+    if failover is not None and (lacks_dcs or obstacle or failover.successor is None):
         return "no automatic failover"
     if lacks_dcs and not settings.paused:
         return "the leader is demoted"

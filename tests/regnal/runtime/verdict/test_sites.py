@@ -9,6 +9,8 @@ import pytest
 from regnal.cli.doctor.cluster import check_verdict
 from regnal.runtime.dynamic_validation import dynamic_configuration_error
 from regnal.runtime.dynamic_warnings import dynamic_configuration_warnings
+from regnal.runtime.verdict.judge import judge_cluster
+from regnal.runtime.verdict.model import Observations
 from regnal.runtime.verdict.published import published_responses
 from regnal.runtime.verdict.sites import site_losses
 from tests.actors.builders import settings
@@ -20,6 +22,7 @@ from tests.regnal.runtime.console.clusters import (
     standby,
     stretched_cluster,
     sync_key,
+    without_member,
 )
 
 REMOTE = sync_key("pg3", takeover_after=2)
@@ -164,5 +167,14 @@ def test_only_a_lag_that_the_replica_reports_prevents_the_failover(
     """Its key is older than the leader's `status`, so its LSN proves nothing."""
     replica = standby("pg2", lag=1 << 24, site="west", no_failover=no_failover)
     view = cluster_view(leader(site="east"), replica)
-    east, _ = site_losses(view, settings(), published_responses(view), ())
+    verdict = judge_cluster(view, settings(), Observations(0))
+    east, _ = site_losses(view, settings(), published_responses(view), (), verdict)
     assert east.outcome.startswith(outcome)
+
+
+def test_the_leaders_site_has_no_failover_if_its_host_has_none():
+    cluster = stretched_cluster("east west north", sync_key("pg2"))
+    cluster.dcs_hosts = ("pg1", "pg2", "pg3")
+    cluster.view = without_member(cluster.view, "pg3")
+    east, _ = cluster.forecast()["sites"]
+    assert east["outcome"].startswith("no automatic failover")
