@@ -81,7 +81,7 @@ def test_every_view_says_that_one_of_three_hosts_is_down():
     overview = fixed.console.details()
     assert overview["verdict"]["level"] == "at_risk"
     assert [one["name"] for one in overview["lost_members"]] == ["pg3"]
-    assert fixed.forecast()["failover"]["doubt"] == reason
+    assert fixed.forecast()["failover"]["blocker"] == reason
 
 
 @pytest.mark.parametrize(
