@@ -23,8 +23,8 @@ CHART_SPAN = 150
 """Seconds of data in the chart, with a failover in the middle."""
 
 PICTURES = {
-    "page-light.png": ("light", 1200, 1010),
-    "page-dark.png": ("dark", 1200, 1010),
+    "page-light.png": ("light", 1200, 1000),
+    "page-dark.png": ("dark", 1200, 1000),
     "page-small.png": ("light", 390, 1200),
 }
 
