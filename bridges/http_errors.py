@@ -8,7 +8,7 @@ from typing import Protocol
 
 import urllib3
 
-from regnal.bridges.error_text import without_errno
+from regnal.bridges.error_text import describe_exception, without_errno
 from regnal.messages.base import Seconds
 
 
@@ -48,8 +48,10 @@ def describe_request_error(error: Exception, cafile: str) -> str:
     if isinstance(error, urllib3.exceptions.SSLError):
         if "WRONG_VERSION_NUMBER" in str(error):
             return "the server does not use TLS on this port; try http:// instead of https://"
-        return f"a TLS certificate was rejected: {error}; see {cafile}"
-    return str(error) or type(error).__name__
+        return (
+            f"a TLS certificate was rejected: {describe_exception(error)}; see {cafile}"
+        )
+    return describe_exception(error)
 
 
 def _describe_protocol_error(why: object) -> str:

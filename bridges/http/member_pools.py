@@ -11,11 +11,14 @@ from typing import Any
 
 import urllib3
 
+from regnal.bridges.error_text import describe_exception
 from regnal.bridges.http.options import ClientOptions
 from regnal.bridges.tls_client import create_client_context
 from regnal.messages.base import Seconds
 
 CONNECT_TIMEOUT: Seconds = 5.0
+
+X509_V_ERR_CERT_HAS_EXPIRED = 10
 
 ACCESS_REMEDIES = {
     401: "give the credentials in ctl.authentication of a configuration file",
@@ -38,6 +41,10 @@ class NoMemberResponse(Exception):
 
 class CertificateRejected(NoMemberResponse):
     """The member's certificate could not be verified."""
+
+
+class CertificateExpired(CertificateRejected):
+    """The member's certificate, or that of its issuer, has expired."""
 
 
 class MemberPools:
@@ -77,7 +84,11 @@ class MemberPools:
                 ),
             )
         except (urllib3.exceptions.HTTPError, OSError, ValueError) as error:
-            if isinstance(error.__context__, ssl.SSLCertVerificationError):
+            if isinstance(cause := error.__context__, ssl.SSLCertVerificationError):
+                if cause.verify_code == X509_V_ERR_CERT_HAS_EXPIRED:
+                    raise CertificateExpired(
+                        "its certificate, or that of the issuer, has expired"
+                    ) from error
                 raise CertificateRejected(describe_error(error)) from error
             raise NoMemberResponse(describe_error(error)) from error
 
@@ -117,7 +128,7 @@ def describe_error(error: Exception) -> str:
         return f"{reason}; check ctl.cacert and the member's certificate"
     if isinstance(cause, OSError) and cause.strerror:
         return cause.strerror
-    return str(error).rpartition(": ")[2] or type(error).__name__
+    return describe_exception(error)
 
 
 def _tls_keywords(options: ClientOptions) -> dict[str, Any]:

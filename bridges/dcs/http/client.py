@@ -6,7 +6,6 @@ The caller is responsible for server selection and retries.
 import contextlib
 import importlib.metadata
 import platform
-import re
 import ssl
 from collections.abc import Mapping
 from typing import Any, NamedTuple
@@ -23,6 +22,7 @@ from urllib3.exceptions import (
 from regnal.bridges.dcs.http.resolver import HostResolver, connect_to_host
 from regnal.bridges.dcs.interface import DCSMisconfigured
 from regnal.bridges.dcs.options import DCSSection
+from regnal.bridges.error_text import describe_exception
 from regnal.bridges.tls_client import create_client_context
 from regnal.bridges.tls_reload import ReloadingContext, TlsSource
 from regnal.messages.base import Seconds
@@ -143,9 +143,9 @@ class HttpClient:
                 redirect=False,
             )
         except (NewConnectionError, ConnectTimeoutError) as error:
-            raise RequestNotSent(_reason(error)) from error
+            raise RequestNotSent(describe_exception(error)) from error
         except (HTTPError, OSError) as error:
-            raise NoHttpResponse(_reason(error)) from error
+            raise NoHttpResponse(describe_exception(error)) from error
         if len(response.data) > BODY_LIMIT:
             raise NoHttpResponse(
                 f"the response is too large ({len(response.data)} bytes)"
@@ -187,12 +187,3 @@ def _connect(resolver: HostResolver, connection: HTTPConnection) -> Any:
         raise ConnectTimeoutError(connection, str(error) or "timed out") from error
     except OSError as error:
         raise NewConnectionError(connection, error.strerror or str(error)) from error
-
-
-def _reason(error: Exception) -> str:
-    """Return a one-line error message without urllib3's leading object representation
-    and its unrounded timeout.
-    """
-    text = str(error.args[-1] if error.args else "") or type(error).__name__
-    text = re.sub(r"\.? \((read|connect) timeout=[^)]*\)", "", text)
-    return text.rpartition("object at 0x")[2].partition(": ")[2] or text

@@ -18,6 +18,7 @@ from urllib3.exceptions import (
     SSLError,
 )
 
+from regnal.bridges.error_text import describe_exception
 from regnal.bridges.tls_client import create_client_context
 from regnal.messages.base import Seconds
 
@@ -101,9 +102,13 @@ class BackupApi:
         try:
             response = self._pool.request("POST", self._url + path, json=operation)
         except (NewConnectionError, ConnectTimeoutError) as error:
-            raise _RetryableError(f"{self._url}{path}: {error}") from error
+            raise _RetryableError(
+                f"{self._url}{path}: {describe_exception(error)}"
+            ) from error
         except HTTPError as error:
-            raise NoUsableResponse(f"{self._url}{path}: {error}") from error
+            raise NoUsableResponse(
+                f"{self._url}{path}: {describe_exception(error)}"
+            ) from error
         body = _decode_body(response)
         operation_id = body.get("operation_id") if isinstance(body, dict) else None
         if not isinstance(operation_id, str):
@@ -122,9 +127,13 @@ class BackupApi:
         try:
             return _decode_body(self._pool.request("GET", self._url + path))
         except SSLError as error:  # a retry would get the same certificate
-            raise NoUsableResponse(f"{self._url}{path}: {error}") from error
+            raise NoUsableResponse(
+                f"{self._url}{path}: {describe_exception(error)}"
+            ) from error
         except HTTPError as error:
-            raise _RetryableError(f"{self._url}{path}: {error}") from error
+            raise _RetryableError(
+                f"{self._url}{path}: {describe_exception(error)}"
+            ) from error
 
     def _with_retries(self, attempt: Callable[[], Result]) -> Result:
         for _ in range(self._retry_policy.attempts - 1):
