@@ -58,8 +58,3 @@ postgresql:
 # Regnal only. The journal records every decision. Keep it outside the data directory.
 journal:
   dir: data/regnal2.journal
-
-tags:
-  nofailover: false
-  noloadbalance: false
-  clonefrom: false

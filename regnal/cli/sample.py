@@ -127,7 +127,6 @@ def sample_document(host: str) -> dict[str, Any]:
                 "host all all all scram-sha-256",
             ],
         },
-        "tags": {"nofailover": False, "noloadbalance": False, "clonefrom": False},
     }
 
 
