@@ -10,6 +10,11 @@ from typing import TypeAlias
 
 from regnal.messages.base import Value
 
+QUOTING_PROTOCOL = 6
+"""First protocol version whose actors quote a member's problem in REST errors and in the verdict
+on early takeover. The journals of earlier releases have the general sentences.
+"""
+
 ParameterValue: TypeAlias = str | int | float | bool | None
 
 
@@ -203,6 +208,8 @@ SENTENCES = {
         "synchronous_commit lets commits wait for no standby, and the standbys lack over 1 MB"
     ),
     "TAKEOVER_STANDBY_NAMES": "synchronous_standby_names could not be set",
+    "TAKEOVER_STANDBY_PROBLEM": "the synchronous standby {member} is not ready: {problem}",
+    "TAKEOVER_REPLAY_STALLED": "the synchronous standby {member} does not replay its WAL",
     "TAKEOVER_UNHEARD": (
         "not all synchronous standbys acknowledge heartbeats; each needs PostgreSQL 14 "
         "or later, to which its daemon can connect and whose replay is not paused, "
@@ -247,6 +254,11 @@ SENTENCES = {
     "SLOW_RESTART": "waiting for PostgreSQL to stop and start again; see the server log",
     "SLOW_CRASH_RECOVERY": "waiting for crash recovery in single-user mode",
     "SLOW_REWIND": "waiting for the rewind to finish",
+    "SLOW_ARCHIVE": "waiting for the WAL archive: {parameter} has not returned",
+    "ARCHIVE_SILENT": (
+        "archive_command hangs, and the unarchived WAL files could not be copied; see the "
+        "daemon's log"
+    ),
     "RECOVERY_LONG": "crash recovery would replay at least {megabytes} MB of WAL",
     "RECOVERY_OVERDUE": "crash recovery had not finished after {seconds:.1f} s",
     "START_TIMEOUT": "PostgreSQL did not accept connections within {seconds:.0f} s",

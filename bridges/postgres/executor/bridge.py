@@ -28,6 +28,7 @@ from regnal.bridges.postgres.replication.upstream_login_check import UpstreamLog
 from regnal.bridges.postgres.server.callbacks import CallbackRunner
 from regnal.bridges.postgres.server.exit_watcher import ExitWatcher
 from regnal.bridges.postgres.server.hang_detector import HangDetector
+from regnal.bridges.postgres.server.late_archiver import LateArchiver
 from regnal.bridges.postgres.server.login_check import LoginCheck
 from regnal.bridges.postgres.server.lost_lock_file import stop_server_without_lock_file
 from regnal.bridges.postgres.server.postmaster import PostmasterHandle
@@ -88,6 +89,7 @@ class PostgresBridge:
         self._upgrade_tasks = UpgradeTasks(self._server, emitter)
         self._service = HangDetector(self._server, emitter)
         self._login_check = LoginCheck(self._server, emitter)
+        self._late_archiver = LateArchiver(self._server)
         self._cache_warmup = CacheWarmup(self._server)
         self._upstream_check = UpstreamLoginCheck(
             self._server, emitter, self._monitor.last_status
@@ -166,6 +168,7 @@ class PostgresBridge:
         self._cache_warmup.start()
         self._upstream_check.start()
         self._slow_operations.start()
+        self._late_archiver.start()
         self._monitor.start()
         self._monitor.request_observation()
 
@@ -230,6 +233,7 @@ class PostgresBridge:
         self._cache_warmup.stop()
         self._upstream_check.stop()
         self._slow_operations.stop()
+        self._late_archiver.stop()
         self._monitor.stop()
         self._operation_executor.stop()
         self._sql_executor.stop()
@@ -239,6 +243,7 @@ class PostgresBridge:
 
     def _on_postmaster_found(self, postmaster: PostmasterHandle) -> None:
         self._watcher.watch_postmaster(postmaster)
+        self._late_archiver.note_start()
 
     def _note_status(self, status: PostgresStatus) -> None:
         for listener in self._status_listeners:

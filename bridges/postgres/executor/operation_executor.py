@@ -68,6 +68,8 @@ class RunningCommand:
     started_at: float
     """The value of `time.monotonic()` when the execution began."""
 
+    cancel: CancelToken
+
 
 @frozen
 class _QueuedCommand:
@@ -190,7 +192,7 @@ class OperationExecutor:
         operation = OperationContext(self._server, cancel, self._sessions, emit)
         creates_data = isinstance(envelope.message, InitialiseDatabase | ClonePostgres)
         self._server.is_being_created = creates_data
-        self._running = RunningCommand(envelope.message, time.monotonic())
+        self._running = RunningCommand(envelope.message, time.monotonic(), cancel)
         outcomes = _execute(envelope.message, operation)
         self._running = None
         self._sessions.release()

@@ -73,4 +73,4 @@ def _find_reason(running: RunningCommand | None) -> Reason | None:
     if running is None or time.monotonic() < running.started_at + REPORT_AFTER:
         return None
     code = _REASON_CODES.get(type(running.command))
-    return None if code is None else because(code)
+    return running.cancel.awaited or (None if code is None else because(code))

@@ -1,11 +1,14 @@
 """The signal that stops an operation and the programs that it runs."""
 
+import contextlib
 import os
 import select
 import threading
+from collections.abc import Iterator
 
 from regnal.bridges.postgres.errors import Cancelled
 from regnal.messages.base import Seconds
+from regnal.messages.reasons import Reason
 
 
 class CancelToken:
@@ -20,6 +23,17 @@ class CancelToken:
         self._lock = threading.Lock()
         self._open = True
         self._reason: str | None = None
+        self.awaited: Reason | None = None
+        """What the operation is waiting for, or None if it has not said so."""
+
+    @contextlib.contextmanager
+    def waiting_for(self, awaited: Reason) -> Iterator[None]:
+        """Name the wait for the thread that reports slow operations."""
+        self.awaited = awaited
+        try:
+            yield
+        finally:
+            self.awaited = None
 
     def cancel(self, reason: str) -> None:
         """Cancel the operation. This is thread-safe, and repeated calls keep the first

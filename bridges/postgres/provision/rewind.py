@@ -165,11 +165,11 @@ def rewind(operation: OperationContext, command: RewindPostgres) -> PostgresRewo
     for directory in (options.data_dir, wal_directory(options.data_dir).resolve()):
         check_free_space(directory)
     _remove_short_segments(options)
-    archive_ready_files(options, operation.cancel)
+    _save_unarchived_wal(operation)
     control = read_control_data(options)
     if control is None or not _has_reliable_wal_end(control):
         recover(operation, None)
-        archive_ready_files(options, operation.cancel)
+        _save_unarchived_wal(operation)
     # pg_rewind reads restore_command from the standby's configuration files.
     write_configuration(operation.server, "standby", command.upstream)
     source = examine_source(operation, command.upstream)
@@ -195,6 +195,12 @@ def rewind(operation: OperationContext, command: RewindPostgres) -> PostgresRewo
     remove_divergence_marker(options)
     _force_source_wal_record(operation, command, source.account)
     return PostgresRewound()
+
+
+def _save_unarchived_wal(operation: OperationContext) -> None:
+    """Raise OperationError if the rewind would delete WAL that the archive may still accept."""
+    if not archive_ready_files(operation.options, operation.cancel):
+        raise OperationError(because("ARCHIVE_SILENT"))
 
 
 def _remove_short_segments(options: PostgresOptions) -> list[str]:

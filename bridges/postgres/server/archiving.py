@@ -11,10 +11,16 @@ import time
 from pathlib import Path
 
 from regnal.bridges.host.files import path_exists
-from regnal.bridges.postgres.errors import OperationError
+from regnal.bridges.postgres.errors import OperationError, ProgramTimeout
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.binary_version import major_version
 from regnal.bridges.postgres.pgdata.control_data import read_fields
+from regnal.bridges.postgres.pgdata.unarchived_wal import (
+    STATUS_DIRECTORY,
+    keep_ready_files,
+    ready_markers,
+    remove_archived_copies,
+)
 from regnal.bridges.postgres.pgdata.wal import segment_name, wal_directory
 from regnal.bridges.postgres.process.output_log import OutputLog
 from regnal.bridges.postgres.process.placeholders import expand
@@ -33,8 +39,14 @@ SETTING_TIMEOUT: Seconds = 30.0
 FILE_TIMEOUT: Seconds = 600.0
 """Timeout for one file. A command that takes longer is considered hung."""
 
+SILENCE_TIMEOUT: Seconds = 10.0
+"""Time for one file after which a stopped server leaves the archiving to the background."""
+
 OVERDUE_AGE: Seconds = 60.0
 """Age at which a file that is still waiting to be archived counts as overdue."""
+
+OVERDUE_HISTORY_AGE: Seconds = 15.0
+"""The same for a timeline history file, which is small and is archived before any backlog."""
 
 ARCHIVE_LIBRARY_SINCE = 150000
 
@@ -115,10 +127,14 @@ def find_overdue_wal_file(
 
     Return None if there is no such file or the status files cannot be read.
     """
-    before = time.time() - age
+    now, ages = time.time(), {True: min(age, OVERDUE_HISTORY_AGE), False: age}
     try:
         waiting = _status_directory(options).glob("*.ready")
-        overdue = [file.stem for file in waiting if file.stat().st_mtime < before]
+        overdue = [
+            file.stem
+            for file in waiting
+            if file.stat().st_mtime < now - ages[file.stem.endswith(".history")]
+        ]
     except OSError:  # a file may just have been archived, so archiving works
         return None
     return min(overdue, default=None)
@@ -129,24 +145,58 @@ def count_ready_files(options: PostgresOptions) -> int:
     return sum(1 for _ in _status_directory(options).glob("*.ready"))
 
 
-def archive_ready_files(options: PostgresOptions, cancel: CancelToken) -> None:
+def archive_ready_files(options: PostgresOptions, cancel: CancelToken) -> bool:
     """Archive the files marked as ready, oldest first, and stop at the first failure.
 
-    A failure is only logged, and the remaining files stay marked as ready. Raises
-    Cancelled.
+    A failure is only logged, and the remaining files stay marked as ready. If the command
+    hangs, they are copied for `archive_kept_files`. Return False if it hangs and they could not
+    be copied. Raises Cancelled.
     """
     if not any(_status_directory(options).glob("*.ready")):
-        return
+        return True
     command = _archive_command(options, cancel)
     if command is not None:
-        _archive_ready(options, command, cancel)
-    elif major_version(options) >= ARCHIVE_LIBRARY_SINCE and configured_value(
+        return _archive_or_keep(options, command, cancel)
+    if major_version(options) >= ARCHIVE_LIBRARY_SINCE and configured_value(
         options, "archive_library", cancel
     ):
         logger.warning(
             "Some WAL was not archived, because only a running server can use archive_library. "
             "Take a new backup if this member is rewound."
         )
+    return True
+
+
+def _archive_or_keep(
+    options: PostgresOptions, command: str, cancel: CancelToken
+) -> bool:
+    if "%p" in command:  # Any other command cannot archive a copy.
+        if _archive_ready(options, command, cancel, timeout=SILENCE_TIMEOUT):
+            return True
+        try:
+            kept = keep_ready_files(options.data_dir, cancel)
+        except OSError as error:
+            logger.warning("Could not copy the unarchived WAL files: %s.", error)
+        else:
+            logger.warning(
+                "The unarchived WAL files are kept in %s until the archive responds.",
+                kept,
+            )
+            return True
+    return _archive_ready(options, command, cancel)
+
+
+def archive_kept_files(
+    options: PostgresOptions, kept: Path, cancel: CancelToken
+) -> None:
+    """Archive and remove the copies in the directory `kept`. Raises OSError and Cancelled."""
+    command = _archive_command(options, cancel)
+    if command is None or "%p" not in command:
+        return
+    _archive_ready(options, command, cancel, kept=kept)
+    remove_archived_copies(kept)
+    if not ready_markers(kept):
+        logger.info("Archived the WAL files that were kept in %s.", kept)
 
 
 def archive_final_wal(
@@ -178,7 +228,7 @@ def archive_final_wal(
 
 
 def _status_directory(options: PostgresOptions) -> Path:
-    return wal_directory(options.data_dir) / "archive_status"
+    return wal_directory(options.data_dir) / STATUS_DIRECTORY
 
 
 def _archive_command(options: PostgresOptions, cancel: CancelToken) -> str | None:
@@ -189,11 +239,33 @@ def _archive_command(options: PostgresOptions, cancel: CancelToken) -> str | Non
     return None if not command or command == "(disabled)" else command
 
 
-def _archive_ready(options: PostgresOptions, command: str, cancel: CancelToken) -> None:
-    for marker in sorted(_status_directory(options).glob("*.ready")):
-        if not _archive(options, command, marker.stem, cancel):
-            return
+def _archive_ready(
+    options: PostgresOptions,
+    command: str,
+    cancel: CancelToken,
+    *,
+    kept: Path | None = None,
+    timeout: Seconds = FILE_TIMEOUT,
+) -> bool:
+    """Archive the ready files in pg_wal, or else in `kept`, until one fails. Return False if
+    the command has timed out.
+    """
+    wal = wal_directory(options.data_dir)
+    for marker in ready_markers(kept or wal):
+        name = marker.stem
+        values = {"p": f"{kept or wal.name}/{name}", "f": name}
+        try:
+            status = _run(
+                options, "archive_command", expand(command, values), cancel, timeout
+            )
+        except OperationError as error:
+            logger.warning("%s was not archived: %s.", name, error)
+            return not isinstance(error, ProgramTimeout)
+        if status != 0:
+            logger.warning("%s was not archived: archive_command failed.", name)
+            break
         marker.rename(marker.with_suffix(".done"))
+    return True
 
 
 def is_in_archive(
@@ -250,8 +322,7 @@ def fetch_if_archived(
     target = wal_directory(options.data_dir) / (into or name)
     path = target.relative_to(options.data_dir)
     values = {"p": str(path), "f": name, "r": name}
-    log = OutputLog("restore_command")
-    status = _run(options, expand(command, values), log, cancel, timeout)
+    status = _run(options, "restore_command", expand(command, values), cancel, timeout)
     if is_fetch_error(command, status):
         error = f"restore_command exited with status {status}"
         raise OperationError(because("ARCHIVE_NOT_READ", file=name, error=error))
@@ -266,37 +337,24 @@ def is_fetch_error(command: str, status: int) -> bool:
     return not 0 <= status <= highest
 
 
-def _archive(
-    options: PostgresOptions, command: str, name: str, cancel: CancelToken
-) -> bool:
-    path = wal_directory(options.data_dir).name + "/" + name
-    try:
-        values = {"p": path, "f": name}
-        log = OutputLog("archive_command")
-        done = _run(options, expand(command, values), log, cancel) == 0
-    except OperationError as error:
-        logger.warning("%s was not archived: %s.", name, error)
-        return False
-    if not done:
-        logger.warning("%s was not archived: archive_command failed.", name)
-    return done
-
-
 def _run(
     options: PostgresOptions,
+    parameter: str,
     command: str,
-    log: OutputLog,
     cancel: CancelToken,
-    timeout: Seconds = FILE_TIMEOUT,
+    timeout: Seconds,
 ) -> int:
-    """Run a shell command in the data directory, as the server would, and return its
-    exit status.
+    """Run the shell command of `parameter` in the data directory, as the server would, and
+    return its exit status.
     """
-    result = run_program(
-        ["/bin/sh", "-c", command],
-        cancel=cancel,
-        timeout=timeout,
-        cwd=options.data_dir,
-        on_output=log.read,
-    )
-    return result.exit_status
+    try:
+        with cancel.waiting_for(because("SLOW_ARCHIVE", parameter=parameter)):
+            return run_program(
+                ["/bin/sh", "-c", command],
+                cancel=cancel,
+                timeout=timeout,
+                cwd=options.data_dir,
+                on_output=OutputLog(parameter).read,
+            ).exit_status
+    except ProgramTimeout as error:
+        raise ProgramTimeout(parameter, timeout, error.output) from error

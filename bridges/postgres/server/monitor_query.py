@@ -74,10 +74,10 @@ ignored.
 
 ARCHIVER_IDLE_QUERY = (
     "SELECT NOT r AND current_setting('archive_mode') <> 'off'"
-    " AND coalesce(last_archived_time, stats_reset) < now() - interval '1 min'"
+    " AND coalesce(last_archived_time, stats_reset) < now() - interval '15 s'"
     " FROM pg_stat_archiver"
 )
-"""Query for an archiver that has been inactive for a minute. It may be idle, or
+"""Query for an archiver that has been inactive for 15 s. It may be idle, or
 `archive_command` may be hung or missing. PostgreSQL counts neither as a failure.
 """
 
@@ -103,7 +103,7 @@ class MonitorResult:
     primary_slot_name: str | None
     is_archiver_idle: bool = False
     """True if this is a primary with archiving enabled that has archived nothing for
-    ten minutes.
+    15 s.
     """
 
     has_replayed_all: bool = False

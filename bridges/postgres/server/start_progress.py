@@ -42,8 +42,11 @@ class StartProgress:
 
     def _find_reason(self) -> Reason:
         """Derive the reason from the startup process's title, which names a WAL file."""
-        titles = (child.command_line for child in children_of(self._postmaster))
-        found = REQUESTED_SEGMENT.search(next(filter(STARTUP.search, titles), ""))
+        children = children_of(self._postmaster)
+        startup = next((c for c in children if STARTUP.search(c.command_line)), None)
+        if startup is not None and children_of(startup.pid):
+            return because("SLOW_ARCHIVE", parameter="restore_command")
+        found = REQUESTED_SEGMENT.search(startup.command_line if startup else "")
         if found is None:
             return because("START_SLOW")
         try:
