@@ -23,7 +23,9 @@ namespace (`tests.servers.network`).
 """
 
 
-def make_certificates(folder: Path, with_common_name: bool = True) -> Certificates:
+def make_certificates(
+    folder: Path, with_common_name: bool = True, *, is_expired: bool = False
+) -> Certificates:
     """Create the certificates in this existing directory."""
     ca_key = ec.generate_private_key(ec.SECP256R1())
     ca = _certificate("authority", ca_key, None, None)
@@ -31,7 +33,9 @@ def make_certificates(folder: Path, with_common_name: bool = True) -> Certificat
     pairs = []
     for name in ("server", "client"):
         key = ec.generate_private_key(ec.SECP256R1())
-        signed = _certificate(name, key, ca, ca_key, with_common_name)
+        signed = _certificate(
+            name, key, ca, ca_key, with_common_name, is_expired=is_expired
+        )
         (folder / f"{name}.pem").write_bytes(_pem(signed))
         (folder / f"{name}.key").write_bytes(
             key.private_bytes(
@@ -50,10 +54,14 @@ def _certificate(
     issuer: x509.Certificate | None,
     issuer_key: ec.EllipticCurvePrivateKey | None,
     with_common_name: bool = True,
+    *,
+    is_expired: bool = False,
 ) -> x509.Certificate:
     field = NameOID.COMMON_NAME if with_common_name else NameOID.ORGANIZATION_NAME
     subject = x509.Name([x509.NameAttribute(field, name)])
     now = datetime.datetime.now(datetime.UTC)
+    if is_expired:
+        now -= datetime.timedelta(days=2)
     names = [x509.IPAddress(ipaddress.ip_address(address)) for address in ADDRESSES]
     signer = issuer_key or key
     return (

@@ -9,10 +9,12 @@ from typing import Any, TypeAlias
 
 from regnal.bridges.backups.interface import BackupToolFailed, ToolRunner, describe_exit
 from regnal.bridges.host.files import path_exists
+from regnal.bridges.postgres.process.run import kill_group
 from regnal.bridges.postgres.restore.errors import (
     RestoreError,
 )
 from regnal.bridges.postgres.restore.workspace import work_directory
+from regnal.messages.base import Seconds
 
 Ownership: TypeAlias = Mapping[str, Any]
 """Keyword arguments that make `subprocess` run a program as the owner of the data
@@ -63,31 +65,45 @@ def owner_of(data: Path) -> Ownership:
     }
 
 
-def command_runner(owner: Ownership, locks: Sequence[int] = ()) -> ToolRunner:
-    """Return a runner whose programs inherit the file descriptors in `locks`."""
+def command_runner(
+    owner: Ownership, locks: Sequence[int] = (), timeout: Seconds | None = None
+) -> ToolRunner:
+    """Return a runner whose programs inherit the file descriptors in `locks`. A program that
+    exceeds `timeout` is killed with its children.
+    """
 
     def run(argv: Sequence[str], *, show_output: bool = False) -> str:
         stream = None if show_output else subprocess.PIPE
         try:
-            result = subprocess.run(
+            process = subprocess.Popen(
                 argv,
                 stdin=subprocess.DEVNULL,
                 stdout=stream,
                 stderr=stream,
                 text=True,
                 errors="replace",
-                check=False,
+                start_new_session=timeout is not None,
                 pass_fds=locks,
                 **owner,
             )
         except OSError as error:
             raise BackupToolFailed(f"{argv[0]} cannot be run: {error}") from error
-        if result.returncode:
-            output = (result.stderr or result.stdout or "").strip()
+        with process:
+            try:
+                stdout, stderr = process.communicate(timeout=timeout)
+            except subprocess.TimeoutExpired as error:
+                text = f"it did not respond within {timeout:g} s"
+                raise BackupToolFailed(text) from error
+            finally:
+                if timeout is not None and process.returncode is None:
+                    kill_group(process.pid)
+                process.kill()
+        if process.returncode:
+            output = (stderr or stdout or "").strip()
             raise BackupToolFailed(
-                describe_exit(argv, result.returncode)
+                describe_exit(argv, process.returncode)
                 + (f":\n{output}" if output else "")
             )
-        return result.stdout or ""
+        return stdout or ""
 
     return run

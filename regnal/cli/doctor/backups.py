@@ -3,19 +3,43 @@ become the one that archives WAL.
 """
 
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 
 from regnal.bridges.backups.detect import detect_repository
 from regnal.bridges.backups.interface import BackupToolFailed
 from regnal.bridges.postgres.pgdata.linked_directories import read_system_identifier
+from regnal.bridges.postgres.pgdata.unarchived_wal import (
+    ready_markers,
+    unarchived_directory,
+)
 from regnal.bridges.postgres.restore.owner import command_runner, owner_of
 from regnal.cli.doctor.findings import DoctorFinding
 from regnal.configuration.backups import configured_backup_location, local_ssh_address
 from regnal.configuration.tree import Document
+from regnal.messages.base import Seconds
 from regnal.messages.masking import masked_text
 
+TOOL_TIMEOUT: Seconds = 15.0
+"""Timeout for listing the backups. ssh alone would wait two minutes for a silent host."""
 
-def check_backups(document: Document) -> Iterator[DoctorFinding]:
+
+def check_unarchived_wal(data: Path) -> Iterator[DoctorFinding]:
+    """Warn about WAL files that the daemon has kept, and has not been able to archive yet."""
+    with suppress(OSError):  # reported by the configuration check
+        kept = unarchived_directory(data)
+        if markers := ready_markers(kept):
+            yield DoctorFinding(
+                "warning",
+                "backups",
+                f"the archive lacks the WAL files in {kept}, starting with {markers[0].stem}",
+                "make archive_command work on this host; the daemon then archives them",
+            )
+
+
+def check_backups(
+    document: Document, timeout: Seconds = TOOL_TIMEOUT
+) -> Iterator[DoctorFinding]:
     """Check that the backup tool works on this host and has a backup of the cluster.
 
     `document` is the effective configuration, including the dynamic configuration.
@@ -27,7 +51,7 @@ def check_backups(document: Document) -> Iterator[DoctorFinding]:
     data = Path(postgresql["data_dir"])
     if location is None or not data.exists():
         return
-    run = command_runner(owner_of(data))
+    run = command_runner(owner_of(data), timeout=timeout)
     try:
         backups = location.tool(run, local_ssh_address(postgresql)).backups()
     except BackupToolFailed as error:
@@ -36,7 +60,8 @@ def check_backups(document: Document) -> Iterator[DoctorFinding]:
             "backups",
             f"{location.name} does not work on this host, so WAL archiving would fail if this "
             f"member became the leader: {masked_text(str(error))}",
-            "install and configure it on every host as on the leader",
+            "check that the repository is reachable, and that the tool is installed and "
+            "configured as on the leader",
         )
         return
     system = read_system_identifier(data)

@@ -8,7 +8,7 @@ import socket
 import sys
 import time
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Literal
 
@@ -17,13 +17,15 @@ import click
 from regnal.bridges.dcs.clock import boottime
 from regnal.bridges.dcs.interface import DCSUnavailable
 from regnal.bridges.error_text import without_errno
+from regnal.bridges.http.member_pools import CertificateExpired
 from regnal.bridges.observer.member_reader import MemberReader
+from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.control_data import read_control_data
 from regnal.cli.configuration_argument import configuration_argument
 from regnal.cli.ctl.dcs_client import ClusterDCSClient
 from regnal.cli.ctl.dcs_connect import open_cluster_dcs
 from regnal.cli.doctor import host as doctor_host
-from regnal.cli.doctor.backups import check_backups
+from regnal.cli.doctor.backups import check_backups, check_unarchived_wal
 from regnal.cli.doctor.citus import check_groups, check_library
 from regnal.cli.doctor.cluster import (
     check_cluster,
@@ -34,6 +36,7 @@ from regnal.cli.doctor.cluster import (
 from regnal.cli.doctor.findings import EXIT_STATUS, DoctorFinding, exit_status
 from regnal.cli.doctor.members import check_dcs_servers, check_members, running_daemon
 from regnal.cli.doctor.stalls import check_lease_length, read_pauses
+from regnal.cli.doctor.time_limit import within_time_limit
 from regnal.configuration.connect_addresses import api_url
 from regnal.configuration.dcs_types import DCS_TYPES
 from regnal.configuration.problems import ConfigurationError
@@ -82,11 +85,12 @@ def doctor_command(file: Path | None, output: Literal["text", "json"]) -> None:
     except ConfigurationError as error:
         click.echo(str(error), err=True)
         sys.exit(3)
-    findings = sorted(_run_checks(source, effective), key=_severity_order)
+    checks = _run_checks(source, effective)
     if output == "json":
+        findings = sorted(checks, key=_severity_order)
         click.echo(json.dumps(_to_json(effective, findings), indent=2))
     else:
-        click.echo(without_errno(_format_text(effective, findings)))
+        findings = _print_text(effective, checks)
     sys.exit(exit_status(findings))
 
 
@@ -99,21 +103,23 @@ def _run_checks(
 ) -> Iterator[DoctorFinding]:
     document = effective.document
     name, api = document["name"], api_url(document["restapi"])
-    daemon = running_daemon(name, api, ctl_options(effective))
-    for problem in validation_problems(effective, with_ports=daemon is None):
-        yield DoctorFinding(
-            "critical" if problem.is_fatal else "warning",
-            "configuration",
-            f"{problem.path}: {problem.reason}",
-            problem.remedy,
-        )
+    try:
+        daemon = running_daemon(name, api, ctl_options(effective))
+        may_be_running = daemon is not None
+    except CertificateExpired:  # reported by the checks of certificates and members
+        daemon, may_be_running = None, True
+    yield from within_time_limit(
+        "configuration", _check_configuration(effective, may_be_running=may_be_running)
+    )
     options = postgres_options(effective)
     yield from doctor_host.check_clock()
-    yield from doctor_host.check_disks(effective)
+    yield from within_time_limit("disk", doctor_host.check_disks(effective))
     yield from doctor_host.check_watchdog(document["watchdog"])
-    yield from doctor_host.check_guard(options.data_dir)
-    yield from doctor_host.check_certificates(document)
-    yield from check_dcs_servers(dcs_options(effective))
+    yield from within_time_limit("guard", doctor_host.check_guard(options.data_dir))
+    yield from within_time_limit(
+        "certificate", doctor_host.check_certificates(document)
+    )
+    yield from within_time_limit("store", check_dcs_servers(dcs_options(effective)))
     try:
         view, groups, slowest = _read_dcs(effective, daemon)
     except click.ClickException as error:
@@ -135,11 +141,38 @@ def _run_checks(
         yield from check_library(options, parameters)
         if groups is not None:
             yield from check_groups(groups, options.citus.group)
-    yield from check_lease_length(
-        read_pauses(journal_options(effective).directory), effective.document
-    )
-    yield from check_members(view, ctl_options(effective))
-    yield from check_backups(effective.document)
+    yield from within_time_limit("journal", _check_journal(effective))
+    yield from within_time_limit("members", check_members(view, ctl_options(effective)))
+    yield from within_time_limit("backups", check_backups(effective.document))
+    yield from within_time_limit("data directory", _check_data(options, effective))
+
+
+def _check_configuration(
+    effective: EffectiveConfiguration, *, may_be_running: bool
+) -> Iterator[DoctorFinding]:
+    """Validate the configuration. The ports are expected to be in use while the daemon runs,
+    even if its REST API cannot be queried.
+    """
+    journal = journal_options(effective).directory
+    with_ports = not may_be_running and not doctor_host.has_writer(journal)
+    for problem in validation_problems(effective, with_ports=with_ports):
+        yield DoctorFinding(
+            "critical" if problem.is_fatal else "warning",
+            "configuration",
+            f"{problem.path}: {problem.reason}",
+            problem.remedy,
+        )
+
+
+def _check_journal(effective: EffectiveConfiguration) -> Iterator[DoctorFinding]:
+    pauses = read_pauses(journal_options(effective).directory)
+    yield from check_lease_length(pauses, effective.document)
+
+
+def _check_data(
+    options: PostgresOptions, effective: EffectiveConfiguration
+) -> Iterator[DoctorFinding]:
+    yield from check_unarchived_wal(options.data_dir)
     if (options.data_dir / "PG_VERSION").exists():
         data = read_control_data(options)
         if data is not None:
@@ -178,27 +211,26 @@ def _read_dcs(
     return view, None if options.group is None else dcs.read_groups(), slowest
 
 
-def _format_text(
-    effective: EffectiveConfiguration, findings: Sequence[DoctorFinding]
-) -> str:
-    """Format the findings as text, each followed by its remedy."""
+def _print_text(
+    effective: EffectiveConfiguration, checks: Iterable[DoctorFinding]
+) -> list[DoctorFinding]:
+    """Print each finding with its remedy as it arrives, then a summary. Return the findings."""
     document = effective.document
     cluster, citus = document["scope"], effective.settings.citus
     if citus is not None:
         cluster += f" (group {citus.group})"
-    title = f"{document['name']} of {cluster}, seen from {socket.gethostname()}"
+    click.echo(f"{document['name']} of {cluster}, seen from {socket.gethostname()}")
+    findings = []
+    for finding in checks:
+        findings.append(finding)
+        text = f"{finding.severity}: {finding.subject}: {finding.text}"
+        click.echo(without_errno(f"\n{text}\n    {finding.remedy}"))
     counts = Counter(finding.severity for finding in findings)
     counted = ", ".join(
         f"{counts[name]} {name}" for name in _SEVERITIES if counts[name]
     )
-    lines = [f"{title}: {counted or 'all is well'}"]
-    for finding in findings:
-        lines += [
-            "",
-            f"{finding.severity}: {finding.subject}: {finding.text}",
-            f"    {finding.remedy}",
-        ]
-    return "\n".join(lines)
+    click.echo(f"\nResult: {counted or 'all is well'}")
+    return findings
 
 
 def _to_json(

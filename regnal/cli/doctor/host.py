@@ -24,6 +24,7 @@ from regnal.bridges.watchdog.device import DeviceUnusable, check_device
 from regnal.cli.doctor.findings import DoctorFinding, format_size
 from regnal.configuration.dcs_types import selected_dcs
 from regnal.configuration.tree import Document
+from regnal.journal.paths import LOCK_FILE
 from regnal.messages.host import DiskSpace
 from regnal.runtime.client_options import HasConfiguration
 from regnal.runtime.options import journal_options
@@ -161,6 +162,21 @@ def check_guard(data_dir: Path) -> Iterator[DoctorFinding]:
             return
 
 
+def has_writer(journal: Path) -> bool:
+    """Return True if a process has the journal's lock file open, as the member's daemon does.
+
+    Testing the lock itself could make a starting daemon fail to acquire it.
+    """
+    lock = os.path.realpath(journal / LOCK_FILE)
+    for pid in psutil.pids():
+        with contextlib.suppress(OSError):
+            for descriptor in Path("/proc", str(pid), "fd").iterdir():
+                with contextlib.suppress(FileNotFoundError):
+                    if str(descriptor.readlink()) == lock:
+                        return True
+    return False
+
+
 def check_guard_memory(text: str) -> Iterator[DoctorFinding]:
     """Warn if the guard has no locked memory. `text` is the content of its
     `/proc/PID/status`.
@@ -220,7 +236,6 @@ def check_certificate(option: str, path: Path) -> Iterator[DoctorFinding]:
         capture_output=True,
         text=True,
         check=False,
-        timeout=10,
     )
     _, _, date = result.stdout.strip().partition("notAfter=")
     if result.returncode or not date:
@@ -246,5 +261,5 @@ def check_certificate_expiry(
         "critical" if end <= now else "warning",
         "certificate",
         f"{option}: {path} {text}, on {end:%Y-%m-%d}",
-        "install a new certificate at the same path, then `regnalctl reload` the members",
+        "install a new certificate at the same path, and send SIGHUP to the daemon",
     )

@@ -9,20 +9,23 @@ from email.utils import parsedate_to_datetime
 from urllib.parse import urlsplit
 
 from regnal.bridges.http.member_pools import (
+    CertificateExpired,
     CertificateUnusable,
     MemberPools,
     NoMemberResponse,
+    read_some,
 )
 from regnal.bridges.http.options import ClientOptions
 from regnal.bridges.schema.addresses import HostPort
 from regnal.cli.doctor.findings import DoctorFinding
 from regnal.cli.rest_client import api_base
-from regnal.messages.base import Seconds
+from regnal.messages.base import Bytes, Seconds
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.runtime.client_options import DCSOptions
 from regnal.runtime.reachability import connect_failure, dcs_endpoints
 
 PROBE_TIMEOUT: Seconds = 3.0
+MAX_STATUS_SIZE: Bytes = 1 << 20
 MAXIMUM_CLOCK_SKEW: Seconds = 1.0
 """The maximum tolerated clock skew between two hosts."""
 
@@ -62,6 +65,13 @@ def _check_api(member: MemberView, options: ClientOptions) -> Iterator[DoctorFin
         response.release_conn()
         yield from check_clock_skew(
             member.name, response.headers.get("Date", ""), sent_at, time.time()
+        )
+    except CertificateExpired as error:
+        yield DoctorFinding(
+            "warning",
+            member.name,
+            f"its REST API at {base} cannot be used: {error}",
+            "install a new certificate on that host, and send SIGHUP to its daemon",
         )
     except (NoMemberResponse, CertificateUnusable) as error:
         yield DoctorFinding(
@@ -139,12 +149,14 @@ def check_dcs_servers(dcs: DCSOptions) -> Iterator[DoctorFinding]:
 
 def running_daemon(document_name: str, api: str, options: ClientOptions) -> str | None:
     """Return the product name of the daemon that is serving this member's REST API, or
-    None if none is running.
+    None if none responds. Raise CertificateExpired if that keeps it from being identified.
     """
     pools = MemberPools(options, "regnal doctor")
     try:
         response = pools.request("GET", api, read_timeout=PROBE_TIMEOUT)
-        status = json.loads(response.read())
+        status = json.loads(read_some(response, MAX_STATUS_SIZE))
+    except CertificateExpired:
+        raise
     except (NoMemberResponse, CertificateUnusable, ValueError):
         return None
     finally:

@@ -7,6 +7,7 @@ import pytest
 
 from regnal.cli.doctor.backups import check_backups
 from tests.regnal.configuration.builders import document, load_config
+from tests.waiting import wait_for
 
 
 @pytest.fixture
@@ -46,3 +47,21 @@ def test_secret_in_a_failed_command_is_masked(found: Any) -> None:
     (text,) = found(backup=broken)
     assert "`false ***`" in text
     assert "c4nary" not in text
+
+
+def test_silent_backup_tool_is_reported_and_ended(tmp_path: Path) -> None:
+    pid_file = tmp_path / "pid"
+    listing = f"sleep 1000 & echo $! > {pid_file}; wait"
+    backup = {"tool": "commands", "commands": {"list": listing}}
+    content = document(
+        postgresql={"data_dir": str(tmp_path)}, bootstrap={"dcs": {"backup": backup}}
+    )
+    effective = load_config(content, directory=tmp_path)
+
+    (finding,) = check_backups(effective.document, timeout=1.0)
+
+    assert "did not respond within 1 s" in finding.text
+    command_line = Path("/proc", pid_file.read_text().strip(), "cmdline")
+    wait_for(
+        "its end", lambda: not command_line.exists() or not command_line.read_text()
+    )
