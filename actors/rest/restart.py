@@ -24,6 +24,7 @@ from regnal.actors.rule_list import RuleResult
 from regnal.messages.base import JsonText, Message
 from regnal.messages.frozen import replace
 from regnal.messages.operations import IntentFailed, IntentFulfilled, IntentRefused
+from regnal.messages.reasons import QUOTING_PROTOCOL, Reason
 from regnal.messages.requests import (
     RestartCancelRequested,
     RestartRequested,
@@ -265,8 +266,13 @@ def restart_blocker(rest: RestState, filters: RestartFilters) -> str | None:
     if _was_stopped_in_pause(rest):
         return None
     if rest.phase not in ("primary", "standby", *FOLLOWING_PHASES) or status is None:
-        return "restart failed"
+        return _failure_text(rest, rest.trouble)
     return None
+
+
+def _failure_text(rest: RestState, reason: Reason | str | None) -> str:
+    is_quoted = rest.settings is not None and rest.settings.protocol >= QUOTING_PROTOCOL
+    return f"restart failed: {reason}" if reason and is_quoted else "restart failed"
 
 
 def action_in_progress(rest: RestState) -> str | None:
@@ -316,8 +322,9 @@ def handle_restart_result(
     match outcome:
         case IntentFulfilled():
             return finish_pending(rest, waiting.request, 200, "restarted successfully")
-        case IntentFailed():
-            return finish_pending(rest, waiting.request, 503, "restart failed")
+        case IntentFailed(reason=reason):
+            text = _failure_text(rest, reason)
+            return finish_pending(rest, waiting.request, 503, text)
         case IntentRefused(reason=reason):
             return finish_pending(rest, waiting.request, 503, str(reason))
 

@@ -32,7 +32,7 @@ from regnal.messages.cluster import (
 from regnal.messages.dcs_commands import WriteFailover
 from regnal.messages.frozen import replace
 from regnal.messages.probes import PeersProbed, PeerStatus, ProbePeers, ProbeTarget
-from regnal.messages.reasons import Reason, because
+from regnal.messages.reasons import QUOTING_PROTOCOL, Reason, because
 from regnal.messages.requests import SwitchoverCancelRequested, SwitchoverRequested
 from regnal.messages.timers import CancelTimer, SetTimer, TimerFired
 
@@ -385,8 +385,22 @@ def _check_outcome(
     is_demoted = view.leader_member is not None and view.leader_member.role == "demoted"
     is_unchanged = leader == waiting.former and not is_demoted
     if waiting.seen and view.failover is None and is_unchanged:
-        return _finish(rest, waiting, 503, f"{waiting.action.capitalize()} failed")
+        text = f"{waiting.action.capitalize()} failed{_quote_problems(rest, waiting)}"
+        return _finish(rest, waiting, 503, text)
     return None
+
+
+def _quote_problems(rest: RestState, waiting: LeaderChange) -> str:
+    """Return what the members that take part in the change report, to be appended to an error."""
+    view, settings = rest.cluster, rest.settings
+    if view is None or settings is None or settings.protocol < QUOTING_PROTOCOL:
+        return ""
+    return "".join(
+        f"; {member.name} reports: {member.trouble}"
+        for member in view.members
+        if member.trouble
+        and (waiting.candidate in (None, member.name) or member.name == waiting.former)
+    )
 
 
 def _awaits_promotion(leader: MemberView | None) -> bool:
@@ -420,7 +434,8 @@ def give_the_change_up(
         request,
         503,
         f"{waiting.action.capitalize()} status unknown after "
-        f"{change_timeout(rest):.0f} seconds; operation may still be in progress",
+        f"{change_timeout(rest):.0f} seconds; operation may still be in progress"
+        f"{_quote_problems(rest, waiting)}",
     )
 
 

@@ -25,6 +25,8 @@ leader. The timeout is then longer, which leaves time to reach a DCS that may ha
 a node on the same host.
 """
 
+from collections.abc import Collection
+
 from regnal.actors.rule_list import Rule, RuleResult
 from regnal.actors.shared.lease_margins import step_down_margin
 from regnal.actors.sync_standby_manager import initial_standbys, missed_heartbeats
@@ -48,7 +50,7 @@ from regnal.messages.application_name import sender_key
 from regnal.messages.base import Instant, Seconds
 from regnal.messages.dcs_commands import ReadCluster
 from regnal.messages.frozen import replace
-from regnal.messages.reasons import Reason, because
+from regnal.messages.reasons import QUOTING_PROTOCOL, Reason, because
 from regnal.messages.takeover import SendBeats, StopBeats, TakeoversJudged
 
 TAKEOVER_COOLDOWN: Seconds = 5.0
@@ -70,6 +72,9 @@ larger change revokes the permission and grants it again.
 
 JOIN_GRACE: Seconds = 30.0
 """Time that standbys get to join `sync` after it changes before a problem is reported."""
+
+UNREADY_PROBLEMS = ("RELOAD_IMPOSSIBLE", "NO_SESSION")
+"""Codes of the problems with which a running standby cannot take over."""
 
 
 def forbid_the_takeover(manager: SyncManager, now: Instant) -> OptionalResult:
@@ -350,7 +355,25 @@ def _blocker(manager: SyncManager, now: Instant) -> Reason | None:
         return None
     if now < takeover.ordered_at + ACKNOWLEDGMENT_GRACE:
         return None
-    return because("TAKEOVER_UNHEARD")
+    return _unready_standby(manager, voters.names) or because("TAKEOVER_UNHEARD")
+
+
+def _unready_standby(manager: SyncManager, names: Collection[str]) -> Reason | None:
+    """Return why a synchronous standby is not ready according to its member key, or None."""
+    settings, cluster = manager.settings, manager.cluster
+    if settings is None or cluster is None or settings.protocol < QUOTING_PROTOCOL:
+        return None
+    for member in cluster.members:
+        if sender_key(member.name) not in names:
+            continue
+        if not member.is_running or member.problem in UNREADY_PROBLEMS:
+            problem = member.trouble or f"its state is {member.state}"
+            return because(
+                "TAKEOVER_STANDBY_PROBLEM", member=member.name, problem=problem
+            )
+        if member.replay_stalled:
+            return because("TAKEOVER_REPLAY_STALLED", member=member.name)
+    return None
 
 
 RULES: tuple[Rule[SyncManager], ...] = (

@@ -31,6 +31,7 @@ from regnal.bridges.postgres.server.postmaster import (
     kill_orphans,
     server_environment,
 )
+from regnal.bridges.postgres.server.start_diagnosis import parse_start_error
 from regnal.messages.base import Seconds
 from regnal.messages.postgres import CrashRecovered, RecoverCrashed
 from regnal.messages.reasons import because
@@ -107,8 +108,13 @@ def recover(operation: OperationContext, timeout: Seconds | None) -> None:
                 "stderr": result.stderr,
             },
         )
+        error = parse_start_error(result.stderr)
         raise OperationError(
-            because("PROGRAM_FAILED", program="postgres", status=result.exit_status),
+            because("PROGRAM_SAID", program="crash recovery", error=error)
+            if error
+            else because(
+                "PROGRAM_FAILED", program="postgres", status=result.exit_status
+            ),
             result.output,
         )
 

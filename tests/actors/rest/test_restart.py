@@ -17,6 +17,7 @@ from regnal.messages.operations import (
 )
 from regnal.messages.reasons import because
 from regnal.messages.requests import RestartWanted, ScheduledRestartChanged
+from regnal.messages.settings import PROTOCOL
 from regnal.messages.timers import CancelTimer, SetTimer, TimerFired
 from tests.actors.builders import (
     ActorHarness,
@@ -379,3 +380,12 @@ def test_a_postmaster_that_had_only_just_started_is_noted_later() -> None:
         primary(postmaster_started_at="2030-02-02T00:00:00+00:00")
     )
     assert restarted.state.scheduled is None
+
+
+def test_failed_restart_quotes_its_reason() -> None:
+    reason = because("START_REFUSED", error='FATAL: could not access file "x"')
+    harness = start_actor(
+        REST, configured(protocol=PROTOCOL), primary(), phase("primary")
+    ).receive(restart())
+    failed = IntentFailed(intent="restart_in_place", reason=reason, request="r1")
+    assert responses(harness.receive(failed)) == [(503, f"restart failed: {reason}")]

@@ -19,6 +19,7 @@ from regnal.messages.dcs_commands import WriteFailover
 from regnal.messages.probes import PeersProbed, PeerStatus, ProbePeers
 from regnal.messages.reasons import because
 from regnal.messages.requests import SwitchoverRequested
+from regnal.messages.settings import PROTOCOL
 from regnal.messages.timers import CancelTimer, SetTimer, TimerFired
 from tests.actors.builders import (
     ActorHarness,
@@ -440,6 +441,18 @@ def test_a_cleared_request_without_a_new_leader_has_failed() -> None:
         cluster_observed(*MEMBERS, failover=OWN_KEY), cluster_observed(*MEMBERS)
     )
     assert responses(harness) == [(503, "Switchover failed")]
+
+
+def test_failed_switchover_quotes_the_problem_of_the_leader() -> None:
+    members = (member("pg1", trouble="its disk is full"), *MEMBERS[1:])
+    harness = waiting().receive(
+        configured(protocol=PROTOCOL),
+        cluster_observed(*members, failover=OWN_KEY),
+        cluster_observed(*members),
+    )
+    assert responses(harness) == [
+        (503, "Switchover failed; pg1 reports: its disk is full")
+    ]
 
 
 def test_request_that_a_demoted_leader_has_cleared_can_still_succeed() -> None:

@@ -20,6 +20,7 @@ from regnal.messages.fencing import GuardStarted
 from regnal.messages.lease import LeaderHandedOver
 from regnal.messages.operations import Phase
 from regnal.messages.postgres import SetSynchronousStandbys, SynchronousStandbysRefused
+from regnal.messages.settings import PROTOCOL
 from regnal.messages.takeover import (
     BeatsBegun,
     SendBeats,
@@ -246,6 +247,25 @@ def test_reason_for_unavailable_takeover_is_reported(
     (judged,) = (m for m in reported.all_emitted if isinstance(m, TakeoversJudged))
     assert judged.reason is not None
     assert judged.reason.code == code
+
+
+@pytest.mark.parametrize(
+    ("fields", "text"),
+    [
+        ({"replay_stalled": True}, "pg2 does not replay its WAL"),
+        ({"trouble": "so", "trouble_code": "NO_SESSION"}, "pg2 is not ready: so"),
+        ({"trouble": "so", "trouble_code": "NO_BACKUP"}, "acknowledge heartbeats"),
+    ],
+)
+def test_standby_that_is_not_ready_is_named_with_its_reason(
+    fields: dict[str, Any], text: str
+) -> None:
+    settings = configured(
+        synchronous_mode="quorum", takeover_after=2.0, protocol=PROTOCOL
+    )
+    harness = settled(settings, **fields).receive(STREAMS, at=110)
+    (judged,) = harness.of(TakeoversJudged)
+    assert text in str(judged.reason)
 
 
 def test_overridden_standby_names_are_reported_as_the_obstacle() -> None:

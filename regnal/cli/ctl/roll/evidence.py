@@ -9,7 +9,7 @@ from datetime import datetime
 from typing import Any
 
 from regnal.cli.ctl.rest import CtlMemberClient
-from regnal.cli.ctl.roll.plan import describe_not_streaming
+from regnal.cli.ctl.roll.plan import describe_not_streaming, with_trouble
 from regnal.cli.ctl.roll.state import MemberWork
 from regnal.cli.rest_client import MemberUnreachable
 from regnal.messages.base import LSN, MemberName, Seconds
@@ -40,10 +40,11 @@ def healthy_statuses(client: CtlMemberClient, view: ClusterView) -> Statuses:
             raise NotHealthy(f"{member.name} is unreachable ({error})") from error
         status = statuses[member.name] = response.document()
         if status.get("state") != "running" or not status.get("postmaster_start_time"):
-            raise NotHealthy(
+            text = (
                 f"{member.name} does not report a running PostgreSQL (HTTP {response.status}, "
                 f"state {status.get('state')!r})"
             )
+            raise NotHealthy(with_trouble(text, status.get("trouble")))
     leader = view.leader_member
     if leader is not None:
         role = statuses[leader.name].get("role")
@@ -56,11 +57,10 @@ def healthy_statuses(client: CtlMemberClient, view: ClusterView) -> Statuses:
             replayed = (statuses[member.name].get("xlog") or {}).get(
                 "replayed_location"
             )
-            raise NotHealthy(
-                describe_not_streaming(
-                    member.name, _position(member, statuses), replayed
-                )
+            text = describe_not_streaming(
+                member.name, _position(member, statuses), replayed
             )
+            raise NotHealthy(with_trouble(text, statuses[member.name].get("trouble")))
         lag = _position(leader, statuses) - _position(member, statuses) if leader else 0
         if lag > MAXIMUM_LAG:
             raise NotHealthy(f"{member.name} is {lag >> 20} MB behind")

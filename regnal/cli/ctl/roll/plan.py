@@ -105,17 +105,20 @@ def roll_blocker(view: ClusterView) -> str | None:
     if leader is None:
         return "the cluster has no leader"
     if not leader.is_running:
-        return f"the leader {leader.name} is {leader.state!r}"
+        return with_trouble(
+            f"the leader {leader.name} is {leader.state!r}", leader.trouble
+        )
     standbys = [one for one in view.members if one is not leader]
     for standby in standbys:
         if standby.state not in ("running", "streaming"):
-            return f"{standby.name} is {standby.state!r}"
+            return with_trouble(f"{standby.name} is {standby.state!r}", standby.trouble)
         if standby.tags.nostream:
             continue  # It replays from the archive.
         if standby.replication_state not in (None, "streaming"):
-            return describe_not_streaming(
+            text = describe_not_streaming(
                 standby.name, standby.position, standby.replay_lsn
             )
+            return with_trouble(text, standby.trouble)
         if not standby.position:
             return f"{standby.name} has not reported its WAL position yet"
     if settings.synchronous_mode and standbys:
@@ -123,6 +126,11 @@ def roll_blocker(view: ClusterView) -> str | None:
         if not has_sync:
             return "there is no synchronous standby"
     return None
+
+
+def with_trouble(text: str, trouble: str | None) -> str:
+    """Add the problem that a member reports to the description of its state."""
+    return f"{text} ({trouble})" if trouble else text
 
 
 def describe_not_streaming(name: MemberName, end: LSN, replayed: LSN | None) -> str:

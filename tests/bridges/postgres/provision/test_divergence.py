@@ -971,7 +971,7 @@ def test_failed_recovery_reports_the_server_output(new_member: MemberFactory) ->
 
     failed = member.do(RecoverCrashed(timeout=60.0), OperationFailed)
 
-    assert failed.reason.code == "PROGRAM_FAILED"
+    assert str(failed.reason).startswith("crash recovery failed: FATAL: ")
     assert "FATAL" in failed.output or "PANIC" in failed.output
 
 
