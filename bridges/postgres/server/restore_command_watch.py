@@ -67,6 +67,11 @@ def is_restore_command_hung(
     return waited >= _restore_timeout(options, startup, calls, new_wal_timeout)
 
 
+def restore_command_age(startup: int) -> Seconds:
+    """Return how long the current `restore_command` call has run, or 0 if there is none."""
+    return max(map(_age, children_of(startup)), default=0.0)
+
+
 def is_waiting_for_archive(
     options: PostgresOptions,
     postmaster: int,

@@ -10,6 +10,7 @@ from regnal.bridges.postgres.process.processes import children_of
 from regnal.bridges.postgres.server.restore_command_watch import (
     REQUESTED_SEGMENT,
     STARTUP,
+    restore_command_age,
 )
 from regnal.messages.availability import StartDelayed
 from regnal.messages.base import Seconds
@@ -17,6 +18,9 @@ from regnal.messages.reasons import Reason, because
 
 REPORT_INTERVAL: Seconds = 10.0
 """Time until the first report, and between later ones."""
+
+SLOW_CALL: Seconds = 5.0
+"""Duration of one `restore_command` call after which the archive is the reason for the wait."""
 
 
 class StartProgress:
@@ -44,7 +48,7 @@ class StartProgress:
         """Derive the reason from the startup process's title, which names a WAL file."""
         children = children_of(self._postmaster)
         startup = next((c for c in children if STARTUP.search(c.command_line)), None)
-        if startup is not None and children_of(startup.pid):
+        if startup is not None and restore_command_age(startup.pid) > SLOW_CALL:
             return because("SLOW_ARCHIVE", parameter="restore_command")
         found = REQUESTED_SEGMENT.search(startup.command_line if startup else "")
         if found is None:

@@ -25,7 +25,7 @@ def within_time_limit(
         try:
             for finding in check:
                 found.append(finding)
-        except Exception as error:  # raised again in the caller's thread
+        except Exception as error:  # noqa: BLE001 - raised again in the caller's thread
             outcome.set_exception(error)
         else:
             outcome.set_result(None)
