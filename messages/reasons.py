@@ -210,6 +210,8 @@ SENTENCES = {
     "TAKEOVER_STANDBY_NAMES": "synchronous_standby_names could not be set",
     "TAKEOVER_STANDBY_PROBLEM": "the synchronous standby {member} is not ready: {problem}",
     "TAKEOVER_REPLAY_STALLED": "the synchronous standby {member} does not replay its WAL",
+    "TAKEOVER_REPLAY_BEHIND": "WAL replay on the synchronous standby {member} is far behind",
+    "TAKEOVER_VERSION": "it needs PostgreSQL 14 or later",
     "TAKEOVER_UNHEARD": (
         "not all synchronous standbys acknowledge heartbeats; each needs PostgreSQL 14 "
         "or later, to which its daemon can connect and whose replay is not paused, "

@@ -13,6 +13,7 @@ from typing import ClassVar, Literal
 
 from regnal.messages.base import (
     LSN,
+    Bytes,
     Command,
     Decision,
     Instant,
@@ -26,6 +27,16 @@ from regnal.messages.base import (
 from regnal.messages.cluster import ClusterView, FirstStandbys, Revision
 from regnal.messages.probes import ProbeTarget
 from regnal.messages.reasons import Reason
+
+RECEIVER_STOP_MIN_VERSION = 140000
+"""First PostgreSQL version whose WAL receiver can be stopped reliably.
+
+Since version 14, the startup process reports that replay has paused, which shows that
+it has reread its settings.
+"""
+
+MIN_BACKLOG: Bytes = 32 << 20
+"""The least WAL that awaits replay on a standby which is too far behind to take over."""
 
 # Messages on the leader, whose guard sends the heartbeats.
 

@@ -51,7 +51,13 @@ from regnal.messages.base import Instant, Seconds
 from regnal.messages.dcs_commands import ReadCluster
 from regnal.messages.frozen import replace
 from regnal.messages.reasons import QUOTING_PROTOCOL, Reason, because
-from regnal.messages.takeover import SendBeats, StopBeats, TakeoversJudged
+from regnal.messages.takeover import (
+    MIN_BACKLOG,
+    RECEIVER_STOP_MIN_VERSION,
+    SendBeats,
+    StopBeats,
+    TakeoversJudged,
+)
 
 TAKEOVER_COOLDOWN: Seconds = 5.0
 """Time after missed acknowledgments before early takeover is permitted again."""
@@ -363,6 +369,9 @@ def _unready_standby(manager: SyncManager, names: Collection[str]) -> Reason | N
     settings, cluster = manager.settings, manager.cluster
     if settings is None or cluster is None or settings.protocol < QUOTING_PROTOCOL:
         return None
+    version = manager.postgres.server_version if manager.postgres else 0
+    if 0 < version < RECEIVER_STOP_MIN_VERSION:
+        return because("TAKEOVER_VERSION")
     for member in cluster.members:
         if sender_key(member.name) not in names:
             continue
@@ -373,6 +382,9 @@ def _unready_standby(manager: SyncManager, names: Collection[str]) -> Reason | N
             )
         if member.replay_stalled:
             return because("TAKEOVER_REPLAY_STALLED", member=member.name)
+        received, replayed = member.receive_lsn, member.replay_lsn
+        if received and replayed and received - replayed >= MIN_BACKLOG:
+            return because("TAKEOVER_REPLAY_BEHIND", member=member.name)
     return None
 
 

@@ -9,15 +9,11 @@ from regnal.messages.frozen import frozen
 from regnal.messages.operations import Phase
 from regnal.messages.postgres import Upstream
 from regnal.messages.probes import ProbeTarget
-from regnal.messages.takeover import ListenForLeader, TakeoverVote
-
-RECEIVER_STOP_MIN_VERSION = 140000
-"""First PostgreSQL version whose WAL receiver can be stopped reliably.
-
-Since version 14, the startup process reports that replay has paused, which shows that
-it has reread its settings.
-"""
-
+from regnal.messages.takeover import (
+    RECEIVER_STOP_MIN_VERSION,
+    ListenForLeader,
+    TakeoverVote,
+)
 
 RECEIVING_PHASES: tuple[Phase, ...] = ("standby", "following", "checking")
 """Phases of a running standby, including the divergence check after it loses its

@@ -9,7 +9,7 @@ from regnal.actors.takeover.state import (
     TakeoverState,
 )
 from regnal.messages.availability import LoginChecked, ReloadChecked
-from regnal.messages.base import Bytes, Instant, Message, Seconds
+from regnal.messages.base import Instant, Message, Seconds
 from regnal.messages.frozen import replace
 from regnal.messages.operations import Phase, PhaseChanged
 from regnal.messages.postgres import (
@@ -25,6 +25,7 @@ from regnal.messages.postgres import (
     UpstreamFollowed,
 )
 from regnal.messages.takeover import (
+    MIN_BACKLOG,
     LeaderEnded,
     LeaderFellSilent,
     LeaderHeardAgain,
@@ -35,7 +36,6 @@ from regnal.messages.takeover import (
     TakeoverVote,
 )
 
-MIN_BACKLOG: Bytes = 32 << 20
 MAX_BACKLOG_AGE: Seconds = 5.0
 """A standby is not ready if it is `MIN_BACKLOG` behind, and has needed longer than this to replay
 what it had received.

@@ -253,6 +253,7 @@ def test_reason_for_unavailable_takeover_is_reported(
     ("fields", "text"),
     [
         ({"replay_stalled": True}, "pg2 does not replay its WAL"),
+        ({"receive_lsn": 1 << 30, "replay_lsn": 1}, "pg2 is far behind"),
         ({"trouble": "so", "trouble_code": "NO_SESSION"}, "pg2 is not ready: so"),
         ({"trouble": "so", "trouble_code": "NO_BACKUP"}, "acknowledge heartbeats"),
     ],
