@@ -25,16 +25,20 @@ def test_fatal_error_is_quoted_by_restart_list_and_roll(tmp_path):
             return " ".join((result.stdout + result.stderr).split())
 
         def wait_until_listed(text):
-            cluster.wait(text, lambda: text in output_of("list"))
+            cluster.wait(
+                text,
+                lambda: text in str(cluster.cluster.get(cluster.leader(), "cluster")),
+            )
+            assert text in output_of("list")
 
         settings.write_text("shared_preload_libraries = 'absent'\n")
         fatal = 'FATAL: could not access file "absent"'
         assert fatal in output_of("restart", "demo", standby.name, "--force")
-        wait_until_listed(fatal)
+        wait_until_listed("could not access file")
         assert fatal in output_of("roll", "restart", "--dry-run")
 
-        settings.write_text("work_mem = 'much'\n")
-        wait_until_listed('invalid value for parameter "work_mem"')
+        settings.write_text("ssl = on\n")
+        wait_until_listed("could not load server certificate")
 
         with socket.create_server(("127.0.0.1", standby.postgres_port)):
             settings.write_text(original)

@@ -14,8 +14,13 @@ from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.binary_version import major_version
 from regnal.bridges.postgres.pgdata.control_data import read_control_data
+from regnal.bridges.postgres.pgdata.data_directory import reporting_errors
 from regnal.bridges.postgres.pgdata.missing_tablespaces import (
     reject_missing_tablespaces,
+)
+from regnal.bridges.postgres.pgdata.unarchived_wal import (
+    ready_markers,
+    unarchived_directory,
 )
 from regnal.bridges.postgres.process.output_log import OutputLog
 from regnal.bridges.postgres.process.run import find_binary, run_program
@@ -42,6 +47,7 @@ had been (PG-33).
 """
 
 BACKUP_LABEL_REJECTED_SINCE = 150000
+WAL_KEEP_SIZE_SINCE = 130000
 
 logger = logging.getLogger("regnal.bridges.postgres.standby.crash_recovery")
 
@@ -90,6 +96,7 @@ def recover(operation: OperationContext, timeout: Seconds | None) -> None:
         "-D",
         options.data_dir,
         *single_user_settings(options),
+        *_wal_retention(options),
         "template1",
     ]
     result = run_program(
@@ -117,6 +124,18 @@ def recover(operation: OperationContext, timeout: Seconds | None) -> None:
             ),
             result.output,
         )
+
+
+def _wal_retention(options: PostgresOptions) -> tuple[str, ...]:
+    """Return the arguments that keep all WAL if the archive is silent. The checkpoint that ends
+    the recovery would remove WAL which the rewind then could not fetch.
+    """
+    with reporting_errors(options.data_dir):
+        if not ready_markers(unarchived_directory(options.data_dir)):
+            return ()
+    if major_version(options) >= WAL_KEEP_SIZE_SINCE:
+        return ("-c", "wal_keep_size=100TB")
+    return ("-c", "wal_keep_segments=10000000")
 
 
 def single_user_settings(options: PostgresOptions) -> list[str]:

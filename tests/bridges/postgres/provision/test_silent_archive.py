@@ -4,6 +4,11 @@ from pathlib import Path
 
 import pytest
 
+from regnal.bridges.postgres.pgdata.unarchived_wal import (
+    keep_ready_files,
+    ready_markers,
+)
+from regnal.bridges.postgres.process.run import CancelToken
 from regnal.cli.doctor.backups import check_unarchived_wal
 from regnal.messages.availability import OperationDelayed
 from regnal.messages.postgres import (
@@ -40,6 +45,7 @@ def test_former_primary_rejoins_while_the_archive_is_silent_and_archives_its_wal
     primary = new_member.make(
         parameters={
             **common,
+            "wal_keep_size": "16MB",
             "archive_mode": "on",
             "archive_command": f"{wait}; cp %p {archive}/%f",
         }
@@ -50,7 +56,9 @@ def test_former_primary_rejoins_while_the_archive_is_silent_and_archives_its_wal
     standby.observe_until(is_streaming, "streamed")
     standby.do(PROMOTE, PostgresPromoted)
     standby.do(CHECKPOINT, CheckpointDone)
-    sql(primary.options, "CREATE TABLE t ()", "SELECT pg_switch_wal()")
+    # The rewind needs segments that the checkpoint of the crash recovery would remove.
+    for table in "abc":
+        sql(primary.options, f"CREATE TABLE {table} ()", "SELECT pg_switch_wal()")
     primary.do(STOP_NOW, PostgresStopped)
     wal = primary.options.data_dir / "pg_wal"
     unarchived = {
@@ -75,3 +83,22 @@ def test_former_primary_rejoins_while_the_archive_is_silent_and_archives_its_wal
     primary.wait_until(lambda: not kept.exists())
     for name, content in unarchived.items():
         assert (archive / name).read_bytes() == content
+
+
+def test_kept_file_is_not_replaced_by_another_with_its_name(tmp_path: Path) -> None:
+    data, name = tmp_path / "data", "00000002.history"
+    wal = data / "pg_wal"
+    (wal / "archive_status").mkdir(parents=True)
+
+    def keep(content: str) -> Path:
+        (wal / name).write_text(content)
+        (wal / "archive_status" / f"{name}.ready").touch()
+        with CancelToken() as cancel:
+            return keep_ready_files(data, cancel)
+
+    kept = keep("first")
+    assert not ready_markers(wal)
+    with pytest.raises(FileExistsError):
+        keep("second")
+    assert (kept / name).read_text() == "first"
+    assert ready_markers(wal)

@@ -44,6 +44,12 @@ def test_hanging_archive_command_is_reported(
     )
     wait_for("the file", ready_file.exists)
     assert find_overdue_wal_file(primary.options) is None
+    history, recently = ready_file.with_name("00000002.history.ready"), time.time() - 20
+    history.touch()
+    for marker in (history, ready_file):
+        os.utime(marker, (recently, recently))
+    assert find_overdue_wal_file(primary.options) == history.stem
+    history.unlink()
     long_ago = time.time() - 3600
     os.utime(ready_file, (long_ago, long_ago))
     assert find_overdue_wal_file(primary.options) == file

@@ -136,3 +136,8 @@ def test_unhealthy_cluster_blocks_the_next_step(
     """Covers requirement ROLL-03."""
     found = roll_blocker(cluster)
     assert found is None if reason is None else (found or "").startswith(reason)
+
+
+def test_blocker_quotes_the_problem_of_the_member() -> None:
+    failed = member("pg2", state="start failed", trouble="FATAL: so")
+    assert roll_blocker(view(PG1, failed)) == "pg2 is 'start failed' (FATAL: so)"
