@@ -20,7 +20,7 @@ from regnal.configuration.source import ConfigurationSource
 from regnal.journal.paths import JournalUnusable
 from regnal.runtime import sd_notify
 from regnal.runtime.daemon import Daemon, StartupRejected
-from regnal.runtime.malloc_tuning import limit_malloc_arenas
+from regnal.runtime.malloc_tuning import tune_malloc
 from regnal.runtime.options import postgres_options
 from regnal.runtime.pid1 import fork_if_pid1
 from regnal.runtime.preflight import startup_problems, startup_warnings
@@ -35,7 +35,7 @@ def run_daemon(
     configuration is found.
     """
     fork_if_pid1()
-    limit_malloc_arenas()
+    tune_malloc()
     notifier = sd_notify.from_environment()
     logs = LogSystem()
     logs.install()

@@ -6,17 +6,29 @@ The malloc tuning is skipped if the C library does not support it.
 import ctypes
 import gc
 
-_ARENA_MAX = -8
-"""M_ARENA_MAX of glibc's malloc.h."""
+from regnal.messages.base import Bytes
+
+_M_MMAP_THRESHOLD = -3
+_M_ARENA_MAX = -8
+"""Parameters of mallopt(3), from glibc's malloc.h."""
+
+_LARGE_BLOCK: Bytes = 128 * 1024
+"""Size from which a block has its own mapping. This is glibc's initial threshold."""
 
 
-def limit_malloc_arenas() -> None:
-    """Limit glibc to one malloc arena. Call this before starting any thread.
+def tune_malloc() -> None:
+    """Make glibc use one arena, and return large blocks to the kernel when they are freed.
+    Call this before starting any thread.
 
     By default, threads get their own arenas, up to eight for each core. A single arena
     adds no contention, because allocations hold the GIL anyway.
+
+    Unless the threshold for large blocks is set, glibc raises it to the size of the largest
+    block freed so far, and keeps twice as much free memory. After a comparison of WAL
+    segments, that would be up to 64 MiB.
     """
-    _call_libc("mallopt", _ARENA_MAX, 1)
+    _call_libc("mallopt", _M_ARENA_MAX, 1)
+    _call_libc("mallopt", _M_MMAP_THRESHOLD, _LARGE_BLOCK)
 
 
 def release_startup_memory() -> None:
