@@ -379,7 +379,7 @@ class Monitor:
             )
         else:
             changes["timeline_start"] = self._timeline_start(status.timeline)
-            changes["allows_local_commits"] = self._allows_local_commits()
+            changes["allows_local_commits"] = self._allows_local_commits(status)
         if status.replay_paused:
             needed = find_values_below_primary(
                 result.settings, read_fields(self._server.options)
@@ -408,10 +408,11 @@ class Monitor:
             )
         return status.model_copy(update=changes)
 
-    def _allows_local_commits(self) -> bool:
+    def _allows_local_commits(self, status: PostgresStatus) -> bool:
         session = self._state.session
         assert session is not None
-        return self._state.local_commits.are_allowed(session, QUERY_TIMEOUT)
+        check = self._state.local_commits
+        return check.are_allowed(session, status.senders, QUERY_TIMEOUT)
 
     def _timeline_start(self, timeline: Timeline) -> LSN:
         """Return the LSN at which the timeline began, or 0 if it has no history file."""

@@ -2,6 +2,7 @@
 
 import math
 import time
+from collections.abc import Iterable
 
 from regnal.bridges.postgres.server.connections import (
     PostgresSession,
@@ -9,6 +10,7 @@ from regnal.bridges.postgres.server.connections import (
     StatementFailed,
 )
 from regnal.messages.base import Seconds
+from regnal.messages.postgres import WalSender
 
 QUERY = (
     "SELECT current_setting('synchronous_commit') IN ('off', 'local')"
@@ -26,8 +28,16 @@ class LocalCommitsCheck:
         self._are_allowed = True
         self._checked_at = -math.inf
 
-    def are_allowed(self, session: PostgresSession, timeout: Seconds) -> bool:
-        """Return True if they are or may be. `session` must not set `synchronous_commit`."""
+    def are_allowed(
+        self, session: PostgresSession, senders: Iterable[WalSender], timeout: Seconds
+    ) -> bool:
+        """Return True if they are or may be. `session` must not set `synchronous_commit`.
+
+        The settings are not queried without a synchronous standby, because no decision
+        depends on them then.
+        """
+        if all(one.sync_state == "async" for one in senders):
+            return True
         if time.monotonic() >= self._checked_at + MIN_INTERVAL:
             self._checked_at = time.monotonic()
             try:
