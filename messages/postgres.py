@@ -204,6 +204,9 @@ class PostgresStatus(Value):
     """
 
     replay_paused: bool = False
+    replay_blocker_pid: int | None = None
+    """The backend that WAL replay waits for, or None if there is none or it is unknown."""
+
     replay_needs_restart: bool = False
     """True if replay is paused because a parameter is lower than on the primary, or at a
     recovery target, so that resuming would shut down or promote the server. False in journals that did not record it.

@@ -213,10 +213,16 @@ SENTENCES = {
     "TAKEOVER_REPLAY_BEHIND": "WAL replay on the synchronous standby {member} is far behind",
     "TAKEOVER_VERSION": "it needs PostgreSQL 14 or later",
     "TAKEOVER_UNHEARD": (
-        "not all synchronous standbys acknowledge heartbeats; each needs PostgreSQL 14 "
-        "or later, to which its daemon can connect and whose replay is not paused, "
-        "delayed or far behind, and must be reachable by UDP on its REST API port, from the leader and "
-        "from the other standbys; check the logs of their daemons"
+        "not all synchronous standbys acknowledge heartbeats; check that their daemons run, "
+        "and that UDP passes between all members on the REST API port"
+    ),
+    "REPLAY_IS_PAUSED": "WAL replay is paused; run SELECT pg_wal_replay_resume() there",
+    "REPLAY_IS_DELAYED": (
+        "recovery_min_apply_delay delays WAL replay; remove it, or tag that member nosync"
+    ),
+    "REPLAY_IS_BLOCKED": (
+        "the query of process {pid} blocks WAL replay; end it, or lower "
+        "max_standby_streaming_delay"
     ),
     # Fencing (docs/safety.md).
     "GUARD_FAILED": "the guard failed: {error}",

@@ -10,6 +10,7 @@ from regnal.actors.facts import Facts, as_promoted, as_upgraded
 from regnal.actors.shared.foreign_data import explain_foreign_data
 from regnal.actors.shared.lease import LEASE_OWNERSHIP_MESSAGES
 from regnal.actors.shared.pitr import explain_system_mismatch, parse_restore
+from regnal.actors.shared.replay_progress import replay_obstacle
 from regnal.actors.shared.slot_names import slot_name
 from regnal.actors.shared.upgrade import (
     explain_obsolete_data,
@@ -65,7 +66,12 @@ from regnal.messages.postgres import (
     SynchronousStandbysRefused,
     SynchronousStandbysSet,
 )
-from regnal.messages.reasons import NO_LEADER_REMEDIES, Reason, because
+from regnal.messages.reasons import (
+    NO_LEADER_REMEDIES,
+    QUOTING_PROTOCOL,
+    Reason,
+    because,
+)
 from regnal.messages.requests import ScheduledRestartChanged
 from regnal.messages.risks import RisksChecked
 from regnal.messages.settings import ConfigurationApplied
@@ -326,7 +332,21 @@ class MemberStatus(Facts):
             or self.reload_problem
             or login_failure
             or self.dcs_rejection
+            or self._takeover_obstacle
         )
+
+    @property
+    def _takeover_obstacle(self) -> Reason | None:
+        """Return what holds up the replay of a synchronous standby that may not take over."""
+        settings, found = self.settings, self.postgres
+        sync = self.cluster.sync if self.cluster else None
+        if settings is None or found is None or sync is None or not found.is_standby:
+            return None
+        if settings.takeover_after is None or settings.protocol < QUOTING_PROTOCOL:
+            return None
+        if sync.takeover_state is not None or not sync.lists(self.member):
+            return None
+        return replay_obstacle(found, is_stalled=self.is_replay_stalled)
 
     @property
     def trouble(self) -> str | None:

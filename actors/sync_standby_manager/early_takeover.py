@@ -79,7 +79,13 @@ larger change revokes the permission and grants it again.
 JOIN_GRACE: Seconds = 30.0
 """Time that standbys get to join `sync` after it changes before a problem is reported."""
 
-UNREADY_PROBLEMS = ("RELOAD_IMPOSSIBLE", "NO_SESSION")
+UNREADY_PROBLEMS = (
+    "RELOAD_IMPOSSIBLE",
+    "NO_SESSION",
+    "REPLAY_IS_PAUSED",
+    "REPLAY_IS_DELAYED",
+    "REPLAY_IS_BLOCKED",
+)
 """Codes of the problems with which a running standby cannot take over."""
 
 

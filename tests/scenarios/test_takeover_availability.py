@@ -6,6 +6,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+import psycopg2
 import pytest
 
 from regnal.cli.sample import sample
@@ -177,12 +178,39 @@ def test_list_reports_no_takeover_while_a_synchronous_standby_is_delayed(
     set_delay("1h")
     proxied.wait(
         "the reason in the list",
-        lambda: "not paused, delayed" in " ".join(proxied.ctl("list").split()),
+        lambda: (
+            f"{standby.name} is not ready: recovery_min_apply_delay"
+            in " ".join(proxied.ctl("list").split())
+        ),
     )
     before = last_record(proxied.leader())
     set_delay("0")
     wait_until_takeover_is_possible(proxied, proxied.leader(), before)
     assert proxied.writer.missing_rows() == []
+
+
+def test_list_names_the_query_that_prevents_a_takeover(proxied):
+    leader, standby = proxied.leader(), proxied.replicas()[0]
+    proxied.sql(standby, "ALTER SYSTEM SET max_standby_streaming_delay = -1")
+    proxied.sql(standby, "SELECT pg_reload_conf()")
+    proxied.sql(leader, "CREATE TABLE held ()")
+    proxied.wait(
+        "the table", lambda: proxied.sql(standby, "SELECT to_regclass('held')")[0][0]
+    )
+    reader = psycopg2.connect(proxied.cluster.connection_string_to(standby))
+    with contextlib.closing(reader):
+        reader.cursor().execute("TABLE held")
+        proxied.sql(leader, "DROP TABLE held")
+        proxied.sql(
+            leader, "SELECT pg_logical_emit_message(true, '', repeat('x', 40 << 20))"
+        )
+        reason = f"is not ready: the query of process {reader.get_backend_pid()} blocks"
+        proxied.wait(reason, lambda: reason in leader.log.read_text())
+        proxied.wait(
+            "the list", lambda: reason in " ".join(proxied.ctl("list").split())
+        )
+        before = last_record(leader)
+    wait_until_takeover_is_possible(proxied, leader, before)
 
 
 def test_shorter_timeout_does_not_fence_a_healthy_primary(proxied):

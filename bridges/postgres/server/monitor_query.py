@@ -48,6 +48,21 @@ SENDERS_WITH_SLOTS_QUERY = _senders_query(uses_slots=True)
 REPLAY_WAIT_QUERY = (
     "SELECT wait_event FROM pg_stat_get_activity(NULL) WHERE backend_type = 'startup'"
 )
+REPLAY_BLOCKER_QUERY = (
+    "SELECT CASE WHEN wait_event_type = 'Lock' THEN (SELECT min(held.pid)"
+    " FROM pg_locks AS wanted JOIN pg_locks AS held USING (database, relation)"
+    " WHERE wanted.pid = startup.pid AND NOT wanted.granted"
+    " AND held.granted AND held.pid <> wanted.pid)"
+    " WHEN wait_event = 'RecoveryConflictSnapshot' THEN (SELECT pid"
+    " FROM pg_stat_get_activity(NULL) WHERE backend_type = 'client backend'"
+    " AND backend_xmin IS NOT NULL AND pid <> pg_backend_pid()"
+    " ORDER BY age(backend_xmin) DESC LIMIT 1) END"
+    " FROM pg_stat_get_activity(NULL) AS startup WHERE backend_type = 'startup'"
+)
+"""Query for the holder of the lock that replay needs, or else of the oldest snapshot.
+pg_blocking_pids() does not know the startup process.
+"""
+
 WAL_WAIT_EVENTS = (
     "RecoveryWalStream",
     "RecoveryRetrieveRetryInterval",
@@ -145,6 +160,8 @@ SELECT json_build_object(
  'has_recovery_target', {HAS_RECOVERY_TARGET},
  'has_apply_delay', r AND current_setting('recovery_min_apply_delay', true) <> '0',
  'replay_waits_for', CASE WHEN r THEN ({REPLAY_WAIT_QUERY}) END,
+ 'replay_blocker', CASE WHEN r AND pg_last_wal_receive_lsn() > pg_last_wal_replay_lsn()
+   THEN ({REPLAY_BLOCKER_QUERY}) END,
  'receiver', CASE WHEN r THEN ({_receiver_query(version)}) END,
  'has_archive', coalesce(current_setting('restore_command', true) <> '', true),
  'unarchived', ({UNARCHIVED_QUERY}),
@@ -198,6 +215,7 @@ def _convert_result(result: Mapping[str, Any], version: int) -> MonitorResult:
         replayed_at=result["replayed_at"],
         has_apply_delay=bool(result.get("has_apply_delay")),
         replay_paused=bool(result["replay_paused"]),
+        replay_blocker_pid=result.get("replay_blocker"),
         receiver=_parse_receiver(receiver) if receiver else None,
         has_archive=bool(result["has_archive"]),
         unarchived=result["unarchived"] or "",
