@@ -24,6 +24,7 @@ from regnal.cli.ctl.member_rows import (
     member_rows,
     shorten_for_display,
     with_age_text,
+    without_default_tags,
 )
 from regnal.cli.ctl.member_selection import group_option
 from regnal.cli.ctl.session import CtlSession, GroupsHandle, pass_session
@@ -228,9 +229,12 @@ def print_members(
         own = member_rows(groups, group, verdicts[group])
         if ages:
             own = [row | ages[group][row["Member"]].cells() for row in own]
-        rows += as_tree(view, own) if tree else own
         if with_verdict and output == "pretty":
-            rows += absent_rows(verdicts[group], group)
+            own = [
+                *map(without_default_tags, own),
+                *absent_rows(verdicts[group], group),
+            ]
+        rows += as_tree(view, own) if tree else own
     columns = columns_for(rows, extended=extended) + ((AGE_COLUMN,) if ages else ())
     if groups.spans_all or (output != "pretty" and None not in groups.views):
         columns = (GROUP_COLUMN, *columns)

@@ -15,7 +15,7 @@ from regnal.cli.ctl.groups import Groups
 from regnal.cli.ctl.settings import ClusterSettings
 from regnal.cli.table import Column, Row, column, yaml_flow
 from regnal.messages.base import LSN, Seconds, format_lsn
-from regnal.messages.cluster import ClusterView, MemberView
+from regnal.messages.cluster import ClusterView, MemberView, Tags
 from regnal.runtime.verdict.model import Verdict
 
 MEGABYTE = 1024 * 1024
@@ -123,6 +123,21 @@ def absent_rows(verdict: Verdict, group: int | None) -> list[dict[str, Any]]:
         for one in verdict.absent
     )
     return [{k: v for k, v in row.items() if v is not None} for row in rows]
+
+
+def without_default_tags(row: Row) -> dict[str, Any]:
+    tags, defaults = row.get("Tags", {}), Tags().model_dump()
+    # `nofailover: false` overrides a priority of 0, and `nosync: false` likewise.
+    overrides = {"nofailover": "failover_priority", "nosync": "sync_priority"}
+    shown = {
+        name: value
+        for name, value in tags.items()
+        if name not in defaults
+        or value != defaults[name]
+        or tags.get(overrides.get(name), 1) != 1
+    }
+    others = {key: value for key, value in row.items() if key != "Tags"}
+    return others | ({"Tags": shown} if shown else {})
 
 
 def _row(

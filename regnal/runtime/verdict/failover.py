@@ -11,6 +11,7 @@ from regnal.actors.shared.failover_forecast import (
     forecast_failover,
     would_block_commits,
 )
+from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView, KnownMember
 from regnal.messages.frozen import replace
 from regnal.messages.settings import Settings
@@ -56,6 +57,7 @@ def leader_loss(
         _write_blocker(observed)
         or _full_disks(view, forecast)
         or find_host_problem(view, forecast.successor, lost, observed)
+        or _unverified_lag(view, settings, forecast.successor, observed)
     )
     is_doubt = problem is not None and problem.severity == "note"
     loss = LeaderLoss(
@@ -175,6 +177,22 @@ def _stalled_replay(view: ClusterView, forecast: FailoverForecast) -> Iterator[F
             f"a failover would take longer, because replay has stalled on {forecast.successor}",
             "end the query that blocks it, or lower max_standby_streaming_delay",
         )
+
+
+def _unverified_lag(
+    view: ClusterView, settings: Settings, successor: MemberName, observed: Observations
+) -> Finding | None:
+    """Patroni does not publish its lag, and its key may only be older than `status`."""
+    member, status = view.member(successor), view.status
+    if observed.responses or member is None or member.runs_regnal or status is None:
+        return None
+    limit = settings.maximum_lag_on_failover
+    if settings.is_synchronous or status.optime - member.position <= limit:
+        return None
+    text = f"{successor} may lag by more than maximum_lag_on_failover"
+    return Finding(
+        "SUCCESSOR_MAY_LAG", "note", CLUSTER, text, "watch its lag in regnalctl list"
+    )
 
 
 def _write_blocker(observed: Observations) -> Finding | None:

@@ -121,7 +121,8 @@ class LeaderLoss:
         loss = (
             "data loss possible" if self.loss == "possible" else "no data loss expected"
         )
-        return f"failover after {delay}; {loss}"
+        doubt = f"; in doubt: {self.doubt.text}" if self.doubt else ""
+        return f"failover after {delay}; {loss}{doubt}"
 
 
 @frozen

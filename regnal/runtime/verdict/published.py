@@ -19,7 +19,7 @@ def _published_status(member: MemberView, view: ClusterView) -> PeerStatus:
         optime = view.status.optime if view.status else 0
         if view.sync and view.sync.lists(member.name):
             position = max(optime, *(one.position or 0 for one in view.members))
-        elif member.runs_regnal:
+        else:
             position = max(optime, position)
     return PeerStatus(
         name=member.name,

@@ -280,3 +280,17 @@ def test_site_column_precedes_the_member_column(tmp_path: Path) -> None:
     head, *rows = ctl("list", "-f", "tsv").stdout.splitlines()
     assert head.split("\t")[:3] == ["Cluster", "Site", "Member"]
     assert [row.split("\t")[1] for row in rows] == ["east"] + [""] * (len(rows) - 1)
+
+
+@pytest.mark.parametrize(
+    ("tags", "is_shown"),
+    [
+        ({"nofailover": False, "failover_priority": 1}, False),
+        ({"nofailover": False, "failover_priority": 0}, True),
+        ({"nofailover": True}, True),
+    ],
+)
+def test_only_patronictl_shows_tags_with_their_default_value(tmp_path, tags, is_shown):
+    ctl = Ctl(tmp_path, dcs_with({"n1": None, "n2": None}, n1={"tags": tags}))
+    assert ("nofailover" in ctl("list").stdout) == is_shown
+    assert "nofailover" in ctl("list", program="patronictl").stdout

@@ -181,3 +181,12 @@ def test_only_regnalctl_lists_an_absent_member(tmp_path):
     peer = ctl("list", program="patronictl")
     assert (peer.stdout, ctl("list", "-f", "json").stdout) == before
     assert peer.stderr == ""
+
+
+def test_the_key_of_a_patroni_replica_proves_no_lag():
+    view = cluster_view(
+        leader(), standby("pg2", lag=1 << 24, hlc=None, api_url=url(2), conn_url=None)
+    )
+    verdict = judge_cluster(view, settings(), Observations(0))
+    assert verdict.level == "safe"
+    assert "in doubt: pg2 may lag" in str(verdict.leader_loss)
