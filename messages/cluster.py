@@ -136,6 +136,9 @@ class MemberView(Value):
     that any failover would lose (Regnal extension).
     """
 
+    local_commits: bool = False
+    """True if a setting of this primary lets commits wait for no standby (Regnal extension)."""
+
     risks: tuple[MemberRisk, ...] = ()
     """The results of the member's periodic checks (Regnal extension)."""
 

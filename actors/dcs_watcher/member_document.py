@@ -18,6 +18,7 @@ TIMELINE_START_PROTOCOL = 4
 """First protocol version whose primaries publish `timeline_start`."""
 
 TROUBLE_CODE_PROTOCOL = 5
+LOCAL_COMMITS_PROTOCOL = 6
 
 
 def build_member_content(own: MemberStatus) -> dict[str, Any]:
@@ -51,6 +52,8 @@ def build_member_content(own: MemberStatus) -> dict[str, Any]:
     names = status.synchronous_standby_names
     if settings.is_synchronous and own.role == "primary" and names is not None:
         content["synchronous_standby_names"] = names
+    if settings.protocol >= LOCAL_COMMITS_PROTOCOL and _has_local_commits(status):
+        content["local_commits"] = True
     sync = own.cluster.sync if own.cluster else None
     is_voting = settings.synchronous_mode == "quorum" or (sync and sync.quorum > 0)
     if settings.protocol and is_voting and own.cluster:
@@ -109,6 +112,14 @@ def compact_json(content: dict[str, Any]) -> JsonText:
 def without_positions(content: dict[str, Any]) -> dict[str, Any]:
     """Return the content without the LSNs. A change in the rest is published at once."""
     return {key: value for key, value in content.items() if key not in _POSITION_KEYS}
+
+
+def _has_local_commits(status: PostgresStatus) -> bool:
+    """The settings are known only while the primary has a synchronous standby."""
+    is_known = status.is_primary and any(
+        one.sync_state != "async" for one in status.senders
+    )
+    return is_known and status.allows_local_commits
 
 
 def _check_results(checks: RisksChecked | None) -> dict[str, Any]:

@@ -128,8 +128,17 @@ def are_commits_remote(view: ClusterView, settings: Settings) -> bool:
     """Return True if commits wait for a standby outside the leader's site."""
     return (
         settings.is_synchronous
-        and settings.synchronous_commit not in UNCONFIRMED_COMMIT_LEVELS
+        and _do_commits_wait(view, settings)
         and commits_leave_site(view)
+    )
+
+
+def _do_commits_wait(view: ClusterView, settings: Settings) -> bool:
+    """Return False if `synchronous_commit` is known to be lower anywhere but in a session."""
+    leader = view.leader_member
+    is_lowered = leader is not None and leader.local_commits
+    return (
+        not is_lowered and settings.synchronous_commit not in UNCONFIRMED_COMMIT_LEVELS
     )
 
 
@@ -221,7 +230,7 @@ def forecast_failover(
         takeover_after=_takeover_delay(successor, others, view, settings),
         keeps_commits=sync is not None
         and sync.leader == leader
-        and settings.synchronous_commit not in UNCONFIRMED_COMMIT_LEVELS,
+        and _do_commits_wait(view, settings),
         missing_wal=_missing_wal(by_name.get(leader), successor),
         replay_backlog=_replay_backlog(successor),
     )

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from regnal.bridges.checks.certificates import CertificateUse, check_certificates
 from regnal.bridges.checks.disks import check_disk_space
 from regnal.bridges.checks.server import ServerChecks
+from regnal.bridges.checks.unarchived_wal import check_unarchived_wal
 from regnal.bridges.interface import Emitter
 from regnal.bridges.postgres.pgdata.data_directory import linked_directories
 from regnal.bridges.postgres.server.connections import SessionFailed, StatementFailed
@@ -119,7 +120,7 @@ class ChecksBridge(PeriodicCheck):
                 checks.check_transaction_ids()
             if is_due:
                 checks.check_installation()
-        except (SessionFailed, StatementFailed) as error:
+        except (SessionFailed, StatementFailed, UnicodeDecodeError) as error:
             logger.debug("Could not check PostgreSQL: %s", error)
             self._schedule(RETRY_INTERVAL)
 
@@ -128,5 +129,6 @@ class ChecksBridge(PeriodicCheck):
         uses = (*self._certificates, *self._server_checks.certificates())
         certificates, valid_for = check_certificates(uses, time.time())
         disks = check_disk_space((options.data_dir, *linked_directories(options)))
-        self._host_risks = (*disks, *certificates)
-        self._schedule(valid_for)
+        unarchived = tuple(check_unarchived_wal(options.data_dir))
+        self._host_risks = (*disks, *certificates, *unarchived)
+        self._schedule(min(valid_for, RETRY_INTERVAL) if unarchived else valid_for)

@@ -26,8 +26,9 @@ MAX_DATABASES = 20
 """Number of databases that one round logs in to. The next round continues with the others."""
 
 DATABASES_QUERY = """
-SELECT datname FROM pg_database
+SELECT encode(replace(datname, chr(92), repeat(chr(92), 2))::bytea, 'hex') FROM pg_database
  WHERE datallowconn AND NOT datistemplate AND datconnlimit <> -2 ORDER BY 1"""
+"""A name has the encoding of the database in which it was given, so it is read as bytes."""
 
 
 @frozen
@@ -99,7 +100,7 @@ class ServerChecks:
             path = libraries.read_library_path(
                 queries, settings, self._server.options.data_dir
             )
-            names = [name for (name,) in queries.rows(DATABASES_QUERY)]
+            names = list(_database_names(queries))
         self._start_risks = (
             *libraries.check_preloaded(settings, path),
             *check_huge_pages(settings),
@@ -132,3 +133,9 @@ class ServerChecks:
             yield Queries(session, TIMEOUT, self._cancel)
         finally:
             session.close()
+
+
+def _database_names(queries: Queries) -> Iterator[str]:
+    for (digits,) in queries.rows(DATABASES_QUERY):
+        with suppress(UnicodeDecodeError):
+            yield bytes.fromhex(digits).decode()

@@ -58,6 +58,7 @@ def parse_member(name: MemberName, text: str) -> MemberView:
         trouble=as_text(data.get("trouble")),
         trouble_code=as_text(data.get("trouble_code")),
         slots_at_risk=_slots_at_risk(data.get("slots_at_risk")),
+        local_commits=as_bool(data.get("local_commits")),
         risks=_risks(data.get("risks")),
         other_collations=as_text(data.get("other_collations")),
         citus_problems=_texts(data.get("citus_problems")),

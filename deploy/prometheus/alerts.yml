@@ -132,6 +132,8 @@ groups:
       - alert: NoSynchronousStandby
         expr: >-
           max by (scope, citus_group) (regnal_cluster_finding{code="TOO_FEW_SYNCHRONOUS_STANDBYS"})
+          or (sum by (scope, citus_group) (patroni_sync_standby + patroni_quorum_standby) == 0
+          and max_over_time(sum by (scope, citus_group) (patroni_sync_standby + patroni_quorum_standby)[6h:1m]) > 0)
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -176,7 +178,7 @@ groups:
   - name: postgresql-left-behind
     rules:
       - alert: AutomaticFailoverIsOff
-        expr: max by (scope, citus_group) (regnal_cluster_finding{code="PAUSED"})
+        expr: max by (scope, citus_group) (patroni_is_paused) == 1
         for: 4h
         labels: {severity: warning}
         annotations:

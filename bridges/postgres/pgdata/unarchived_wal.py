@@ -60,6 +60,16 @@ def keep_ready_files(data_dir: Path, cancel: CancelToken) -> Path:
     return kept
 
 
+def release_open_file(file: Path) -> None:
+    """Replace the file with a copy, so that a program that still reads it is not affected when a
+    rewind or the server overwrites it. Raises OSError.
+    """
+    copy = file.with_name(f"{file.name}.copy")
+    _copy_durably(file, copy)
+    copy.replace(file)
+    sync_directory(file.parent)
+
+
 def remove_archived_copies(kept: Path) -> None:
     """Remove the copies that are marked as archived, and empty directories. Raises OSError."""
     for marker in (kept / STATUS_DIRECTORY).glob("*.done"):
@@ -78,9 +88,13 @@ def _copy(file: Path, kept: Path) -> None:
             raise OSError(errno.EEXIST, os.strerror(errno.EEXIST), str(copy))
         return
     marker.with_suffix(".done").unlink(missing_ok=True)
-    shutil.copy(file, copy)
-    with copy.open("rb") as written:
-        os.fsync(written.fileno())
+    _copy_durably(file, copy)
     sync_directory(kept)
     marker.touch(OWNER_ONLY)
     sync_directory(marker.parent)
+
+
+def _copy_durably(file: Path, copy: Path) -> None:
+    shutil.copy(file, copy)
+    with copy.open("rb") as written:
+        os.fsync(written.fileno())

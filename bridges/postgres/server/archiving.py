@@ -5,9 +5,12 @@ would otherwise lose it (P-RWD-07). WAL that a rewind needs is fetched from the 
 (RWD-14).
 """
 
+import contextlib
 import logging
 import re
 import time
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 from regnal.bridges.host.files import path_exists
@@ -19,6 +22,7 @@ from regnal.bridges.postgres.pgdata.unarchived_wal import (
     STATUS_DIRECTORY,
     keep_ready_files,
     ready_markers,
+    release_open_file,
     remove_archived_copies,
 )
 from regnal.bridges.postgres.pgdata.wal import segment_name, wal_directory
@@ -29,6 +33,7 @@ from regnal.bridges.postgres.process.run import (
     find_binary,
     run_program,
 )
+from regnal.bridges.postgres.server.archive_call import ArchiveCall, has_running_call
 from regnal.bridges.postgres.server.postmaster import config_file
 from regnal.bridges.postgres.server.recovery_files import read_recovery_conf
 from regnal.messages.base import Seconds
@@ -170,20 +175,61 @@ def archive_ready_files(options: PostgresOptions, cancel: CancelToken) -> bool:
 def _archive_or_keep(
     options: PostgresOptions, command: str, cancel: CancelToken
 ) -> bool:
-    if "%p" in command:  # Any other command cannot archive a copy.
-        if _archive_ready(options, command, cancel, timeout=SILENCE_TIMEOUT):
-            return True
+    wal = wal_directory(options.data_dir)
+    for marker in ready_markers(wal):
+        name = marker.stem
+        expanded = expand(command, {"p": f"{wal.name}/{name}", "f": name})
+        call = ArchiveCall(
+            partial(_run, options, "archive_command", expanded, timeout=FILE_TIMEOUT)
+        )
+        with cancel.waiting_for(because("SLOW_ARCHIVE", parameter="archive_command")):
+            # A command without %p cannot archive a copy.
+            is_slow = "%p" in command and not call.ends_within(SILENCE_TIMEOUT, cancel)
+            if is_slow and _keep_for_later(options, call, marker, cancel):
+                return True
+            call.ends_within(FILE_TIMEOUT, cancel)
         try:
-            kept = keep_ready_files(options.data_dir, cancel)
-        except OSError as error:
-            logger.warning("Could not copy the unarchived WAL files: %s.", error)
-        else:
-            logger.warning(
-                "The unarchived WAL files are kept in %s until the archive responds.",
-                kept,
-            )
-            return True
-    return _archive_ready(options, command, cancel)
+            if not _mark_if_archived(marker, call.exit_status):
+                break
+        except ProgramTimeout:
+            return False
+    return True
+
+
+def _keep_for_later(
+    options: PostgresOptions, call: ArchiveCall, marker: Path, cancel: CancelToken
+) -> bool:
+    """Copy the unarchived files, and leave the call for `marker` running."""
+    try:
+        kept = keep_ready_files(options.data_dir, cancel)
+        release_open_file(wal_directory(options.data_dir) / marker.stem)
+        call.continue_for(kept / STATUS_DIRECTORY / marker.name)
+    except OSError as error:
+        logger.warning("Could not copy the unarchived WAL files: %s.", error)
+        return False
+    logger.warning(
+        "The unarchived WAL files are kept in %s until the archive responds.", kept
+    )
+    return True
+
+
+def _mark_if_archived(marker: Path, exit_status: Callable[[], int]) -> bool:
+    """Return False if the command has failed. Raises ProgramTimeout and Cancelled."""
+    try:
+        status = exit_status()
+    except OperationError as error:
+        logger.warning("%s was not archived: %s.", marker.stem, error)
+        if isinstance(error, ProgramTimeout):
+            raise
+        return False
+    if status != 0:
+        logger.warning("%s was not archived: archive_command failed.", marker.stem)
+        return False
+    with contextlib.suppress(
+        FileNotFoundError
+    ):  # the file was marked when it was copied
+        marker.rename(marker.with_suffix(".done"))
+    return True
 
 
 def archive_kept_files(
@@ -191,9 +237,13 @@ def archive_kept_files(
 ) -> None:
     """Archive and remove the copies in the directory `kept`. Raises OSError and Cancelled."""
     command = _archive_command(options, cancel)
-    if command is None or "%p" not in command:
+    if (
+        command is None
+        or "%p" not in command
+        or has_running_call(kept / STATUS_DIRECTORY)
+    ):
         return
-    _archive_ready(options, command, cancel, kept=kept)
+    _archive_ready(options, command, cancel, kept)
     remove_archived_copies(kept)
     if not ready_markers(kept):
         logger.info("Archived the WAL files that were kept in %s.", kept)
@@ -243,29 +293,24 @@ def _archive_ready(
     options: PostgresOptions,
     command: str,
     cancel: CancelToken,
-    *,
     kept: Path | None = None,
-    timeout: Seconds = FILE_TIMEOUT,
-) -> bool:
-    """Archive the ready files in pg_wal, or else in `kept`, until one fails. Return False if
-    the command has timed out.
-    """
+) -> None:
+    """Archive the ready files in pg_wal, or else in `kept`, until one fails."""
     wal = wal_directory(options.data_dir)
     for marker in ready_markers(kept or wal):
-        name = marker.stem
-        values = {"p": f"{kept or wal.name}/{name}", "f": name}
-        try:
-            status = _run(
-                options, "archive_command", expand(command, values), cancel, timeout
-            )
-        except OperationError as error:
-            logger.warning("%s was not archived: %s.", name, error)
-            return not isinstance(error, ProgramTimeout)
-        if status != 0:
-            logger.warning("%s was not archived: archive_command failed.", name)
-            break
-        marker.rename(marker.with_suffix(".done"))
-    return True
+        values = {"p": f"{kept or wal.name}/{marker.stem}", "f": marker.stem}
+        run = partial(
+            _run,
+            options,
+            "archive_command",
+            expand(command, values),
+            cancel,
+            FILE_TIMEOUT,
+        )
+        with contextlib.suppress(ProgramTimeout):
+            if _mark_if_archived(marker, run):
+                continue
+        return
 
 
 def is_in_archive(

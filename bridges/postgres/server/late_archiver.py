@@ -2,9 +2,10 @@
 
 import logging
 
+from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.pgdata.unarchived_wal import (
-    ready_markers,
+    STATUS_DIRECTORY,
     unarchived_directory,
 )
 from regnal.bridges.postgres.server.archiving import archive_kept_files
@@ -12,8 +13,7 @@ from regnal.bridges.postgres.server.periodic_check import PeriodicCheck
 from regnal.bridges.postgres.server.shared_state import LocalServer
 from regnal.messages.base import Seconds
 
-RETRY_INTERVAL: Seconds = 60.0
-"""The same as that of PostgreSQL's archiver."""
+RETRY_INTERVAL: Seconds = 15.0
 
 IDLE_INTERVAL: Seconds = 86400.0
 
@@ -44,7 +44,7 @@ class LateArchiver(PeriodicCheck):
         options = self._server.options
         try:
             kept = unarchived_directory(options.data_dir)
-            self._has_files = bool(ready_markers(kept))
+            self._has_files = path_exists(kept / STATUS_DIRECTORY)
             if self._has_files and self._server.postmaster() is not None:
                 archive_kept_files(options, kept, self._cancel)
         except (OSError, OperationError) as error:

@@ -3,16 +3,11 @@ become the one that archives WAL.
 """
 
 from collections.abc import Iterator
-from contextlib import suppress
 from pathlib import Path
 
 from regnal.bridges.backups.detect import detect_repository
 from regnal.bridges.backups.interface import BackupToolFailed
 from regnal.bridges.postgres.pgdata.linked_directories import read_system_identifier
-from regnal.bridges.postgres.pgdata.unarchived_wal import (
-    ready_markers,
-    unarchived_directory,
-)
 from regnal.bridges.postgres.restore.owner import command_runner, owner_of
 from regnal.cli.doctor.findings import DoctorFinding
 from regnal.configuration.backups import configured_backup_location, local_ssh_address
@@ -22,19 +17,6 @@ from regnal.messages.masking import masked_text
 
 TOOL_TIMEOUT: Seconds = 15.0
 """Timeout for listing the backups. ssh alone would wait two minutes for a silent host."""
-
-
-def check_unarchived_wal(data: Path) -> Iterator[DoctorFinding]:
-    """Warn about WAL files that the daemon has kept, and has not been able to archive yet."""
-    with suppress(OSError):  # reported by the configuration check
-        kept = unarchived_directory(data)
-        if markers := ready_markers(kept):
-            yield DoctorFinding(
-                "warning",
-                "backups",
-                f"the archive lacks the WAL files in {kept}, starting with {markers[0].stem}",
-                "make archive_command work on this host; the daemon then archives them",
-            )
 
 
 def check_backups(

@@ -25,7 +25,7 @@ from regnal.cli.configuration_argument import configuration_argument
 from regnal.cli.ctl.dcs_client import ClusterDCSClient
 from regnal.cli.ctl.dcs_connect import open_cluster_dcs
 from regnal.cli.doctor import host as doctor_host
-from regnal.cli.doctor.backups import check_backups, check_unarchived_wal
+from regnal.cli.doctor.backups import check_backups
 from regnal.cli.doctor.citus import check_groups, check_library
 from regnal.cli.doctor.cluster import (
     check_cluster,
@@ -172,7 +172,6 @@ def _check_journal(effective: EffectiveConfiguration) -> Iterator[DoctorFinding]
 def _check_data(
     options: PostgresOptions, effective: EffectiveConfiguration
 ) -> Iterator[DoctorFinding]:
-    yield from check_unarchived_wal(options.data_dir)
     if (options.data_dir / "PG_VERSION").exists():
         data = read_control_data(options)
         if data is not None:

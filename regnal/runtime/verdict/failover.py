@@ -148,7 +148,10 @@ def _no_successor(view: ClusterView, forecast: FailoverForecast, why: str) -> Fi
         remedy = "see docs/troubleshoot.md for why no member is promoted"
     else:
         text = "no replica is currently eligible for failover"
-        reasons = [str(one.verdict) for one in forecast.candidates]
+        own = {
+            m.name: f"{m.name}: {m.no_failover}" for m in view.members if m.no_failover
+        }
+        reasons = [own.get(one.member, str(one.verdict)) for one in forecast.candidates]
         remedy = (
             f"resolve one of these: {'; '.join(reasons)}"
             if len(view.members) > 1

@@ -22,7 +22,7 @@ def judge_cluster(
 ) -> Verdict:
     """Return the verdict. `settings.ttl` is the longest time that the leader's lease lasts."""
     absent = members.absent_members(view, settings)
-    problems = member_problems(view, settings, observed.now)
+    problems = member_problems(view, observed.now)
     loss = failover.leader_loss(view, settings, observed, absent)
     takeover = failover.takeover_status(view, settings, loss)
     findings = [

@@ -8,8 +8,6 @@ from regnal.bridges.error_text import without_errno
 from regnal.journal.hlc import parse_hlc
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView, MemberView
-from regnal.messages.settings import Settings
-from regnal.runtime.verdict.writes import may_block_commits
 
 STREAMING_GRACE_PERIOD: Seconds = 10.0
 """Grace period for a standby to start streaming after a state change, such as a
@@ -17,22 +15,13 @@ switchover.
 """
 
 
-def member_problems(
-    view: ClusterView, settings: Settings, now: float
-) -> dict[MemberName, str]:
+def member_problems(view: ClusterView, now: float) -> dict[MemberName, str]:
     """Return the description of each member's problem. `now` is the Unix time."""
-    problems = {
+    return {
         one.name: problem
         for one in view.members
         if (problem := member_problem(view, one, now))
     }
-    if view.leader_name and may_block_commits(view, settings):
-        problems.setdefault(
-            view.leader_name,
-            "commits are probably blocked, because no synchronous standby is running "
-            "(synchronous_mode_strict)",
-        )
-    return problems
 
 
 def member_problem(cluster: ClusterView, member: MemberView, now: float) -> str | None:

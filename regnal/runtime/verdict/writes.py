@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 from typing import Literal
 
+from regnal.actors.shared.upstreams import configured_upstream
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.settings import Settings
 from regnal.runtime.verdict.model import CLUSTER, Finding, Responses
@@ -62,6 +63,8 @@ def write_findings(
         yield Finding("NO_WRITES", "critical", name, text, remedy, stops_writes=True)
     elif writes == "unknown" or not leader.is_running:
         text = "is the leader, but writes may fail"
+        if may_block_commits(view, settings):
+            text = "commits are probably blocked, because no synchronous standby is running (synchronous_mode_strict)"
         if writes == "standby":
             text = f"is the standby leader, but its PostgreSQL is not available ({leader.state})"
         yield Finding("LEADER_IN_DOUBT", "critical", name, text, "see its log")
@@ -79,7 +82,10 @@ def _synchronous_findings(view: ClusterView, settings: Settings) -> Iterator[Fin
         settings.synchronous_mode_strict,
     )
     available = sum(
-        one.name != view.leader_name and one.tags.may_be_synchronous and one.is_running
+        one.name != view.leader_name
+        and one.tags.may_be_synchronous
+        and one.is_running
+        and configured_upstream(view, one) in (None, view.leader_name)
         for one in view.members
     )
     counted = (

@@ -92,6 +92,18 @@ def test_later_rounds_visit_the_remaining_databases(primary, checks, monkeypatch
     assert find_risks(checks) == {}
 
 
+def test_database_name_in_another_encoding_is_skipped(primary, checks):
+    run_in(
+        primary,
+        "postgres",
+        "CREATE DATABASE plain ENCODING 'SQL_ASCII' LOCALE 'C' TEMPLATE template0",
+    )
+    with closing(connect(primary.options, "plain")) as session:
+        session.set_client_encoding("SQL_ASCII")
+        session.cursor().execute(b'CREATE DATABASE "caf\xe9"')
+    assert find_risks(checks) == {}
+
+
 def test_files_that_the_next_start_or_an_extension_needs_are_missed(primary, checks):
     sql(
         primary.options,

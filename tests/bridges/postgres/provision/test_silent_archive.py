@@ -4,12 +4,12 @@ from pathlib import Path
 
 import pytest
 
+from regnal.bridges.checks.unarchived_wal import check_unarchived_wal
 from regnal.bridges.postgres.pgdata.unarchived_wal import (
     keep_ready_files,
     ready_markers,
 )
 from regnal.bridges.postgres.process.run import CancelToken
-from regnal.cli.doctor.backups import check_unarchived_wal
 from regnal.messages.availability import OperationDelayed
 from regnal.messages.postgres import (
     CheckpointDone,
@@ -40,14 +40,19 @@ def test_former_primary_rejoins_while_the_archive_is_silent_and_archives_its_wal
     new_member: MemberFactory, sandbox: Path
 ) -> None:
     archive = sandbox / "archive"
-    wait = f"until test -d {archive} || ! test -d {sandbox}; do sleep 0.1; done"
+    archive.mkdir()
+    archive.chmod(0o777)
+    responds = sandbox / "responds"
+    wait = f"until test -d {responds} || ! test -d {sandbox}; do sleep 0.1; done"
+    # It stalls within a file, and refuses to replace one, like the command in PostgreSQL's manual.
+    slowly = f"dd bs=10 count=1 status=none; {wait}; cat"
     common = {"unix_socket_directories": str(sandbox), "wal_keep_size": "1GB"}
     primary = new_member.make(
         parameters={
             **common,
             "wal_keep_size": "16MB",
             "archive_mode": "on",
-            "archive_command": f"{wait}; cp %p {archive}/%f",
+            "archive_command": f"test ! -f {archive}/%f && {{ {slowly}; }} <%p >{archive}/%f",
         }
     )
     primary.do(START_PRIMARY, PostgresStarted)
@@ -60,6 +65,8 @@ def test_former_primary_rejoins_while_the_archive_is_silent_and_archives_its_wal
     for table in "abc":
         sql(primary.options, f"CREATE TABLE {table} ()", "SELECT pg_switch_wal()")
     primary.do(STOP_NOW, PostgresStopped)
+    for partial in archive.iterdir():  # that of the server's own archiver
+        partial.unlink()
     wal = primary.options.data_dir / "pg_wal"
     unarchived = {
         marker.stem: (wal / marker.stem).read_bytes()
@@ -79,7 +86,7 @@ def test_former_primary_rejoins_while_the_archive_is_silent_and_archives_its_wal
     (finding,) = check_unarchived_wal(primary.options.data_dir)
     assert min(unarchived) in finding.text
     (kept,) = sandbox.rglob("*.unarchived")
-    archive.mkdir()
+    responds.mkdir()
     primary.wait_until(lambda: not kept.exists())
     for name, content in unarchived.items():
         assert (archive / name).read_bytes() == content

@@ -190,3 +190,26 @@ def test_the_key_of_a_patroni_replica_proves_no_lag():
     verdict = judge_cluster(view, settings(), Observations(0))
     assert verdict.level == "safe"
     assert "in doubt: pg2 may lag" in str(verdict.leader_loss)
+
+
+def test_commits_that_wait_for_no_standby_can_be_lost():
+    assert judged(cluster(2, 3, local_commits=True)).leader_loss.loss == "possible"
+
+
+def test_a_cascading_standby_is_no_synchronous_one():
+    view = cluster_view(
+        leader(),
+        standby("pg2"),
+        standby("pg3", tags={"replicatefrom": "pg2"}),
+        sync=sync_key("pg2"),
+    )
+    fixed = FixedCluster(
+        view, settings(synchronous_mode="on", synchronous_node_count=2)
+    )
+    assert "TOO_FEW_SYNCHRONOUS_STANDBYS" in codes(fixed)
+
+
+def test_an_ineligible_standby_is_not_said_to_have_a_tag():
+    view = cluster_view(leader(), standby("pg2", no_failover="an incident is open"))
+    first, *_ = judged(FixedCluster(view)).findings
+    assert first.remedy == "resolve one of these: pg2: an incident is open"
