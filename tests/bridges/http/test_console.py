@@ -242,8 +242,9 @@ def test_strict_mode_without_a_standby_is_an_alarm_under_patroni(
     view = cluster_view(leader(hlc=None), sync=sync_key())
     with serving_cluster(FixedCluster(view, options)) as api:
         open_console(browser, api)
-        assert "writes may fail" in browser.text("#verdict.at_risk .critical")
-        assert "commits are probably blocked" in browser.text("#verdict ul")
+        assert "commits are probably blocked" in browser.text(
+            "#verdict.at_risk .critical"
+        )
 
 
 def test_actions_that_need_the_dcs_are_disabled_with_the_reason(

@@ -93,14 +93,18 @@ def test_later_rounds_visit_the_remaining_databases(primary, checks, monkeypatch
 
 
 def test_database_name_in_another_encoding_is_skipped(primary, checks):
+    name = "decode('636166e9', 'hex')::text"
     run_in(
         primary,
         "postgres",
-        "CREATE DATABASE plain ENCODING 'SQL_ASCII' LOCALE 'C' TEMPLATE template0",
+        "CREATE DATABASE plain",
+        "CREATE CAST (bytea AS text) WITHOUT FUNCTION",
     )
-    with closing(connect(primary.options, "plain")) as session:
-        session.set_client_encoding("SQL_ASCII")
-        session.cursor().execute(b'CREATE DATABASE "caf\xe9"')
+    run_in(
+        primary,
+        "postgres",
+        f"UPDATE pg_database SET datname = {name} WHERE datname = 'plain'",
+    )
     assert find_risks(checks) == {}
 
 

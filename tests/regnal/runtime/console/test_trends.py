@@ -126,7 +126,7 @@ def test_a_patroni_leader_in_strict_mode_needs_a_running_synchronous_standby(
     cluster = FixedCluster(cluster_view(*members, sync=sync_key(*listed)), options)
     details = cluster.console.details()
     assert details["writes"] == writes
-    assert ("pg1" in details["problems"]) == (writes == "unknown")
+    assert ("probably blocked" in str(details["verdict"])) == (writes == "unknown")
 
 
 def test_a_missing_leader_key_proves_nothing_in_failsafe_mode() -> None:
