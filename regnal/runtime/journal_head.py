@@ -20,6 +20,8 @@ undetected. Each report costs one DCS write and one coalesced observation on eve
 member.
 """
 
+FIRST_RETRY: Seconds = 1.0
+
 
 class JournalHeadReporter:
     """The bridge that emits `JournalKept` when the journal has a new last record (see
@@ -64,5 +66,7 @@ class JournalHeadReporter:
             if head is not None and head != last:
                 self._emitter.emit(JournalKept(head=str(head)))
                 last = head
-            if self._stopping.wait(self._interval):
+            # At the start, the first record may not be on disk yet.
+            delay = self._interval if last else min(self._interval, FIRST_RETRY)
+            if self._stopping.wait(delay):
                 return

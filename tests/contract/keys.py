@@ -28,8 +28,11 @@ REGNAL_ONLY_FIELDS = {
     "journal_head",
     "synchronous_standby_names",
     "term",
+    "roster",
+    "risks",
+    "local_commits",
 }
-"""Additional fields that Regnal members publish (tests/reference/wire-contract.md 2.1 and 2.3)."""
+"""Additional fields that Regnal members publish (tests/reference/wire-contract.md 2.1, 2.3 and 2.5)."""
 
 
 def etcd_v2(dcs: EtcdCluster) -> KeyReader:

@@ -6,9 +6,9 @@ queried. One on the host of a lost member counts as lost, and any other as runni
 
 from collections.abc import Collection
 from contextlib import suppress
+from ipaddress import ip_address
 from urllib.parse import urlsplit
 
-from regnal.bridges.http.auth import is_loopback
 from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView, KnownMember, MemberView
 from regnal.runtime.verdict.model import CLUSTER, Finding, Observations, Severity
@@ -106,4 +106,7 @@ def _hosts_of(member: Member) -> set[str]:
 
 
 def _normalize(host: str) -> str:
-    return LOCALHOST if is_loopback(host) else host.lower()
+    with suppress(ValueError):
+        if ip_address(host).is_loopback:
+            return LOCALHOST
+    return host.lower()
