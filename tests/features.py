@@ -19,7 +19,6 @@ PAGES_BY_TEST = {
     "applications/test_recipes.py": {
         "test_no_client_hangs_after_a_silent_loss_of_the_leader": "applications poolers",
         "test_long_queries_and_stalled_bulk_loads_continue": "applications",
-        "test_sessions_survive_a_stall_of_one_second": "applications",
         "test_sessions_survive_a_restart_of_the_leaders_daemon": "applications",
     },
     "faults/test_verdict.py": {

@@ -65,6 +65,7 @@ PARTS = (
     Part(
         "durations, one test at a time",
         "scenarios/test_poolers_and_takeovers.py faults/test_takeovers.py "
+        "applications/test_recipes.py::test_sessions_survive_a_stall_of_one_second "
         "replay/logs/test_large_logs.py",
         options=("-n0",),
     ),
