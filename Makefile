@@ -23,6 +23,8 @@ PART ?=
 PG_VERSIONS ?=
 # For soak: the duration.
 MINUTES ?= 30
+# For decisions: the commit whose decisions are recorded.
+BASE ?= HEAD
 # The daemons run as a user who cannot write bytecode, and would compile every module at each start.
 COMPILE = $(BIN)/python -m compileall -q actors bridges events journal messages regnal replay
 PYTEST = $(BIN)/python -m pytest -n $(WORKERS)
@@ -31,7 +33,7 @@ PYTEST = $(BIN)/python -m pytest -n $(WORKERS)
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help deb packages venv check docs lint lint-types lint-style format test test-features test-release soak compare coverage servers conformance lists demo bench clean
+.PHONY: help deb packages venv check docs lint lint-types lint-style format test test-features test-release soak decisions compare coverage servers conformance lists demo bench clean
 .PHONY: test-unit test-heavy test-servers test-extended test-slow test-faults test-fuzz test-pg-versions check-model release-servers
 
 help:  ## show this list
@@ -97,6 +99,9 @@ soak: venv  ## simulate all fault profiles with new seeds for MINUTES=30, and ch
 	$(BIN)/python -m tests.soak.campaign $(MINUTES)
 	$(BIN)/python -m tests.oracle $$(date +%s)000 200
 	$(BIN)/python -m tests.forecast $$(date +%s)000 500
+
+decisions: venv  ## replay simulated journals of BASE=HEAD with the working tree, and list what differs
+	$(BIN)/python -m tests.decisions $(BASE) $(ARGS)
 
 compare: servers  ## run the same faults against Regnal and Patroni (as root; 90 minutes; resumable)
 	$(BIN)/python -m tests.faults.comparison $(ARGS)

@@ -1,0 +1,1 @@
+"""Compare the decisions of the actors with those of an earlier commit."""
