@@ -83,7 +83,7 @@ def names_of(*rules: Rule[S]) -> frozenset[str]:
     return frozenset(rule.__name__ for rule in rules)
 
 
-def first_that_applies(rules: tuple[Rule[S], ...], state: S, now: Instant) -> Step[S]:
+def first_that_applies(rules: Iterable[Rule[S]], state: S, now: Instant) -> Step[S]:
     """Fire the first rule that applies. Later rules are not evaluated."""
     for rule in rules:
         result = rule(state, now)

@@ -72,9 +72,10 @@ def test_new_rule_needs_only_a_function_and_a_table_entry(copy):
     replica = copy / "actors/election/replica.py"
     replica.write_text(replica.read_text() + RULE)
     change(
-        copy / "actors/election/rules.py",
-        "    replica.keep_following,\n)",
-        "    replica.look_out_of_the_window,\n    replica.keep_following,\n)",
+        copy / "actors/election/situations.py",
+        "standby_cluster.compare_histories_with_the_remote,\n        replica.ignore",
+        "standby_cluster.compare_histories_with_the_remote,\n"
+        "        replica.look_out_of_the_window,\n        replica.ignore",
     )
 
     table = run(copy, "-m", "regnal", "rules")

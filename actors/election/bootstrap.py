@@ -29,6 +29,14 @@ from regnal.messages.reasons import because
 from regnal.messages.settings import Settings
 
 
+def is_creating_cluster(state: Election) -> bool:
+    """Return True if the DCS has no cluster, or this member has not finished creating it."""
+    assert state.cluster is not None
+    creation = state.creation
+    is_unfinished = creation.initialize != "no" or creation.unrecorded_end is not None
+    return state.cluster.initialize is None or is_unfinished
+
+
 @logged_as("trying to bootstrap a new cluster")
 def create_the_initialize_key(
     state: Election, now: Instant

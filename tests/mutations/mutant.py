@@ -4,12 +4,13 @@ The sources do not change. A patch replaces a name where the actors look it up: 
 in the table of `election`, or a function in the module that calls it.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import Any
 from unittest.mock import patch
 
+from regnal.actors.election import rules
 from regnal.actors.facts import Facts
 from regnal.replay.model_checker.bounds import ModelBounds
 from regnal.replay.model_checker.explore import InitialState
@@ -22,6 +23,19 @@ class Patch:
     where: Any
     name: str
     transform: Callable[[Any], Any]
+
+
+def with_rules(transform: Callable[[tuple[Any, ...]], Iterable[Any]]) -> Patch:
+    """Transform the election's list of rules, in every situation."""
+    return Patch(
+        rules, "rules_for", lambda listed: lambda state: transform(tuple(listed(state)))
+    )
+
+
+def without_rules(*removed: Any) -> Patch:
+    """Remove these rules from every table of the election."""
+    assert set(removed) <= set(rules.RULES)
+    return with_rules(lambda listed: (one for one in listed if one not in removed))
 
 
 def always(where: Any, name: str, value: Any) -> Patch:

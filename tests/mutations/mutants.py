@@ -14,7 +14,6 @@ from regnal.actors.election import detachment, promotion, ranking
 from regnal.actors.election import lease as election_lease
 from regnal.actors.election import race as election_race
 from regnal.actors.election import replica as election_replica
-from regnal.actors.election import rules as election
 from regnal.actors.election import startup as election_startup
 from regnal.actors.election import switchover as election_switchover
 from regnal.actors.election import update as election_update
@@ -46,7 +45,14 @@ from regnal.messages.operations import BecomePrimary, FollowLeader
 from regnal.messages.reasons import because
 from regnal.replay.model_checker import postgres as model_postgres
 from regnal.replay.model_checker.bounds import ModelBounds
-from tests.mutations.mutant import WITHOUT_RECORD, Mutant, Patch, always
+from tests.mutations.mutant import (
+    WITHOUT_RECORD,
+    Mutant,
+    Patch,
+    always,
+    with_rules,
+    without_rules,
+)
 
 Rule = Callable[[Election, Instant], RuleResult[Election] | None]
 ASYNCHRONOUS = ModelBounds(reorderings=0, writes=0, repairs=())
@@ -64,23 +70,10 @@ def _only(
     return replace(bounds, kinds=kinds, faults=faults, **others)
 
 
-def _without(*rules: Rule) -> Patch:
-    """Remove these rules from the election table."""
-    names = [rule.__name__ for rule in rules]
-
-    def transform(table: tuple[Rule, ...]) -> tuple[Rule, ...]:
-        return tuple(rule for rule in table if rule.__name__ not in names)
-
-    return Patch(election, "RULES", transform)
-
-
 def _instead(rule: Rule, other: Rule) -> Patch:
     """Replace `rule` with `other` in the election table."""
 
-    def transform(table: tuple[Rule, ...]) -> tuple[Rule, ...]:
-        return tuple(other if r.__name__ == rule.__name__ else r for r in table)
-
-    return Patch(election, "RULES", transform)
+    return with_rules(lambda listed: (other if one is rule else one for one in listed))
 
 
 def _property(where: Any, name: str, value: Callable[[Any], Any]) -> Patch:
@@ -378,7 +371,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         "renew after the deadline and not step down",
-        (_without(election_lease.step_down_before_the_lease_ends),),
+        (without_rules(election_lease.step_down_before_the_lease_ends),),
         _only(ASYNCHRONOUS, "cut_from_store"),
     ),
     Mutant(
@@ -387,7 +380,7 @@ MUTANTS: tuple[Mutant, ...] = (
             always(postmaster.PostmasterPids, "is_stale_exit", False),
             # This rule would mask the mutant: during the DCS read, PostgreSQL is seen
             # running.
-            _without(election_dcs_refresh.read_the_store_before_a_start),
+            without_rules(election_dcs_refresh.read_the_store_before_a_start),
         ),
         _only(
             ASYNCHRONOUS,
@@ -402,7 +395,7 @@ MUTANTS: tuple[Mutant, ...] = (
         "start as primary after a crash without the lease",
         (
             _instead(
-                election_startup.start_the_primary_again,
+                election_startup.stay_down_until_another_leads,
                 _start_again_without_the_lease,
             ),
             WITHOUT_RECORD,
@@ -453,7 +446,7 @@ MUTANTS: tuple[Mutant, ...] = (
     ),
     Mutant(
         "race for the lease while a primary is running",
-        (_without(election_race.stand_back_for_a_running_primary),),
+        (without_rules(election_race.stand_back_for_a_running_primary),),
         _only(ASYNCHRONOUS, "delete_leader_key", "slow_watch", faults=2),
     ),
     Mutant(
@@ -489,7 +482,7 @@ MUTANTS: tuple[Mutant, ...] = (
         "forget the sync key in the race",
         (
             always(candidates, "_sync_allows", True),
-            _without(promotion.claim_the_sync_key),
+            without_rules(promotion.claim_the_sync_key),
             always(promotion, "_is_claim_confirmed", True),
             WITHOUT_RECORD,
         ),
@@ -509,7 +502,7 @@ MUTANTS: tuple[Mutant, ...] = (
     Mutant(
         "promote without claiming the sync key",
         (
-            _without(promotion.claim_the_sync_key),
+            without_rules(promotion.claim_the_sync_key),
             always(promotion, "_is_claim_confirmed", True),
             WITHOUT_RECORD,
         ),
@@ -588,7 +581,7 @@ LIVENESS: tuple[Mutant, ...] = (
     Mutant(
         "never race for a free lease",
         (
-            _without(
+            without_rules(
                 election_race.acquire_as_the_best_candidate,
                 election_race.acquire_as_the_next_candidate,
             ),
@@ -599,7 +592,7 @@ LIVENESS: tuple[Mutant, ...] = (
     ),
     Mutant(
         "never start a stopped standby",
-        (_without(election_startup.start_as_standby),),
+        (without_rules(election_startup.start_as_standby),),
         _only(ASYNCHRONOUS, faults=0),
         initial_state="leaderless",
         recovers=True,
@@ -607,7 +600,7 @@ LIVENESS: tuple[Mutant, ...] = (
     Mutant(
         "never follow another leader",
         (
-            _without(
+            without_rules(
                 election_replica.follow_the_leader,
                 election_replica.compare_histories_of_a_standby_that_does_not_stream,
             ),
@@ -632,7 +625,7 @@ LIVENESS: tuple[Mutant, ...] = (
     ),
     Mutant(
         "never clone a member without data",
-        (_without(election_bootstrap.clone_this_member),),
+        (without_rules(election_bootstrap.clone_this_member),),
         _only(ASYNCHRONOUS, faults=0),
         initial_state="empty",
         recovers=True,

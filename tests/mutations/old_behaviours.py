@@ -12,7 +12,6 @@ from regnal.actors.election import (
     hung_postgres,
     lease,
     lease_renewal,
-    rules,
     update_cluster,
     wait_for_candidates,
 )
@@ -36,7 +35,7 @@ from regnal.replay.simulation.stale_state_faults import (
 )
 from regnal.replay.simulation.targeted_faults import FaultScenario, shift_faults
 from tests.mutations import term_mutants
-from tests.mutations.mutant import WITHOUT_RECORD, Patch
+from tests.mutations.mutant import WITHOUT_RECORD, Patch, without_rules
 from tests.mutations.mutants import report_replayed_lsn_only
 from tests.mutations.runs import NAMES
 
@@ -75,15 +74,6 @@ def _leader_key_ends_with_the_session(end_session: Any) -> Any:
         end_session(dcs, member)
 
     return ended
-
-
-def _without(*left_out: Any) -> Patch:
-    """Remove these rules from the election table."""
-
-    def transform(rules: Any) -> Any:
-        return tuple(rule for rule in rules if rule not in left_out)
-
-    return Patch(rules, "RULES", transform)
 
 
 def _compare_timeline_ids_only(compare: Any) -> Any:
@@ -129,7 +119,7 @@ OLD_BEHAVIOURS: tuple[OldBehavior, ...] = (
     ),
     OldBehavior(
         "ignore members whose PostgreSQL is still starting",
-        (_without(wait_for_candidates.wait_for_members_that_may_have_more),),
+        (without_rules(wait_for_candidates.wait_for_members_that_may_have_more),),
         all_stop_in_a_pause,
         ("off",),
     ),
@@ -142,7 +132,7 @@ OLD_BEHAVIOURS: tuple[OldBehavior, ...] = (
     OldBehavior(
         "trust a leader key restored from a backup",
         (
-            _without(
+            without_rules(
                 foreign.ask_whether_another_has_led,
                 foreign.let_go_of_a_key_that_is_no_right,
             ),
@@ -177,7 +167,7 @@ OLD_BEHAVIOURS: tuple[OldBehavior, ...] = (
         "keep the leader key after stepping down while the DCS is reachable",
         (
             Patch(lease_renewal, "_release_expired_lease", _keep_the_key),
-            _without(
+            without_rules(
                 lease.let_an_ended_lease_go, foreign.let_go_of_a_key_that_is_no_right
             ),
         ),
@@ -201,7 +191,7 @@ OLD_BEHAVIOURS: tuple[OldBehavior, ...] = (
     ),
     OldBehavior(
         "keep an unresponsive primary",
-        (_without(hung_postgres.replace_a_server_that_nobody_can_use),),
+        (without_rules(hung_postgres.replace_a_server_that_nobody_can_use),),
         the_leader_hangs,
         ("off",),
         "liveness",

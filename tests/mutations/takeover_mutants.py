@@ -31,7 +31,7 @@ from regnal.replay.model_checker.bounds import ModelBounds
 from regnal.replay.model_checker.postgres import ModelServer
 from regnal.replay.model_checker.scenarios import TAKEOVER, TAKEOVER_FROM_ALL
 from regnal.replay.model_checker.transition import PendingTransition
-from tests.mutations.mutant import WITHOUT_RECORD, Mutant, Patch, always
+from tests.mutations.mutant import WITHOUT_RECORD, Mutant, Patch, always, without_rules
 
 REACHED: Any = ("reach store", "reach peer")
 
@@ -226,10 +226,6 @@ def _first_without_the_guard(table: tuple[Any, ...]) -> tuple[Any, ...]:
     return tuple(changed.get(rule, rule) for rule in table)
 
 
-def _without(where: Any, rule: Any) -> Patch:
-    return Patch(where, "RULES", lambda table: tuple(r for r in table if r is not rule))
-
-
 NO_DEADLINE = Patch(
     Acknowledgments, "fence_at", lambda _: property(lambda _: float("inf"))
 )
@@ -331,7 +327,7 @@ SIMULATOR_ONLY: dict[str, tuple[Patch, ...]] = {
         Patch(sync_update, "_apply_new_value", _assume_commits_wait),
     ),
     "start a primary while an earlier takeover permission is valid": (
-        _without(election, election_startup.wait_until_nobody_may_take_over),
+        without_rules(election_startup.wait_until_nobody_may_take_over),
         WITHOUT_RECORD,
     ),
 }

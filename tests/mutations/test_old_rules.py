@@ -12,7 +12,6 @@ import pytest
 from regnal.actors.election import (
     detachment,
     promotion,
-    rules,
     successors,
     update_cluster,
     wait_for_candidates,
@@ -24,7 +23,7 @@ from regnal.replay.simulation import dcs_bridge
 from regnal.replay.simulation.faults import parse_fault, sort_faults
 from regnal.replay.simulation.run import RunResult, RunSpec, simulate
 from regnal.replay.simulation.world import SimulatedCluster
-from tests.mutations.mutant import WITHOUT_RECORD, Patch, always, patched
+from tests.mutations.mutant import WITHOUT_RECORD, Patch, always, patched, without_rules
 from tests.scenarios.simulated import test_synchronous
 
 pytestmark = pytest.mark.heavy
@@ -125,16 +124,11 @@ ACQUIRE_ON_STALE_VIEW = (
 
 KEEP_LEASE_DESPITE_SYNC = (
     WITHOUT_RECORD,
-    Patch(
-        rules,
-        "RULES",
-        lambda rules: tuple(
-            rule
-            for rule in rules
-            if rule is not promotion.leave_a_lease_that_sync_does_not_allow
-            and rule is not wait_for_candidates.wait_for_members_that_may_have_more
-            and rule.__module__ != detachment.__name__
-        ),
+    without_rules(
+        promotion.leave_a_lease_that_sync_does_not_allow,
+        wait_for_candidates.wait_for_members_that_may_have_more,
+        detachment.wait_for_the_voters_to_detach,
+        detachment.release_the_lease_if_the_voters_do_not_detach,
     ),
 )
 

@@ -1,4 +1,4 @@
-"""`regnal rules` and `regnal states`: print the election's rule table and the
+"""`regnal rules` and `regnal states`: print the election's rule tables and the
 supervisor's transition table.
 
 Both are generated from the code that the daemon runs, so they cannot be out of date.
@@ -6,13 +6,15 @@ Both are generated from the code that the daemon runs, so they cannot be out of 
 
 import inspect
 import json
+from collections.abc import Sequence
 
 import click
 
-from regnal.actors.election.rules import RULES, RULES_BEFORE_INITIAL_STATE
-from regnal.actors.election.state import Election
+from regnal.actors.election.common_rules import COMMON, RULES_BEFORE_INITIAL_STATE
+from regnal.actors.election.rule_table import ElectionRule, Sublist, Table
+from regnal.actors.election.rules import RULES
+from regnal.actors.election.situations import SITUATIONS
 from regnal.actors.postgres_supervisor.transitions import TRANSITIONS, Transition
-from regnal.actors.rule_list import Rule
 
 TEXT, MERMAID, JSON = "text", "mermaid", "json"
 _format_option = click.option(
@@ -26,21 +28,44 @@ _format_option = click.option(
 )
 
 
-@click.command("rules", epilog="Example:  regnal rules -f mermaid > rules.mmd")
-@_format_option
-def rules_command(form: str) -> None:
-    """Print the election's decision table in order of priority.
+_SITUATIONS = {table.name: table for table in SITUATIONS}
 
-    The first rule that applies makes the decision. The journal, the log and `regnal
-    explain` identify a decision by the name of its rule.
+
+@click.command(
+    "rules",
+    epilog=f"Situations: {', '.join(_SITUATIONS)}.\n\n"
+    "Example:  regnal rules primary-with-lease",
+)
+@click.argument(
+    "situation",
+    required=False,
+    type=click.Choice(list(_SITUATIONS)),
+    metavar="[SITUATION]",
+)
+@_format_option
+def rules_command(situation: str | None, form: str) -> None:
+    """Print the election's rules in order of priority, or only those of one SITUATION.
+
+    A member evaluates the common rules, and then the table of the first situation whose
+    condition holds. The first rule that applies makes the decision. The journal, the log and
+    `regnal explain` identify a decision by the name of its rule.
     """
+    tables = (COMMON, _SITUATIONS[situation]) if situation else (COMMON, *SITUATIONS)
+    rules = (*COMMON.rules, *tables[1].rules) if situation else RULES
     if form == JSON:
-        rows = [{"rule": rule.__name__, "why": _rule_summary(rule)} for rule in RULES]
+        rows = [
+            {
+                "rule": rule.__name__,
+                "why": _rule_summary(rule),
+                "tables": [t.name for t in (COMMON, *SITUATIONS) if rule in t.rules],
+            }
+            for rule in rules
+        ]
         click.echo(json.dumps(rows, indent=2))
     elif form == MERMAID:
-        click.echo("\n".join(_rules_as_mermaid()))
+        click.echo("\n".join(_rules_as_mermaid(rules)))
     else:
-        click.echo("\n".join(_rules_as_text()))
+        click.echo("\n".join(_tables_as_text(tables, is_complete=not situation)))
 
 
 @click.command("states", epilog="Example:  regnal states -f mermaid > states.mmd")
@@ -59,32 +84,55 @@ def states_command(form: str) -> None:
         click.echo("\n".join(_states_as_text()))
 
 
-def _rules_as_text() -> list[str]:
-    width = max(len(rule.__name__) for rule in RULES)
-    early = {rule.__name__ for rule in RULES_BEFORE_INITIAL_STATE}
-    lines = [
-        f"{number:3}  {rule.__name__:{width}}  {_rule_summary(rule)}"
-        for number, rule in enumerate(RULES, 1)
-    ]
-    names = ", ".join(sorted(early))
+def _tables_as_text(tables: Sequence[Table], *, is_complete: bool) -> list[str]:
+    """Return the tables, in which a sublist takes one line. If `is_complete`, the sublists follow."""
+    entries = [entry for table in tables for entry in table.entries]
+    sublists = dict.fromkeys(one for one in entries if isinstance(one, Sublist))
+    sections = [(table.name, table.condition, table.entries) for table in tables]
+    if is_complete:
+        sections += [(one.name, one.condition, one.rules) for one in sublists]
+    rows = [[_row(entry) for entry in listed] for _, _, listed in sections]
+    width = max(len(name) for section in rows for name, _ in section)
+    lines = []
+    for (name, condition, _), section in zip(sections, rows, strict=True):
+        lines.append(f"{name}: {condition}")
+        lines += [
+            f"{number:3}  {entry:{width}}  {summary}"
+            for number, (entry, summary) in enumerate(section, 1)
+        ]
+        lines.append("")
+    if not is_complete:
+        return [
+            *lines,
+            "Without a situation, this command also lists the rules in parentheses.",
+        ]
+    names = ", ".join(sorted(rule.__name__ for rule in RULES_BEFORE_INITIAL_STATE))
     return [
         *lines,
-        "",
         f"Until the member's state is fully known, only these rules apply: {names}.",
     ]
 
 
-def _rules_as_mermaid() -> list[str]:
+def _row(entry: ElectionRule | Sublist) -> tuple[str, str]:
+    if isinstance(entry, Sublist):
+        return (
+            f"({entry.name}: {len(entry.rules)} rules)",
+            f"Only if {entry.condition}.",
+        )
+    return entry.__name__, _rule_summary(entry)
+
+
+def _rules_as_mermaid(rules: Sequence[ElectionRule]) -> list[str]:
     lines = ["flowchart TD"]
-    for number, rule in enumerate(RULES, 1):
+    for number, rule in enumerate(rules, 1):
         lines.append(f'  r{number}{{"{rule.__name__}?"}}')
-        lines.append(f'  r{number} -- yes --> d{number}["speaks"]')
-        if number < len(RULES):
+        lines.append(f'  r{number} -- yes --> d{number}["decides"]')
+        if number < len(rules):
             lines.append(f"  r{number} -- no --> r{number + 1}")
     return lines
 
 
-def _rule_summary(rule: Rule[Election]) -> str:
+def _rule_summary(rule: ElectionRule) -> str:
     """Return the first paragraph of the rule's docstring as one line."""
     text = inspect.getdoc(rule) or ""
     return " ".join(text.split("\n\n")[0].split())

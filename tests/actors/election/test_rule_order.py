@@ -315,8 +315,3 @@ def test_safety_rule_precedes_the_rule_that_it_restricts(pair: Precedence) -> No
 def test_rules_used_at_startup_keep_their_relative_order() -> None:
     early = rules.RULES_BEFORE_INITIAL_STATE
     assert early == tuple(rule for rule in rules.RULES if rule in early)
-
-
-def test_every_group_is_part_of_the_rule_list() -> None:
-    groups = [group for name, group in vars(rules).items() if name.endswith("_RULES")]
-    assert tuple(rule for group in groups for rule in group) == rules.RULES

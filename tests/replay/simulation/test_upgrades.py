@@ -17,7 +17,7 @@ from regnal.actors.sync_standby_manager import state as sync_state
 from regnal.replay.simulation.faults import Fault, parse_fault, sort_faults
 from regnal.replay.simulation.profiles import PROFILES
 from regnal.replay.simulation.run import RunResult, RunSpec, simulate
-from tests.mutations.mutant import Patch, patched
+from tests.mutations.mutant import Patch, patched, without_rules
 
 pytestmark = pytest.mark.heavy
 
@@ -39,11 +39,7 @@ def run(mode: str, faults: str | Sequence[Fault], seed: int = 1) -> RunResult:
 
 def without(*names: str) -> AbstractContextManager[None]:
     """Remove rules from the election."""
-
-    def remove(table: Any) -> Any:
-        return tuple(rule for rule in table if rule.__name__ not in names)
-
-    return patched(Patch(rules, "RULES", remove))
+    return patched(without_rules(*(r for r in rules.RULES if r.__name__ in names)))
 
 
 def test_upgrade_and_its_undo_survive_daemon_kills() -> None:

@@ -1,0 +1,58 @@
+"""A table of election rules in order of precedence, some of which form conditional sublists."""
+
+from collections.abc import Callable, Iterable, Iterator
+from graphlib import TopologicalSorter
+from itertools import pairwise
+from typing import NamedTuple, TypeAlias
+
+from regnal.actors.election.state import Election
+from regnal.actors.rule_list import Rule
+
+ElectionRule: TypeAlias = Rule[Election]
+
+
+class Sublist(NamedTuple):
+    """Rules that are evaluated only under a condition that seldom holds."""
+
+    name: str
+    condition: str
+    """`holds` in words."""
+
+    holds: Callable[[Election], bool]
+    rules: tuple[ElectionRule, ...]
+
+
+class Table(NamedTuple):
+    name: str
+    condition: str
+    """When the table is evaluated, in words."""
+
+    entries: tuple[ElectionRule | Sublist, ...]
+
+    @property
+    def rules(self) -> tuple[ElectionRule, ...]:
+        """Return all rules, including those of the sublists."""
+        return tuple(
+            rule
+            for entry in self.entries
+            for rule in (entry.rules if isinstance(entry, Sublist) else (entry,))
+        )
+
+    def rules_for(self, state: Election) -> Iterator[ElectionRule]:
+        for entry in self.entries:
+            if not isinstance(entry, Sublist):
+                yield entry
+            elif entry.holds(state):
+                yield from entry.rules
+
+
+def merge(tables: Iterable[Table]) -> tuple[ElectionRule, ...]:
+    """Return each rule once, in an order that agrees with every table.
+
+    Raise CycleError if the tables contradict each other.
+    """
+    order: TopologicalSorter[ElectionRule] = TopologicalSorter()
+    for table in tables:
+        for earlier, later in pairwise(table.rules):
+            order.add(later, earlier)
+    return tuple(order.static_order())
