@@ -9,7 +9,7 @@ from typing import Generic, TypeAlias, TypeVar
 
 from regnal.actors.step import Fact, Step
 from regnal.messages.base import Instant, Message
-from regnal.messages.frozen import frozen
+from regnal.messages.frozen import frozen, replace
 
 S = TypeVar("S")
 
@@ -27,6 +27,12 @@ class RuleResult(Generic[S]):
     """Decision name for a rule that can make several decisions; None to use the rule's
     name.
     """
+
+    def preceded_by(self, *messages: Message) -> "RuleResult[S]":
+        return replace(self, emitted=(*messages, *self.emitted))
+
+    def followed_by(self, *messages: Message) -> "RuleResult[S]":
+        return replace(self, emitted=(*self.emitted, *messages))
 
 
 Rule: TypeAlias = Callable[[S, Instant], RuleResult[S] | None]

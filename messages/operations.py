@@ -92,12 +92,15 @@ class FollowLeader(Decision):
     """The request that waits for the stopped server to start, if any."""
 
 
+DemoteMode = Literal["graceful", "immediate", "offline", "frozen"]
+
+
 class DemotePostgres(Decision):
     """Stop accepting writes."""
 
     kind: Literal["demote_postgres"] = "demote_postgres"
     report_template: ClassVar[str] = "decided to demote PostgreSQL ({mode}): {reason}"
-    mode: Literal["graceful", "immediate", "offline", "frozen"]
+    mode: DemoteMode
     """The way in which to stop the primary.
 
     - `graceful`: Run a checkpoint, perform a fast shutdown and transfer the lease.

@@ -2,7 +2,7 @@
 
 import json
 
-from regnal.actors.election.lease import acquire_lease_command
+from regnal.actors.election.actions import acquire_lease
 from regnal.actors.election.race import REEVALUATION_INTERVAL, stay_out
 from regnal.actors.election.state import Election
 from regnal.actors.rule_list import RuleResult, logged_as
@@ -219,20 +219,13 @@ def confirm_the_new_cluster(
         if_revision="absent",
         deadline=deadline,
     )
-    return RuleResult(
-        replace(
-            state,
-            creation=replace(state.creation, initialize="confirming"),
-            lease=replace(state.lease, asking="acquire"),
-        ),
-        emitted=(
-            ConfirmInitialize(system_identifier=identifier, deadline=deadline),
-            # If the DCS was wiped, the DCS watcher restores the last known
-            # configuration instead (CFG-17).
-            *(() if state.creation.seen_initialized else (config,)),
-            acquire_lease_command(state, now),
-        ),
-        facts={"system_identifier": identifier},
+    creation = replace(state.creation, initialize="confirming")
+    facts = {"system_identifier": identifier}
+    return acquire_lease(replace(state, creation=creation), now, facts).preceded_by(
+        ConfirmInitialize(system_identifier=identifier, deadline=deadline),
+        # If the DCS was wiped, the DCS watcher restores the last known configuration
+        # instead (CFG-17).
+        *(() if creation.seen_initialized else (config,)),
     )
 
 

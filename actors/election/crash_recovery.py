@@ -5,9 +5,8 @@ a `primary_start_timeout` of 0. The crashed primary is then rewound, although it
 It therefore recovers in place unless everything shows that a failover costs next to nothing.
 """
 
+from regnal.actors.election.actions import demote, probe_members
 from regnal.actors.election.dcs_refresh import read_dcs_since
-from regnal.actors.election.lease import demote
-from regnal.actors.election.probe import probe_all_command
 from regnal.actors.election.promotion import release_and_yield
 from regnal.actors.election.startup import may_restart_primary
 from regnal.actors.election.state import Election
@@ -21,7 +20,6 @@ from regnal.actors.shared.failover_forecast import (
 from regnal.messages.base import Bytes, Instant, Seconds
 from regnal.messages.cluster import MemberView
 from regnal.messages.frozen import replace
-from regnal.messages.lease import ReleaseLeader
 from regnal.messages.postgres import ObservePostgres
 from regnal.messages.reasons import Reason, because
 from regnal.messages.takeover import RecoverySkipped
@@ -94,14 +92,11 @@ def release_the_lease_instead_of_recovering(
         return None
     if not state.failure.is_announced and not _is_wal_replicated(state):
         return _wait_for_evidence(state, now)
-    assert state.settings is not None
     # Unacknowledged WAL must not disqualify the standbys (`maximum_lag_on_failover`).
-    release = ReleaseLeader(
-        member=state.member,
-        last_lsn=state.failure.confirmed_lsn,
-        deadline=now + state.settings.retry_timeout,
+    last_lsn = state.failure.confirmed_lsn
+    return _announce(
+        release_and_yield(state, now, {"reason": reason}, last_lsn), reason
     )
-    return _announce(release_and_yield(state, now, release, {"reason": reason}), reason)
 
 
 def _is_wal_replicated(state: Election) -> bool:
@@ -125,10 +120,7 @@ def _has_probed(state: Election) -> bool:
 def _probe(state: Election) -> RuleResult[Election] | None:
     if state.race.probing or _has_probed(state):
         return None
-    race = replace(state.race, probing=True)
-    return RuleResult(
-        replace(state, race=race), emitted=(probe_all_command(state), ObservePostgres())
-    )
+    return probe_members(state).followed_by(ObservePostgres())
 
 
 def _wait_for_evidence(state: Election, now: Instant) -> RuleResult[Election] | None:
@@ -226,8 +218,5 @@ def _announce(result: RuleResult[Election], reason: Reason) -> RuleResult[Electi
     assert failure is not None
     if failure.is_announced:
         return result
-    return replace(
-        result,
-        state=replace(result.state, failure=replace(failure, is_announced=True)),
-        emitted=(RecoverySkipped(reason=reason), *result.emitted),
-    )
+    state = replace(result.state, failure=replace(failure, is_announced=True))
+    return replace(result, state=state).preceded_by(RecoverySkipped(reason=reason))

@@ -1,6 +1,6 @@
 """Rules for a data directory that belongs to another cluster, is invalid or is missing."""
 
-from regnal.actors.election.lease import demote, release_lease_command
+from regnal.actors.election.actions import demote, release_lease
 from regnal.actors.election.pitr import STOPPING_INTENTS, mismatch_from_restore
 from regnal.actors.election.state import Election
 from regnal.actors.rule_list import RuleResult, logged_as
@@ -10,7 +10,6 @@ from regnal.messages.base import Instant, Seconds
 from regnal.messages.daemon import ExitDaemon
 from regnal.messages.frozen import replace
 from regnal.messages.operations import (
-    DemotePostgres,
     Phase,
     ReinitializeMember,
     StopForShutdown,
@@ -52,7 +51,7 @@ def stop_a_primary_of_another_cluster(
         return RuleResult(state, facts=facts)
     if state.stepping_down:
         return None
-    return replace(demote(waiting, "immediate", reason), facts=facts)
+    return demote(waiting, "immediate", reason, facts)
 
 
 @logged_as("exiting, because the data directory belongs to another cluster")
@@ -166,10 +165,7 @@ def end_a_server_that_lost_its_data(
         return None  # the observation predates the start
     reason = because("DATA_DIRECTORY_GONE")
     if state.phase == "primary":
-        return RuleResult(
-            replace(state, busy="demote_postgres", stepping_down=True),
-            emitted=(DemotePostgres(mode="immediate", reason=reason),),
-        )
+        return demote(state, "immediate", reason, {})
     source = state.clone_source
     if source is None or state.has_lease:
         return None
@@ -203,7 +199,4 @@ def release_the_lease_of_a_lost_data_directory(
         return None
     if state.creation.initialize != "no":
         return None
-    return RuleResult(
-        replace(state, lease=replace(state.lease, asking="release")),
-        emitted=(release_lease_command(state, now),),
-    )
+    return release_lease(state, now)

@@ -8,7 +8,7 @@ them have done so, and are not ahead of the winner, every commit that the old pr
 acknowledges must be confirmed by the winner too.
 """
 
-from regnal.actors.election.lease import release_lease_command
+from regnal.actors.election.actions import release_lease
 from regnal.actors.election.promotion import (
     LAST_RECORD_POLL_INTERVAL,
     is_about_to_promote,
@@ -61,11 +61,8 @@ def release_the_lease_if_the_voters_do_not_detach(
     """
     if not _must_wait(state, now) or not _is_overdue(state, now):
         return None
-    return RuleResult(
-        replace(state, lease=replace(state.lease, asking="release")),
-        emitted=(release_lease_command(state, now),),
-        facts={"position": state.position, "voters": supporting_voters(state, now)},
-    )
+    facts = {"position": state.position, "voters": supporting_voters(state, now)}
+    return release_lease(state, now, facts)
 
 
 def voters_have_detached(state: Election, now: Instant) -> bool:

@@ -6,7 +6,7 @@ whether this fencing works (docs/safety.md). The rules do not apply during a pau
 in a standby cluster, where writes do not depend on the lease.
 """
 
-from regnal.actors.election.lease import release_lease_command
+from regnal.actors.election.actions import demote, release_lease
 from regnal.actors.election.promotion import is_about_to_promote
 from regnal.actors.election.startup import may_restart_primary
 from regnal.actors.election.state import Election
@@ -14,7 +14,6 @@ from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.messages.base import Instant, Seconds
 from regnal.messages.fencing import FencingWanted
 from regnal.messages.frozen import replace
-from regnal.messages.operations import DemotePostgres
 from regnal.messages.reasons import because
 
 FENCING_TIMEOUT: Seconds = 5
@@ -36,18 +35,8 @@ def step_down_without_fencing(
     if state.busy == "demote_postgres" or state.requests.switchover is not None:
         return None
     assert state.fencing.failure is not None
-    return RuleResult(
-        replace(
-            state,
-            busy="demote_postgres",
-            following=replace(state.following, was_primary=True),
-        ),
-        emitted=(DemotePostgres(mode="graceful", reason=state.fencing.failure),),
-        facts={
-            "reason": state.fencing.failure,
-            "lease_left": state.lease_remaining(now),
-        },
-    )
+    facts = {"reason": state.fencing.failure, "lease_left": state.lease_remaining(now)}
+    return demote(state, "graceful", state.fencing.failure, facts)
 
 
 @logged_as("arming fencing before the promotion")
@@ -108,21 +97,11 @@ def release_without_fencing(
     overdue = state.fencing.answer == "wanted" and not state.awaits_fencing(now)
     if state.fencing.answer != "failed" and not overdue:
         return None
-    return RuleResult(
-        replace(
-            state,
-            lease=replace(state.lease, asking="release"),
-            fencing=replace(
-                state.fencing,
-                answer="failed" if state.fencing.answer == "failed" else "idle",
-            ),
-            race=replace(state.race, stand_back_until=now + settings.loop_wait),
-        ),
-        emitted=(release_lease_command(state, now),),
-        facts={
-            "reason": state.fencing.failure
-            or because("GUARD_FAILED", error="no response")
-        },
+    fencing = replace(state.fencing, answer="idle") if overdue else state.fencing
+    race = replace(state.race, stand_back_until=now + settings.loop_wait)
+    reason = state.fencing.failure or because("GUARD_FAILED", error="no response")
+    return release_lease(
+        replace(state, fencing=fencing, race=race), now, {"reason": reason}
     )
 
 

@@ -7,7 +7,7 @@ leader if one is eligible. A hung server can resume at any moment and cause spli
 so it is killed first (SIGKILL needs no cooperation from the process).
 """
 
-from regnal.actors.election.lease import release_lease_command
+from regnal.actors.election.actions import demote, release_lease
 from regnal.actors.election.promotion import YIELDED_REASON
 from regnal.actors.election.state import Election
 from regnal.actors.rule_list import RuleResult, logged_as
@@ -16,8 +16,6 @@ from regnal.messages.base import Instant, Seconds
 from regnal.messages.candidacy import CandidacyJudged
 from regnal.messages.cluster import MemberView
 from regnal.messages.frozen import replace
-from regnal.messages.lease import ReleaseLeader
-from regnal.messages.operations import DemotePostgres
 from regnal.messages.reasons import because
 
 MAX_HANG_REPORT_AGE: Seconds = 15.0
@@ -59,24 +57,10 @@ def replace_a_server_that_nobody_can_use(
     if state.phase == "standby":
         assert state.settings is not None
         # A standby accepts no writes, so it need not be killed.
-        lease = replace(state.lease, asking="release")
         race = replace(state.race, stand_back_until=now + state.settings.ttl)
-        return RuleResult(
-            replace(state, lease=lease, race=race),
-            emitted=(release_lease_command(state, now),),
-            facts=facts,
-        )
-    return RuleResult(
-        replace(
-            state,
-            busy="demote_postgres",
-            stepping_down=True,
-            service=replace(state.service, replaced="ending"),
-            following=replace(state.following, was_primary=True),
-        ),
-        emitted=(DemotePostgres(mode="frozen", reason=reason),),
-        facts=facts,
-    )
+        return release_lease(replace(state, race=race), now, facts)
+    service = replace(state.service, replaced="ending")
+    return demote(replace(state, service=service), "frozen", reason, facts)
 
 
 @logged_as("releasing the lease after killing the hung primary")
@@ -94,23 +78,13 @@ def let_another_lead_after_a_freeze(
         return None
     assert state.settings is not None
     until = now + state.settings.ttl
-    return RuleResult(
-        replace(
-            state,
-            lease=replace(state.lease, asking="release"),
-            # Mark this member as yielding, so that the others do not wait for it.
-            race=replace(state.race, stand_back_until=until, unfit=YIELDED_REASON),
-        ),
-        emitted=(
-            CandidacyJudged(reason=YIELDED_REASON),
-            ReleaseLeader(
-                member=state.member,
-                last_lsn=state.last_lsn,
-                deadline=now + state.settings.retry_timeout,
-            ),
-        ),
-        facts={"phase": state.phase, "last_lsn": state.last_lsn},
+    # Mark this member as yielding, so that the others do not wait for it.
+    race = replace(state.race, stand_back_until=until, unfit=YIELDED_REASON)
+    facts = {"phase": state.phase, "last_lsn": state.last_lsn}
+    released = release_lease(
+        replace(state, race=race), now, facts, last_lsn=state.last_lsn
     )
+    return released.preceded_by(CandidacyJudged(reason=YIELDED_REASON))
 
 
 def _has_hung_too_long(state: Election, now: Instant) -> bool:

@@ -12,8 +12,8 @@ After a crash, the final LSN is unknown. The leader then lets the lease expire, 
 takeover is configured.
 """
 
-from regnal.actors.election.lease import acquire_lease_command
-from regnal.actors.election.probe import probe_all_command
+from regnal.actors.election.actions import acquire_lease, probe_members, release_lease
+from regnal.actors.election.probe import probe_targets
 from regnal.actors.election.race import REEVALUATION_INTERVAL, stay_out
 from regnal.actors.election.ranking import may_enter_election
 from regnal.actors.election.state import Election
@@ -21,7 +21,6 @@ from regnal.actors.election.switchover import withdraw_hand_over_command
 from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.messages.base import Instant, Seconds
 from regnal.messages.frozen import replace
-from regnal.messages.lease import ReleaseLeader
 from regnal.messages.reasons import because
 
 SUCCESSOR_TIMEOUT: Seconds = 1.0
@@ -92,18 +91,12 @@ def let_the_lease_go_at_the_end(
     if not was_standby and not may_return and not _expects_early_failover(state):
         return None  # the final LSN is unknown after a crash, so let the key expire
     last_lsn = state.shutdown_lsn if may_return else state.last_lsn
-    return RuleResult(
-        replace(state, lease=replace(state.lease, asking="release")),
-        emitted=(
-            ReleaseLeader(
-                member=state.member,
-                last_lsn=None if was_standby else last_lsn,
-                may_return=may_return,
-                switch_lsn=state.shutdown_switch_lsn if may_return else None,
-                deadline=now + state.settings.retry_timeout,
-            ),
-        ),
-        facts={"shutdown_lsn": state.shutdown_lsn, "was_standby": was_standby},
+    return release_lease(
+        state,
+        now,
+        {"shutdown_lsn": state.shutdown_lsn, "was_standby": was_standby},
+        last_lsn=None if was_standby else last_lsn,
+        may_return=may_return,
     )
 
 
@@ -184,12 +177,7 @@ def query_the_members_before_resuming(
     """
     if not _may_resume(state, now) or not _needs_responses(state, now):
         return None
-    if state.race.probing:
-        return RuleResult(state)
-    return RuleResult(
-        replace(state, race=replace(state.race, probing=True)),
-        emitted=(probe_all_command(state),),
-    )
+    return probe_members(state)
 
 
 @logged_as("trying to take the leader lock to restart the cleanly stopped primary")
@@ -210,15 +198,8 @@ def resume_as_primary_after_a_shutdown(
         return None
     if any(peer.answered or peer.takes_writes for peer in state.race.peers):
         return None
-    return RuleResult(
-        replace(
-            state,
-            lease=replace(state.lease, asking="acquire"),
-            race=replace(state.race, has_tried_to_resume=True),
-        ),
-        emitted=(acquire_lease_command(state, now),),
-        facts={"control": state.control},
-    )
+    race = replace(state.race, has_tried_to_resume=True)
+    return acquire_lease(replace(state, race=race), now, {"control": state.control})
 
 
 def _is_stopped_without_lease(state: Election) -> bool:
@@ -233,7 +214,7 @@ def _may_resume(state: Election, now: Instant) -> bool:
 
 
 def _needs_responses(state: Election, now: Instant) -> bool:
-    return not state.peers_are_fresh(now) and bool(probe_all_command(state).targets)
+    return not state.peers_are_fresh(now) and bool(probe_targets(state))
 
 
 def _may_lead_without_election(state: Election, now: Instant) -> bool:

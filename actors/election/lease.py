@@ -1,20 +1,19 @@
-"""Rules that demote a primary without a valid lease, and helpers for lease requests.
+"""Rules that demote a primary without a valid lease, and checks of the leader key.
 
 The demotion rules prevent split-brain, so they come first in the rule list.
 """
 
 import json
 
+from regnal.actors.election.actions import demote
 from regnal.actors.election.state import Election
 from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.actors.shared.slot_positions import positions_of
 from regnal.messages.base import Instant, MemberName
 from regnal.messages.cluster import ClusterView
 from regnal.messages.frozen import replace
-from regnal.messages.lease import AcquireLeader, ReleaseLeader
-from regnal.messages.operations import DemotePostgres
 from regnal.messages.probes import AskFailsafe, ProbeTarget
-from regnal.messages.reasons import Reason, because
+from regnal.messages.reasons import because
 
 FAILSAFE_TIMEOUT = 2.0
 """Seconds that members have to respond to a failsafe request (tests/reference/wire-contract.md 4.11)."""
@@ -25,7 +24,7 @@ def step_down_when_another_leads(
     state: Election, now: Instant
 ) -> RuleResult[Election] | None:
     """Demote the primary immediately if the leader key names another member."""
-    if not state.is_writable or state.paused or _is_stopping(state):
+    if not state.is_writable or state.paused or state.stepping_down:
         return None
     leader = state.leader
     if leader is None or leader == state.member:
@@ -43,7 +42,7 @@ def step_down_when_the_lease_is_refused(
     state: Election, now: Instant
 ) -> RuleResult[Election] | None:
     """Demote the primary immediately if the DCS has rejected its lease (ELEC-02)."""
-    if not state.lease.refused or state.paused or _is_stopping(state):
+    if not state.lease.refused or state.paused or state.stepping_down:
         return None
     if not state.is_writable or state.lease.asking == "acquire":
         return None
@@ -117,7 +116,7 @@ def step_down_before_the_lease_ends(
     No write may be accepted after expiry, and stopping takes up to the safety margin
     (invariant 1).
     """
-    if not state.is_writable or state.paused or _is_stopping(state):
+    if not state.is_writable or state.paused or state.stepping_down:
         return None
     if state.lease.until is None or state.lease_is_safe(now):
         return None
@@ -136,7 +135,7 @@ def step_down_without_a_lease(
     """
     if state.lease.must_lead_by is None or now < state.lease.must_lead_by:
         return None
-    if state.paused or not state.is_writable or _is_stopping(state):
+    if state.paused or not state.is_writable or state.stepping_down:
         return None
     error = "no response" if state.store_lost_at is not None else "no lease"
     return demote(state, "offline", because("STORE_UNREACHABLE", error=error))
@@ -220,53 +219,3 @@ def find_standby_ahead(state: Election) -> MemberName | None:
         if is_ahead and is_own_history:
             return peer.name
     return None
-
-
-def acquire_lease_command(
-    state: Election, now: Instant, *, only_if_ours: bool = False
-) -> AcquireLeader:
-    """Return the command to acquire the lease within `retry_timeout`."""
-    assert state.settings is not None
-    return AcquireLeader(
-        member=state.member,
-        ttl=state.settings.ttl,
-        deadline=now + state.settings.retry_timeout,
-        only_if_ours=only_if_ours,
-    )
-
-
-def release_lease_command(state: Election, now: Instant) -> ReleaseLeader:
-    """Return the command to release the lease without publishing a final LSN.
-
-    This is for a member that wrote no WAL under the lease or has lost it.
-    """
-    assert state.settings is not None
-    return ReleaseLeader(
-        member=state.member,
-        last_lsn=None,
-        deadline=now + state.settings.retry_timeout,
-    )
-
-
-def _is_stopping(state: Election) -> bool:
-    """Return True if PostgreSQL has already been told to stop immediately."""
-    return state.stepping_down
-
-
-def demote(state: Election, mode: str, reason: Reason) -> RuleResult[Election]:
-    return RuleResult(
-        replace(
-            state,
-            busy="demote_postgres",
-            stepping_down=True,
-            requests=replace(state.requests, switchover=None),
-            following=replace(state.following, was_primary=True),
-        ),
-        emitted=(DemotePostgres(mode=mode, reason=reason),),  # type: ignore[arg-type]
-        facts={
-            "phase": state.phase,
-            "leader": state.leader,
-            "lease_until": state.lease.until,
-            "margin": state.margin if state.settings else None,
-        },
-    )

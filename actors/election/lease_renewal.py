@@ -7,6 +7,7 @@ PostgreSQL.
 
 from math import inf
 
+from regnal.actors.election.actions import release_lease
 from regnal.actors.election.crash_recovery import recovery_deadline
 from regnal.actors.election.leader_shutdown import successor_deadline
 from regnal.actors.election.lease import FAILSAFE_TIMEOUT
@@ -30,7 +31,6 @@ from regnal.messages.frozen import replace
 from regnal.messages.lease import (
     LeaseLapsed,
     LeaseShortened,
-    ReleaseLeader,
     RenewLeader,
 )
 from regnal.messages.postgres import ObservePostgres, ReconnectStandby
@@ -193,15 +193,10 @@ def _release_expired_lease(
     """
     if not state.lease.is_over or state.lease.asking is not None:
         return state
-    assert state.settings is not None
-    release = ReleaseLeader(
-        member=state.member,
-        last_lsn=state.last_lsn,
-        deadline=now + state.settings.retry_timeout,
-    )
-    emitted.append(release)
-    lease = replace(state.lease, is_over=False, asking="release")
-    return replace(state, lease=lease)
+    lease = replace(state.lease, is_over=False)
+    released = release_lease(replace(state, lease=lease), now, last_lsn=state.last_lsn)
+    emitted += released.emitted
+    return released.state
 
 
 def intends_to_keep_lease(state: Election) -> bool:

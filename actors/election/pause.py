@@ -2,8 +2,7 @@
 
 import json
 
-from regnal.actors.election.lease import acquire_lease_command, release_lease_command
-from regnal.actors.election.probe import probe_all_command
+from regnal.actors.election.actions import acquire_lease, probe_members, release_lease
 from regnal.actors.election.ranking import has_acknowledged_commits
 from regnal.actors.election.state import Election
 from regnal.actors.rule_list import RuleResult, known_as, logged_as
@@ -55,11 +54,7 @@ def release_the_lease_in_pause(
     still_primary = state.phase == "primary" and not has_foreign_data(state)
     if still_primary or state.is_requested_candidate:
         return None
-    return RuleResult(
-        replace(state, lease=replace(state.lease, asking="release")),
-        emitted=(release_lease_command(state, now),),
-        facts={"phase": state.phase},
-    )
+    return release_lease(state, now, {"phase": state.phase})
 
 
 @logged_as("promoting this member, the candidate of a manual failover")
@@ -125,27 +120,15 @@ def race_for_the_candidate_in_pause(
     assert request is not None
     if request.scheduled_at is not None or now < state.race.stand_back_until:
         return None
-    if state.race.probing:
-        return RuleResult(state)
-    if not state.peers_are_fresh(now):
-        return RuleResult(
-            replace(state, race=replace(state.race, probing=True)),
-            emitted=(probe_all_command(state),),
-        )
+    if state.race.probing or not state.peers_are_fresh(now):
+        return probe_members(state)
     if _may_have_other_primary(state):
         return None
     needs_votes = not state.is_forced_candidate and not (status and status.left_by)
     if needs_votes and not has_acknowledged_commits(state, now):
         return None
-    return RuleResult(
-        replace(
-            state,
-            lease=replace(state.lease, asking="acquire"),
-            race=replace(state.race, is_elected=needs_votes),
-        ),
-        emitted=(acquire_lease_command(state, now),),
-        facts={"request": request},
-    )
+    race = replace(state.race, is_elected=needs_votes)
+    return acquire_lease(replace(state, race=race), now, {"request": request})
 
 
 def _may_have_other_primary(state: Election) -> bool:

@@ -5,6 +5,7 @@ and their data unchanged. Afterward, a member with the old data may only follow 
 that has the restored data.
 """
 
+from regnal.actors.election.actions import release_lease
 from regnal.actors.election.replica import reinitialize_this_member
 from regnal.actors.election.state import Election
 from regnal.actors.rule_list import RuleResult, logged_as
@@ -12,7 +13,6 @@ from regnal.actors.shared.pitr import explain_system_mismatch
 from regnal.messages.base import Instant, Timeline
 from regnal.messages.candidacy import CandidacyJudged
 from regnal.messages.frozen import replace
-from regnal.messages.lease import ReleaseLeader
 from regnal.messages.operations import StopForShutdown
 from regnal.messages.reasons import Reason, because
 
@@ -42,16 +42,9 @@ def stop_for_a_restore(state: Election, now: Instant) -> RuleResult[Election] | 
         )
     if not state.has_lease or state.lease.asking or state.settings is None:
         return None
-    return RuleResult(
-        replace(state, lease=replace(state.lease, asking="release")),
-        emitted=(
-            ReleaseLeader(
-                member=state.member,
-                last_lsn=state.shutdown_lsn or state.last_lsn,
-                deadline=now + state.settings.retry_timeout,
-            ),
-        ),
-        facts={"reason": reason, "shutdown_lsn": state.shutdown_lsn},
+    facts = {"reason": reason, "shutdown_lsn": state.shutdown_lsn}
+    return release_lease(
+        state, now, facts, last_lsn=state.shutdown_lsn or state.last_lsn
     )
 
 

@@ -6,14 +6,13 @@ only prevent a promotion or a start, never permit one. The policy does not apply
 a pause.
 """
 
+from regnal.actors.election.actions import demote, release_lease
 from regnal.actors.election.state import Election
 from regnal.actors.rule_list import RuleResult, known_as, logged_as
 from regnal.actors.step import Fact
 from regnal.messages.base import Instant
 from regnal.messages.candidacy import CandidacyJudged
 from regnal.messages.frozen import replace
-from regnal.messages.lease import ReleaseLeader
-from regnal.messages.operations import DemotePostgres
 from regnal.messages.reasons import Reason, because
 
 
@@ -43,16 +42,8 @@ def stop_the_start_after_too_many_crashes(
     if not state.is_barred or state.busy != "start_as_primary":
         return None
     assert state.policy.barred is not None
-    return RuleResult(
-        replace(
-            state,
-            busy="demote_postgres",
-            stepping_down=True,
-            following=replace(state.following, was_primary=True),
-        ),
-        emitted=(DemotePostgres(mode="immediate", reason=state.policy.barred),),
-        facts={"reason": state.policy.barred},
-    )
+    reason = state.policy.barred
+    return demote(state, "immediate", reason, {"reason": reason})
 
 
 @known_as("give_the_lease_up_after_too_many_crashes")
@@ -77,20 +68,11 @@ def give_the_lease_up_after_too_many_crashes(
     is_named = state.leader == state.member and not state.lease.disowned
     if not state.has_lease and not is_named:
         return None
-    return RuleResult(
-        replace(
-            state,
-            lease=replace(state.lease, asking="release"),
-            failed=replace(state.failed, intent=None),
-        ),
-        emitted=(
-            ReleaseLeader(
-                member=state.member,
-                last_lsn=state.last_lsn,
-                deadline=now + state.settings.retry_timeout,
-            ),
-        ),
-        facts={"reason": state.policy.barred, "last_lsn": state.last_lsn},
+    return release_lease(
+        replace(state, failed=replace(state.failed, intent=None)),
+        now,
+        {"reason": state.policy.barred, "last_lsn": state.last_lsn},
+        last_lsn=state.last_lsn,
     )
 
 

@@ -2,7 +2,7 @@
 
 from regnal.actors.election.state import Election
 from regnal.messages.base import MemberName, Seconds
-from regnal.messages.probes import ProbePeers, ProbeTarget
+from regnal.messages.probes import ProbeTarget
 
 PROBE_TIMEOUT: Seconds = 2.0
 
@@ -15,8 +15,8 @@ the outage.
 """
 
 
-def probe_all_command(state: Election) -> ProbePeers:
-    """Return the command to query every member seen under the last leader (ELEC-20).
+def probe_targets(state: Election) -> tuple[ProbeTarget, ...]:
+    """Return every other member that was seen under the last leader (ELEC-20).
 
     If the former leader may be unfenced, the members' PostgreSQL servers are queried
     too.
@@ -35,20 +35,17 @@ def probe_all_command(state: Election) -> ProbePeers:
     is_gone = not state.may_have_unfenced_primary and (
         _has_vanished(state, leader) or _is_stopping_for_switchover(state, leader)
     )
-    return ProbePeers(
-        targets=tuple(
-            ProbeTarget(
-                name=name,
-                api_url=urls[name],
-                within=VANISHED_LEADER_PROBE_TIMEOUT
-                if is_gone and name == state.last_leader
-                else None,
-                conn_url=servers.get(name),
-            )
-            for name in sorted(urls)
-            if name != state.member
-        ),
-        timeout=PROBE_TIMEOUT,
+    return tuple(
+        ProbeTarget(
+            name=name,
+            api_url=urls[name],
+            within=VANISHED_LEADER_PROBE_TIMEOUT
+            if is_gone and name == leader
+            else None,
+            conn_url=servers.get(name),
+        )
+        for name in sorted(urls)
+        if name != state.member
     )
 
 

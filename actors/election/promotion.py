@@ -4,7 +4,7 @@ promotion.
 
 from collections.abc import Mapping
 
-from regnal.actors.election.lease import release_lease_command
+from regnal.actors.election.actions import release_lease
 from regnal.actors.election.pause import is_about_to_promote_in_pause
 from regnal.actors.election.ranking import has_acknowledged_commits, votes_needed
 from regnal.actors.election.state import POLL_INTERVAL, PROMOTION_RESERVE, Election
@@ -13,10 +13,9 @@ from regnal.actors.election.switchover import clear_failover_command
 from regnal.actors.election.term_records import standby_claim
 from regnal.actors.rule_list import RuleResult, known_as, logged_as
 from regnal.actors.step import Fact
-from regnal.messages.base import Instant
+from regnal.messages.base import LSN, Instant
 from regnal.messages.candidacy import CandidacyJudged
 from regnal.messages.frozen import replace
-from regnal.messages.lease import ReleaseLeader
 from regnal.messages.operations import BecomePrimary
 from regnal.messages.postgres import ObservePostgres
 from regnal.messages.reasons import because
@@ -58,11 +57,7 @@ def leave_a_lease_that_sync_does_not_allow(
     if not _is_promotion_due(state, now) or _sync_allows_promotion(state, now):
         return None
     assert state.cluster is not None
-    return RuleResult(
-        replace(state, lease=replace(state.lease, asking="release")),
-        emitted=(release_lease_command(state, now),),
-        facts={"sync": state.cluster.sync},
-    )
+    return release_lease(state, now, {"sync": state.cluster.sync})
 
 
 def _sync_allows_promotion(state: Election, now: Instant) -> bool:
@@ -220,23 +215,13 @@ def leave_a_lease_without_the_last_record(
     status, request = state.cluster.status, state.cluster.failover
     if status is None or state.position >= status.optime:
         return None
-    is_clearing = state.requests.clearing_failover or request is not None
-    return RuleResult(
-        replace(
-            state,
-            lease=replace(state.lease, asking="release"),
-            requests=replace(state.requests, clearing_failover=is_clearing),
-        ),
-        emitted=(
-            *((clear_failover_command(state, now),) if request is not None else ()),
-            release_lease_command(state, now),
-        ),
-        facts={
-            "left_by": status.left_by,
-            "wanted": status.optime,
-            "position": state.position,
-        },
-    )
+    facts = {
+        "left_by": status.left_by,
+        "wanted": status.optime,
+        "position": state.position,
+    }
+    released = release_lease(state, now, facts)
+    return released if request is None else _after_clearing_the_request(released, now)
 
 
 @logged_as("removed leader lock because the WAL volume has no space for a promotion")
@@ -258,7 +243,7 @@ def leave_a_lease_without_space_for_the_promotion(
     if state.lease.asking:
         return RuleResult(state)
     facts = {"full_disk": state.postgres.full_disk}
-    return release_and_yield(state, now, release_lease_command(state, now), facts)
+    return release_and_yield(state, now, facts)
 
 
 def _was_handed_over(state: Election) -> bool:
@@ -353,12 +338,15 @@ def release_after_a_failed_promotion(
     if state.settings is None or state.phase == "primary":
         return None
     failed = replace(state.failed, intent=None, retry_at=now + state.settings.loop_wait)
-    release, facts = release_lease_command(state, now), {"reason": state.failed.reason}
-    return release_and_yield(replace(state, failed=failed), now, release, facts)
+    facts = {"reason": state.failed.reason}
+    return release_and_yield(replace(state, failed=failed), now, facts)
 
 
 def release_and_yield(
-    state: Election, now: Instant, release: ReleaseLeader, facts: Mapping[str, Fact]
+    state: Election,
+    now: Instant,
+    facts: Mapping[str, Fact],
+    last_lsn: LSN | None = None,
 ) -> RuleResult[Election]:
     """Release the lease, and back off so that another member can become the leader.
 
@@ -367,22 +355,22 @@ def release_and_yield(
     """
     request = state.cluster.failover if state.cluster else None
     names_this_member = request is not None and request.candidate == state.member
-    return RuleResult(
-        replace(
-            state,
-            lease=replace(state.lease, asking="release"),
-            race=yield_leadership(state, now),
-            requests=replace(
-                state.requests,
-                clearing_failover=state.requests.clearing_failover or names_this_member,
-            ),
-        ),
-        emitted=(
-            *((clear_failover_command(state, now),) if names_this_member else ()),
-            CandidacyJudged(reason=YIELDED_REASON),
-            release,
-        ),
-        facts={**facts, "request": request if names_this_member else None},
+    released = release_lease(
+        replace(state, race=yield_leadership(state, now)),
+        now,
+        {**facts, "request": request if names_this_member else None},
+        last_lsn=last_lsn,
+    ).preceded_by(CandidacyJudged(reason=YIELDED_REASON))
+    return _after_clearing_the_request(released, now) if names_this_member else released
+
+
+def _after_clearing_the_request(
+    result: RuleResult[Election], now: Instant
+) -> RuleResult[Election]:
+    state = result.state
+    clearing = replace(state, requests=replace(state.requests, clearing_failover=True))
+    return replace(result, state=clearing).preceded_by(
+        clear_failover_command(state, now)
     )
 
 

@@ -7,8 +7,7 @@ candidate requests the lease at once. The others wait according to their rank, w
 avoids a burst of requests. The DCS grants the lease to only one of them.
 """
 
-from regnal.actors.election.lease import acquire_lease_command, release_lease_command
-from regnal.actors.election.probe import probe_all_command
+from regnal.actors.election.actions import acquire_lease, probe_members, release_lease
 from regnal.actors.election.ranking import (
     has_enough_votes,
     is_election_open,
@@ -63,15 +62,12 @@ def probe_the_members_on_suspicion(
         return None
     if _is_leader_switching_over(state):
         return None
-    targets, race = probe_all_command(state), replace(state.race, probing=True)
+    facts = {"leader": state.leader, "suspicious_since": state.race.suspicious_since}
     if now < state.observed_at + MAX_OBSERVATION_AGE:
-        polls: tuple[ObservePostgres, ...] = ()
-    else:
-        polls, race = (ObservePostgres(),), replace(race, looked_for_at=now)
-    return RuleResult(
-        replace(state, race=race),
-        emitted=(targets, *polls),
-        facts={"leader": state.leader, "suspicious_since": state.race.suspicious_since},
+        return probe_members(state, facts)
+    race = replace(state.race, looked_for_at=now)
+    return probe_members(replace(state, race=race), facts).followed_by(
+        ObservePostgres()
     )
 
 
@@ -240,15 +236,7 @@ def acquire_as_the_best_candidate(
         return None
     if not has_enough_votes(state, now):
         return None
-    return RuleResult(
-        replace(
-            state,
-            lease=replace(state.lease, asking="acquire"),
-            race=replace(state.race, may_try_at=None, is_elected=True),
-        ),
-        emitted=(acquire_lease_command(state, now),),
-        facts={"leader_gone_at": state.race.leader_gone_at, "candidates": candidates},
-    )
+    return _acquire_as_elected(state, now, candidates)
 
 
 @known_as("acquire_as_the_next_candidate")
@@ -277,18 +265,15 @@ def acquire_as_the_next_candidate(
         return None
     if not has_enough_votes(state, now):
         return None
-    return RuleResult(
-        replace(
-            state,
-            lease=replace(state.lease, asking="acquire"),
-            race=replace(state.race, may_try_at=None, is_elected=True),
-        ),
-        emitted=(acquire_lease_command(state, now),),
-        facts={
-            "leader_gone_at": state.race.leader_gone_at,
-            "candidates": ranked_candidates(state),
-        },
-    )
+    return _acquire_as_elected(state, now, ranked_candidates(state))
+
+
+def _acquire_as_elected(
+    state: Election, now: Instant, candidates: tuple[ElectionCandidate, ...]
+) -> RuleResult[Election]:
+    race = replace(state.race, may_try_at=None, is_elected=True)
+    facts = {"leader_gone_at": state.race.leader_gone_at, "candidates": candidates}
+    return acquire_lease(replace(state, race=race), now, facts)
 
 
 @known_as("leave_the_race_to_a_better_one")
@@ -342,8 +327,4 @@ def leave_the_lease_to_a_primary_without_a_store(
             emitted=(CandidacyJudged(reason=reason),),
             facts=facts,
         )
-    return RuleResult(
-        replace(state, lease=replace(state.lease, asking="release")),
-        emitted=(release_lease_command(state, now),),
-        facts=facts,
-    )
+    return release_lease(state, now, facts)

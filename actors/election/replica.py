@@ -1,6 +1,6 @@
 """Rules for replicas, for restart and reinitialize requests, and for the idle state."""
 
-from regnal.actors.election.lease import release_lease_command
+from regnal.actors.election.actions import release_lease
 from regnal.actors.election.state import POLL_INTERVAL, STREAM_TIMEOUT, Election
 from regnal.actors.election.substates import SyncStandbyStop
 from regnal.actors.rule_list import RuleResult, known_as, logged_as
@@ -138,11 +138,7 @@ def release_a_lease_that_found_us_waiting(
         return None
     if state.postgres is None or state.postgres.process != "absent":
         return None
-    return RuleResult(
-        replace(state, lease=replace(state.lease, asking="release")),
-        emitted=(release_lease_command(state, now),),
-        facts={"following": state.following.upstream},
-    )
+    return release_lease(state, now, {"following": state.following.upstream})
 
 
 def _has_taken_the_lease(state: Election) -> bool:

@@ -5,14 +5,13 @@ writes.
 `promote-cluster`, the ordinary rules promote its leader.
 """
 
+from regnal.actors.election.actions import demote
 from regnal.actors.election.replica import compare_histories, desired_upstream
 from regnal.actors.election.startup import start_following
 from regnal.actors.election.state import Election
 from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.actors.shared.upstreams import remote_upstream
 from regnal.messages.base import Instant, Seconds
-from regnal.messages.frozen import replace
-from regnal.messages.operations import DemotePostgres
 from regnal.messages.reasons import because
 
 COMPARE_AFTER: Seconds = 15.0
@@ -39,15 +38,8 @@ def end_the_writes_of_a_standby_cluster(
         return None
     if state.paused:
         return None
-    return RuleResult(
-        replace(
-            state,
-            busy="demote_postgres",
-            following=replace(state.following, was_primary=True),
-        ),
-        emitted=(DemotePostgres(mode="graceful", reason=because("STANDBY_CLUSTER")),),
-        facts={"position": state.position},
-    )
+    facts = {"position": state.position}
+    return demote(state, "graceful", because("STANDBY_CLUSTER"), facts)
 
 
 @logged_as("starting PostgreSQL as the standby leader")

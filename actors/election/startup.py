@@ -2,6 +2,7 @@
 standby.
 """
 
+from regnal.actors.election.actions import demote
 from regnal.actors.election.lease import drop_expired_lease
 from regnal.actors.election.pause import has_stopped_for_switchover
 from regnal.actors.election.promotion import release_and_yield
@@ -11,8 +12,7 @@ from regnal.actors.election.takeover import standbys_may_take_over
 from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.messages.base import Instant, RequestId, Seconds
 from regnal.messages.frozen import replace
-from regnal.messages.lease import ReleaseLeader
-from regnal.messages.operations import DemotePostgres, FollowLeader, StartAsPrimary
+from regnal.messages.operations import FollowLeader, StartAsPrimary
 from regnal.messages.reasons import Reason, because
 
 START_TIMEOUT: Seconds = 86400
@@ -135,20 +135,8 @@ def make_way_after_a_long_start(
     if state.starting_since is None or not _has_start_timed_out(state, now):
         return None
     elapsed = now - state.starting_since
-    return RuleResult(
-        replace(
-            state,
-            busy="demote_postgres",
-            stepping_down=True,
-            following=replace(state.following, was_primary=True),
-        ),
-        emitted=(
-            DemotePostgres(
-                mode="immediate", reason=because("START_TIMEOUT", seconds=elapsed)
-            ),
-        ),
-        facts={"took": elapsed},
-    )
+    reason = because("START_TIMEOUT", seconds=elapsed)
+    return demote(state, "immediate", reason, {"took": elapsed})
 
 
 @logged_as("removed leader lock because postgres is not running")
@@ -173,14 +161,9 @@ def release_the_lease_of_a_dead_primary(
         return None
     if state.lease.handed_to is not None:
         return None
-    release = ReleaseLeader(
-        member=state.member,
-        last_lsn=state.last_lsn,
-        deadline=now + state.settings.retry_timeout,
-    )
     facts = {"reason": state.failed.reason, "last_lsn": state.last_lsn}
     failed = replace(state.failed, intent=None)
-    return release_and_yield(replace(state, failed=failed), now, release, facts)
+    return release_and_yield(replace(state, failed=failed), now, facts, state.last_lsn)
 
 
 @logged_as("waiting for another member to become the leader before starting postgres")

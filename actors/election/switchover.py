@@ -7,7 +7,7 @@ handover.
 
 from collections.abc import Mapping
 
-from regnal.actors.election.probe import probe_all_command
+from regnal.actors.election.actions import demote, probe_members, release_lease
 from regnal.actors.election.state import POLL_INTERVAL, STREAM_TIMEOUT, Election
 from regnal.actors.election.substates import SwitchoverState, UnclaimedLease
 from regnal.actors.election.successors import (
@@ -25,8 +25,8 @@ from regnal.messages.cluster import FailoverRequest
 from regnal.messages.daemon import ShutdownCompleted
 from regnal.messages.dcs_commands import WriteFailover
 from regnal.messages.frozen import replace
-from regnal.messages.lease import HandOverLeader, ReleaseLeader, WithdrawHandOver
-from regnal.messages.operations import DemotePostgres, StopForShutdown
+from regnal.messages.lease import HandOverLeader, WithdrawHandOver
+from regnal.messages.operations import StopForShutdown
 from regnal.messages.postgres import ObservePostgres
 from regnal.messages.reasons import Reason, because
 
@@ -103,18 +103,9 @@ def _transfer_lease(
 ) -> RuleResult[Election]:
     assert state.settings is not None
     member = state.cluster.member(chosen) if state.cluster else None
-    deadline = now + state.settings.retry_timeout
     if member is None or not member.runs_regnal:
         # Patroni does not support a handover; the `failover` key names the successor.
-        return RuleResult(
-            replace(state, lease=replace(state.lease, asking="release")),
-            emitted=(
-                ReleaseLeader(
-                    member=state.member, last_lsn=last_lsn, deadline=deadline
-                ),
-            ),
-            facts=facts,
-        )
+        return release_lease(state, now, facts, last_lsn=last_lsn)
     start_by = (
         0.0 if _is_needed_for_commits(state, chosen) else now + EXPECTED_PROMOTION_TIME
     )
@@ -136,7 +127,7 @@ def _transfer_lease(
                 last_lsn=last_lsn,
                 switch_lsn=state.shutdown_switch_lsn,
                 ttl=state.settings.ttl,
-                deadline=deadline,
+                deadline=now + state.settings.retry_timeout,
             ),
         ),
         facts=facts,
@@ -303,12 +294,10 @@ def probe_before_the_switchover(
     """Query the other members' status before starting a requested switchover."""
     if not _switchover_is_due(state) or state.requests.switchover is not None:
         return None
-    if state.peers_are_fresh(now) or state.race.probing:
-        return RuleResult(state) if state.race.probing else None
-    return RuleResult(
-        replace(state, race=replace(state.race, probing=True)),
-        emitted=(probe_all_command(state),),
-        facts={"request": state.cluster.failover if state.cluster else None},
+    if state.peers_are_fresh(now) and not state.race.probing:
+        return None
+    return probe_members(
+        state, {"request": state.cluster.failover if state.cluster else None}
     )
 
 
@@ -401,21 +390,8 @@ def make_way_for_a_request_while_starting(
         return None
     request = state.cluster.failover if state.cluster else None
     assert request is not None
-    return RuleResult(
-        replace(
-            state,
-            busy="demote_postgres",
-            stepping_down=True,
-            following=replace(state.following, was_primary=True),
-        ),
-        emitted=(
-            DemotePostgres(
-                mode="immediate",
-                reason=because("SWITCHOVER", candidate=request.candidate),
-            ),
-        ),
-        facts={"request": request},
-    )
+    reason = because("SWITCHOVER", candidate=request.candidate)
+    return demote(state, "immediate", reason, {"request": request})
 
 
 @known_as("begin_the_switchover")
@@ -451,25 +427,14 @@ def begin_the_switchover(state: Election, now: Instant) -> RuleResult[Election] 
         return _transfer_lease(
             backing_off, now, best.member, state.position, {**facts, "at_once": True}
         )
-    return RuleResult(
-        replace(
-            state,
-            requests=replace(
-                state.requests,
-                switchover=replace(switchover, candidate=best.member, stopping=True),
-            ),
-            busy="demote_postgres",
-            following=replace(state.following, was_primary=True),
-            shutdown_lsn=None,
-        ),
-        emitted=(
-            DemotePostgres(
-                mode="graceful",
-                reason=because("SWITCHOVER", candidate=best.member),
-                successor=best.member,
-            ),
-        ),
-        facts=facts,
+    switchover = replace(switchover, candidate=best.member, stopping=True)
+    requests = replace(state.requests, switchover=switchover)
+    return demote(
+        replace(state, requests=requests, shutdown_lsn=None),
+        "graceful",
+        because("SWITCHOVER", candidate=best.member),
+        facts,
+        successor=best.member,
     )
 
 

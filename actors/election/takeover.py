@@ -6,7 +6,7 @@ no more WAL from the leader. On the leader, the guard reports how many standbys 
 acknowledge its heartbeats.
 """
 
-from regnal.actors.election.lease import demote
+from regnal.actors.election.actions import demote
 from regnal.actors.election.state import Election
 from regnal.actors.election.switchover import clear_failover_command
 from regnal.actors.election.term_records import term_before_promotion

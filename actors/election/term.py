@@ -9,15 +9,15 @@ A standby claims in `promotion.py`, once it is ready to be promoted.
 
 from collections.abc import Mapping
 
-from regnal.actors.election.lease import (
-    acquire_lease_command,
+from regnal.actors.election.actions import (
+    acquire_lease,
     demote,
-    find_standby_ahead,
-    has_unused_key,
-    release_lease_command,
+    probe_members,
+    release_lease,
 )
+from regnal.actors.election.lease import find_standby_ahead, has_unused_key
 from regnal.actors.election.pause import has_foreign_data
-from regnal.actors.election.probe import probe_all_command
+from regnal.actors.election.probe import PROBE_TIMEOUT
 from regnal.actors.election.ranking import own_candidate, ranked_candidates
 from regnal.actors.election.state import PROBE_VALIDITY, Election
 from regnal.actors.election.term_records import (
@@ -58,11 +58,8 @@ def acquire_the_lease_to_continue(
             return None
         if (reason := _why_not_primary(state)) is not None:
             return None if state.paused else demote(state, "immediate", reason)
-    return RuleResult(
-        replace(state, lease=replace(state.lease, asking="acquire")),
-        emitted=(acquire_lease_command(state, now, only_if_ours=is_named),),
-        facts={"leader": state.leader, "phase": state.phase},
-    )
+    facts = {"leader": state.leader, "phase": state.phase}
+    return acquire_lease(state, now, facts, only_if_ours=is_named)
 
 
 def _is_primary_without_key(state: Election, now: Instant) -> bool:
@@ -114,13 +111,10 @@ def check_for_a_later_term(
     """
     if _record_to_justify(state, now) is None or not _awaits_evidence(state, now):
         return None
-    if state.race.probing or state.peers_are_fresh(now):
+    if state.peers_are_fresh(now):
         return RuleResult(state)
-    probe = probe_all_command(state)
-    if state.is_writable:
-        probe = probe.model_copy(update={"timeout": PRIMARY_PROBE_TIMEOUT})
-    race = replace(state.race, probing=True)
-    return RuleResult(replace(state, race=race), emitted=(probe,))
+    timeout = PRIMARY_PROBE_TIMEOUT if state.is_writable else PROBE_TIMEOUT
+    return probe_members(state, timeout=timeout)
 
 
 def _record_to_justify(state: Election, now: Instant) -> Term | None:
@@ -236,17 +230,10 @@ def _give_up(
     assert state.settings is not None
     # A paused primary keeps running, and would otherwise acquire the free key again at once.
     backoff = now + state.settings.loop_wait if state.is_writable else 0.0
-    return RuleResult(
-        replace(
-            state,
-            lease=replace(state.lease, asking="release"),
-            race=replace(
-                state.race, stand_back_until=max(state.race.stand_back_until, backoff)
-            ),
-        ),
-        emitted=(release_lease_command(state, now),),
-        facts={**facts, "reason": reason},
+    race = replace(
+        state.race, stand_back_until=max(state.race.stand_back_until, backoff)
     )
+    return release_lease(replace(state, race=race), now, {**facts, "reason": reason})
 
 
 @logged_as("recording the term of this primary in the sync key")

@@ -5,7 +5,8 @@ The old version is authoritative until the leader commits the upgrade in the DCS
 upgrade is undone, which makes the new data obsolete instead.
 """
 
-from regnal.actors.election.lease import drop_expired_lease, release_lease_command
+from regnal.actors.election.actions import release_lease
+from regnal.actors.election.lease import drop_expired_lease
 from regnal.actors.election.pitr import STOPPING_INTENTS, has_postmaster
 from regnal.actors.election.replica import begin_reinitialize, reinitialize_this_member
 from regnal.actors.election.state import Election
@@ -198,11 +199,7 @@ def release_the_lease_with_obsolete_data(
         return None
     if not state.has_lease or state.lease.asking:
         return None
-    return RuleResult(
-        replace(state, lease=replace(state.lease, asking="release")),
-        emitted=(release_lease_command(state, now),),
-        facts={"reason": reason},
-    )
+    return release_lease(state, now, {"reason": reason})
 
 
 @logged_as("cloning this member again because {reason}")

@@ -6,15 +6,14 @@ With a term record, the rules in `election/term.py` apply instead.
 from collections.abc import Mapping
 from functools import wraps
 
-from regnal.actors.election.lease import (
-    acquire_lease_command,
+from regnal.actors.election.actions import (
+    acquire_lease,
     demote,
-    find_standby_ahead,
-    has_unused_key,
-    release_lease_command,
+    probe_members,
+    release_lease,
 )
+from regnal.actors.election.lease import find_standby_ahead, has_unused_key
 from regnal.actors.election.pause import has_foreign_data
-from regnal.actors.election.probe import probe_all_command
 from regnal.actors.election.state import Election
 from regnal.actors.foreign.provisional_lease import has_leased_as_replaced_primary
 from regnal.actors.rule_list import Rule, RuleResult, logged_as
@@ -45,14 +44,8 @@ def release_what_was_taken_to_let_it_go(
     """
     if not state.foreign.is_vain or not state.has_lease or state.lease.asking:
         return None
-    return RuleResult(
-        replace(
-            state,
-            lease=replace(state.lease, asking="release"),
-            foreign=replace(state.foreign, is_vain=False),
-        ),
-        emitted=(release_lease_command(state, now),),
-    )
+    foreign = replace(state.foreign, is_vain=False)
+    return release_lease(replace(state, foreign=foreign), now)
 
 
 @logged_as(
@@ -74,14 +67,8 @@ def give_up_the_lease_of_a_replaced_primary(
         return RuleResult(state)
     if state.is_writable and not state.paused:
         return demote(state, "immediate", because("LEADER_REPLACED"))
-    return RuleResult(
-        replace(
-            state,
-            lease=replace(state.lease, asking="release"),
-            foreign=replace(state.foreign, due_until=None),
-        ),
-        emitted=(release_lease_command(state, now),),
-    )
+    foreign = replace(state.foreign, due_until=None)
+    return release_lease(replace(state, foreign=foreign), now)
 
 
 @logged_as("acquiring the lease, because the leader key names this member")
@@ -94,11 +81,8 @@ def take_up_our_lease(state: Election, now: Instant) -> RuleResult[Election] | N
     """
     if not has_unused_key(state, now) or not _may_use_key(state, now):
         return None
-    return RuleResult(
-        replace(state, lease=replace(state.lease, asking="acquire")),
-        emitted=(acquire_lease_command(state, now, only_if_ours=True),),
-        facts={"leader": state.leader, "phase": state.phase},
-    )
+    facts = {"leader": state.leader, "phase": state.phase}
+    return acquire_lease(state, now, facts, only_if_ours=True)
 
 
 @logged_as(
@@ -120,12 +104,7 @@ def ask_whether_another_has_led(
     if state.dcs_memory.lost_at is not None:
         return None
     if not state.peers_are_fresh(now):
-        if state.race.probing:
-            return RuleResult(state)
-        return RuleResult(
-            replace(state, race=replace(state.race, probing=True)),
-            emitted=(probe_all_command(state),),
-        )
+        return probe_members(state)
     later = _find_later_leader(state)
     if later is not None:
         return _release_stale_key(state, now, {"later": later})
@@ -135,17 +114,13 @@ def ask_whether_another_has_led(
             # The local WAL is being scanned. The wait ends when the key expires.
             return RuleResult(state, facts={"ahead": ahead})
         return _release_stale_key(state, now, {"ahead": ahead, "lsn": state.position})
-    assert state.settings is not None
-    return RuleResult(
-        replace(
-            state,
-            lease=replace(state.lease, asking="acquire"),
-            foreign=replace(state.foreign, is_found=False),
-            race=replace(state.race, is_elected=_may_come_from_an_election(state)),
-        ),
-        emitted=(acquire_lease_command(state, now, only_if_ours=True),),
-        facts={"leader": state.leader, "phase": state.phase},
+    checked = replace(
+        state,
+        foreign=replace(state.foreign, is_found=False),
+        race=replace(state.race, is_elected=_may_come_from_an_election(state)),
     )
+    facts = {"leader": state.leader, "phase": state.phase}
+    return acquire_lease(checked, now, facts, only_if_ours=True)
 
 
 def _may_come_from_an_election(state: Election) -> bool:
@@ -193,17 +168,9 @@ def _release_stale_key(
     session.
     """
     if not state.foreign.is_found and state.dcs_memory.lost_at is None:
-        return RuleResult(
-            replace(state, lease=replace(state.lease, asking="release")),
-            emitted=(release_lease_command(state, now),),
-            facts=facts,
-        )
+        return release_lease(state, now, facts)
     foreign = replace(state.foreign, is_found=False, is_vain=True)
-    return RuleResult(
-        replace(state, lease=replace(state.lease, asking="acquire"), foreign=foreign),
-        emitted=(acquire_lease_command(state, now, only_if_ours=True),),
-        facts=facts,
-    )
+    return acquire_lease(replace(state, foreign=foreign), now, facts, only_if_ours=True)
 
 
 def _may_use_key(state: Election, now: Instant) -> bool:
@@ -289,11 +256,8 @@ def retake_a_deleted_lease(
                 wanted=required_timeline,
             ),
         )
-    return RuleResult(
-        replace(state, lease=replace(state.lease, asking="acquire")),
-        emitted=(acquire_lease_command(state, now),),
-        facts={"timeline": timeline, "cluster_timeline": cluster.timeline},
-    )
+    facts = {"timeline": timeline, "cluster_timeline": cluster.timeline}
+    return acquire_lease(state, now, facts)
 
 
 @logged_as("acquiring the free lease, because PostgreSQL runs as a primary")
@@ -314,10 +278,7 @@ def take_the_free_lease_in_pause(
         return None
     if has_foreign_data(state) or state.is_replaced:
         return None
-    return RuleResult(
-        replace(state, lease=replace(state.lease, asking="acquire")),
-        emitted=(acquire_lease_command(state, now),),
-    )
+    return acquire_lease(state, now)
 
 
 def was_promoted_outside(state: Election, peer: PeerStatus) -> bool:
