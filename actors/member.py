@@ -12,7 +12,8 @@ runs one actor at a time (`dispatch_to_actor`), in the order that the journal re
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from regnal.actors.facts import Facts, update_facts, with_facts
+from regnal.actors.facts import Facts, with_facts
+from regnal.actors.facts_update import update_facts
 from regnal.actors.routing import RoutingTable
 from regnal.actors.step import ActorDefinition, Step
 from regnal.messages.base import MemberName, Message

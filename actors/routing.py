@@ -10,7 +10,8 @@ every message that updates the shared facts.
 from collections.abc import Iterable
 from typing import Any
 
-from regnal.actors.facts import FACT_MESSAGES, Facts
+from regnal.actors.facts import Facts
+from regnal.actors.facts_update import FACT_MESSAGES
 from regnal.actors.step import ActorDefinition
 from regnal.messages.base import Message
 from regnal.messages.envelope import PartName

@@ -9,7 +9,7 @@ read.
 
 from typing import NamedTuple
 
-from regnal.actors.facts import update_facts_from_journal
+from regnal.actors.facts_update import update_facts_from_journal
 from regnal.events.base import Event
 from regnal.events.citus import CITUS_MESSAGES, citus_event
 from regnal.events.cloudevents import (

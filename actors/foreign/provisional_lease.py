@@ -1,20 +1,19 @@
 """Infer whether a primary has acquired the lease although another member has replaced it."""
 
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from regnal.actors.foreign.replaced_primary import (
     history_shows_successor,
     is_former_primary_replaced,
     was_renamed,
 )
-from regnal.messages.base import Message
-from regnal.messages.cluster import ClusterObserved
+from regnal.messages.base import MemberName, Message
+from regnal.messages.cluster import ClusterObserved, ClusterView
 from regnal.messages.frozen import frozen, replace
 from regnal.messages.lease import AcquireLeader, LeaderRenewed
-from regnal.messages.operations import PhaseChanged
-
-if TYPE_CHECKING:
-    from regnal.actors.facts import Facts
+from regnal.messages.operations import Phase, PhaseChanged
+from regnal.messages.postgres import PostgresStatus
+from regnal.messages.settings import Settings
 
 
 @frozen
@@ -37,7 +36,30 @@ class ProvisionalLease:
     """Timeline of the primary when `sync` last named it as the leader, or 0 if it has not."""
 
 
-def update_provisional(facts: "Facts", message: Message) -> ProvisionalLease:
+class LeaseFacts(Protocol):
+    """The part of `Facts` that this module reads."""
+
+    @property
+    def member(self) -> MemberName: ...
+    @property
+    def settings(self) -> Settings | None: ...
+    @property
+    def cluster(self) -> ClusterView | None: ...
+    @property
+    def postgres(self) -> PostgresStatus | None: ...
+    @property
+    def phase(self) -> Phase: ...
+    @property
+    def provisional(self) -> ProvisionalLease: ...
+    @property
+    def leader(self) -> MemberName | None: ...
+    @property
+    def is_excluded_by_sync(self) -> bool: ...
+    @property
+    def is_replaced(self) -> bool: ...
+
+
+def update_provisional(facts: LeaseFacts, message: Message) -> ProvisionalLease:
     """Return `facts.provisional` updated for `message`; the same object if that has no effect."""
     known, postgres = facts.provisional, facts.postgres
     match message:
@@ -54,7 +76,7 @@ def update_provisional(facts: "Facts", message: Message) -> ProvisionalLease:
     return known
 
 
-def has_successor(facts: "Facts", timeline: int) -> bool:
+def has_successor(facts: LeaseFacts, timeline: int) -> bool:
     """Return True if `sync` or `history` shows that another member may have led since this
     one was the primary on `timeline`.
 
@@ -74,7 +96,7 @@ def has_successor(facts: "Facts", timeline: int) -> bool:
     )
 
 
-def has_leased_as_replaced_primary(facts: "Facts") -> bool:
+def has_leased_as_replaced_primary(facts: LeaseFacts) -> bool:
     """Return True if this primary requested the lease before it learned of its successor.
 
     It must release the lease and leave `sync` and `history` unchanged. Otherwise, the
@@ -86,14 +108,14 @@ def has_leased_as_replaced_primary(facts: "Facts") -> bool:
     return has_successor(facts, facts.provisional.provisional_timeline)
 
 
-def is_lease_trusted(facts: "Facts") -> bool:
+def is_lease_trusted(facts: LeaseFacts) -> bool:
     """Return False until a snapshot shows that a provisional lease has no successor."""
     if has_leased_as_replaced_primary(facts):
         return False
     return not facts.provisional.provisional_timeline or _is_lease_confirmed(facts)
 
 
-def may_write_history(facts: "Facts") -> bool:
+def may_write_history(facts: LeaseFacts) -> bool:
     if has_leased_as_replaced_primary(facts):
         return False
     if facts.is_replaced and facts.leader != facts.member:
@@ -102,7 +124,7 @@ def may_write_history(facts: "Facts") -> bool:
     return not facts.is_excluded_by_sync
 
 
-def _mark_as_provisional(facts: "Facts", request: AcquireLeader) -> ProvisionalLease:
+def _mark_as_provisional(facts: LeaseFacts, request: AcquireLeader) -> ProvisionalLease:
     known, cluster, postgres = facts.provisional, facts.cluster, facts.postgres
     if cluster is None or not cluster.is_initialized or postgres is None:
         return known
@@ -119,7 +141,7 @@ def _end(known: ProvisionalLease) -> ProvisionalLease:
     return replace(known, provisional_timeline=0, reuses_leader_key=False)
 
 
-def _is_lease_confirmed(facts: "Facts") -> bool:
+def _is_lease_confirmed(facts: LeaseFacts) -> bool:
     """Return True if a snapshot shows the provisional lease, and no successor."""
     known = facts.provisional
     is_checked = known.provisional_timeline > 0 or (

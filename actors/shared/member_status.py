@@ -6,7 +6,8 @@ tests/reference/wire-contract.md, section 1.
 
 from typing import Literal, TypeVar
 
-from regnal.actors.facts import Facts, as_promoted, as_upgraded
+from regnal.actors.facts import Facts
+from regnal.actors.facts_update import as_promoted, as_upgraded
 from regnal.actors.shared.foreign_data import explain_foreign_data
 from regnal.actors.shared.lease import LEASE_OWNERSHIP_MESSAGES
 from regnal.actors.shared.pitr import explain_system_mismatch, parse_restore

@@ -15,7 +15,7 @@ from typing import get_args
 
 from pydantic import ValidationError
 
-from regnal.actors.facts import update_facts_from_journal
+from regnal.actors.facts_update import update_facts_from_journal
 from regnal.events.cloudevents import Reporter
 from regnal.events.spans import semantic_attributes
 from regnal.events.spans.commands import (

@@ -18,7 +18,8 @@ from typing import Any, BinaryIO
 from pydantic import ValidationError
 from pydantic_core import from_json
 
-from regnal.actors.facts import Facts, update_facts_from_journal
+from regnal.actors.facts import Facts
+from regnal.actors.facts_update import update_facts_from_journal
 from regnal.actors.incidents.actor import INCIDENTS
 from regnal.actors.incidents.history import (
     HISTORY_MESSAGES,

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from regnal.actors.dcs_watcher.read_only import READ_ONLY_WATCHER
 from regnal.actors.election.rules import UNEVENTFUL
-from regnal.actors.facts import FACT_MESSAGES
+from regnal.actors.facts_update import FACT_MESSAGES
 from regnal.bridges.guard.fence_log import FENCE_LOG_NAME, parse_fencing
 from regnal.journal.chain_check import Damage
 from regnal.journal.reader import ALL_RECORDS, JournalWindow

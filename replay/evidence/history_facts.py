@@ -7,7 +7,8 @@ This module decides when a state variable is updated and how its states are name
 
 from typing import Any, cast, get_args
 
-from regnal.actors.facts import Facts, update_facts_from_journal
+from regnal.actors.facts import Facts
+from regnal.actors.facts_update import update_facts_from_journal
 from regnal.actors.shared.pitr import parse_restore
 from regnal.actors.shared.upgrade import parse_upgrade, serialize_upgrade
 from regnal.messages.cluster import (

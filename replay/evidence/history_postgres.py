@@ -3,7 +3,8 @@
 from collections.abc import Iterable
 from typing import Any
 
-from regnal.actors.facts import Facts, server_role
+from regnal.actors.facts import Facts
+from regnal.actors.facts_update import server_role
 from regnal.messages.application_name import sender_key
 from regnal.messages.availability import LoginChecked, ServiceObserved
 from regnal.messages.base import LSN, Seconds

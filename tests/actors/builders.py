@@ -3,7 +3,7 @@
 from dataclasses import dataclass, field, replace
 from typing import Any, Generic, TypeVar
 
-from regnal.actors.facts import FACT_MESSAGES
+from regnal.actors.facts_update import FACT_MESSAGES
 from regnal.actors.member import dispatch_to_actor
 from regnal.actors.step import ActorDefinition, Step
 from regnal.messages.base import Instant, Message, Seconds

@@ -2,7 +2,8 @@
 
 import pytest
 
-from regnal.actors.facts import Facts, update_facts, update_facts_from_journal
+from regnal.actors.facts import Facts
+from regnal.actors.facts_update import update_facts, update_facts_from_journal
 from regnal.actors.foreign.provisional_lease import has_leased_as_replaced_primary
 from regnal.messages.base import Message
 from regnal.messages.cluster import (

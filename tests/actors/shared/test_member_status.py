@@ -5,7 +5,8 @@ import json
 import pytest
 
 from regnal.actors.dcs_watcher.member_document import build_member_content
-from regnal.actors.facts import update_facts, with_facts
+from regnal.actors.facts import with_facts
+from regnal.actors.facts_update import update_facts
 from regnal.actors.shared.member_status import MemberStatus, update
 from regnal.bridges.dcs.member_values import parse_member
 from regnal.messages.availability import (

@@ -1,6 +1,7 @@
 """Drives a member's message logger as the daemon's bus does."""
 
-from regnal.actors.facts import Facts, update_facts
+from regnal.actors.facts import Facts
+from regnal.actors.facts_update import update_facts
 from regnal.runtime.decision_log import DecisionLogger
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from regnal.actors.election.rules import IDLE, LOG_TEXTS, RULES
 from regnal.actors.election.state import Election
-from regnal.actors.facts import update_facts
+from regnal.actors.facts_update import update_facts
 from regnal.actors.shared.candidates import ElectionCandidate
 from regnal.actors.step import Step
 from regnal.configuration.log_format import LogFormatOptions, make_formatter
