@@ -14,8 +14,8 @@ from regnal.actors.dcs_watcher.own_lag import measure_the_lag_again, track_lag
 from regnal.actors.dcs_watcher.rules import KEY_MAINTENANCE_RULES, REPORTING_RULES
 from regnal.actors.dcs_watcher.state import HEARTBEAT, TOUCH_AFTER, DcsWatcher
 from regnal.actors.rule_list import all_that_apply
-from regnal.actors.shared import member_status
-from regnal.actors.shared.member_status import MEMBER_STATUS_MESSAGES
+from regnal.actors.shared import member_status_update
+from regnal.actors.shared.member_status_update import MEMBER_STATUS_MESSAGES
 from regnal.actors.shared.wall_time import format_hlc, format_iso_time
 from regnal.actors.step import ActorDefinition, Step
 from regnal.messages.base import Instant, MemberName, Message, Timeline
@@ -67,7 +67,7 @@ def update(
     """Return the state updated for the message, before any rule is evaluated."""
     message = envelope.message
     updated = replace(
-        member_status.update(before, watcher, message),
+        member_status_update.update(before, watcher, message),
         clock=envelope.hlc,
         away_since=before.store_lost_at if watcher.store_lost_at is None else None,
     )

@@ -4,6 +4,12 @@ import json
 from typing import Any
 
 from regnal.actors.shared.conn_url import host_and_port
+from regnal.actors.shared.member_problems import (
+    describe_problem,
+    failover_blocker,
+    find_problem,
+    takeover_blocker,
+)
 from regnal.actors.shared.member_status import MemberStatus
 from regnal.messages.base import JsonText
 from regnal.messages.cluster import ClusterView
@@ -84,14 +90,14 @@ def build_member_content(own: MemberStatus) -> dict[str, Any]:
         content["disk_full"] = True
     if own.is_replay_stalled:
         content["replay_stalled"] = True
-    if (problem := own.problem) is not None:
-        content["trouble"] = own.trouble
+    if (problem := find_problem(own)) is not None:
+        content["trouble"] = describe_problem(own)
         if settings.protocol >= TROUBLE_CODE_PROTOCOL:
             content["trouble_code"] = problem.code
-    if own.takeover_blocker is not None:
-        content["no_takeover"] = own.takeover_blocker
-    if own.failover_blocker is not None:
-        content["no_failover"] = str(own.failover_blocker)
+    if takeover_blocker(own) is not None:
+        content["no_takeover"] = takeover_blocker(own)
+    if failover_blocker(own) is not None:
+        content["no_failover"] = str(failover_blocker(own))
     if own.last_words is not None:
         values = {one.name: one.value for one in own.last_words.parameters}
         content["last_words"] = {"code": own.last_words.code, **values}

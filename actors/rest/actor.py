@@ -69,7 +69,7 @@ from regnal.actors.rest.switchover import (
 from regnal.actors.rest.update import is_heartbeat, update
 from regnal.actors.rule_list import RuleResult
 from regnal.actors.shared.citus_notices import answer
-from regnal.actors.shared.member_status import MEMBER_STATUS_MESSAGES
+from regnal.actors.shared.member_status_update import MEMBER_STATUS_MESSAGES
 from regnal.actors.step import ActorDefinition, Step
 from regnal.messages.base import MemberName, Message
 from regnal.messages.candidacy import CandidacyJudged, SwitchoverRefused

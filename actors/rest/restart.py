@@ -21,6 +21,7 @@ from regnal.actors.rest.state import (
 )
 from regnal.actors.rest.status import scheduled_document
 from regnal.actors.rule_list import RuleResult
+from regnal.actors.shared.member_problems import describe_problem, obsolete_data_problem
 from regnal.messages.base import JsonText, Message
 from regnal.messages.frozen import replace
 from regnal.messages.operations import IntentFailed, IntentFulfilled, IntentRefused
@@ -261,12 +262,12 @@ def restart_blocker(rest: RestState, filters: RestartFilters) -> str | None:
         return f"{action} already in progress"
     if not matches_filters(rest, filters):
         return "restart conditions are not satisfied"
-    if (obsolete := rest.obsolete_data) is not None:
+    if (obsolete := obsolete_data_problem(rest)) is not None:
         return f"restart failed, because {obsolete}"
     if _was_stopped_in_pause(rest):
         return None
     if rest.phase not in ("primary", "standby", *FOLLOWING_PHASES) or status is None:
-        return _failure_text(rest, rest.trouble)
+        return _failure_text(rest, describe_problem(rest))
     return None
 
 

@@ -9,6 +9,7 @@ from typing import Any
 from regnal.actors.rest.state import RestState, ScheduledRestart
 from regnal.actors.shared.cross_site import REMOTE_MODES
 from regnal.actors.shared.failover_forecast import are_commits_remote
+from regnal.actors.shared.member_problems import backup_problem, describe_problem
 from regnal.actors.shared.member_status import MemberStatus
 from regnal.messages.base import LSN, JsonText, WallTime
 from regnal.messages.postgres import PostgresStatus, WalSender
@@ -132,8 +133,8 @@ def status_document(rest: RestState) -> JsonText:
     if rest.is_on_another_branch or (rest.postgres and rest.postgres.has_diverged):
         content["diverged"] = True
     content |= _dcs_memory_fields(rest)
-    if rest.trouble is not None:
-        content["trouble"] = rest.trouble
+    if describe_problem(rest) is not None:
+        content["trouble"] = describe_problem(rest)
     return json.dumps(content)
 
 
@@ -341,7 +342,7 @@ def _backup_metrics(own: MemberStatus) -> dict[str, float | str]:
     if own.postgres.unarchived is not None:
         values["regnal_archiving_fails"] = int(own.postgres.unarchived != "")
     if own.backups is not None:
-        problem = own.backup_problem
+        problem = backup_problem(own)
         values |= {
             "regnal_last_backup_time": epoch_seconds(own.backups.newest),
             "regnal_backups_in_order": int(problem is None),

@@ -4,7 +4,7 @@ decisions.
 
 from regnal.actors.foreign.provisional_lease import has_leased_as_replaced_primary
 from regnal.actors.rest.state import RestState
-from regnal.actors.shared import member_status
+from regnal.actors.shared import member_status_update
 from regnal.actors.shared.lease import (
     LEASE_OWNERSHIP_MESSAGES,
     failsafe_expiry,
@@ -58,7 +58,7 @@ def update(
 ) -> RestState:
     """Return the state updated for `envelope`, before any rule is evaluated."""
     message = envelope.message
-    rest = member_status.update(before, rest, message)
+    rest = member_status_update.update(before, rest, message)
     if isinstance(message, PostgresObserved) and rest.optime:
         rest = replace(rest, stored_lsn=rest.optime)
     is_cached = isinstance(message, KeyWritten) and message.is_cached

@@ -7,7 +7,9 @@ import pytest
 from regnal.actors.dcs_watcher.member_document import build_member_content
 from regnal.actors.facts import with_facts
 from regnal.actors.facts_update import update_facts
-from regnal.actors.shared.member_status import MemberStatus, update
+from regnal.actors.shared.member_problems import describe_problem
+from regnal.actors.shared.member_status import MemberStatus
+from regnal.actors.shared.member_status_update import update
 from regnal.bridges.dcs.member_values import parse_member
 from regnal.messages.availability import (
     LoginChecked,
@@ -55,14 +57,14 @@ def test_frozen_standby_publishes_unknown_state() -> None:
     """Covers requirement WAIT-05."""
     own = after(configured(), standby(), phase("standby"), FROZEN)
     assert own.published_state == "unknown"
-    assert "commits do not complete" in (own.trouble or "")
+    assert "commits do not complete" in (describe_problem(own) or "")
 
 
 def test_a_frozen_primary_is_not_taken_for_one_that_has_stopped() -> None:
     """It may resume at any time."""
     own = after(configured(), primary(), phase("primary"), FROZEN)
     assert own.published_state == "running"
-    assert own.trouble is not None
+    assert describe_problem(own) is not None
     thawed = update(own, own, ServiceObserved(silent_for=0.0, waits_for=None))
     assert thawed.trouble is None
 
@@ -104,24 +106,26 @@ def test_member_that_stepped_down_publishes_original_failure():
     """SBY-10: the failure's message contains the remedy."""
     failed = IntentFailed(intent="follow_leader", reason=because("DATA_DIRECTORY_GONE"))
     gave_way = CandidacyJudged(reason=because("GAVE_WAY"))
-    assert "gave up leadership" in after(configured(), standby(), gave_way).trouble
+    assert "gave up leadership" in describe_problem(
+        after(configured(), standby(), gave_way)
+    )
     own = after(configured(), standby(), failed, gave_way)
-    assert own.trouble == str(failed.reason)
+    assert describe_problem(own) == str(failed.reason)
 
 
 def test_an_intent_that_a_request_interrupted_is_no_trouble() -> None:
     reason = because("IN_PROGRESS", action="reinitialize_member")
     interrupted = IntentFailed(intent="follow_leader", reason=reason)
-    assert after(configured(), standby(), interrupted).trouble is None
+    assert describe_problem(after(configured(), standby(), interrupted)) is None
 
 
 def test_a_failed_login_is_published_until_the_server_is_restarted() -> None:
     """CONN-03."""
     failed = LoginChecked(postmaster_pid=7, error="password authentication failed")
     history = (configured(), standby(postmaster_pid=7), phase("standby"), failed)
-    assert "password authentication failed" in (after(*history).trouble or "")
+    assert "password authentication failed" in (describe_problem(after(*history)) or "")
     assert not after(*history).refuses_every_client
-    assert after(*history, standby(postmaster_pid=8)).trouble is None
+    assert describe_problem(after(*history, standby(postmaster_pid=8))) is None
 
 
 def test_a_wraparound_blocks_writes_only_on_the_primary() -> None:
@@ -135,16 +139,16 @@ def test_a_wraparound_blocks_writes_only_on_the_primary() -> None:
     )
     published = json.dumps(build_member_content(after(*history)))
     assert parse_member("pg1", published).blocks_writes
-    assert after(*history, standby(), phase("standby")).trouble is None
+    assert describe_problem(after(*history, standby(), phase("standby"))) is None
 
 
 def test_a_refusal_by_the_upstream_is_published_while_it_lasts() -> None:
     """CONN-05."""
     refused = UpstreamLoginChecked(upstream="pg2", error="no pg_hba.conf entry")
     history = (configured(), standby(), phase("standby"), refused)
-    assert "no pg_hba.conf entry" in (after(*history).trouble or "")
+    assert "no pg_hba.conf entry" in (describe_problem(after(*history)) or "")
     ended = UpstreamLoginChecked(upstream="pg2", error=None)
-    assert after(*history, ended).trouble is None
+    assert describe_problem(after(*history, ended)) is None
 
 
 def test_a_leader_that_runs_pg_upgrade_is_not_reported_as_unreachable() -> None:
@@ -166,8 +170,8 @@ def test_a_leader_that_runs_pg_upgrade_is_not_reported_as_unreachable() -> None:
 def test_the_reason_for_a_slow_start_is_published_while_it_lasts() -> None:
     reason = because("START_LACKS_WAL", file="000000010000000000000003")
     history = (configured(), phase("starting"), StartDelayed(reason=reason))
-    assert after(*history).trouble == str(reason)
-    assert after(*history, phase("standby")).trouble is None
+    assert describe_problem(after(*history)) == str(reason)
+    assert describe_problem(after(*history, phase("standby"))) is None
 
 
 def test_an_ignored_reload_is_published_as_the_reason_for_a_slow_command() -> None:
@@ -180,9 +184,9 @@ def test_an_ignored_reload_is_published_as_the_reason_for_a_slow_command() -> No
 def test_a_slow_command_is_published_while_it_delays_the_member() -> None:
     slow = OperationDelayed(reason=because("SLOW_CHECKPOINT"))
     history = (configured(), primary(), phase("checkpointing"), slow)
-    assert after(*history).trouble == str(slow.reason)
-    assert after(*history, OperationDelayed(reason=None)).trouble is None
-    assert after(*history, phase("primary")).trouble is None
+    assert describe_problem(after(*history)) == str(slow.reason)
+    assert describe_problem(after(*history, OperationDelayed(reason=None))) is None
+    assert describe_problem(after(*history, phase("primary"))) is None
 
 
 def test_a_failed_promotion_is_published_while_the_member_yields() -> None:
@@ -190,10 +194,12 @@ def test_a_failed_promotion_is_published_while_the_member_yields() -> None:
     failed = IntentFailed(intent="become_primary", reason=refused)
     gave_way = CandidacyJudged(reason=because("GAVE_WAY"))
     history = (configured(), standby(), failed, gave_way)
-    assert "pre_promote exited with status 3" in (after(*history).trouble or "")
+    assert "pre_promote exited with status 3" in (
+        describe_problem(after(*history)) or ""
+    )
     history += (CandidacyJudged(reason=None),)
-    assert after(*history).trouble is None
-    assert "pre_promote" not in (after(*history, gave_way).trouble or "")
+    assert describe_problem(after(*history)) is None
+    assert "pre_promote" not in (describe_problem(after(*history, gave_way)) or "")
 
 
 def test_a_wait_for_the_upstream_is_published_while_it_lasts() -> None:
@@ -201,8 +207,8 @@ def test_a_wait_for_the_upstream_is_published_while_it_lasts() -> None:
     reason = because("WAITING_FOR_UPSTREAM", upstream="pg2", why="max_wal_senders")
     delayed = IntentDelayed(intent="follow_leader", reason=reason)
     history = (configured(), standby(), delayed, phase("checking"))
-    assert after(*history).trouble == str(reason)
-    assert after(*history, phase("following")).trouble is None
+    assert describe_problem(after(*history)) == str(reason)
+    assert describe_problem(after(*history, phase("following"))) is None
 
 
 def test_a_slot_that_cannot_be_created_is_published_while_its_member_waits() -> None:
@@ -210,6 +216,6 @@ def test_a_slot_that_cannot_be_created_is_published_while_its_member_waits() -> 
     waiting = cluster_observed("pg1", member("pg2", replication_state=None))
     refused = SlotRefused(name="pg2", change="created", error="all slots are in use")
     history = (configured(), primary(), phase("primary"), waiting, refused)
-    assert "of pg2: all slots are in use" in (after(*history).trouble or "")
+    assert "of pg2: all slots are in use" in (describe_problem(after(*history)) or "")
     assert after(*history, primary(slots=(slot("pg2"),))).trouble is None
-    assert after(*history, cluster_observed("pg1")).trouble is None
+    assert describe_problem(after(*history, cluster_observed("pg1"))) is None
