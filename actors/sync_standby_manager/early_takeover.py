@@ -38,14 +38,16 @@ from regnal.actors.sync_standby_manager.heartbeat_targets import (
     risks_local_commits,
     targets_among,
 )
+from regnal.actors.sync_standby_manager.key_ownership import may_change_key
 from regnal.actors.sync_standby_manager.plan import NO_VOTERS
 from regnal.actors.sync_standby_manager.rules import OptionalResult, write_sync_key
+from regnal.actors.sync_standby_manager.situation import is_protected, usable_standbys
 from regnal.actors.sync_standby_manager.state import (
     UNKNOWN_REVISION,
     SyncManager,
-    TakeoverPermission,
     voters_of,
 )
+from regnal.actors.sync_standby_manager.takeover_state import TakeoverPermission
 from regnal.messages.application_name import sender_key
 from regnal.messages.base import Instant, Seconds
 from regnal.messages.dcs_commands import ReadCluster
@@ -103,7 +105,7 @@ def forbid_the_takeover(manager: SyncManager, now: Instant) -> OptionalResult:
         return None
     if manager.key is None or manager.key.revision == UNKNOWN_REVISION:
         return None
-    if not manager.may_change_key(now):
+    if not may_change_key(manager, now):
         return None
     if manager.key_is_stale:
         return None  # the DCS rejected the last write; the key is being reread
@@ -118,7 +120,7 @@ def forbid_the_takeover(manager: SyncManager, now: Instant) -> OptionalResult:
         return _check_dcs_responds(manager, now)
     if takeover.heard == "few":
         takeover = replace(takeover, rest_until=now + TAKEOVER_COOLDOWN)
-    if manager.is_primary and manager.value is not None and not manager.is_protected:
+    if manager.is_primary and manager.value is not None and not is_protected(manager):
         voters = NO_VOTERS  # the parameter was changed externally; list no standby
     return write_sync_key(
         replace(manager, takeover=takeover),
@@ -188,7 +190,9 @@ def stop_the_beats(manager: SyncManager, now: Instant) -> OptionalResult:
     may_be_sending = takeover.may_beat
     if may_be_sending is None:
         is_used = settings is not None and settings.takeover_after is not None
-        has_claimed = manager.authority(now) == "holder" and manager.may_change_key(now)
+        has_claimed = manager.authority(now) == "holder" and may_change_key(
+            manager, now
+        )
         is_idle = is_standby or has_claimed or _is_resuming_as_leader(manager)
         may_be_sending = is_idle and (is_used or takeover.is_guard_reused)
     if not may_be_sending:
@@ -303,8 +307,8 @@ def allow_the_takeover(manager: SyncManager, now: Instant) -> OptionalResult:
     voters = manager.voters
     if voters is None or not voters.names:
         return None
-    if command.unbound != desired_heartbeats(manager) or not manager.may_change_key(
-        now
+    if command.unbound != desired_heartbeats(manager) or not may_change_key(
+        manager, now
     ):
         return None
     allowed = replace(takeover, may_be_taken=True)
@@ -423,7 +427,7 @@ def desired_heartbeats(manager: SyncManager) -> SendBeats | None:
     if manager.unsettled or len(manager.doubtful) > 0:
         return None
     heartbeats = heartbeats_for(manager, voters)
-    return heartbeats if heartbeats is not None and manager.is_protected else None
+    return heartbeats if heartbeats is not None and is_protected(manager) else None
 
 
 def _preliminary_heartbeats(manager: SyncManager) -> SendBeats | None:
@@ -434,7 +438,9 @@ def _preliminary_heartbeats(manager: SyncManager) -> SendBeats | None:
     voters, after = manager.voters, effective_takeover_after(manager)
     if after is None or voters is None or voters.names or not manager.is_primary:
         return None
-    targets = targets_among(manager, sorted(one.key for one in manager.standbys))
+    targets = targets_among(
+        manager, sorted(one.key for one in usable_standbys(manager))
+    )
     if not targets:
         return None
     return SendBeats(to=targets, needed=1, after=after, binding=False)

@@ -11,16 +11,18 @@ them (`rules._release_held_commits`).
 
 from regnal.actors.rule_list import RuleResult
 from regnal.actors.shared.cross_site import is_preferred_site
+from regnal.actors.sync_standby_manager.cross_site import (
+    expects_remote_standby,
+    remote_members,
+)
 from regnal.actors.sync_standby_manager.heartbeat_targets import (
     heartbeats_for,
     targets_among,
 )
 from regnal.actors.sync_standby_manager.plan import Voters
-from regnal.actors.sync_standby_manager.state import (
-    PromotionPreparation,
-    SyncManager,
-    member_spelling,
-)
+from regnal.actors.sync_standby_manager.spelling import member_spelling
+from regnal.actors.sync_standby_manager.state import SyncManager
+from regnal.actors.sync_standby_manager.takeover_state import PromotionPreparation
 from regnal.messages.application_name import (
     PLACEHOLDER,
     indistinguishable_names,
@@ -64,7 +66,7 @@ def candidates(manager: SyncManager) -> Voters | None:
     )
     chosen = eligible[: max(settings.synchronous_node_count, 1)]
     voters = Voters(tuple(sorted(sender_key(member.name) for member in chosen)))
-    if manager.expects_remote_standby and manager.remote_members.isdisjoint(
+    if expects_remote_standby(manager) and remote_members(manager).isdisjoint(
         voters.names
     ):
         return None

@@ -14,6 +14,7 @@ synchronous_standby_names, on which safety depends, is always that of `plan.py`.
 
 from regnal.actors.rule_list import RuleResult
 from regnal.actors.sync_standby_manager.rules import OptionalResult, set_standby_names
+from regnal.actors.sync_standby_manager.situation import is_protected
 from regnal.actors.sync_standby_manager.stalled_standbys import UNHEARD_REPLACED_AFTER
 from regnal.actors.sync_standby_manager.state import SyncManager
 from regnal.actors.sync_standby_manager.update import UNHEARD_POLL_TIMER
@@ -54,7 +55,7 @@ def write_wal_for_the_standbys_to_confirm(
         return None  # a standby that has only just joined may not have responded yet
     if not text or manager.is_waiting or manager.doubtful or manager.holds_commits:
         return None
-    if not manager.is_protected:
+    if not is_protected(manager):
         return None
     if any(one.name in manager.synchronous for one in manager.silences):
         return None

@@ -5,6 +5,7 @@ acknowledged without a standby, and no member could replace the primary.
 """
 
 from regnal.actors.sync_standby_manager.plan import is_safe
+from regnal.actors.sync_standby_manager.situation import sync_situation
 from regnal.actors.sync_standby_manager.state import SyncManager
 from regnal.messages.application_name import sender_key
 from regnal.messages.base import Instant, Seconds
@@ -54,7 +55,7 @@ def _is_standby_expected(manager: SyncManager) -> bool:
     """
     if not manager.is_synchronous or manager.cluster is None:
         return False
-    situation = manager.situation()
+    situation = sync_situation(manager)
     key = situation.key
     if key is None or not is_safe(situation.effective_value(situation.value), key):
         return False

@@ -7,10 +7,15 @@ from typing import TypeAlias
 
 from regnal.actors.rule_list import RuleResult, known_as
 from regnal.actors.shared.synchronous_standby_names import standby_names
+from regnal.actors.sync_standby_manager.cross_site import (
+    expects_remote_standby,
+    remote_members,
+)
 from regnal.actors.sync_standby_manager.heartbeat_targets import (
     inherited_takeover_after,
 )
 from regnal.actors.sync_standby_manager.initial_standbys import candidates
+from regnal.actors.sync_standby_manager.key_ownership import may_change_key, next_term
 from regnal.actors.sync_standby_manager.plan import (
     NO_VOTERS,
     SetValue,
@@ -20,12 +25,14 @@ from regnal.actors.sync_standby_manager.plan import (
     next_change,
 )
 from regnal.actors.sync_standby_manager.reconnection import awaits_reconnection
-from regnal.actors.sync_standby_manager.state import (
-    UNKNOWN_REVISION,
-    SyncManager,
-    format_value,
-    member_spelling,
+from regnal.actors.sync_standby_manager.situation import (
+    has_missing_standby,
+    quorum_candidates,
+    sync_situation,
+    usable_standbys,
 )
+from regnal.actors.sync_standby_manager.spelling import format_value, member_spelling
+from regnal.actors.sync_standby_manager.state import UNKNOWN_REVISION, SyncManager
 from regnal.actors.sync_standby_manager.update import FOLLOWER_TIMEOUT, POLL_TIMER
 from regnal.messages.application_name import PLACEHOLDER, sender_key
 from regnal.messages.base import Instant, Seconds
@@ -85,9 +92,9 @@ def take_the_next_step(manager: SyncManager, now: Instant) -> OptionalResult:
         return None
     if not manager.is_primary or manager.cluster is None or manager.is_waiting:
         return None
-    if not manager.may_change_key(now) or awaits_reconnection(manager, now):
+    if not may_change_key(manager, now) or awaits_reconnection(manager, now):
         return None
-    situation = manager.situation()
+    situation = sync_situation(manager)
     facts = {
         "key": manager.key,
         "value": manager.value_text,
@@ -98,7 +105,7 @@ def take_the_next_step(manager: SyncManager, now: Instant) -> OptionalResult:
     }
     if manager.awaits_followers and not situation.desired:
         return None
-    if manager.awaits_remote_standby and manager.remote_members.isdisjoint(
+    if manager.awaits_remote_standby and remote_members(manager).isdisjoint(
         situation.desired
     ):
         return None
@@ -167,14 +174,14 @@ def delete_the_key_when_the_mode_is_off(
     settings = manager.settings
     if settings is None or settings.is_synchronous or manager.is_waiting:
         return None
-    if not manager.are_settings_confirmed or not manager.may_change_key(now):
+    if not manager.are_settings_confirmed or not may_change_key(manager, now):
         return None
     if not manager.has_lease or manager.key is None:
         return None
     has_unused_term = manager.key.term is not None and not manager.keeps_terms
     if not manager.key_exists and not has_unused_term:
         return None
-    if (term := manager.next_term) is not None:
+    if (term := next_term(manager)) is not None:
         empty = WriteSync(
             leader=None,
             standbys=(),
@@ -255,7 +262,7 @@ def _value_before_promotion(manager: SyncManager) -> str:
     expects_standbys = manager.is_about_to_lead and (
         manager.holds_commits
         or bool(manager.expected_followers)
-        or manager.expects_remote_standby
+        or expects_remote_standby(manager)
     )
     must_wait = expects_standbys or manager.is_strict or _may_succeed_leader(manager)
     return PLACEHOLDER if must_wait else ""
@@ -277,7 +284,7 @@ def _may_succeed_leader(manager: SyncManager) -> bool:
         return False
     is_candidate = request.candidate in (None, manager.member)
     others = {*manager.expected_followers} - {sender_key(request.leader)}
-    return is_candidate and (bool(others) or manager.expects_remote_standby)
+    return is_candidate and (bool(others) or expects_remote_standby(manager))
 
 
 def look_for_standbys(manager: SyncManager, now: Instant) -> OptionalResult:
@@ -368,11 +375,13 @@ def _needs_more_standbys(manager: SyncManager) -> bool:
     settings = manager.settings
     if settings is None or not settings.is_synchronous or not manager.is_primary:
         return False
-    situation = manager.situation()
+    situation = sync_situation(manager)
     desired = max(settings.synchronous_node_count, 1)
     if len(situation.desired) >= desired and not situation.by_quorum:
         return False
-    return manager.expects_standbys or len(manager.candidates) < len(manager.standbys)
+    return has_missing_standby(manager) or len(quorum_candidates(manager)) < len(
+        usable_standbys(manager)
+    )
 
 
 def _has_unlisted_standby(manager: SyncManager) -> bool:
@@ -383,7 +392,7 @@ def _has_unlisted_standby(manager: SyncManager) -> bool:
         return False
     voters = manager.voters
     names = voters.names if voters else ()
-    return any(name not in names for name in manager.situation().desired)
+    return any(name not in names for name in sync_situation(manager).desired)
 
 
 def _may_set(manager: SyncManager) -> bool:
@@ -419,7 +428,7 @@ def write_sync_key(
         if_revision=manager.key.revision if manager.key else None,
         deadline=now + manager.settings.retry_timeout,
         takeover_after=takeover_after,
-        term=manager.next_term,
+        term=next_term(manager),
     )
     return _write(replace(manager, is_catching_up=False), command, facts, rule_name)
 

@@ -1,46 +1,32 @@
 """The state of the synchronous standby manager."""
 
 from dataclasses import field
-from math import inf
-from typing import Literal
 
 from regnal.actors.facts import Facts
-from regnal.actors.foreign.provisional_lease import has_leased_as_replaced_primary
 from regnal.actors.shared.cross_site import (
-    REMOTE_MODES,
-    effective_mode,
     is_allowed_site,
-    is_remote,
 )
 from regnal.actors.shared.synchronous_standby_names import (
     BLOCK_COMMITS,
     StandbyNames,
-    standby_names_text,
 )
 from regnal.actors.shared.upgrade import parse_upgrade, standby_wait
-from regnal.actors.sync_standby_manager.plan import SyncSituation, Voters, is_safe
-from regnal.actors.sync_standby_manager.selection import (
-    VERSION_9_6,
-    Standby,
-    choose_standbys,
-    streaming_standbys,
-    uses_quorum,
-)
+from regnal.actors.sync_standby_manager.plan import Voters
 from regnal.actors.sync_standby_manager.stalled_standbys import (
-    REPLACED_AFTER,
     StalledStandby,
-    stalled_names,
+)
+from regnal.actors.sync_standby_manager.takeover_state import (
+    MissedHeartbeats,
+    PromotionPreparation,
+    TakeoverPermission,
 )
 from regnal.messages.application_name import (
-    count_foreign_senders,
     sender_key,
-    sender_name,
 )
 from regnal.messages.base import LSN, Instant, MemberName, Seconds
 from regnal.messages.cluster import SyncState
 from regnal.messages.frozen import frozen
-from regnal.messages.takeover import SendBeats, TakeoverDue, TakeoversJudged
-from regnal.messages.term_record import Term
+from regnal.messages.takeover import TakeoverDue
 from regnal.messages.upgrade import UpgradeRecord
 
 UNKNOWN_REVISION = ""
@@ -51,85 +37,6 @@ UNHEARD_POLL_DURATION: Seconds = 5.0
 """Time for which missed heartbeats count against a standby that confirms no WAL. Later,
 they only show that UDP is blocked or a daemon is down.
 """
-
-
-@frozen
-class MissedHeartbeats:
-    """A period in which fewer standbys acknowledge heartbeats than before."""
-
-    noticed_at: Instant
-    is_poll_due: bool = True
-    is_tested: bool = False
-    """True once a test commit has given the standbys WAL to confirm."""
-
-
-@frozen
-class TakeoverPermission:
-    """The leader's state of permitting its standbys to take over before its lease
-    expires.
-    """
-
-    order: SendBeats | None = None
-    """The last heartbeat command that this daemon process sent to the guard, or None."""
-
-    may_beat: bool | None = None
-    """True if the guard may be sending heartbeats, for this daemon run or an earlier
-    one.
-
-    None while it is unknown what the previous run commanded.
-    """
-
-    is_guard_reused: bool = False
-    """True if the guard is that of an earlier daemon run, whose settings are unknown."""
-
-    is_bound: bool = False
-    """True if the guard has confirmed that it stops PostgreSQL when too few standbys
-    respond.
-    """
-
-    heard: Literal["all", "enough", "few"] = "few"
-    missed: MissedHeartbeats | None = None
-    """The last decrease of `heard`, or None if all standbys or new ones respond since."""
-
-    is_late: bool = False
-    """True if `heard` is about to become `few`."""
-
-    asked_at: Instant | None = None
-    """Time of the DCS read made because acknowledgments are late or missing, or None if
-    they arrive in time again.
-    """
-
-    store_answers: bool = False
-    """True if the DCS has responded since `asked_at`."""
-
-    may_be_taken: bool = False
-    """True if `sync` may permit an early takeover, until the opposite is confirmed."""
-
-    rest_until: Instant = 0.0
-    """Earliest time at which early takeover is permitted again."""
-
-    told: TakeoversJudged | None = None
-    """The last report on whether early takeover is possible."""
-
-    ordered_at: Instant = 0.0
-    """Time at which the guard was given the current heartbeat targets."""
-
-    first: tuple[str, ...] = ()
-    """Normalized names of the first standbys that were reported to the election actor."""
-
-
-@frozen
-class PromotionPreparation:
-    """Preparation of the first standbys while the local standby holds the lease."""
-
-    is_open: bool = True
-    """True until the choice of first standbys has been reported to the election actor."""
-
-    asked: str | None = None
-    """The value for which PostgreSQL was asked to confirm that commits will wait."""
-
-    lsn: LSN | None = None
-    """The end of the WAL when PostgreSQL confirmed that, or None if it has not."""
 
 
 @frozen
@@ -312,32 +219,6 @@ class SyncManager(Facts):
             and self.postgres.in_recovery is False
         )
 
-    def may_change_key(self, now: Instant) -> bool:
-        """Return True if this member holds the term, and `key` shows its claim."""
-        granted = self.authority(now)
-        if granted == "foreign":
-            return self._may_change_key_without_record(now)
-        term = self.key.term if self.key else None
-        is_own = term is not None and term.holder == self.member and not term.recovered
-        return granted == "holder" and is_own
-
-    def _may_change_key_without_record(self, now: Instant) -> bool:
-        """Return True if `sync` names this member as the leader, or this member may claim it.
-
-        A daemon that was suspended still believes that it has the lease, and can read the
-        key of a later leader before it learns otherwise. Overwriting that key would make
-        this member eligible again, although it lacks the commits of that leader.
-        """
-        holder = self.key.leader if self.key else None
-        if has_leased_as_replaced_primary(self):
-            # A write would start a second branch of the record.
-            return holder == self.member and self.next_term is None
-        if holder == self.member:
-            return True
-        is_valid = self.lease.until is not None and now < self.lease.until
-        is_unclaimed = not holder and self.leader is None
-        return is_valid and (is_unclaimed or self.leader == self.member)
-
     @property
     def is_stepping_down(self) -> bool:
         """Return True if the leader's PostgreSQL is stopping or stopped, as in a
@@ -435,7 +316,7 @@ class SyncManager(Facts):
         return.
         """
         members = self.cluster.members if self.cluster else ()
-        absent = self._own_takeover.absent if self._own_takeover else ()
+        absent = self.own_takeover.absent if self.own_takeover else ()
         return tuple(
             sorted(
                 sender_key(member.name)
@@ -443,58 +324,17 @@ class SyncManager(Facts):
                 if member.is_running
                 and member.role == "replica"
                 and member.name not in (self.member, *absent)
-                and self._allows_site(member.site)
+                and self.allows_site(member.site)
                 and member.tags.may_be_synchronous
                 and member.tags.replicatefrom in (None, self.member)
             )
         )
 
-    def _allows_site(self, site: str | None) -> bool:
+    def allows_site(self, site: str | None) -> bool:
         return self.settings is None or is_allowed_site(site, self.settings)
 
     @property
-    def wants_remote_standby(self) -> bool:
-        """Return True if the commits of this member should wait for another site."""
-        return (
-            self.settings is not None and effective_mode(self.settings) in REMOTE_MODES
-        )
-
-    @property
-    def remote_members(self) -> frozenset[str]:
-        """Return the normalized names of the possible synchronous standbys at other sites."""
-        members = self.cluster.members if self.cluster else ()
-        site = self.settings.site if self.settings else None
-        return frozenset(
-            sender_key(one.name)
-            for one in members
-            if is_remote(one.site, site) and one.tags.may_be_synchronous
-        )
-
-    @property
-    def expects_remote_standby(self) -> bool:
-        """Return True if the first commits after a promotion should wait for another site.
-
-        That includes the former leader of a switchover, which may be the only member there.
-        """
-        if not self.wants_remote_standby or self.cluster is None:
-            return False
-        if self._former_leader_had_no_remote_standby():
-            return False
-        request = None if self._own_takeover else self.cluster.failover
-        former = (sender_key(request.leader),) if request and request.leader else ()
-        return not self.remote_members.isdisjoint((*self.expected_followers, *former))
-
-    def _former_leader_had_no_remote_standby(self) -> bool:
-        """Return True if the former leader and all of its standbys were at this site."""
-        key = self.former_key
-        if key is None or key.leader is None:
-            return False
-        return self.remote_members.isdisjoint(
-            map(sender_key, (key.leader, *key.standbys))
-        )
-
-    @property
-    def _own_takeover(self) -> TakeoverDue | None:
+    def own_takeover(self) -> TakeoverDue | None:
         """Return this member's takeover from the former leader, or None if there was none."""
         due, key = self.site_takeover, self.former_key
         return due if due and key and due.revision == key.revision else None
@@ -535,12 +375,6 @@ class SyncManager(Facts):
         return is_set or self.awaits_upgraded_standby
 
     @property
-    def foreign_senders(self) -> dict[str, int]:
-        """Count the connections that PostgreSQL could mistake for the standby of their name."""
-        counted = count_foreign_senders(self.postgres.senders if self.postgres else ())
-        return counted | {name: counted.get(name, 0) + 1 for name in self.impostors}
-
-    @property
     def holds_commits(self) -> bool:
         """True if no standby can confirm a commit, because none is named yet."""
         return self.value == BLOCK_COMMITS
@@ -566,17 +400,6 @@ class SyncManager(Facts):
         return None if is_stale else voters_of(self.key, self.member)
 
     @property
-    def next_term(self) -> Term | None:
-        """Return the record for the next write of the key, or None if this member has no term."""
-        term = self.key.term if self.key else None
-        if term is None or term.holder != self.member or not self.keeps_terms:
-            return None
-        update: dict[str, object] = {"sequence": term.sequence + 1}
-        if self.runs == "primary":
-            update |= {"timeline": self.own_timeline or term.timeline, "before": None}
-        return term.model_copy(update=update)
-
-    @property
     def first_standbys(self) -> Voters | None:
         """Return the first standbys that the claim of `sync` allows to take over, or
         None.
@@ -585,36 +408,6 @@ class SyncManager(Facts):
         if not names and key and key.first_standbys and key.leader == self.member:
             names = tuple(sorted(map(sender_key, key.first_standbys.names)))
         return Voters(names) if names else None
-
-    @property
-    def standbys(self) -> tuple[Standby, ...]:
-        """Return the members that stream from this primary and are not considered hung."""
-        if self.postgres is None or self.cluster is None:
-            return ()
-        timeout = self.settings.retry_timeout if self.settings else inf
-        lost = stalled_names(self.silences, timeout)
-        lost |= {one.name for one in self.silences if one.is_lost} | {*self.impostors}
-        stalled = stalled_names(self.silences, REPLACED_AFTER)
-        stalled |= {one.name for one in self.silences if one.is_unheard}
-        found = streaming_standbys(
-            self.postgres,
-            self.cluster,
-            self.member,
-            stalled,
-            self.settings.synchronous_commit if self.settings else "on",
-            self.synchronous,
-        )
-        return tuple(standby for standby in found if standby.key not in lost)
-
-    @property
-    def is_protected(self) -> bool:
-        """Return True if any standby that may take over would have every acknowledged
-        commit.
-        """
-        if self.settings is None or self.postgres is None or self.cluster is None:
-            return False
-        voters = self.first_standbys or self.voters
-        return is_safe(self.situation().effective_value(self.value), voters)
 
     @property
     def synchronous(self) -> frozenset[str]:
@@ -627,87 +420,6 @@ class SyncManager(Facts):
             )
         )
 
-    @property
-    def expects_standbys(self) -> bool:
-        """Return True if a running member should stream from this one but has not been
-        seen to.
-        """
-        if self.cluster is None:
-            return False
-        streaming = {standby.key for standby in self.standbys}
-        return any(
-            member.is_running
-            and sender_key(member.name) not in (*streaming, sender_key(self.member))
-            and member.tags.may_be_synchronous
-            and member.tags.replicatefrom in (None, self.member)
-            for member in self.cluster.members
-        )
-
-    @property
-    def candidates(self) -> tuple[Standby, ...]:
-        """Return the standbys that may be voters in quorum mode (P-QUORUM-06).
-
-        A standby qualifies if it is already listed or has flushed up to `since_lsn`. An
-        unresponsive one is excluded while there are enough others, because its vote
-        would not be available in a failover.
-        """
-        counted = (
-            *(self.voters.names if self.voters else ()),
-            *(self.value.names if self.value else ()),
-        )
-        since = self.since_lsn
-        found = tuple(
-            standby
-            for standby in self.standbys
-            if standby.key in counted
-            or (since is not None and standby.flushed >= since)
-        )
-        responsive = tuple(standby for standby in found if not standby.is_silent)
-        eligible = [
-            one
-            for one in responsive
-            if one.may_be_chosen and one.may_lead and self._allows_site(one.site)
-        ]
-        needed = max(self.settings.synchronous_node_count if self.settings else 1, 1)
-        return responsive if len(eligible) >= needed else found
-
-    def situation(self) -> SyncSituation:
-        """Return the input for the plan. The settings and PostgreSQL status must be
-        known.
-        """
-        assert self.settings is not None
-        assert self.postgres is not None
-        voters = self.voters
-        quorum = uses_quorum(self.settings, self.postgres)
-        standbys = self.standbys
-        first = self.first_standbys
-        current = (
-            *(voters.names if voters else ()),
-            *(first.names if first else ()),
-        )
-        desired, count = choose_standbys(
-            self.candidates if quorum else standbys,
-            self.settings,
-            self.postgres,
-            current,
-        )
-        since = self.since_lsn
-        return SyncSituation(
-            keys=(voters, *self.unsettled, *((first,) if first else ())),
-            values=(self.value, *self.doubtful),
-            desired=tuple(sorted(sender_key(name) for name in desired)),
-            count=count,
-            by_quorum=quorum,
-            single=self.postgres.server_version < VERSION_9_6,
-            strict=self.is_strict,
-            streaming=tuple(s.key for s in standbys),
-            caught_up=tuple(
-                s.key for s in standbys if since is not None and s.flushed >= since
-            ),
-            reported=tuple(s.key for s in standbys if s.is_reported),
-            foreign_senders=self.foreign_senders,
-        )
-
 
 def voters_of(key: SyncState | None, leader: MemberName) -> Voters | None:
     """Return the standbys that the key lists, or None if it does not name `leader` as
@@ -717,21 +429,3 @@ def voters_of(key: SyncState | None, leader: MemberName) -> Voters | None:
         return None
     names = {sender_key(name): None for name in key.standbys}
     return Voters(tuple(sorted(names)), key.quorum)
-
-
-def format_value(manager: SyncManager, value: StandbyNames) -> str:
-    """Format `value` for PostgreSQL, using the members' application names."""
-    if value.everybody:
-        return "*"
-    names = [sender_name(member_spelling(manager, name)) for name in value.names]
-    return standby_names_text(names, value.count, by_quorum=value.by_quorum)
-
-
-def member_spelling(manager: SyncManager, name: str) -> MemberName:
-    """Return the member's own spelling of a normalized name (SYNC-10)."""
-    members = manager.cluster.members if manager.cluster else ()
-    spellings = (
-        *(member.name for member in members),
-        *(manager.key.standbys if manager.key else ()),
-    )
-    return next((s for s in spellings if sender_key(s) == name), name)

@@ -7,19 +7,26 @@ from regnal.actors.shared.synchronous_standby_names import (
     StandbyNames,
     parse_standby_names,
 )
+from regnal.actors.sync_standby_manager.cross_site import (
+    expects_remote_standby,
+    wants_remote_standby,
+)
 from regnal.actors.sync_standby_manager.impostors import update_impostors
 from regnal.actors.sync_standby_manager.plan import Voters
+from regnal.actors.sync_standby_manager.situation import foreign_senders
 from regnal.actors.sync_standby_manager.stalled_standbys import (
     StalledStandby,
     find_stalls,
 )
 from regnal.actors.sync_standby_manager.state import (
     UNKNOWN_REVISION,
+    SyncManager,
+    voters_of,
+)
+from regnal.actors.sync_standby_manager.takeover_state import (
     MissedHeartbeats,
     PromotionPreparation,
-    SyncManager,
     TakeoverPermission,
-    voters_of,
 )
 from regnal.actors.sync_standby_manager.upgrade_wait import (
     remember_upgrade,
@@ -145,7 +152,7 @@ def update(
                 or now < max(manager.look_until, manager.watch_until)
             )
             return replace(manager, look_due=name == POLL_TIMER and expected)
-        case TakeoverDue() if manager.wants_remote_standby:
+        case TakeoverDue() if wants_remote_standby(manager):
             return replace(manager, site_takeover=message)
         case ShutdownRequested():
             return replace(manager, is_shutting_down=True)
@@ -377,7 +384,7 @@ def _apply_promotion(manager: SyncManager, lsn: LSN, now: Instant) -> SyncManage
         ask_again_at=now,
         followers_until=now + FOLLOWER_TIMEOUT,
         remote_until=now + REMOTE_FOLLOWER_TIMEOUT
-        if manager.expects_remote_standby
+        if expects_remote_standby(manager)
         else 0.0,
         key_written_at=now,
         takeover=replace(manager.takeover, may_be_taken=may_be_taken),
@@ -490,7 +497,7 @@ def _account_for_foreign_senders(manager: SyncManager, now: Instant) -> SyncMana
     standby.
     """
     status = manager.postgres
-    if status is None or manager.synchronous.isdisjoint(manager.foreign_senders):
+    if status is None or manager.synchronous.isdisjoint(foreign_senders(manager)):
         return manager
     since = manager.since_lsn
     if since is not None and status.write_lsn is not None:

@@ -6,6 +6,7 @@ unless commits no longer wait for any standby.
 """
 
 from regnal.actors.shared.upgrade import has_lost_record, parse_upgrade, standby_wait
+from regnal.actors.sync_standby_manager.situation import sync_situation
 from regnal.actors.sync_standby_manager.state import SyncManager
 from regnal.messages.base import Instant
 from regnal.messages.cluster import ClusterView
@@ -53,7 +54,7 @@ def update_upgrade_wait(manager: SyncManager, now: Instant) -> SyncManager:
     is_over = (
         now >= until
         or not manager.awaits_upgraded_standby
-        or (not manager.holds_commits and bool(manager.situation().desired))
+        or (not manager.holds_commits and bool(sync_situation(manager).desired))
         or _are_all_standbys_being_cloned(manager)
     )
     return replace(
