@@ -332,11 +332,13 @@ def _update_from_postgres(
     match message:
         case PostgresObserved(status=status):
             found = _update_stalls(manager, status, now)
-            updated = replace(manager, silences=found, is_observed=True)
-            if now >= updated.followers_until:
-                updated = replace(updated, followers_until=0.0)
-            if now >= updated.remote_until > 0:
-                updated = replace(updated, remote_until=0.0)
+            updated = replace(
+                manager,
+                silences=found,
+                is_observed=True,
+                followers_until=_clear_if_reached(manager.followers_until, now),
+                remote_until=_clear_if_reached(manager.remote_until, now),
+            )
             updated = _apply_status(_watch_stalled_standbys(updated), status)
             updated = update_impostors(updated, now)
             return update_upgrade_wait(_account_for_foreign_senders(updated, now), now)
@@ -364,6 +366,10 @@ def _update_from_postgres(
             return replace(updated, doubtful=(*manager.doubtful, doubtful))
         case _:
             return manager
+
+
+def _clear_if_reached(deadline: Instant, now: Instant) -> Instant:
+    return 0.0 if now >= deadline else deadline
 
 
 def _apply_promotion(manager: SyncManager, lsn: LSN, now: Instant) -> SyncManager:
