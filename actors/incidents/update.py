@@ -88,11 +88,12 @@ def _check_left_primary(state: Incidents, now: Instant) -> Incidents:
         return state
     state = replace(state, left_primary_at=None)
     is_open = any(one.weight == "outage" for one in state.memory.unsettled)
-    if is_open or state.runs != "absent" or state.leader not in (None, state.member):
+    if is_open or state.runs != "absent" or _has_other_leader(state):
         return state
     text = "the daemon ended unexpectedly, and found the primary down when it started again"
-    trigger = IncidentTrigger("primary_interrupted", text, lasted=now - since)
-    return replace(state, hearing=replace(state.context, happening=trigger))
+    return _report(
+        state, IncidentTrigger("primary_interrupted", text, lasted=now - since)
+    )
 
 
 def _track_step_down(state: Incidents, message: Message, now: Instant) -> Incidents:
@@ -109,15 +110,21 @@ def _track_step_down(state: Incidents, message: Message, now: Instant) -> Incide
     if since is None:
         return state
     is_covered = any(one.is_open for one in state.memory.unsettled)
-    if is_covered or state.leader not in (None, state.member):
+    if is_covered or _has_other_leader(state):
         return replace(state, stepped_down_at=None)
     if state.phase != "primary":
         return state
     text = "the daemon stopped the primary as a precaution, and then resumed as leader"
     trigger = IncidentTrigger("primary_stopped", text, lasted=now - since)
-    return replace(
-        state, stepped_down_at=None, hearing=replace(state.context, happening=trigger)
-    )
+    return _report(replace(state, stepped_down_at=None), trigger)
+
+
+def _has_other_leader(state: Incidents) -> bool:
+    return state.leader not in (None, state.member)
+
+
+def _report(state: Incidents, trigger: IncidentTrigger) -> Incidents:
+    return replace(state, hearing=replace(state.context, happening=trigger))
 
 
 def _track_commits(state: Incidents, now: Instant) -> Incidents:
@@ -128,7 +135,7 @@ def _track_commits(state: Incidents, now: Instant) -> Incidents:
     if state.has_replicated:
         return state
     names = state.postgres.synchronous_standby_names if state.postgres else None
-    is_following = state.phase == "standby" and state.leader not in (None, state.member)
+    is_following = state.phase == "standby" and _has_other_leader(state)
     if is_following or (names and names != PLACEHOLDER):
         return replace(state, has_replicated=True)
     return state
