@@ -66,7 +66,7 @@ def test_a_frozen_primary_is_not_taken_for_one_that_has_stopped() -> None:
     assert own.published_state == "running"
     assert describe_problem(own) is not None
     thawed = update(own, own, ServiceObserved(silent_for=0.0, waits_for=None))
-    assert thawed.trouble is None
+    assert describe_problem(thawed) is None
 
 
 @pytest.mark.parametrize(("paused", "state"), [(True, "stopped"), (False, "crashed")])
@@ -163,8 +163,8 @@ def test_a_leader_that_runs_pg_upgrade_is_not_reported_as_unreachable() -> None:
         )
         for one in (SWITCHING, FAILED)
     )
-    assert during.trouble is None
-    assert "cannot be reached" in (abandoned.trouble or "")
+    assert describe_problem(during) is None
+    assert "cannot be reached" in (describe_problem(abandoned) or "")
 
 
 def test_the_reason_for_a_slow_start_is_published_while_it_lasts() -> None:
@@ -178,7 +178,7 @@ def test_an_ignored_reload_is_published_as_the_reason_for_a_slow_command() -> No
     slow = OperationDelayed(reason=because("SLOW_CHECKPOINT"))
     error = ReloadChecked(error="postgresql.base.conf, line 3: syntax error")
     status = after(configured(), primary(), error, phase("checkpointing"), slow)
-    assert status.trouble.endswith(f"correct {error.error}")
+    assert describe_problem(status).endswith(f"correct {error.error}")
 
 
 def test_a_slow_command_is_published_while_it_delays_the_member() -> None:
@@ -217,5 +217,5 @@ def test_a_slot_that_cannot_be_created_is_published_while_its_member_waits() -> 
     refused = SlotRefused(name="pg2", change="created", error="all slots are in use")
     history = (configured(), primary(), phase("primary"), waiting, refused)
     assert "of pg2: all slots are in use" in (describe_problem(after(*history)) or "")
-    assert after(*history, primary(slots=(slot("pg2"),))).trouble is None
+    assert describe_problem(after(*history, primary(slots=(slot("pg2"),)))) is None
     assert describe_problem(after(*history, cluster_observed("pg1"))) is None

@@ -8,6 +8,7 @@ from typing import Any
 import pytest
 
 from regnal.actors.registry import ACTORS
+from regnal.actors.shared.member_problems import describe_problem
 from regnal.actors.step import Step
 from regnal.journal.bundle_extract import unpack_bundle
 from regnal.journal.reader import scan
@@ -112,7 +113,7 @@ def test_documents_in_a_snapshot_get_the_current_wording(
             and replayed.actor == actor
             and replayed.step
         ]
-        return [state for state in states if state.trouble is not None][-1]
+        return [state for state in states if describe_problem(state) is not None][-1]
 
     old = last_state_with_a_problem()
     monkeypatch.setitem(SENTENCES, old.unfit.code, "another wording")
