@@ -92,12 +92,16 @@ _ELECTION_SUBSTATES: Mapping[str, Mapping[str, str]] = {
 _PROVISIONAL = ("provisional_timeline", "reuses_leader_key", "claimed_timeline")
 """Shared facts of 0ef1748 that are now in `provisional`."""
 
-_FOREIGN: Mapping[str, tuple[str, ...]] = {
-    "lease": ("due_until", "is_found", "is_vain", "is_for_primary"),
-    "race": ("patroni_led_under", "left_unfenced"),
-    "following": ("streamed_under",),
-}
-"""Election fields of 0ef1748 that are now in `foreign`, by their former substate."""
+_MOVED_FIELDS: tuple[tuple[str, str, tuple[str, ...]], ...] = (
+    # Fields of 0ef1748.
+    ("lease", "foreign", ("due_until", "is_found", "is_vain", "is_for_primary")),
+    ("race", "foreign", ("patroni_led_under", "left_unfenced")),
+    ("following", "foreign", ("streamed_under",)),
+    # Fields of 0.3.0.
+    ("race", "promotion", ("is_elected", "sync_is_claimed", "awaited", "detach_by")),
+    ("takeover", "promotion", ("first_standbys", "first_standbys_by")),
+)
+"""Election fields that have moved, with their former and their present substate."""
 
 _REMOVED_FIELDS = frozenset({"watchdog_failed"})
 """Election fields of 0.1.0 that the watchdog actor now owns."""
@@ -115,21 +119,30 @@ def migrate_state(actor: PartName, state: Mapping[str, Any]) -> Mapping[str, Any
     """Return the state as the current release would have written it."""
     if not has_shared_facts(state):
         state = _migrate_to_shared_facts(actor, _migrate_actor_fields(actor, state))
-    return _group_inferences(actor, state)
+    return _regroup(actor, state)
 
 
-def _group_inferences(actor: PartName, state: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Move the fields that the term record has replaced to their own substates."""
+def _regroup(actor: PartName, state: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Move the fields that now belong to another substate."""
     found = dict(state)
     if "memory" in found and actor in ("election", "rest", "cluster_keeper"):
         found["dcs_memory"] = found.pop("memory")
     if moved := {name: found.pop(name) for name in _PROVISIONAL if name in found}:
         found["provisional"] = moved
-    for part, names in _FOREIGN.items() if actor == "election" else ():
-        values = found.get(part, {})
+    return _regroup_election(found) if actor == "election" else found
+
+
+def _regroup_election(state: Mapping[str, Any]) -> Mapping[str, Any]:
+    found = dict(state)
+    for former, present, names in _MOVED_FIELDS:
+        values = found.get(former, {})
         if moved := {name: values[name] for name in names if name in values}:
-            found[part] = {k: v for k, v in values.items() if k not in moved}
-            found["foreign"] = {**found.get("foreign", {}), **moved}
+            found[former] = {k: v for k, v in values.items() if k not in moved}
+            found[present] = {**found.get(present, {}), **moved}
+    if found.get("race", {}).get("claiming_sync"):
+        # Only the shared facts had the ID of the request, and only for a claim.
+        request = found.get("claim", {}).get("request") or "unknown"
+        found["race"] = {**found["race"], "pending_claim": request}
     return found
 
 

@@ -197,7 +197,7 @@ SENTENCES = {
     "LEASE_ENDING": "the lease expires in {seconds:.1f} s and was not renewed",
     "LEASE_LOST": "the leader key belongs to {holder}",
     "LEASE_GONE": "the leader key is gone",
-    "LEADER_REPLACED": "another member may have been the leader since this one was",
+    "LEADER_REPLACED": "another member may have been the leader since this one was, or this one has returned with older data",
     "STORE_UNREACHABLE": "the DCS is not accessible: {error}",
     "STANDBYS_SILENT": "too few synchronous standbys respond, and they may take over soon",
     # Reasons for which early takeover is unavailable (docs/safety.md).

@@ -10,9 +10,11 @@ from regnal.actors.election.state import Election
 from regnal.actors.rule_list import RuleResult
 from regnal.actors.step import Fact
 from regnal.messages.base import LSN, Instant, MemberName, Seconds
+from regnal.messages.dcs_commands import WriteSync
 from regnal.messages.frozen import replace
 from regnal.messages.lease import AcquireLeader, ReleaseLeader
 from regnal.messages.operations import DemoteMode, DemotePostgres
+from regnal.messages.postgres import ObservePostgres
 from regnal.messages.probes import ProbePeers
 from regnal.messages.reasons import Reason
 
@@ -103,4 +105,22 @@ def probe_members(
         return RuleResult(state)
     command = ProbePeers(targets=probe_targets(state), timeout=timeout)
     race = replace(state.race, probing=True)
+    return RuleResult(replace(state, race=race), (command,), facts)
+
+
+def poll_postgres(
+    state: Election, next_at: Instant, facts: Mapping[str, Fact] = _NO_FACTS
+) -> RuleResult[Election]:
+    """Observe the local server, and do so again no earlier than `next_at`."""
+    if state.race.poll_at is not None:
+        return RuleResult(state, facts=facts)
+    race = replace(state.race, poll_at=next_at)
+    return RuleResult(replace(state, race=race), (ObservePostgres(),), facts)
+
+
+def write_claim(
+    state: Election, command: WriteSync, facts: Mapping[str, Fact]
+) -> RuleResult[Election]:
+    """Claim a term or give it back (`term_records.py`)."""
+    race = replace(state.race, pending_claim=command.request)
     return RuleResult(replace(state, race=race), (command,), facts)

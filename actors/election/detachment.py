@@ -8,7 +8,7 @@ them have done so, and are not ahead of the winner, every commit that the old pr
 acknowledges must be confirmed by the winner too.
 """
 
-from regnal.actors.election.actions import release_lease
+from regnal.actors.election.actions import poll_postgres, release_lease
 from regnal.actors.election.promotion import (
     LAST_RECORD_POLL_INTERVAL,
     is_about_to_promote,
@@ -23,7 +23,6 @@ from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.actors.shared.candidates import has_more_wal
 from regnal.messages.base import Instant, Seconds
 from regnal.messages.frozen import replace
-from regnal.messages.postgres import ObservePostgres
 from regnal.messages.probes import PeerStatus
 
 DETACH_TIMEOUT: Seconds = 5.0
@@ -39,13 +38,12 @@ def wait_for_the_voters_to_detach(
     """Delay the claim of `sync` while the old primary could commit without this member."""
     if not _must_wait(state, now) or _is_overdue(state, now):
         return None
-    race = replace(state.race, detach_by=state.race.detach_by or now + DETACH_TIMEOUT)
-    is_behind = any(_is_ahead(state, voter) for voter in supporting_voters(state, now))
-    if not is_behind or race.poll_at is not None:
-        return RuleResult(replace(state, race=race))
+    deadline = state.promotion.detach_by or now + DETACH_TIMEOUT
+    waiting = replace(state, promotion=replace(state.promotion, detach_by=deadline))
+    if not any(_is_ahead(state, voter) for voter in supporting_voters(state, now)):
+        return RuleResult(waiting)
     # This server may have received the same WAL since it was last observed.
-    race = replace(race, poll_at=now + LAST_RECORD_POLL_INTERVAL)
-    return RuleResult(replace(state, race=race), emitted=(ObservePostgres(),))
+    return poll_postgres(waiting, now + LAST_RECORD_POLL_INTERVAL)
 
 
 @logged_as(
@@ -81,13 +79,17 @@ def may_confirm_for_the_old_primary(state: Election) -> bool:
     publishes before its promotion is certain to include them all.
     """
     status = state.postgres
-    if not state.race.is_elected or status is None or _former_leader_is_demoted(state):
+    if (
+        not state.promotion.is_elected
+        or status is None
+        or _former_leader_is_demoted(state)
+    ):
         return False
     return status.primary_conninfo_host is not None or status.receiver is not None
 
 
 def _must_wait(state: Election, now: Instant) -> bool:
-    if not state.race.is_elected or state.race.claiming_sync:
+    if not state.promotion.is_elected or state.race.pending_claim:
         return False
     if not is_about_to_promote(state, now) or _former_leader_is_demoted(state):
         return False
@@ -95,7 +97,7 @@ def _must_wait(state: Election, now: Instant) -> bool:
 
 
 def _is_overdue(state: Election, now: Instant) -> bool:
-    return state.race.detach_by is not None and now >= state.race.detach_by
+    return state.promotion.detach_by is not None and now >= state.promotion.detach_by
 
 
 def _former_leader_is_demoted(state: Election) -> bool:

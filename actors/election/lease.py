@@ -193,29 +193,3 @@ def has_unused_key(state: Election, now: Instant) -> bool:
         or state.store_lost_at is not None
         or now < state.race.stand_back_until
     )
-
-
-def find_standby_ahead(state: Election) -> MemberName | None:
-    """If this member led last, return a standby that has replayed WAL
-    which this member is not known to have. Return None if there is none.
-
-    A primary sends only flushed WAL, so it has then returned with older data, as from a
-    disk snapshot. Received LSNs prove nothing, because a crash can interrupt a record.
-    """
-    sync = state.cluster.sync if state.cluster else None
-    last = sync and (sync.leader or (sync.term and sync.term.holder))
-    if last != state.member or state.postgres is None:
-        return None
-    timeline = state.postgres.end_timeline
-    if state.control is not None:
-        timeline = max(timeline, state.control.timeline)
-    # The data can predate the promotion that began this member's term.
-    newest = max(timeline, state.term.timeline if state.term else 0)
-    for peer in state.race.peers:
-        is_ahead = (peer.replayed_lsn or 0) > state.position
-        is_own_history = (
-            timeline <= (peer.timeline or 0) <= newest and not peer.diverged
-        )
-        if is_ahead and is_own_history:
-            return peer.name
-    return None

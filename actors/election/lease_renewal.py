@@ -231,7 +231,7 @@ def next_wakeup_time(state: Election, now: Instant) -> Instant | None:
         state.upgrade.task_retry_at,
         state.race.stand_back_until,
         state.race.poll_at,
-        state.race.detach_by,
+        state.promotion.detach_by,
         state.following.start_by,
         state.requests.schedule_at,
         state.failsafe_grant_ends_at,
@@ -245,7 +245,7 @@ def next_wakeup_time(state: Election, now: Instant) -> Instant | None:
         successor_deadline(state),
         recovery_deadline(state),
         state.takeover.write_until,
-        state.takeover.first_standbys_by,
+        state.promotion.first_standbys_by,
     ]
     if state.takeover.unclaimed is not None:
         instants.append(state.takeover.unclaimed.until)

@@ -67,11 +67,7 @@ def promote_the_candidate_in_pause(
     if not is_about_to_promote_in_pause(state, now):
         return None
     return RuleResult(
-        replace(
-            state,
-            busy="become_primary",
-            race=replace(state.race, sync_is_claimed=False, is_elected=False),
-        ),
+        replace(state, busy="become_primary"),
         emitted=(
             BecomePrimary(
                 above=state.last_undone_timeline,
@@ -127,8 +123,8 @@ def race_for_the_candidate_in_pause(
     needs_votes = not state.is_forced_candidate and not (status and status.left_by)
     if needs_votes and not has_acknowledged_commits(state, now):
         return None
-    race = replace(state.race, is_elected=needs_votes)
-    return acquire_lease(replace(state, race=race), now, {"request": request})
+    promotion = replace(state.promotion, is_elected=needs_votes)
+    return acquire_lease(replace(state, promotion=promotion), now, {"request": request})
 
 
 def _may_have_other_primary(state: Election) -> bool:

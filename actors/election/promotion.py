@@ -4,7 +4,7 @@ promotion.
 
 from collections.abc import Mapping
 
-from regnal.actors.election.actions import release_lease
+from regnal.actors.election.actions import poll_postgres, release_lease, write_claim
 from regnal.actors.election.pause import is_about_to_promote_in_pause
 from regnal.actors.election.ranking import has_acknowledged_commits, votes_needed
 from regnal.actors.election.state import POLL_INTERVAL, PROMOTION_RESERVE, Election
@@ -63,12 +63,12 @@ def leave_a_lease_that_sync_does_not_allow(
 def _sync_allows_promotion(state: Election, now: Instant) -> bool:
     if state.is_forced_candidate:
         return True
-    if state.race.is_elected:
+    if state.promotion.is_elected:
         return has_acknowledged_commits(state, now)
     if _was_handed_over(state):
         # During a pause, the lease is not taken back, and no election would follow.
         return state.paused or not state.is_excluded_by_sync
-    return state.race.sync_is_claimed or not votes_needed(state)
+    return state.promotion.sync_is_claimed or not votes_needed(state)
 
 
 def _is_promotion_due(state: Election, now: Instant) -> bool:
@@ -84,7 +84,7 @@ def wait_for_the_first_standbys(
     Unless the claim of `sync` names them, no member could replace this one if it failed
     directly after its promotion (TAKE-13).
     """
-    deadline = state.takeover.first_standbys_by
+    deadline = state.promotion.first_standbys_by
     if deadline is None or now >= deadline or not is_about_to_promote(state, now):
         return None
     return RuleResult(state)
@@ -99,20 +99,17 @@ def wait_for_postgres_before_the_claim(
     The server may hang. After the claim, the former leader could not take the lease back,
     and no other member would be eligible (TAKE-14). A failed poll prevents the promotion.
     """
-    timed_out_at = state.takeover.first_standbys_by
+    timed_out_at = state.promotion.first_standbys_by
     if timed_out_at is None or not is_about_to_promote(state, now):
         return None
-    if state.race.claiming_sync or state.race.sync_is_claimed:
+    if state.race.pending_claim or state.promotion.sync_is_claimed:
         return None
     assert state.settings is not None
     if state.observed_at >= timed_out_at:
         return None
     if now >= timed_out_at + state.settings.retry_timeout:
         return None
-    if state.race.poll_at is not None:
-        return RuleResult(state)
-    race = replace(state.race, poll_at=now + POLL_INTERVAL)
-    return RuleResult(replace(state, race=race), emitted=(ObservePostgres(),))
+    return poll_postgres(state, now + POLL_INTERVAL)
 
 
 @logged_as("recording this member as the leader in the sync key before the promotion")
@@ -127,17 +124,14 @@ def claim_the_sync_key(state: Election, now: Instant) -> RuleResult[Election] | 
         return None
     if _is_claim_confirmed(state, now):
         return None
-    if state.race.claiming_sync or state.standing == "rolled_back":
+    if state.race.pending_claim or state.standing == "rolled_back":
         return RuleResult(state)
-    first = state.takeover.first_standbys
+    first = state.promotion.first_standbys
     if first is not None:
         # More of the former leader's WAL may have arrived since they were chosen.
         first = first.model_copy(update={"lsn": max(first.lsn, state.position)})
-    return RuleResult(
-        replace(state, race=replace(state.race, claiming_sync=True)),
-        emitted=(standby_claim(state, now, first),),
-        facts={"sync": state.cluster.sync},
-    )
+    claim = standby_claim(state, now, first)
+    return write_claim(state, claim, {"sync": state.cluster.sync})
 
 
 @known_as("wait_for_the_last_record")
@@ -164,7 +158,7 @@ def wait_for_the_last_record(
         return None
     is_expected = streams and _was_handed_over(state)
     timeout = HANDOVER_STREAM_TIMEOUT if is_expected else LAST_RECORD_TIMEOUT
-    awaited = state.race.awaited
+    awaited = state.promotion.awaited
     if awaited is None or (awaited.wanted, awaited.position) != (
         target_lsn,
         state.position,
@@ -176,20 +170,8 @@ def wait_for_the_last_record(
     if now >= awaited.since + state.settings.retry_timeout:
         return None
     facts = {"wanted": target_lsn, "position": state.position}
-    if state.race.poll_at is not None:
-        return RuleResult(
-            replace(state, race=replace(state.race, awaited=awaited)), facts=facts
-        )
-    return RuleResult(
-        replace(
-            state,
-            race=replace(
-                state.race, poll_at=now + LAST_RECORD_POLL_INTERVAL, awaited=awaited
-            ),
-        ),
-        emitted=(ObservePostgres(),),
-        facts=facts,
-    )
+    waiting = replace(state, promotion=replace(state.promotion, awaited=awaited))
+    return poll_postgres(waiting, now + LAST_RECORD_POLL_INTERVAL, facts)
 
 
 @logged_as(
@@ -238,7 +220,7 @@ def leave_a_lease_without_space_for_the_promotion(
     assert state.postgres is not None
     if not state.postgres.lacks_promotion_space or state.is_forced_candidate:
         return None
-    if state.race.claiming_sync or state.race.sync_is_claimed:
+    if state.race.pending_claim or state.promotion.sync_is_claimed:
         return None
     if state.lease.asking:
         return RuleResult(state)
@@ -254,7 +236,7 @@ def _was_handed_over(state: Election) -> bool:
     """
     assert state.cluster is not None
     status = state.cluster.status
-    if status is None or status.left_by is None or state.race.is_elected:
+    if status is None or status.left_by is None or state.promotion.is_elected:
         return False
     return not state.is_forced_candidate
 
@@ -272,9 +254,7 @@ def promote_with_the_lease(
         return None
     if not _is_claim_confirmed(state, now):
         return None
-    race = replace(
-        state.race, sync_is_claimed=False, is_elected=False, awaits_since=None
-    )
+    race = replace(state.race, awaits_since=None)
     return RuleResult(
         replace(state, busy="become_primary", race=race),
         emitted=(
@@ -431,11 +411,11 @@ def _is_sync_claim_confirmed(state: Election) -> bool:
     standbys, and the first commits after the promotion would not wait for them.
     """
     sync = state.cluster.sync if state.cluster else None
-    if sync is None or not state.race.sync_is_claimed:
+    if sync is None or not state.promotion.sync_is_claimed:
         return False
     if sync.leader != state.member or sync.standbys:
         return False
-    written, chosen = sync.first_standbys, state.takeover.first_standbys
+    written, chosen = sync.first_standbys, state.promotion.first_standbys
     if written is None or chosen is None:
         return written == chosen
     as_chosen = written.model_copy(update={"lsn": chosen.lsn})

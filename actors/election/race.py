@@ -271,9 +271,13 @@ def acquire_as_the_next_candidate(
 def _acquire_as_elected(
     state: Election, now: Instant, candidates: tuple[ElectionCandidate, ...]
 ) -> RuleResult[Election]:
-    race = replace(state.race, may_try_at=None, is_elected=True)
+    elected = replace(
+        state,
+        race=replace(state.race, may_try_at=None),
+        promotion=replace(state.promotion, is_elected=True),
+    )
     facts = {"leader_gone_at": state.race.leader_gone_at, "candidates": candidates}
-    return acquire_lease(replace(state, race=race), now, facts)
+    return acquire_lease(elected, now, facts)
 
 
 @known_as("leave_the_race_to_a_better_one")

@@ -146,7 +146,7 @@ def _has_taken_the_lease(state: Election) -> bool:
 
     A snapshot that shows another leader clears the claim.
     """
-    return state.has_lease and state.race.sync_is_claimed
+    return state.has_lease and state.promotion.sync_is_claimed
 
 
 @logged_as("reinitializing this member on request")

@@ -67,7 +67,6 @@ from regnal.actors.election.rule_table import ElectionRule, merge
 from regnal.actors.election.situations import SITUATIONS, situation
 from regnal.actors.election.state import Election
 from regnal.actors.election.update import update
-from regnal.actors.election.update_upgrade import update_upgrade
 from regnal.actors.foreign.update import after_unknown_result
 from regnal.actors.rule_list import (
     first_that_applies,
@@ -203,7 +202,6 @@ def handle(
     """Update the state, fire the first rule that applies, then run the periodic tasks."""
     now = envelope.at
     updated = _expire_lease_request(update(before, current, envelope), now)
-    updated = update_upgrade(before, updated, envelope.message)
     updated, refusals = replica.without_stale_reinitialize(updated, now)
     if updated.requests.schedule_at is not None and now >= updated.requests.schedule_at:
         updated = replace(

@@ -4,6 +4,7 @@ standby.
 
 from regnal.actors.election.actions import demote
 from regnal.actors.election.lease import drop_expired_lease
+from regnal.actors.election.lost_wal import has_older_timeline
 from regnal.actors.election.pause import has_stopped_for_switchover
 from regnal.actors.election.promotion import release_and_yield
 from regnal.actors.election.replica import desired_upstream, leader_timeline
@@ -306,4 +307,4 @@ def _is_still_primary(state: Election) -> bool:
         return False
     if state.standing == "foreign":
         return all((one.timeline or 0) <= control.timeline for one in others)
-    return not state.is_replaced and not state.has_older_data
+    return not state.is_replaced and not has_older_timeline(state)

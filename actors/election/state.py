@@ -12,6 +12,7 @@ from regnal.actors.election.substates import (
     PendingRequests,
     PolicyRestrictions,
     PrimaryFailure,
+    Promotion,
     RaceState,
     ReplicationState,
     Responsiveness,
@@ -136,6 +137,7 @@ class Election(Facts):
 
     failsafe: FailsafeState = field(default_factory=FailsafeState)
     race: RaceState = field(default_factory=RaceState)
+    promotion: Promotion = field(default_factory=Promotion)
     takeover: TakeoverStatus = field(default_factory=TakeoverStatus)
     requests: PendingRequests = field(default_factory=PendingRequests)
     reading: DCSRead = field(default_factory=DCSRead)
@@ -173,24 +175,6 @@ class Election(Facts):
         return (
             not postgres.is_standby and control is not None and not control.was_standby
         )
-
-    @property
-    def has_older_data(self) -> bool:
-        """Return True if the local WAL ends before the timeline on which this member has led, as
-        after a return to a snapshot. This is not final while the end of the WAL is unknown.
-
-        A primary that runs during a pause is exempt, because an administrator has started it.
-        """
-        if self.paused and self.phase == "primary":
-            return False
-        record, postgres = self.term, self.postgres
-        if record is None or postgres is None or record.holder != self.member:
-            return False
-        if record.before is not None or not record.belongs_to(
-            postgres.system_identifier
-        ):
-            return False
-        return 0 < self.own_timeline < record.timeline
 
     def is_unused_claim(self, record: Term) -> bool:
         """Return True if `record` is this member's claim, and the WAL shows no promotion since."""

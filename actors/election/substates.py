@@ -224,29 +224,9 @@ class RaceState:
     not waited.
     """
 
-    awaited: AwaitedRecord | None = None
-    """The former leader's last WAL record, or None if it was not awaited under this
-    lease.
-    """
-
-    is_elected: bool = False
-    """True if the lease was requested as the result of an election among all
-    candidates, or if a previous daemon run may have acquired it that way.
-    """
-
-    detach_by: Instant | None = None
-    """Deadline for the voters to disconnect from the old primary before the promotion.
-
-    None if the promotion has not waited for them under this lease.
-    """
-
-    claiming_sync: bool = False
-    sync_is_claimed: bool = False
-    """True if `sync` was written after this member claimed it for the pending
-    promotion.
-
-    An unconfirmed write from an earlier term of this member can then no longer change
-    the key.
+    pending_claim: str | None = None
+    """The request ID of the write to `sync` that claims or gives back a term, until its effect is
+    known. None if there is no such write.
     """
 
     poll_at: Instant | None = None
@@ -260,6 +240,44 @@ class RaceState:
 
     has_tried_to_resume: bool = False
     """True if this daemon has requested the lease to restart a cleanly stopped primary."""
+
+
+@frozen
+class Promotion:
+    """One attempt at promotion, from the request for the lease on (`update_promotion.py`).
+
+    A value that outlived its attempt could permit a promotion that loses commits.
+    """
+
+    is_elected: bool = False
+    """True if the lease was requested as the result of an election among all
+    candidates, or if a previous daemon run may have acquired it that way.
+    """
+
+    sync_is_claimed: bool = False
+    """True if `sync` was written after this member claimed it.
+
+    An unconfirmed write from an earlier term of this member can then no longer change
+    the key.
+    """
+
+    awaited: AwaitedRecord | None = None
+    """The former leader's last WAL record, or None if it was not awaited."""
+
+    detach_by: Instant | None = None
+    """Deadline for the voters to disconnect from the old primary, or None if the promotion has
+    not waited for them.
+    """
+
+    first_standbys: FirstStandbys | None = None
+    """The standbys to name in the claim of `sync` as able to take over at once, or
+    None.
+    """
+
+    first_standbys_by: Instant | None = None
+    """Time until which the claim of `sync` waits for `first_standbys`; None if not
+    waiting.
+    """
 
 
 @frozen
@@ -308,16 +326,6 @@ class TakeoverStatus:
 
     unclaimed: UnclaimedLease | None = None
     """The handed-over lease that this member could take back, or None."""
-
-    first_standbys: FirstStandbys | None = None
-    """The standbys to name in the claim of `sync` as able to take over at once, or
-    None.
-    """
-
-    first_standbys_by: Instant | None = None
-    """Time until which the claim of `sync` waits for `first_standbys`; None if not
-    waiting.
-    """
 
 
 @frozen

@@ -7,7 +7,12 @@ handover.
 
 from collections.abc import Mapping
 
-from regnal.actors.election.actions import demote, probe_members, release_lease
+from regnal.actors.election.actions import (
+    demote,
+    poll_postgres,
+    probe_members,
+    release_lease,
+)
 from regnal.actors.election.state import POLL_INTERVAL, STREAM_TIMEOUT, Election
 from regnal.actors.election.substates import SwitchoverState, UnclaimedLease
 from regnal.actors.election.successors import (
@@ -27,7 +32,6 @@ from regnal.messages.dcs_commands import WriteFailover
 from regnal.messages.frozen import replace
 from regnal.messages.lease import HandOverLeader, WithdrawHandOver
 from regnal.messages.operations import StopForShutdown
-from regnal.messages.postgres import ObservePostgres
 from regnal.messages.reasons import Reason, because
 
 HANDOVER_TIMEOUT = 5.0
@@ -272,7 +276,7 @@ def _may_give_claim_back(state: Election) -> bool:
     """Return True while the WAL is read to show that no promotion happened, or `sync` is written."""
     is_scanning = state.postgres is not None and state.postgres.end_is_unknown
     is_unused = state.term is not None and state.is_unused_claim(state.term)
-    return is_unused and (is_scanning or state.race.claiming_sync)
+    return is_unused and (is_scanning or state.race.pending_claim is not None)
 
 
 def _complete_shutdown(
@@ -321,19 +325,10 @@ def wait_until_a_candidate_streams(
     awaited = [c for c in candidates if c.verdict.code == "CANDIDATE_NOT_STREAMING"]
     if not awaited:
         return None
-    polls = () if state.race.poll_at is not None else (ObservePostgres(),)
-    poll_at = (
-        state.race.poll_at if state.race.poll_at is not None else now + POLL_INTERVAL
+    waiting = replace(
+        state, requests=replace(state.requests, awaits_stream_since=since)
     )
-    return RuleResult(
-        replace(
-            state,
-            race=replace(state.race, poll_at=poll_at),
-            requests=replace(state.requests, awaits_stream_since=since),
-        ),
-        emitted=polls,
-        facts={"candidates": candidates},
-    )
+    return poll_postgres(waiting, now + POLL_INTERVAL, {"candidates": candidates})
 
 
 @known_as("drop_a_stale_schedule")

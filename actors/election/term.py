@@ -14,8 +14,10 @@ from regnal.actors.election.actions import (
     demote,
     probe_members,
     release_lease,
+    write_claim,
 )
-from regnal.actors.election.lease import find_standby_ahead, has_unused_key
+from regnal.actors.election.lease import has_unused_key
+from regnal.actors.election.lost_wal import find_standby_ahead, has_lost_wal
 from regnal.actors.election.pause import has_foreign_data
 from regnal.actors.election.probe import PROBE_TIMEOUT
 from regnal.actors.election.ranking import own_candidate, ranked_candidates
@@ -93,9 +95,9 @@ def release_a_lease_without_a_claim(
     if _awaits_evidence(state, now):
         return None
     later = state.disputant or _find_later_leader(state, record)
-    ahead = None if state.is_writable else find_standby_ahead(state)
-    if later is None and ahead is None and not state.has_older_data:
+    if later is None and not has_lost_wal(state):
         return None
+    ahead = None if state.is_writable else find_standby_ahead(state)
     facts = {"later": later, "ahead": ahead, "lsn": state.position}
     return _give_up(state, now, because("LEADER_REPLACED"), facts)
 
@@ -132,7 +134,7 @@ def _awaits_evidence(state: Election, now: Instant) -> bool:
     is_scanning = state.postgres is not None and state.postgres.end_is_unknown
     if not is_scanning or state.is_writable:
         return False
-    return state.has_older_data or find_standby_ahead(state) is not None
+    return has_lost_wal(state)
 
 
 def _lacks_claim(state: Election, now: Instant) -> bool:
@@ -158,7 +160,7 @@ def _is_chosen(state: Election, record: Term, now: Instant) -> bool:
     is_own = own is not None and own.id == record.id and not record.recovered
     if is_own and state.is_unused_claim(record):
         return True
-    if state.race.is_elected:
+    if state.promotion.is_elected:
         return state.is_synchronous or _is_still_the_best(state, now)
     if state.paused and state.is_requested_candidate:
         return True
@@ -172,7 +174,7 @@ def _is_still_the_best(state: Election, now: Instant) -> bool:
     In asynchronous mode, a member with more WAL may have returned meanwhile.
     """
     assert state.settings is not None
-    if state.paused or state.race.awaited is not None or state.race.claiming_sync:
+    if state.paused or state.promotion.awaited is not None or state.race.pending_claim:
         return True
     if now > state.race.peers_at + PROBE_VALIDITY + state.settings.retry_timeout:
         return False
@@ -189,7 +191,7 @@ def _why_not_standby(state: Election, record: Term) -> Reason | None:
 
 def _why_not_primary(state: Election) -> Reason | None:
     """Return why the local server may not continue as the primary, or None if it may."""
-    if state.is_replaced or (state.is_writable and state.has_older_data):
+    if state.is_replaced or (state.is_writable and has_lost_wal(state)):
         return because("LEADER_REPLACED")
     if not state.is_writable and state.dcs_memory.lost_at is not None:
         return because("LEADER_REPLACED")  # only an election can tell (KNOW-06)
@@ -256,13 +258,9 @@ def claim_the_term_of_the_primary(
         return None
     if state.store_lost_at is not None:
         return None
-    if state.race.claiming_sync:
+    if state.race.pending_claim:
         return RuleResult(state) if state.phase == "stopped" else None
-    return RuleResult(
-        replace(state, race=replace(state.race, claiming_sync=True)),
-        emitted=(primary_claim(state, now),),
-        facts={"term": state.term},
-    )
+    return write_claim(state, primary_claim(state, now), {"term": state.term})
 
 
 def _needs_claim(state: Election, now: Instant) -> bool:
@@ -305,18 +303,14 @@ def give_an_unused_claim_back(
     )
     if not state.shutdown.asked and (may_use_lease or state.lease.asking):
         return None
-    if state.race.claiming_sync or state.store_lost_at is not None:
+    if state.race.pending_claim or state.store_lost_at is not None:
         return None
     if state.shutdown.said or record.recovered:
         return None
     assert state.cluster is not None
     if state.standing == "foreign" and not _is_last_claim(state, record):
         return None
-    return RuleResult(
-        replace(state, race=replace(state.race, claiming_sync=True)),
-        emitted=(return_of_claim(state, record, now),),
-        facts={"term": record},
-    )
+    return write_claim(state, return_of_claim(state, record, now), {"term": record})
 
 
 def _is_last_claim(state: Election, record: Term) -> bool:

@@ -2,7 +2,6 @@
 
 from typing import Literal
 
-from regnal.actors.election.detachment import may_confirm_for_the_old_primary
 from regnal.actors.election.ranking import votes_needed
 from regnal.actors.election.state import Election
 from regnal.actors.election.substates import (
@@ -11,15 +10,16 @@ from regnal.actors.election.substates import (
     PendingReinitialize,
     PendingRestart,
 )
-from regnal.actors.election.update_cluster import shows_own_claim, update_from_snapshot
+from regnal.actors.election.update_cluster import update_from_snapshot
 from regnal.actors.election.update_lease import RETRY_DELAY, apply_lease_result
 from regnal.actors.election.update_postgres import update_from_postgres
+from regnal.actors.election.update_promotion import update_promotion
+from regnal.actors.election.update_upgrade import update_upgrade
 from regnal.actors.shared.lease import LEASE_MESSAGES
 from regnal.messages.availability import LoginChecked
 from regnal.messages.base import Instant, Message, Seconds
 from regnal.messages.cluster import (
     ClusterObserved,
-    FirstStandbys,
     KeyRefused,
     KeyUnconfirmed,
     KeyWritten,
@@ -50,7 +50,6 @@ from regnal.messages.requests import (
 )
 from regnal.messages.settings import ConfigurationApplied, Settings
 from regnal.messages.takeover import (
-    FirstStandbysChosen,
     LeaderEnded,
     LeaderFellSilent,
     LeaderHeardAgain,
@@ -86,11 +85,14 @@ def update(before: Election, state: Election, envelope: Envelope[Message]) -> El
     message, now = envelope.message, envelope.at
     match message:
         case ClusterObserved(view=cluster):
-            return update_from_snapshot(before, state, cluster, envelope)
+            state = update_from_snapshot(before, state, cluster, envelope)
         case _ if isinstance(message, LEASE_MESSAGES):
-            return apply_lease_result(state, message, now)
+            state = apply_lease_result(state, message, now)
         case _:
-            return _apply_message(before, state, message, now)
+            state = _apply_message(before, state, message, now)
+    return update_promotion(
+        before, update_upgrade(before, state, message), message, now
+    )
 
 
 def _apply_message(
@@ -137,8 +139,6 @@ def _apply_message(
             # The DCS has confirmed that no standby may take over. The guard's own report
             # of that could arrive after the deadline.
             return replace(state, takeover=replace(state.takeover, write_until=None))
-        case FirstStandbysChosen(first=first):
-            return _update_first_standbys(state, first, now)
         case StopReceiving() | PromiseFound():
             return replace(state, takeover=replace(state.takeover, has_promised=True))
         case ReceivingGoesOn() | ReceiveAgain():
@@ -221,18 +221,6 @@ def _may_have_unreplayed_wal(state: Election, peer: PeerStatus) -> bool:
     )
 
 
-def _update_first_standbys(
-    state: Election, first: FirstStandbys | None, now: Instant
-) -> Election:
-    deadline = state.takeover.first_standbys_by
-    if deadline is None or now >= deadline:
-        return state  # too late: the claim of `sync` did not wait
-    if may_confirm_for_the_old_primary(state):
-        first = None  # they could take over without the old primary's last commits
-    takeover = replace(state.takeover, first_standbys=first, first_standbys_by=None)
-    return replace(state, takeover=takeover)
-
-
 def _update_fencing(
     state: Election,
     verdict: Literal["idle", "stands", "failed"],
@@ -307,17 +295,6 @@ def _apply_revocation(state: Election, message: Message) -> Election:
     return replace(state, takeover=takeover)
 
 
-def _is_another_write(state: Election, outcome: KeyUnconfirmed) -> bool:
-    """Return True if the outcome is not that of the running primary's pending claim.
-
-    Repeating the claim for each such outcome would fill the queue of a slow DCS.
-    """
-    return state.phase == "primary" and state.claim.request not in (
-        None,
-        outcome.request,
-    )
-
-
 def _apply_key_result(state: Election, message: Message, now: Instant) -> Election:
     match message:
         case KeyWritten(key="initialize") if state.creation.initialize == "asked":
@@ -349,18 +326,6 @@ def _apply_key_result(state: Election, message: Message, now: Instant) -> Electi
                 creation=replace(state.creation, initialize="no"),
                 failed=replace(state.failed, retry_at=now + RETRY_DELAY),
             )
-        case KeyWritten(key="sync", revision=revision) if state.race.claiming_sync:
-            # Some DCS types report no change if the written value equals the existing
-            # one.
-            sync = state.cluster.sync if state.cluster else None
-            if sync is None or sync.revision != revision:
-                return state
-            is_claimed = shows_own_claim(state, sync)
-            race = replace(state.race, claiming_sync=False, sync_is_claimed=is_claimed)
-            return replace(state, race=race)
-        # A rejected write is retried when the watch delivers the conflicting value.
-        case KeyUnconfirmed(key="sync") if not _is_another_write(state, message):
-            return replace(state, race=replace(state.race, claiming_sync=False))
         case KeyUnconfirmed(key="failover"):
             return replace(
                 state, requests=replace(state.requests, clearing_failover=False)

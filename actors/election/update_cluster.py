@@ -8,7 +8,7 @@ from regnal.actors.election.substates import (
     RaceState,
     TakeoverStatus,
 )
-from regnal.actors.election.update_lease import FIRST_STANDBYS_TIMEOUT
+from regnal.actors.election.update_promotion import FIRST_STANDBYS_TIMEOUT
 from regnal.actors.foreign.update import is_still_disowned, update_foreign
 from regnal.actors.shared.dcs_memory import DCSMemory
 from regnal.actors.shared.last_dcs_state import (
@@ -17,7 +17,7 @@ from regnal.actors.shared.last_dcs_state import (
 )
 from regnal.messages.application_name import sender_key
 from regnal.messages.base import Instant, Message
-from regnal.messages.cluster import ClusterView, SyncState
+from regnal.messages.cluster import ClusterView
 from regnal.messages.envelope import Envelope
 from regnal.messages.frozen import replace
 
@@ -111,13 +111,7 @@ def _is_handed_over(state: Election, cluster: ClusterView, memory: DCSMemory) ->
 
 
 def _update_race(state: Election, cluster: ClusterView, now: Instant) -> RaceState:
-    race, before = state.race, state.cluster
-    if state.dcs_memory.went_back:
-        # The rollback discarded any write to `sync`, so no snapshot will confirm it.
-        race = replace(race, claiming_sync=False, sync_is_claimed=False)
-    elif race.claiming_sync and before is not None and before.sync != cluster.sync:
-        is_own = shows_own_claim(state, cluster.sync)
-        race = replace(race, claiming_sync=False, sync_is_claimed=is_own)
+    race = state.race
     if state.has_lease and _has_new_failover_request(state, cluster):
         # Candidates must be probed after the request, so discard earlier responses.
         race = replace(race, peers_at=float("-inf"))
@@ -132,10 +126,6 @@ def _update_race(state: Election, cluster: ClusterView, now: Instant) -> RaceSta
         # backoff in case that leader fails.
         until = min(race.stand_back_until, now + state.settings.loop_wait)
         race = replace(race, stand_back_until=until)
-    if leader != state.member and not state.has_lease and not state.lease.asking:
-        # Another member has won, even if the DCS never rejected this member's request.
-        # The votes of that election prove nothing about the new leader's commits.
-        race = replace(race, is_elected=False, sync_is_claimed=False)
     return replace(
         race,
         leader_gone_at=None,
@@ -143,12 +133,6 @@ def _update_race(state: Election, cluster: ClusterView, now: Instant) -> RaceSta
         may_try_at=None,
         awaits_since=race.awaits_since if leader == state.member else None,
     )
-
-
-def shows_own_claim(state: Election, sync: SyncState | None) -> bool:
-    """Return True if `sync` names this member as the leader for a promotion."""
-    is_named = sync is not None and sync.leader == state.member
-    return is_named and not (state.keeps_terms and state.has_primary_data)
 
 
 def _update_unclaimed_lease(

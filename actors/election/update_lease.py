@@ -4,7 +4,6 @@ from regnal.actors.election.state import Election
 from regnal.actors.election.substates import FailsafeState, TakeoverStatus
 from regnal.actors.foreign.update import after_unknown_result
 from regnal.actors.shared.lease import (
-    LEASE_CHANGE_MESSAGES,
     failsafe_expiry,
     update_lease,
 )
@@ -24,13 +23,6 @@ from regnal.messages.probes import FailsafeAnswered
 RETRY_DELAY = 0.5
 """Seconds before a request that the DCS rejected is retried."""
 
-FIRST_STANDBYS_TIMEOUT = 0.5
-"""Seconds that a promotion waits for the choice of standbys that could take over from
-it.
-
-The choice takes 0.1 to 0.2 s, unless such a standby does not respond.
-"""
-
 CLAIM_REQUESTS = 6
 """Number of DCS requests for which a successor gets time to claim `sync`. It needs about
 four.
@@ -38,8 +30,6 @@ four.
 
 
 def apply_lease_result(state: Election, message: Message, now: Instant) -> Election:
-    if isinstance(message, LEASE_CHANGE_MESSAGES):
-        state = replace(state, takeover=_reset_first_standbys(state, message, now))
     lease = update_lease(state.lease, message, state.settings)
     match message:
         case LeaderAcquired():
@@ -66,14 +56,7 @@ def apply_lease_result(state: Election, message: Message, now: Instant) -> Elect
                     asked=False,
                     has_requested_takeover=False,
                 ),
-                race=replace(
-                    state.race,
-                    suspicious_since=None,
-                    awaited=None,
-                    detach_by=None,
-                    # A takeover writes the leader and `sync` keys in one transaction.
-                    sync_is_claimed=state.race.sync_is_claimed or is_takeover,
-                ),
+                race=replace(state.race, suspicious_since=None),
                 takeover=replace(state.takeover, due=None),
                 foreign=replace(state.foreign, due_until=None),
             )
@@ -96,7 +79,6 @@ def apply_lease_result(state: Election, message: Message, now: Instant) -> Elect
                     handed_to=None,
                     handed_at=None,
                 ),
-                race=replace(state.race, is_elected=False),
                 requests=replace(state.requests, switchover=None),
             )
         case LeaderHandedOver():
@@ -170,18 +152,6 @@ def _allow_for_dcs_latency(state: Election, now: Instant) -> TakeoverStatus:
     return replace(state.takeover, unclaimed=replace(unclaimed, until=until))
 
 
-def _reset_first_standbys(
-    state: Election, message: Message, now: Instant
-) -> TakeoverStatus:
-    """Discard the choice of initial synchronous standbys, which is made separately for
-    each lease.
-    """
-    is_used = state.settings is not None and state.settings.takeover_after is not None
-    awaits = is_used and isinstance(message, LeaderAcquired) and state.is_standby
-    deadline = now + FIRST_STANDBYS_TIMEOUT if awaits else None
-    return replace(state.takeover, first_standbys=None, first_standbys_by=deadline)
-
-
 def _apply_rejection(
     state: Election, action: LeaseAction, holder: MemberName | None, now: Instant
 ) -> Election:
@@ -193,11 +163,7 @@ def _apply_rejection(
     # If a withdrawal is rejected because the key names this member, the handover never
     # took effect and the lease is still this member's.
     given_up = state.lease.given_up and action == "withdraw" and holder != state.member
-    updated = replace(
-        state,
-        lease=replace(state.lease, asking=None, given_up=given_up),
-        race=replace(state.race, is_elected=False),
-    )
+    updated = replace(state, lease=replace(state.lease, asking=None, given_up=given_up))
     match action:
         case "renew" if holder is None and state.lease.until is not None:
             assert state.settings is not None

@@ -8,7 +8,6 @@ from regnal.actors.election.substates import (
     Responsiveness,
     ShutdownState,
     SyncStandbyStop,
-    TakeoverStatus,
 )
 from regnal.messages.availability import ServerKilled, ServiceObserved
 from regnal.messages.base import Instant, Message
@@ -125,12 +124,6 @@ def _apply_message(
             return replace(
                 state,
                 control=control,
-                takeover=_without_first_standbys(state.takeover)
-                if stopped or phase == "primary"
-                else state.takeover,
-                race=replace(
-                    state.race, is_elected=state.race.is_elected and phase != "primary"
-                ),
                 leaving=state.leaving if phase == "standby" else SyncStandbyStop(),
                 following=replace(
                     state.following,
@@ -183,17 +176,6 @@ def _apply_message(
             )
         case _:
             return _apply_intent_result(state, message, now)
-
-
-def _without_first_standbys(takeover: TakeoverStatus) -> TakeoverStatus:
-    """Discard the choice of initial synchronous standbys, which is valid for one
-    promotion only.
-
-    A member that is demoted and promoted again under the same lease has different
-    synchronous_standby_names by then, and its guard no longer requires heartbeat
-    acknowledgments from those standbys (invariant 4).
-    """
-    return replace(takeover, first_standbys=None)
 
 
 def _after_stop(shutdown: ShutdownState, now: Instant) -> ShutdownState:

@@ -12,7 +12,8 @@ from regnal.actors.election.actions import (
     probe_members,
     release_lease,
 )
-from regnal.actors.election.lease import find_standby_ahead, has_unused_key
+from regnal.actors.election.lease import has_unused_key
+from regnal.actors.election.lost_wal import find_standby_ahead
 from regnal.actors.election.pause import has_foreign_data
 from regnal.actors.election.state import Election
 from regnal.actors.foreign.provisional_lease import has_leased_as_replaced_primary
@@ -117,7 +118,9 @@ def ask_whether_another_has_led(
     checked = replace(
         state,
         foreign=replace(state.foreign, is_found=False),
-        race=replace(state.race, is_elected=_may_come_from_an_election(state)),
+        promotion=replace(
+            state.promotion, is_elected=_may_come_from_an_election(state)
+        ),
     )
     facts = {"leader": state.leader, "phase": state.phase}
     return acquire_lease(checked, now, facts, only_if_ours=True)

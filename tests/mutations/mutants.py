@@ -319,8 +319,8 @@ def _trust_cached_sync_key(is_local: Any) -> Any:
     """Trust the cached `sync` key, although the watch may lag behind the last write."""
 
     def seen(view: Election) -> Any:
-        claimed = replace(view.race, sync_is_claimed=True)
-        return is_local(replace(view, race=claimed))
+        claimed = replace(view.promotion, sync_is_claimed=True)
+        return is_local(replace(view, promotion=claimed))
 
     return seen
 

@@ -112,10 +112,8 @@ ACQUIRE_ON_STALE_VIEW = (
     WITHOUT_RECORD,
     Patch(
         foreign,
-        "acquire_lease_command",
-        lambda send_request: (
-            lambda view, now, only_if_ours=False: send_request(view, now)
-        ),
+        "acquire_lease",
+        lambda acquire: lambda *arguments, only_if_ours=False: acquire(*arguments),
     ),
     always(foreign, "_may_use_key", True),
     always(promotion, "_sync_allows_promotion", True),

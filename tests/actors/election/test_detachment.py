@@ -12,6 +12,7 @@ from regnal.actors.dcs_watcher.member_document import build_member_content, deta
 from regnal.actors.election import detachment as rules
 from regnal.actors.election import promotion
 from regnal.actors.election.state import Election
+from regnal.actors.election.substates import Promotion
 from regnal.actors.shared.member_status import MemberStatus
 from regnal.messages.cluster import FirstStandbys
 from regnal.messages.dcs_commands import WriteSync
@@ -49,7 +50,9 @@ def elected(
     )
     by = NOW if overdue else None
     return replace(
-        given, race=replace(given.race, is_elected=True, peers=peers, detach_by=by)
+        given,
+        race=replace(given.race, peers=peers),
+        promotion=Promotion(is_elected=True, detach_by=by),
     )
 
 
@@ -146,7 +149,9 @@ def test_winner_names_first_standbys_only_if_the_old_primary_cannot_commit(
         names=("pg3",), takeover_after=3.0, former_leader="pg2", timeline=1, lsn=900
     )
     given = elected(detached="3", demoted=demoted)
-    given = replace(given, takeover=replace(given.takeover, first_standbys_by=NOW + 1))
+    given = replace(
+        given, promotion=replace(given.promotion, first_standbys_by=NOW + 1)
+    )
     emitted = decide(given, FirstStandbysChosen(first=first)).emitted
     (claim,) = (message for message in emitted if isinstance(message, WriteSync))
     assert claim.first_standbys == (first if demoted else None)

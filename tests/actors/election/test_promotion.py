@@ -9,7 +9,8 @@ from typing import Any
 import pytest
 
 from regnal.actors.election import promotion as rules
-from regnal.actors.election.substates import AwaitedRecord
+from regnal.actors.election.substates import AwaitedRecord, Promotion
+from regnal.actors.election.update_promotion import update_promotion
 from regnal.messages.base import Message
 from regnal.messages.candidacy import CandidacyJudged
 from regnal.messages.cluster import (
@@ -24,16 +25,21 @@ from regnal.messages.cluster import (
 from regnal.messages.dcs_commands import WriteFailover, WriteSync
 from regnal.messages.lease import (
     LeaderAcquired,
+    LeaderReleased,
     LeaderRenewed,
     LeaseRefused,
     LeaseUnconfirmed,
     ReleaseLeader,
     RenewLeader,
 )
-from regnal.messages.operations import BecomePrimary, IntentFailed
+from regnal.messages.operations import (
+    BecomePrimary,
+    IntentFailed,
+    IntentRefused,
+)
 from regnal.messages.postgres import ObservePostgres
 from regnal.messages.reasons import because
-from tests.actors.builders import cluster_observed
+from tests.actors.builders import cluster_observed, phase
 from tests.actors.election.views import (
     CHOSEN,
     NOW,
@@ -61,14 +67,18 @@ WITHOUT_SPACE = with_postgres(SYNC_CHOSEN, lacks_promotion_space=True)
 SYNC_SEEN = with_cluster(SYNC_CHOSEN, sync=sync("pg1"))
 """The last view shows this member as the leader in the sync key."""
 
-SYNC_CLAIMED = replace(SYNC_SEEN, race=replace(SYNC_SEEN.race, sync_is_claimed=True))
+SYNC_CLAIMED = replace(
+    SYNC_SEEN, promotion=replace(SYNC_SEEN.promotion, sync_is_claimed=True)
+)
 
 NEWER = sync("pg1").model_copy(update={"revision": 4})
 
 SYNC_OF_PREVIOUS_TERM = with_cluster(SYNC_CHOSEN, sync=sync("pg1", "pg2"))
 """The sync key still lists the standbys of this member's previous term."""
 
-ELECTED = replace(SYNC_CHOSEN, race=replace(SYNC_CHOSEN.race, is_elected=True))
+ELECTED = replace(
+    SYNC_CHOSEN, promotion=replace(SYNC_CHOSEN.promotion, is_elected=True)
+)
 
 NOT_IN_SYNC = with_cluster(ELECTED, sync=sync("pg2", "pg3"))
 """This member was eligible when it requested the lease, but `sync` has changed."""
@@ -78,8 +88,9 @@ ARRIVING = with_cluster(CHOSEN, leader="pg1", status=LeaderStatus(optime=950))
 STUCK = replace(
     ARRIVING,
     observed_at=NOW,
-    race=replace(
-        ARRIVING.race, awaited=AwaitedRecord(wanted=950, position=900, since=NOW - 2)
+    promotion=replace(
+        ARRIVING.promotion,
+        awaited=AwaitedRecord(wanted=950, position=900, since=NOW - 2),
     ),
 )
 
@@ -95,7 +106,7 @@ STILL_STREAMING = replace(TRANSFERRED, postgres=STUCK.postgres)
 NO_FIRST_STANDBYS = replace(
     SYNC_CHOSEN,
     observed_at=NOW - 0.5,
-    takeover=replace(SYNC_CHOSEN.takeover, first_standbys_by=NOW),
+    promotion=replace(SYNC_CHOSEN.promotion, first_standbys_by=NOW),
 )
 """The choice of first standbys has timed out, and PostgreSQL was not observed meanwhile."""
 
@@ -109,7 +120,7 @@ PROMOTED_AND_DOWN = replace(
 
 
 def awaiting(given, record):
-    return replace(given, race=replace(given.race, awaited=record))
+    return replace(given, promotion=replace(given.promotion, awaited=record))
 
 
 FIRING_CASES = {
@@ -153,7 +164,7 @@ FIRING_CASES = {
     ),
     "SYNC-02: and waited for": RuleCase(
         rules.claim_the_sync_key,
-        replace(SYNC_CHOSEN, race=replace(SYNC_CHOSEN.race, claiming_sync=True)),
+        replace(SYNC_CHOSEN, race=replace(SYNC_CHOSEN.race, pending_claim="claim")),
     ),
     "P-SYNC-07: there is none yet": RuleCase(
         rules.claim_the_sync_key,
@@ -194,7 +205,7 @@ FIRING_CASES = {
     ),
     "SYNC-20: the polled LSN may be behind the received WAL": RuleCase(
         rules.wait_for_the_last_record,
-        replace(TRANSFERRED, race=replace(TRANSFERRED.race, awaited=None)),
+        replace(TRANSFERRED, promotion=replace(TRANSFERRED.promotion, awaited=None)),
         (ObservePostgres,),
     ),
     "SYNC-20: the timeout has elapsed, but the last observation is older": RuleCase(
@@ -232,7 +243,7 @@ FIRING_CASES = {
     ),
     "SYNC-20: elected again after waiting for the former leader": RuleCase(
         rules.promote_with_the_lease,
-        replace(TRANSFERRED, race=replace(TRANSFERRED.race, is_elected=True)),
+        replace(TRANSFERRED, promotion=replace(TRANSFERRED.promotion, is_elected=True)),
         (BecomePrimary,),
     ),
     "ELEC-11: the server exited before its promotion was reported": RuleCase(
@@ -264,7 +275,9 @@ NON_FIRING_CASES = {
     "flows 4: the leader transferred the lease to this member": RuleCase(
         rules.leave_a_lease_that_sync_does_not_allow,
         with_cluster(
-            replace(NOT_IN_SYNC, race=replace(NOT_IN_SYNC.race, is_elected=False)),
+            replace(
+                NOT_IN_SYNC, promotion=replace(NOT_IN_SYNC.promotion, is_elected=False)
+            ),
             sync=sync("pg2", "pg1", "pg3", quorum=1),
             status=LeaderStatus(optime=900, left_by="pg2"),
         ),
@@ -274,7 +287,10 @@ NON_FIRING_CASES = {
     ),
     "TAKE-14: a takeover has claimed the key already": RuleCase(
         rules.wait_for_postgres_before_the_claim,
-        replace(NO_FIRST_STANDBYS, race=SYNC_CLAIMED.race),
+        replace(
+            NO_FIRST_STANDBYS,
+            promotion=Promotion(sync_is_claimed=True, first_standbys_by=NOW),
+        ),
     ),
     "TAKE-14: PostgreSQL has not been observed for retry_timeout": RuleCase(
         rules.wait_for_postgres_before_the_claim, NO_FIRST_STANDBYS, at=NOW + 10
@@ -400,7 +416,28 @@ def test_a_claimed_sync_key_serves_one_promotion(response: Message) -> None:
     assert claimed.rule == "claim_the_sync_key"
     promoted = decide(claimed.state, response)
     assert promoted.rule == "promote_with_the_lease"
-    assert not promoted.state.race.sync_is_claimed
+    refusal = IntentRefused(intent="become_primary", reason=because("SHUTDOWN"))
+    assert decide(promoted.state, refusal).rule == "claim_the_sync_key"
+
+
+@pytest.mark.parametrize(
+    "end",
+    [
+        LeaderReleased(member="pg1"),
+        LeaseRefused(action="renew", holder="pg2"),
+        phase("primary", "promoting"),
+    ],
+    ids=lambda message: message.kind,
+)
+def test_nothing_of_an_attempt_outlives_it(end):
+    attempt = Promotion(
+        is_elected=True,
+        sync_is_claimed=True,
+        detach_by=NOW + 1,
+        first_standbys_by=NOW + 1,
+    )
+    given = replace(SYNC_SEEN, promotion=attempt)
+    assert update_promotion(given, given, end, NOW).promotion == Promotion()
 
 
 def test_a_claim_counts_once_the_watch_shows_it() -> None:
@@ -410,7 +447,7 @@ def test_a_claim_counts_once_the_watch_shows_it() -> None:
     claimed = decide(SYNC_SEEN).state
     written = decide(claimed, KeyWritten(key="sync", revision=4))
     assert written.emitted == ()
-    assert not written.state.race.sync_is_claimed
+    assert not written.state.promotion.sync_is_claimed
 
 
 @pytest.mark.parametrize("action", ["release", "hand_over"])
@@ -442,7 +479,9 @@ def test_rejected_renewal_confirms_lease_release() -> None:
 
 def test_sync_key_is_claimed_again_after_dcs_rollback() -> None:
     """KNOW-06: the restore discarded the write, so the watch would never show it."""
-    claiming = replace(SYNC_CHOSEN, race=replace(SYNC_CHOSEN.race, claiming_sync=True))
+    claiming = replace(
+        SYNC_CHOSEN, race=replace(SYNC_CHOSEN.race, pending_claim="claim")
+    )
     earlier = StorePosition(revision=5, store="1")
     rollback = StoreWentBack(before=StorePosition(revision=9, store="1"), now=earlier)
     result = decide(claiming, rollback)

@@ -67,7 +67,9 @@ def with_probe_results(view: Election, *peers: object) -> Election:
 def test_no_promotion_without_lease_fencing_and_sync_claim() -> None:
     unclaimed = with_settings(CHOSEN, synchronous_mode="on")
     unclaimed = with_cluster(unclaimed, sync=sync("pg1"))
-    ready = replace(unclaimed, race=replace(unclaimed.race, sync_is_claimed=True))
+    ready = replace(
+        unclaimed, promotion=replace(unclaimed.promotion, sync_is_claimed=True)
+    )
     assert steps_towards_promotion(ready) == [BecomePrimary]
     assert_nothing_happens(
         lease_about_to_expire=with_lease_until(ready, NOW + 1),
@@ -135,7 +137,9 @@ def test_no_promotion_in_a_switchover_without_the_shutdown_checkpoint() -> None:
     behind = left_at(950)
     assert_nothing_happens(
         still_on_its_way=behind,
-        never_arrives=replace(behind, race=replace(behind.race, awaited=OVERDUE)),
+        never_arrives=replace(
+            behind, promotion=replace(behind.promotion, awaited=OVERDUE)
+        ),
     )
 
 
@@ -144,11 +148,11 @@ def test_switchover_in_a_pause_needs_the_shutdown_checkpoint_too() -> None:
         given = with_settings(CHOSEN, paused=True, synchronous_mode=mode)
         status = LeaderStatus(optime=lsn, left_by="pg2")
         given = with_cluster(given, leader="pg1", status=status, sync=sync("pg1"))
-        given = replace(given, race=replace(given.race, sync_is_claimed=True))
+        given = replace(given, promotion=replace(given.promotion, sync_is_claimed=True))
         return with_request(given, leader="pg2", candidate="pg1")
 
     def overdue(given: Election) -> Election:
-        return replace(given, race=replace(given.race, awaited=OVERDUE))
+        return replace(given, promotion=replace(given.promotion, awaited=OVERDUE))
 
     assert steps_towards_promotion(left_at(900)) == [BecomePrimary]
     assert steps_towards_promotion(overdue(left_at(950, "off"))) == [BecomePrimary]
@@ -391,7 +395,7 @@ def test_votes_of_a_lost_election_do_not_count_in_a_later_switchover() -> None:
 
     final = LeaderStatus(optime=950, left_by="pg3")
     given = with_lease_until(with_cluster(given, leader="pg1", status=final), NOW + 30)
-    given = replace(given, race=replace(given.race, awaited=OVERDUE))
+    given = replace(given, promotion=replace(given.promotion, awaited=OVERDUE))
     assert WriteSync not in emitted_types(given)
     assert ReleaseLeader in emitted_types(given)
 

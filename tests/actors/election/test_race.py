@@ -970,7 +970,7 @@ def test_manual_failover_promotes_a_member_that_cannot_be_elected(
     won = replace(
         with_cluster(manual, leader="pg1"),
         lease=replace(manual.lease, until=NOW + 30),
-        race=replace(manual.race, is_elected=True),
+        promotion=replace(manual.promotion, is_elected=True),
     )
     step = decide(with_postgres(won, receiver=None))
     assert step.rule in ("claim_the_sync_key", "promote_with_the_lease")

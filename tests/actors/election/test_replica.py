@@ -66,7 +66,8 @@ LEASE_TRANSFERRED = replace(
 """Meanwhile pg2 has stopped and transferred the lease, so each waits for the other."""
 
 LEASE_TAKEN_BACK = replace(
-    LEASE_TRANSFERRED, race=replace(LEASE_TRANSFERRED.race, sync_is_claimed=True)
+    LEASE_TRANSFERRED,
+    promotion=replace(LEASE_TRANSFERRED.promotion, sync_is_claimed=True),
 )
 """pg2 was the successor in a switchover, and was lost before it claimed `sync`."""
 

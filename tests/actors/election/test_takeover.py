@@ -309,7 +309,7 @@ def test_the_takeover_has_claimed_the_sync_key() -> None:
     granted = decide(
         requested, LeaderAcquired(member="pg1", valid_until=NOW + 30)
     ).state
-    assert granted.race.sync_is_claimed
+    assert granted.promotion.sync_is_claimed
 
 
 def test_rejected_takeover_is_not_retried() -> None:
@@ -331,8 +331,8 @@ def test_sync_claim_has_first_standbys_and_current_lsn() -> None:
 def test_first_standbys_are_not_named_for_a_second_promotion(reached) -> None:
     """TAKE-13, invariant 4: commits may wait for other standbys by then."""
     chosen = decide(PREPARING, FirstStandbysChosen(first=FIRST)).state
-    assert chosen.takeover.first_standbys == FIRST
-    assert decide(chosen, phase(reached)).state.takeover.first_standbys is None
+    assert chosen.promotion.first_standbys == FIRST
+    assert decide(chosen, phase(reached)).state.promotion.first_standbys is None
 
 
 def test_first_standbys_that_come_too_late_are_not_named() -> None:

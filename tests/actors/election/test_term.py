@@ -6,8 +6,8 @@ import pytest
 
 from regnal.actors.election import term as rules
 from regnal.actors.election.state import Election
-from regnal.actors.election.update import _apply_key_result
-from regnal.actors.shared.claim import Claim, update_claim
+from regnal.actors.election.update_promotion import update_promotion
+from regnal.actors.shared.claim import Claim
 from regnal.actors.shared.dcs_memory import DCSMemory
 from regnal.actors.shared.last_dcs_state import update_memory
 from regnal.messages.cluster import KeyUnconfirmed, SyncState
@@ -168,9 +168,8 @@ def test_returned_claim_restores_the_standbys_in_a_later_term() -> None:
 def test_claim_is_repeated_only_if_it_has_failed_itself(failed, is_repeated):
     changed = with_settings(HOLDER, protocol=TERM_PROTOCOL, ttl=60)
     first = rules.claim_the_term_of_the_primary(changed, NOW)
-    pending = replace(first.state, claim=update_claim(changed.claim, *first.emitted))
     outcome = KeyUnconfirmed(key="sync", error="timeout", request=failed)
-    after = _apply_key_result(pending, outcome, NOW)
+    after = update_promotion(first.state, first.state, outcome, NOW)
     assert (rules.claim_the_term_of_the_primary(after, NOW) is not None) == is_repeated
 
 
