@@ -12,6 +12,7 @@ from regnal.messages.base import Instant, Message
 from regnal.messages.frozen import frozen, replace
 
 S = TypeVar("S")
+T = TypeVar("T")
 
 
 @frozen
@@ -75,7 +76,7 @@ def logged_as(text: str) -> Callable[[F], F]:
     return set_log_text
 
 
-def log_texts_of(rules: Iterable[Rule[S]]) -> dict[str, str]:
+def log_texts_of(rules: Iterable[Callable[..., object]]) -> dict[str, str]:
     """Return the `logged_as` texts of the rules, keyed by recorded rule name."""
     return {
         r.__name__: vars(r)[LOG_TEXT_ATTRIBUTE]
@@ -84,12 +85,16 @@ def log_texts_of(rules: Iterable[Rule[S]]) -> dict[str, str]:
     }
 
 
-def names_of(*rules: Rule[S]) -> frozenset[str]:
+def names_of(*rules: Callable[..., object]) -> frozenset[str]:
     """Return the names under which journals record the rules."""
     return frozenset(rule.__name__ for rule in rules)
 
 
-def first_that_applies(rules: Iterable[Rule[S]], state: S, now: Instant) -> Step[S]:
+def first_that_applies(
+    rules: Iterable[Callable[[T, Instant], RuleResult[S] | None]],
+    state: T,
+    now: Instant,
+) -> Step[S | T]:
     """Fire the first rule that applies. Later rules are not evaluated."""
     for rule in rules:
         result = rule(state, now)

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from types import MappingProxyType
 
 from regnal.actors.election.probe import PROBE_TIMEOUT, probe_targets
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Election, Informed
 from regnal.actors.rule_list import RuleResult
 from regnal.actors.step import Fact
 from regnal.messages.base import LSN, Instant, MemberName, Seconds
@@ -22,14 +22,13 @@ _NO_FACTS: Mapping[str, Fact] = MappingProxyType({})
 
 
 def acquire_lease(
-    state: Election,
+    state: Informed,
     now: Instant,
     facts: Mapping[str, Fact] = _NO_FACTS,
     *,
     only_if_ours: bool = False,
 ) -> RuleResult[Election]:
     """Request the lease, within `retry_timeout`."""
-    assert state.settings is not None
     command = AcquireLeader(
         member=state.member,
         ttl=state.settings.ttl,
@@ -95,7 +94,7 @@ def demote(
 
 
 def probe_members(
-    state: Election,
+    state: Informed,
     facts: Mapping[str, Fact] = _NO_FACTS,
     *,
     timeout: Seconds = PROBE_TIMEOUT,
@@ -109,7 +108,7 @@ def probe_members(
 
 
 def poll_postgres(
-    state: Election, next_at: Instant, facts: Mapping[str, Fact] = _NO_FACTS
+    state: Informed, next_at: Instant, facts: Mapping[str, Fact] = _NO_FACTS
 ) -> RuleResult[Election]:
     """Observe the local server, and do so again no earlier than `next_at`."""
     if state.race.poll_at is not None:
@@ -119,7 +118,7 @@ def poll_postgres(
 
 
 def write_claim(
-    state: Election, command: WriteSync, facts: Mapping[str, Fact]
+    state: Informed, command: WriteSync, facts: Mapping[str, Fact]
 ) -> RuleResult[Election]:
     """Claim a term or give it back (`term_records.py`)."""
     race = replace(state.race, pending_claim=command.request)

@@ -4,7 +4,7 @@ import json
 
 from regnal.actors.election.actions import acquire_lease
 from regnal.actors.election.race import REEVALUATION_INTERVAL, stay_out
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Election, Informed
 from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.actors.shared.bootstrap_end import BOOTSTRAP_END_KEY, parse_bootstrap_end
 from regnal.actors.shared.upstreams import (
@@ -29,9 +29,8 @@ from regnal.messages.reasons import because
 from regnal.messages.settings import Settings
 
 
-def is_creating_cluster(state: Election) -> bool:
+def is_creating_cluster(state: Informed) -> bool:
     """Return True if the DCS has no cluster, or this member has not finished creating it."""
-    assert state.cluster is not None
     creation = state.creation
     is_unfinished = creation.initialize != "no" or creation.unrecorded_end is not None
     return state.cluster.initialize is None or is_unfinished
@@ -39,22 +38,22 @@ def is_creating_cluster(state: Election) -> bool:
 
 @logged_as("trying to bootstrap a new cluster")
 def create_the_initialize_key(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Try to create the `initialize` key of a new cluster.
 
     The member that creates the key bootstraps the cluster (BOOT-01).
     """
     settings, cluster = state.settings, state.cluster
-    if settings is None or cluster is None or state.creation.initialize != "no":
+    if state.creation.initialize != "no":
         return None
     if cluster.initialize is not None or cluster.leader is not None:
         return None
-    if state.phase != "absent" or not state.data_is_missing or state.paused:
+    if state.phase != "absent" or not state.data_is_missing:
         return None
     if not settings.may_bootstrap or not settings.tags.may_lead:
         return None
-    if now < state.failed.retry_at or state.busy is not None or state.shutdown.asked:
+    if now < state.failed.retry_at or state.busy is not None:
         return None
     return RuleResult(
         replace(state, creation=replace(state.creation, initialize="asked")),
@@ -63,7 +62,7 @@ def create_the_initialize_key(
 
 
 @logged_as("trying to bootstrap a new cluster")
-def bootstrap_the_cluster(state: Election, now: Instant) -> RuleResult[Election] | None:
+def bootstrap_the_cluster(state: Informed, now: Instant) -> RuleResult[Election] | None:
     """Create the database cluster once this member owns the `initialize` key."""
     if (
         state.creation.initialize != "ours"
@@ -72,7 +71,7 @@ def bootstrap_the_cluster(state: Election, now: Instant) -> RuleResult[Election]
     ):
         return None
     settings = state.settings
-    if settings is not None and settings.is_standby_cluster:
+    if settings.is_standby_cluster:
         remote = remote_upstream(settings)
         return RuleResult(
             replace(
@@ -95,7 +94,7 @@ def bootstrap_the_cluster(state: Election, now: Instant) -> RuleResult[Election]
 
 @logged_as("removing the initialize key, because the bootstrap failed")
 def give_the_failed_bootstrap_up(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Remove the `initialize` key after a failed bootstrap, so that another member can
     try (BOOT-19).
@@ -107,7 +106,6 @@ def give_the_failed_bootstrap_up(
     reason = state.failed.reason
     if intent == "clone_member" and reason and reason.code == "START_TIMEOUT":
         return None  # the clone is complete and only slow to start (P-SBY-04)
-    assert state.settings is not None
     return RuleResult(
         replace(state, creation=replace(state.creation, initialize="given_up")),
         emitted=(CancelInitialize(deadline=now + state.settings.retry_timeout),),
@@ -117,13 +115,13 @@ def give_the_failed_bootstrap_up(
 
 @logged_as("the bootstrap of the standby cluster failed; any member may retry it")
 def try_the_first_clone_again(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Let any member retry the failed bootstrap of a standby cluster.
 
     The remote server may have been temporarily unreachable.
     """
-    if state.creation.initialize != "failed" or state.settings is None:
+    if state.creation.initialize != "failed":
         return None
     if not state.settings.is_standby_cluster:
         return None
@@ -139,7 +137,7 @@ def try_the_first_clone_again(
 
 @logged_as("exiting, because the bootstrap failed")
 def end_after_a_failed_bootstrap(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Exit the daemon with status 1 after a failed bootstrap.
 
@@ -161,7 +159,7 @@ def end_after_a_failed_bootstrap(
 
 @logged_as("recording where the bootstrap from a backup has ended")
 def record_the_end_of_the_bootstrap(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Write the record that protects the members with later commits, before they can follow.
 
@@ -169,7 +167,7 @@ def record_the_end_of_the_bootstrap(
     must be restored first.
     """
     creation, cluster, settings = state.creation, state.cluster, state.settings
-    if creation.unrecorded_end is None or cluster is None or settings is None:
+    if creation.unrecorded_end is None:
         return None
     if parse_bootstrap_end(cluster) == creation.unrecorded_end:
         return RuleResult(
@@ -197,20 +195,14 @@ def record_the_end_of_the_bootstrap(
 
 @logged_as("initialized a new cluster")
 def confirm_the_new_cluster(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Publish a new cluster's system identifier and configuration, and acquire the
     lease.
     """
-    if (
-        state.creation.initialize != "created"
-        or state.settings is None
-        or state.lease.asking
-    ):
+    if state.creation.initialize != "created" or state.lease.asking:
         return None
-    identifier = state.creation.new_identifier or (
-        state.postgres.system_identifier if state.postgres else None
-    )
+    identifier = state.creation.new_identifier or state.postgres.system_identifier
     if identifier is None or state.busy is not None or not state.is_running:
         return None
     deadline = now + state.settings.retry_timeout
@@ -231,22 +223,16 @@ def confirm_the_new_cluster(
 
 @logged_as("initializing the cluster from the existing data directory")
 def take_over_an_existing_primary(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Initialize the cluster from an existing primary's data if the DCS has no cluster.
 
     A standby cluster can also be initialized from a standby's data (BOOT-25, SBY-05).
     """
     settings, cluster, postgres = state.settings, state.cluster, state.postgres
-    if settings is None or cluster is None or postgres is None:
-        return None
     if cluster.initialize is not None or cluster.leader is not None:
         return None
-    if (
-        state.creation.initialize != "no"
-        or state.busy is not None
-        or state.shutdown.asked
-    ):
+    if state.creation.initialize != "no" or state.busy is not None:
         return None
     if now < state.failed.retry_at:
         return None
@@ -280,7 +266,7 @@ def take_over_an_existing_primary(
 
 @logged_as("initializing the cluster from a standby's data; {reason}")
 def start_over_from_a_standby(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Let a former member create the `initialize` key after `regnalctl remove` or a move to another
     type of DCS, even if all members are standbys. An ordinary election follows.
@@ -288,8 +274,6 @@ def start_over_from_a_standby(
     The other members get one `ttl` to start, because they may have more WAL.
     """
     settings, cluster, postgres = state.settings, state.cluster, state.postgres
-    if settings is None or cluster is None or postgres is None:
-        return None
     if not state.creation.was_member or state.creation.seen_initialized:
         return None
     if not _is_standby_without_cluster(state) or state.standing == "forked":
@@ -315,7 +299,7 @@ def start_over_from_a_standby(
 
 @logged_as("exiting, because PostgreSQL is a standby and the DCS has no cluster")
 def refuse_a_replica_without_a_cluster(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Exit the daemon if PostgreSQL is a standby and the DCS has no cluster.
 
@@ -333,11 +317,11 @@ def refuse_a_replica_without_a_cluster(
     return RuleResult(state, emitted=(ExitDaemon(status=1, message=message),))
 
 
-def _is_standby_without_cluster(state: Election) -> bool:
+def _is_standby_without_cluster(state: Informed) -> bool:
     cluster = state.cluster
-    if cluster is None or cluster.initialize is not None or cluster.leader is not None:
+    if cluster.initialize is not None or cluster.leader is not None:
         return False
-    if state.paused or state.is_standby_cluster or state.phase != "standby":
+    if state.is_standby_cluster or state.phase != "standby":
         return False
     return state.creation.initialize == "no" and not state.has_lease
 
@@ -351,7 +335,7 @@ def _can_clone_without_source(settings: Settings) -> bool:
 
 @logged_as("not creating a replica yet because {reason}")
 def wait_until_sync_omits_this_member(
-    view: Election, now: Instant
+    view: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Delay a clone while `sync` lists this member, which has lost its data.
 
@@ -360,7 +344,7 @@ def wait_until_sync_omits_this_member(
     the key, and so does the next leader (SYNC-24).
     """
     settings, cluster = view.settings, view.cluster
-    if settings is None or cluster is None or clone_this_member(view, now) is None:
+    if clone_this_member(view, now) is None:
         return None
     if not is_copy_unfit_for_sync(cluster, settings, view.clone_source):
         return None
@@ -372,7 +356,7 @@ def wait_until_sync_omits_this_member(
 
 
 @logged_as("bootstrap from leader '{leader}'")
-def clone_this_member(state: Election, now: Instant) -> RuleResult[Election] | None:
+def clone_this_member(state: Informed, now: Instant) -> RuleResult[Election] | None:
     """Clone this member if the cluster exists and the data directory is missing or
     empty.
 
@@ -380,19 +364,11 @@ def clone_this_member(state: Election, now: Instant) -> RuleResult[Election] | N
     (REPL-01..09, P-RWD-06).
     """
     settings, cluster = state.settings, state.cluster
-    if settings is None or cluster is None or state.phase != "absent":
-        return None
-    if (
-        state.busy is not None
-        or state.shutdown.asked
-        or state.paused
-        or now < state.failed.retry_at
-    ):
+    if now < state.failed.retry_at:
         return None
     if not cluster.is_initialized or state.has_lease or state.has_replaced_leader:
         return None
-    broken = state.postgres is not None and state.postgres.is_half_rewound
-    if not state.data_is_missing and not broken:
+    if not state.data_is_missing and not state.postgres.is_half_rewound:
         return None
     source = state.clone_source
     upstream = upstream_to_follow(cluster, settings)

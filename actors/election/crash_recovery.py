@@ -9,7 +9,7 @@ from regnal.actors.election.actions import demote, probe_members
 from regnal.actors.election.dcs_refresh import read_dcs_since
 from regnal.actors.election.promotion import release_and_yield
 from regnal.actors.election.startup import may_restart_primary
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Election, Informed
 from regnal.actors.election.substates import PrimaryFailure
 from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.actors.shared.early_takeover import MAX_ABANDONED_WAL
@@ -66,7 +66,7 @@ def recovery_deadline(state: Election) -> Instant | None:
 @logged_as(
     "stopping the crashed primary, because a failover is faster than its recovery"
 )
-def stop_a_slow_recovery(state: Election, now: Instant) -> RuleResult[Election] | None:
+def stop_a_slow_recovery(state: Informed, now: Instant) -> RuleResult[Election] | None:
     """Abort the recovery after a crash of the postmaster or of a backend."""
     if state.failure is None or not _is_recovering(state) or state.stepping_down:
         return None
@@ -82,7 +82,7 @@ def stop_a_slow_recovery(state: Election, now: Instant) -> RuleResult[Election] 
 
 @logged_as("releasing the lease, because a failover is faster than crash recovery")
 def release_the_lease_instead_of_recovering(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Let a synchronous standby replace the crashed primary."""
     if state.failure is None or not may_restart_primary(state, now):
@@ -99,9 +99,8 @@ def release_the_lease_instead_of_recovering(
     )
 
 
-def _is_wal_replicated(state: Election) -> bool:
+def _is_wal_replicated(state: Informed) -> bool:
     """Return True if a successor has reported, since the crash, nearly all WAL on this disk."""
-    assert state.postgres is not None
     if not _has_probed(state) or state.postgres.end_is_unknown:
         return False
     names = {one.name for one in state.candidates if _could_commit(one, state)}
@@ -112,22 +111,21 @@ def _is_wal_replicated(state: Election) -> bool:
     )
 
 
-def _has_probed(state: Election) -> bool:
+def _has_probed(state: Informed) -> bool:
     crashed_at = state.failure.crashed_at if state.failure else None
     return crashed_at is not None and state.race.peers_at >= crashed_at
 
 
-def _probe(state: Election) -> RuleResult[Election] | None:
+def _probe(state: Informed) -> RuleResult[Election] | None:
     if state.race.probing or _has_probed(state):
         return None
     return probe_members(state).followed_by(ObservePostgres())
 
 
-def _wait_for_evidence(state: Election, now: Instant) -> RuleResult[Election] | None:
+def _wait_for_evidence(state: Informed, now: Instant) -> RuleResult[Election] | None:
     """Delay a long recovery briefly. If it starts, `stop_a_slow_recovery` can still abort it."""
     assert state.failure is not None
     assert state.failure.crashed_at is not None
-    assert state.postgres is not None
     until = state.failure.crashed_at + EVIDENCE_TIMEOUT
     if now >= until or (_has_probed(state) and not state.postgres.end_is_unknown):
         return None
@@ -175,20 +173,14 @@ def _build_failure(state: Election, now: Instant) -> PrimaryFailure | None:
     return PrimaryFailure(min(confirmed)) if confirmed else None
 
 
-def _reason_to_fail_over(state: Election, now: Instant) -> Reason | None:
+def _reason_to_fail_over(state: Informed, now: Instant) -> Reason | None:
     deadline = recovery_deadline(state)
-    if (
-        deadline is None
-        or state.paused
-        or state.shutdown.asked
-        or not state.lease_is_safe(now)
-    ):
+    if deadline is None or not state.lease_is_safe(now):
         return None
     if state.store_lost_at is not None or not any(
         _could_commit(one, state) for one in state.candidates
     ):
         return None
-    assert state.cluster is not None
     others = (one for one in state.cluster.members if one.name != state.member)
     if not all(one.is_running for one in others):
         return None  # it is being rewound or cloned, or is not yet a second copy

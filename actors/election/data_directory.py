@@ -2,7 +2,7 @@
 
 from regnal.actors.election.actions import demote, release_lease
 from regnal.actors.election.pitr import STOPPING_INTENTS, mismatch_from_restore
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Election, Informed
 from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.actors.shared.foreign_data import explain_foreign_data
 from regnal.actors.shared.standby_clusters import defines_standby_cluster
@@ -25,7 +25,7 @@ STOP_TIMEOUT: Seconds = 10.0
 
 @logged_as("stopping the primary before exiting, because {reason}")
 def stop_a_primary_of_another_cluster(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Stop a primary whose data belong to another cluster, before the daemon exits.
 
@@ -56,7 +56,7 @@ def stop_a_primary_of_another_cluster(
 
 @logged_as("exiting, because the data directory belongs to another cluster")
 def refuse_data_of_another_cluster(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Exit the daemon if the data directory belongs to another cluster.
 
@@ -73,7 +73,7 @@ def refuse_data_of_another_cluster(
     )
 
 
-def _reason_to_exit(state: Election) -> Reason | None:
+def _reason_to_exit(state: Informed) -> Reason | None:
     reason = explain_foreign_data(state, state.upgrade.record)
     if reason is None or state.paused or state.busy in DATA_CREATING_INTENTS:
         return None
@@ -84,7 +84,7 @@ def _reason_to_exit(state: Election) -> Reason | None:
     "exiting, because it is unknown whether the existing data belong to a standby cluster"
 )
 def refuse_to_guess_whether_data_take_writes(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Exit the daemon if it is unclear whether existing data belongs in a standby
     cluster.
@@ -95,7 +95,7 @@ def refuse_to_guess_whether_data_take_writes(
     can decide (SBY-05).
     """
     cluster, settings, creation = state.cluster, state.settings, state.creation
-    if cluster is None or settings is None or settings.paused or state.shutdown.asked:
+    if settings.paused or state.shutdown.asked:
         return None
     if cluster.initialize is not None or cluster.leader or creation.seen_initialized:
         return None
@@ -118,7 +118,7 @@ PHASES_WITH_DATA: tuple[Phase, ...] = ("stopped", "primary", "standby")
 
 @logged_as("not starting postgres because {reason}")
 def refuse_an_unusable_data_directory(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Do not start PostgreSQL on a data directory that is neither empty nor valid.
 
@@ -126,15 +126,13 @@ def refuse_an_unusable_data_directory(
     a reinitialization. Otherwise the daemon exits (BOOT-22).
     """
     cluster, postgres = state.cluster, state.postgres
-    if cluster is None or postgres is None or state.paused or state.busy is not None:
-        return None
-    if postgres.data_directory != "invalid" or state.phase != "absent":
+    if postgres.data_directory != "invalid":
         return None
     if postgres.is_half_rewound and cluster.is_initialized:
         return None  # it is cloned again automatically
     reason = because("DATA_DIRECTORY_INVALID", directory="the data directory")
     is_new = cluster.initialize is None and cluster.leader is None
-    if is_new and not state.creation.seen_initialized and not state.shutdown.asked:
+    if is_new and not state.creation.seen_initialized:
         return RuleResult(
             state,
             emitted=(ExitDaemon(status=1, message=str(reason)),),
@@ -150,7 +148,7 @@ def refuse_an_unusable_data_directory(
 
 @logged_as("stopping PostgreSQL, because its data directory was removed")
 def end_a_server_that_lost_its_data(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Stop a running PostgreSQL whose data directory was removed.
 
@@ -161,7 +159,7 @@ def end_a_server_that_lost_its_data(
         return None
     if state.phase not in ("primary", "standby") or not state.data_is_missing:
         return None
-    if state.postgres is None or state.postgres.process == "absent":
+    if state.postgres.process == "absent":
         return None  # the observation predates the start
     reason = because("DATA_DIRECTORY_GONE")
     if state.phase == "primary":
@@ -183,19 +181,17 @@ def end_a_server_that_lost_its_data(
 
 @logged_as("releasing the lease, because the data directory is missing or unreadable")
 def release_the_lease_of_a_lost_data_directory(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Release the lease if the data directory is missing or unreadable.
 
     See BOOT-33, BOOT-34 and P-ELEC-21.
     """
-    if state.postgres is None or state.busy is not None:
-        return None
     unreadable = state.postgres.data_directory == "unreadable"
     gone = state.phase == "absent" and state.postgres.data_directory != "valid"
     if not gone and not (unreadable and state.phase == "stopped"):
         return None
-    if not state.has_lease or state.lease.asking or state.settings is None:
+    if not state.has_lease or state.lease.asking:
         return None
     if state.creation.initialize != "no":
         return None

@@ -13,7 +13,7 @@ from regnal.actors.election.ranking import (
     own_candidate,
     ranked_candidates,
 )
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Election, Informed
 from regnal.actors.foreign.data_loss import rival_standbys
 from regnal.actors.foreign.rules import was_promoted_outside
 from regnal.actors.rule_list import RuleResult, logged_as
@@ -35,7 +35,7 @@ empty.
 
 @logged_as("not trying to take the leader lock yet because {reason}")
 def wait_for_members_that_are_not_back(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """After data loss in the DCS, delay the election while known members do not
     respond.
@@ -45,8 +45,8 @@ def wait_for_members_that_are_not_back(
     the others may have continued on their own. A manual failover to this member
     overrides the wait (KNOW-04).
     """
-    lost_at, settings = state.dcs_memory.lost_at, state.settings
-    if lost_at is None or settings is None or not may_enter_election(state, now):
+    lost_at = state.dcs_memory.lost_at
+    if lost_at is None or not may_enter_election(state, now):
         return None
     if not state.peers_are_fresh(now) or state.is_requested_candidate:
         return None
@@ -63,7 +63,7 @@ def wait_for_members_that_are_not_back(
     return stay_out(state, now + RECHECK_INTERVAL, reason, ())
 
 
-def _missing_members(state: Election) -> tuple[MemberName, ...]:
+def _missing_members(state: Informed) -> tuple[MemberName, ...]:
     """Return the previously known members that did not respond."""
     responded = {peer.name for peer in state.race.peers if peer.answered}
     return tuple(
@@ -73,7 +73,7 @@ def _missing_members(state: Election) -> tuple[MemberName, ...]:
     )
 
 
-def _has_enough_members(state: Election, missing: tuple[MemberName, ...]) -> bool:
+def _has_enough_members(state: Informed, missing: tuple[MemberName, ...]) -> bool:
     """Return True if enough members respond to elect a leader without the missing ones.
 
     A majority suffices. In asynchronous mode, where a failover may lose data anyway, so
@@ -87,13 +87,12 @@ def _has_enough_members(state: Election, missing: tuple[MemberName, ...]) -> boo
         return False
     if 2 * len(missing) < len(state.known_members):
         return True
-    assert state.settings is not None
     return state.dcs_memory.is_seen and not state.settings.is_synchronous
 
 
 @logged_as("not trying to take the leader lock because {reason}")
 def wait_while_the_term_is_disputed(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Stay out of the election while another member has a later term record than the DCS.
 
@@ -112,7 +111,7 @@ def wait_while_the_term_is_disputed(
 
 @logged_as("not trying to take the leader lock yet because {reason}")
 def wait_for_members_that_sync_may_omit(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Do not rely on a possibly outdated `sync` key while another member may be ahead.
 
@@ -140,9 +139,8 @@ def wait_for_members_that_sync_may_omit(
     return stay_out(state, now + RECHECK_INTERVAL, reason, ())
 
 
-def _may_be_ahead(state: Election, peer: PeerStatus) -> bool:
+def _may_be_ahead(state: Informed, peer: PeerStatus) -> bool:
     """Return True if `peer` may have acknowledged commits that this member lacks."""
-    assert state.cluster is not None
     if peer.name == state.member or not peer.answered or peer.diverged:
         return False
     own = local_peer_status(state)
@@ -165,7 +163,7 @@ def _may_be_ahead(state: Election, peer: PeerStatus) -> bool:
 
 @logged_as("not bootstrapping a new cluster because {reason}")
 def let_members_with_data_begin(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Do not bootstrap a new cluster while other members may have the existing one's
     data.
@@ -174,7 +172,7 @@ def let_members_with_data_begin(
     rewrite their keys as soon as they reach the DCS (KNOW-05).
     """
     cluster = state.cluster
-    if cluster is None or not _would_bootstrap(state, cluster):
+    if not _would_bootstrap(state, cluster):
         return None
     with_data = _members_with_data(state, cluster)
     if with_data:
@@ -193,14 +191,14 @@ def let_members_with_data_begin(
     return RuleResult(replace(state, race=race), facts={"until": until})
 
 
-def _would_bootstrap(state: Election, cluster: ClusterView) -> bool:
+def _would_bootstrap(state: Informed, cluster: ClusterView) -> bool:
     if cluster.initialize is not None or cluster.leader is not None:
         return False
     is_empty = state.phase == "absent" and state.data_is_missing
-    return is_empty and state.creation.initialize == "no" and not state.paused
+    return is_empty and state.creation.initialize == "no"
 
 
-def _members_with_data(state: Election, cluster: ClusterView) -> tuple[MemberName, ...]:
+def _members_with_data(state: Informed, cluster: ClusterView) -> tuple[MemberName, ...]:
     return tuple(
         member.name
         for member in cluster.members

@@ -4,7 +4,7 @@ For example, an administrator may have stopped PostgreSQL during a pause that th
 has not reported yet.
 """
 
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Election, Informed
 from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.messages.base import Instant, Seconds
 from regnal.messages.dcs_commands import ReadCluster
@@ -19,7 +19,7 @@ This normally takes milliseconds. An unreachable DCS must not keep PostgreSQL do
 
 @logged_as("reading the DCS before restarting PostgreSQL")
 def read_the_store_before_a_start(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Reread the DCS before restarting a PostgreSQL that exited unexpectedly.
 
@@ -32,7 +32,7 @@ def read_the_store_before_a_start(
 
 @logged_as("waiting for the DCS before starting postgres")
 def wait_for_the_store_before_a_start(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Delay the start until that DCS read has finished and its configuration is in
     effect.
@@ -44,7 +44,7 @@ def wait_for_the_store_before_a_start(
 
 
 def read_dcs_since(
-    state: Election, instant: Instant, now: Instant
+    state: Informed, instant: Instant, now: Instant
 ) -> RuleResult[Election] | None:
     """Read the DCS or wait for the response; return None once a read since `instant` is
     done.
@@ -57,12 +57,11 @@ def read_dcs_since(
     if now < deadline:
         return RuleResult(state)
     # A slow DCS would never respond within the short timeout.
-    retry_timeout = state.settings.retry_timeout if state.settings else 0.0
-    return _read_dcs(state, now, max(READ_TIMEOUT, retry_timeout))
+    return _read_dcs(state, now, max(READ_TIMEOUT, state.settings.retry_timeout))
 
 
 def _read_dcs(
-    state: Election, now: Instant, timeout: Seconds = READ_TIMEOUT
+    state: Informed, now: Instant, timeout: Seconds = READ_TIMEOUT
 ) -> RuleResult[Election]:
     deadline = now + timeout
     reading = replace(
@@ -73,14 +72,14 @@ def _read_dcs(
     )
 
 
-def _may_be_started(state: Election) -> bool:
-    return state.phase == "stopped" and state.busy is None and not state.shutdown.asked
+def _may_be_started(state: Informed) -> bool:
+    return state.phase == "stopped" and state.busy is None
 
 
-def _is_up_to_date(state: Election) -> bool:
+def _is_up_to_date(state: Informed) -> bool:
     if state.store_lost_at is not None:
         return True  # no newer configuration can be obtained
-    stored = state.cluster.config if state.cluster else None
+    stored = state.cluster.config
     effective = state.reading.dynamic
     return state.reading.is_answered and (
         None in (stored, effective) or stored == effective

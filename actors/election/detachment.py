@@ -18,7 +18,7 @@ from regnal.actors.election.ranking import (
     supporting_voters,
     votes_needed,
 )
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Election, Informed
 from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.actors.shared.candidates import has_more_wal
 from regnal.messages.base import Instant, Seconds
@@ -33,7 +33,7 @@ s.
 
 @logged_as("waiting for the other standbys to stop streaming from the former leader")
 def wait_for_the_voters_to_detach(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Delay the claim of `sync` while the old primary could commit without this member."""
     if not _must_wait(state, now) or _is_overdue(state, now):
@@ -51,7 +51,7 @@ def wait_for_the_voters_to_detach(
     "former leader that this member does not have"
 )
 def release_the_lease_if_the_voters_do_not_detach(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Release the lease if a voter is ahead or still streams from the old primary.
 
@@ -63,7 +63,7 @@ def release_the_lease_if_the_voters_do_not_detach(
     return release_lease(state, now, facts)
 
 
-def voters_have_detached(state: Election, now: Instant) -> bool:
+def voters_have_detached(state: Informed, now: Instant) -> bool:
     """Return True if enough voters have left the old primary and are not ahead of this member."""
     voters = supporting_voters(state, now)
     return sum(_has_detached(state, voter, now) for voter in voters) >= votes_needed(
@@ -88,7 +88,7 @@ def may_confirm_for_the_old_primary(state: Election) -> bool:
     return status.primary_conninfo_host is not None or status.receiver is not None
 
 
-def _must_wait(state: Election, now: Instant) -> bool:
+def _must_wait(state: Informed, now: Instant) -> bool:
     if not state.promotion.is_elected or state.race.pending_claim:
         return False
     if not is_about_to_promote(state, now) or _former_leader_is_demoted(state):
@@ -96,7 +96,7 @@ def _must_wait(state: Election, now: Instant) -> bool:
     return not voters_have_detached(state, now)
 
 
-def _is_overdue(state: Election, now: Instant) -> bool:
+def _is_overdue(state: Informed, now: Instant) -> bool:
     return state.promotion.detach_by is not None and now >= state.promotion.detach_by
 
 
@@ -122,8 +122,7 @@ def _reports_no_primary(peer: PeerStatus) -> bool:
     return peer.role == "demoted" and peer.state in ("stopped", "crashed")
 
 
-def _has_detached(state: Election, voter: PeerStatus, now: Instant) -> bool:
-    assert state.cluster is not None
+def _has_detached(state: Informed, voter: PeerStatus, now: Instant) -> bool:
     assert state.cluster.sync is not None
     member = state.cluster.member(voter.name)
     if member is not None and member.detached == str(state.cluster.sync.revision):
@@ -134,10 +133,8 @@ def _has_detached(state: Election, voter: PeerStatus, now: Instant) -> bool:
     return _is_overdue(state, now) and not voter.streams
 
 
-def _is_ahead(state: Election, voter: PeerStatus) -> bool:
+def _is_ahead(state: Informed, voter: PeerStatus) -> bool:
     """Compare with the position in the voter's member key, which can be newer than its vote."""
-    assert state.cluster is not None
-    assert state.settings is not None
     member = state.cluster.member(voter.name)
     if member is None:
         return False

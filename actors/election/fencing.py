@@ -9,7 +9,7 @@ in a standby cluster, where writes do not depend on the lease.
 from regnal.actors.election.actions import demote, release_lease
 from regnal.actors.election.promotion import is_about_to_promote
 from regnal.actors.election.startup import may_restart_primary
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Election, Informed
 from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.messages.base import Instant, Seconds
 from regnal.messages.fencing import FencingWanted
@@ -22,7 +22,7 @@ FENCING_TIMEOUT: Seconds = 5
 
 @logged_as("demoting self because the primary could not be fenced")
 def step_down_without_fencing(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Demote the primary if the guard or a required watchdog has failed.
 
@@ -41,7 +41,7 @@ def step_down_without_fencing(
 
 @logged_as("arming fencing before the promotion")
 def want_fencing_before_the_promotion(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Request that the guard and watchdog be armed before a promotion (WDOG-03,
     invariant 2).
@@ -53,7 +53,7 @@ def want_fencing_before_the_promotion(
 
 @logged_as("waiting for the guard and the watchdog before the promotion")
 def wait_for_fencing_before_the_promotion(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Delay the promotion until the guard and watchdog are armed."""
     if not state.awaits_fencing(now) or not is_about_to_promote(state, now):
@@ -63,7 +63,7 @@ def wait_for_fencing_before_the_promotion(
 
 @logged_as("arming fencing before the start of the primary")
 def want_fencing_before_the_start(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Have the guard and watchdog armed before a stopped primary is restarted."""
     if not may_restart_primary(state, now):
@@ -75,7 +75,7 @@ def want_fencing_before_the_start(
 
 @logged_as("removed leader lock because the primary could not be fenced")
 def release_without_fencing(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Release the lease instead of promoting if fencing could not be armed.
 
@@ -83,14 +83,9 @@ def release_without_fencing(
     become the leader (WDOG-04).
     """
     settings = state.settings
-    if (
-        settings is None
-        or settings.is_standby_cluster
-        or state.paused
-        or state.shutdown.asked
-    ):
+    if settings.is_standby_cluster:
         return None
-    if not state.has_lease or state.lease.asking or state.lease.handed_to is not None:
+    if state.lease.asking or state.lease.handed_to is not None:
         return None
     if not state.is_standby:
         return None
@@ -105,7 +100,7 @@ def release_without_fencing(
     )
 
 
-def _request_fencing(state: Election, now: Instant) -> RuleResult[Election]:
+def _request_fencing(state: Informed, now: Instant) -> RuleResult[Election]:
     return RuleResult(
         replace(
             state,

@@ -9,7 +9,7 @@ so it is killed first (SIGKILL needs no cooperation from the process).
 
 from regnal.actors.election.actions import demote, release_lease
 from regnal.actors.election.promotion import YIELDED_REASON
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Election, Informed
 from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.messages.availability import HANG_DESCRIPTIONS
 from regnal.messages.base import Instant, Seconds
@@ -28,7 +28,7 @@ daemon itself.
 
 @logged_as("killing the hung primary, so that another member can replace it")
 def replace_a_server_that_nobody_can_use(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Kill a primary that has hung for `frozen_after`, if another member can replace
     it.
@@ -55,7 +55,6 @@ def replace_a_server_that_nobody_can_use(
     )
     facts = {"reason": reason, "successors": [member.name for member in successors]}
     if state.phase == "standby":
-        assert state.settings is not None
         # A standby accepts no writes, so it need not be killed.
         race = replace(state.race, stand_back_until=now + state.settings.ttl)
         return release_lease(replace(state, race=race), now, facts)
@@ -65,7 +64,7 @@ def replace_a_server_that_nobody_can_use(
 
 @logged_as("releasing the lease after killing the hung primary")
 def let_another_lead_after_a_freeze(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Release the lease once every process of the hung server has been sent SIGKILL.
 
@@ -76,7 +75,6 @@ def let_another_lead_after_a_freeze(
         return None
     if state.lease.asking or not state.lease_is_safe(now) or state.shutdown.asked:
         return None
-    assert state.settings is not None
     until = now + state.settings.ttl
     # Mark this member as yielding, so that the others do not wait for it.
     race = replace(state.race, stand_back_until=until, unfit=YIELDED_REASON)
@@ -87,9 +85,9 @@ def let_another_lead_after_a_freeze(
     return released.preceded_by(CandidacyJudged(reason=YIELDED_REASON))
 
 
-def _has_hung_too_long(state: Election, now: Instant) -> bool:
+def _has_hung_too_long(state: Informed, now: Instant) -> bool:
     settings, service = state.settings, state.service
-    if settings is None or settings.frozen_after <= 0 or service.misses is None:
+    if settings.frozen_after <= 0 or service.misses is None:
         return False
     # A hung standby can acquire the lease, and would then never be promoted.
     is_unpromoted = state.phase == "standby" and state.busy != "become_primary"
@@ -100,12 +98,11 @@ def _has_hung_too_long(state: Election, now: Instant) -> bool:
     return service.silent_for >= settings.frozen_after
 
 
-def _successors(state: Election) -> tuple[MemberView, ...]:
+def _successors(state: Informed) -> tuple[MemberView, ...]:
     """Return the members whose published state and lag allow them to become the leader.
 
     A member whose own server or disk hangs does not publish the state `running`.
     """
-    assert state.settings is not None
     minimum_lsn = (state.last_lsn or 0) - state.settings.maximum_lag_on_failover
     return tuple(
         member for member in state.candidates if member.position >= minimum_lsn

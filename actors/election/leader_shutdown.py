@@ -16,7 +16,7 @@ from regnal.actors.election.actions import acquire_lease, probe_members, release
 from regnal.actors.election.probe import probe_targets
 from regnal.actors.election.race import REEVALUATION_INTERVAL, stay_out
 from regnal.actors.election.ranking import may_enter_election
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Election, Informed
 from regnal.actors.election.switchover import withdraw_hand_over_command
 from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.messages.base import Instant, Seconds
@@ -44,7 +44,7 @@ def successor_deadline(state: Election) -> Instant | None:
 
 @logged_as("trying to remove the leader lock, which the successor has not taken")
 def withdraw_the_hand_over_before_exiting(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """At daemon shutdown, delete a leader key that the successor has not acquired.
 
@@ -52,7 +52,7 @@ def withdraw_the_hand_over_before_exiting(
     cluster would have no primary until the key expired.
     """
     deadline, successor = successor_deadline(state), state.lease.handed_to
-    if deadline is None or successor is None or state.settings is None:
+    if deadline is None or successor is None:
         return None
     if now < deadline or state.lease.asking:
         return None
@@ -65,7 +65,7 @@ def withdraw_the_hand_over_before_exiting(
 
 @logged_as("waiting for another member to take the leader lock before exiting")
 def wait_for_the_successor_before_exiting(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Delay the daemon's exit until its handover has been accepted or withdrawn."""
     if successor_deadline(state) is None or state.phase != "stopped":
@@ -75,14 +75,14 @@ def wait_for_the_successor_before_exiting(
 
 @logged_as("removed leader lock because the daemon is shutting down")
 def let_the_lease_go_at_the_end(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Release the lease at daemon shutdown if no successor was found for a handover."""
     if not state.shutdown.asked or state.shutdown.said or state.phase != "stopped":
         return None
     if not state.has_lease or state.lease.asking or state.lease.given_up:
         return None
-    if state.settings is None or state.store_lost_at is not None:
+    if state.store_lost_at is not None:
         return None
     was_standby = state.control is not None and state.control.was_standby
     may_return = not was_standby and state.shutdown_lsn is not None
@@ -100,27 +100,27 @@ def let_the_lease_go_at_the_end(
     )
 
 
-def _expects_early_failover(state: Election) -> bool:
+def _expects_early_failover(state: Informed) -> bool:
     """Return True if `takeover_after` is set and a synchronous standby could be elected.
 
     A lost leader is then not awaited, and neither is one that exits after a crash. The
     election requires the same votes as after lease expiry, so it loses no commit that a
     standby has confirmed.
     """
-    settings, sync = state.settings, state.cluster.sync if state.cluster else None
-    if settings is None or settings.takeover_after is None:
+    settings, sync = state.settings, state.cluster.sync
+    if settings.takeover_after is None:
         return False
     return sync is not None and sync.leader == state.member and state.has_candidates
 
 
-def _has_eligible_patroni_member(state: Election) -> bool:
+def _has_eligible_patroni_member(state: Informed) -> bool:
     """Return True if an eligible member runs Patroni, which does not wait for the old
     leader.
 
     Patroni promotes at once if it lags by less than maximum_lag_on_failover. A stopped
     member counts too, because it may start at any time.
     """
-    members = state.cluster.members if state.cluster else ()
+    members = state.cluster.members
     return any(
         member.tags.may_lead and not member.runs_regnal
         for member in members
@@ -130,7 +130,7 @@ def _has_eligible_patroni_member(state: Election) -> bool:
 
 @logged_as("not trying to take the leader lock yet because {reason}")
 def wait_for_a_leader_that_may_return(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Wait up to `ttl` for a cleanly stopped leader that has WAL which this member
     lacks.
@@ -143,7 +143,7 @@ def wait_for_a_leader_that_may_return(
     protect every commit that waited for a standby (SYNC-20).
     """
     settings, cluster = state.settings, state.cluster
-    if settings is None or cluster is None or not may_enter_election(state, now):
+    if not may_enter_election(state, now):
         return None
     status, gone_at = cluster.status, state.race.leader_gone_at
     if status is None or status.left_by is None or gone_at is None:
@@ -168,7 +168,7 @@ def wait_for_a_leader_that_may_return(
 
 @logged_as("asking the other members before restarting the cleanly stopped primary")
 def query_the_members_before_resuming(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Query the other known members before a cleanly stopped primary resumes.
 
@@ -182,7 +182,7 @@ def query_the_members_before_resuming(
 
 @logged_as("trying to take the leader lock to restart the cleanly stopped primary")
 def resume_as_primary_after_a_shutdown(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Acquire the lease for a cleanly stopped primary that no other member could have replaced.
 
@@ -190,10 +190,7 @@ def resume_as_primary_after_a_shutdown(
     tables. If the one attempt fails, the member starts as a standby and enters the election.
     """
     if state.race.has_tried_to_resume:
-        is_waiting = (
-            _is_stopped_without_lease(state) and state.lease.asking == "acquire"
-        )
-        return RuleResult(state) if is_waiting else None
+        return RuleResult(state) if state.lease.asking == "acquire" else None
     if not _may_resume(state, now) or _needs_responses(state, now):
         return None
     if any(peer.answered or peer.takes_writes for peer in state.race.peers):
@@ -202,33 +199,29 @@ def resume_as_primary_after_a_shutdown(
     return acquire_lease(replace(state, race=race), now, {"control": state.control})
 
 
-def _is_stopped_without_lease(state: Election) -> bool:
-    return state.phase == "stopped" and state.busy is None and not state.has_lease
-
-
-def _may_resume(state: Election, now: Instant) -> bool:
+def _may_resume(state: Informed, now: Instant) -> bool:
     """Return True if the DCS and the data directory allow the stopped primary to resume."""
-    if state.race.has_tried_to_resume or not _is_stopped_without_lease(state):
+    if state.race.has_tried_to_resume:
         return False
     return _may_lead_without_election(state, now) and _was_the_last_leader(state)
 
 
-def _needs_responses(state: Election, now: Instant) -> bool:
+def _needs_responses(state: Informed, now: Instant) -> bool:
     return not state.peers_are_fresh(now) and bool(probe_targets(state))
 
 
-def _may_lead_without_election(state: Election, now: Instant) -> bool:
+def _may_lead_without_election(state: Informed, now: Instant) -> bool:
     """Return True if the lease is free, and the DCS shows no other member that runs or has a
     claim to it.
     """
     settings, cluster = state.settings, state.cluster
-    if settings is None or cluster is None or not cluster.is_initialized:
+    if not cluster.is_initialized:
         return False
     if state.store_lost_at is not None or state.dcs_memory.lost_at is not None:
         return False
     if state.leader is not None or state.lease.asking or cluster.failover is not None:
         return False
-    if state.paused or state.shutdown.asked or state.is_standby_cluster:
+    if state.is_standby_cluster:
         return False
     if not settings.tags.may_lead or state.is_barred or state.has_failsafe_grant(now):
         return False
@@ -239,10 +232,10 @@ def _may_lead_without_election(state: Election, now: Instant) -> bool:
     return all(one.state == "stopped" for one in others)
 
 
-def _was_the_last_leader(state: Election) -> bool:
+def _was_the_last_leader(state: Informed) -> bool:
     """Return True if the DCS records this data directory's shutdown as the cluster's last WAL."""
     control, cluster = state.control, state.cluster
-    if control is None or control.state != "shut down" or cluster is None:
+    if control is None or control.state != "shut down":
         return False
     status = cluster.status
     if status is None or status.left_by != state.member:

@@ -6,7 +6,7 @@ The demotion rules prevent split-brain, so they come first in the rule list.
 import json
 
 from regnal.actors.election.actions import demote
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Election, Informed
 from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.actors.shared.slot_positions import positions_of
 from regnal.messages.base import Instant, MemberName
@@ -21,7 +21,7 @@ FAILSAFE_TIMEOUT = 2.0
 
 @logged_as("demoting self because I do not have the lock and I was a leader")
 def step_down_when_another_leads(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Demote the primary immediately if the leader key names another member."""
     if not state.is_writable or state.paused or state.stepping_down:
@@ -39,7 +39,7 @@ def step_down_when_another_leads(
 
 @logged_as("demoting self because failed to update leader lock in DCS")
 def step_down_when_the_lease_is_refused(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Demote the primary immediately if the DCS has rejected its lease (ELEC-02)."""
     if not state.lease.refused or state.paused or state.stepping_down:
@@ -53,7 +53,7 @@ def step_down_when_the_lease_is_refused(
     "the lease could not be renewed; asking all members to confirm this leader (failsafe_mode)"
 )
 def ask_the_members_before_stepping_down(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """In failsafe mode, ask all members to extend a lease that cannot be renewed.
 
@@ -61,7 +61,7 @@ def ask_the_members_before_stepping_down(
     DCS during the outage (P-FSAFE-01, P-FSAFE-06).
     """
     settings, cluster = state.settings, state.cluster
-    if settings is None or cluster is None or not settings.failsafe_mode:
+    if not settings.failsafe_mode:
         return None
     if state.paused or not state.is_writable or state.lease.until is None:
         return None
@@ -77,9 +77,7 @@ def ask_the_members_before_stepping_down(
             "name": state.member,
             "conn_url": settings.conn_url,
             "api_url": settings.api_url,
-            "slots": positions_of(state.postgres, state.member)
-            if state.postgres
-            else {},
+            "slots": positions_of(state.postgres, state.member),
         },
         separators=(",", ":"),
     )
@@ -142,7 +140,7 @@ def step_down_without_a_lease(
 
 
 @logged_as("the lease has expired; this member accepts no writes")
-def let_an_ended_lease_go(state: Election, now: Instant) -> RuleResult[Election] | None:
+def let_an_ended_lease_go(state: Informed, now: Instant) -> RuleResult[Election] | None:
     """Drop an expired lease on a member that accepts no writes.
 
     The leader of a standby cluster is not stopped when its lease expires, so no
@@ -157,7 +155,7 @@ def let_an_ended_lease_go(state: Election, now: Instant) -> RuleResult[Election]
     return RuleResult(drop_expired_lease(state), facts={"phase": state.phase})
 
 
-def drop_expired_lease(state: Election) -> Election:
+def drop_expired_lease(state: Informed) -> Informed:
     """Return the state with the expired lease dropped and marked for release in the
     DCS.
 
@@ -168,17 +166,13 @@ def drop_expired_lease(state: Election) -> Election:
     return replace(state, lease=lease, foreign=replace(state.foreign, due_until=None))
 
 
-def has_unused_key(state: Election, now: Instant) -> bool:
+def has_unused_key(state: Informed, now: Instant) -> bool:
     """Return True if the leader key names this member, which does not hold the lease.
 
     Return False during a DCS outage, because another member may have been the leader in
     the meantime.
     """
-    if (
-        state.settings is None
-        or not state.has_initial_state
-        or state.leader != state.member
-    ):
+    if state.leader != state.member:
         return False
     if (
         state.has_lease

@@ -4,7 +4,7 @@ import json
 
 from regnal.actors.election.actions import acquire_lease, probe_members, release_lease
 from regnal.actors.election.ranking import has_acknowledged_commits
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Election, Informed
 from regnal.actors.rule_list import RuleResult, known_as, logged_as
 from regnal.actors.shared.candidates import running_primary
 from regnal.actors.shared.foreign_data import explain_foreign_data
@@ -16,14 +16,14 @@ from regnal.messages.reasons import because
 
 @logged_as("waiting until the pause in the DCS takes effect on this member")
 def wait_until_the_pause_is_applied(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Leave PostgreSQL alone while the DCS shows a pause that is not yet applied here.
 
     A daemon starts with the configuration that it saw last, which may predate the pause
     (PAUSE-01).
     """
-    stored = state.cluster.config if state.cluster else None
+    stored = state.cluster.config
     if state.paused or stored in (None, state.reading.dynamic):
         return None
     if state.has_lease or state.leader == state.member:
@@ -40,16 +40,16 @@ def wait_until_the_pause_is_applied(
 
 @logged_as("releasing the lease, because PostgreSQL is no longer a primary")
 def release_the_lease_in_pause(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """During a pause, release the lease if PostgreSQL is no longer a primary.
 
     The candidate of a manual failover keeps it (PAUSE-03).
     """
-    if not state.paused or not state.has_lease or state.lease.asking:
+    if not state.has_lease or state.lease.asking:
         return None
     settings = state.settings
-    if settings is None or settings.is_standby_cluster or state.busy is not None:
+    if settings.is_standby_cluster or state.busy is not None:
         return None
     still_primary = state.phase == "primary" and not has_foreign_data(state)
     if still_primary or state.is_requested_candidate:
@@ -59,7 +59,7 @@ def release_the_lease_in_pause(
 
 @logged_as("promoting this member, the candidate of a manual failover")
 def promote_the_candidate_in_pause(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """During a pause, promote the candidate of a manual failover once it has the lease
     (PAUSE-02).
@@ -77,7 +77,7 @@ def promote_the_candidate_in_pause(
     )
 
 
-def is_about_to_promote_in_pause(state: Election, now: Instant) -> bool:
+def is_about_to_promote_in_pause(state: Informed, now: Instant) -> bool:
     """Return True if this standby holds the lease as the requested candidate in a pause."""
     if not state.paused or not state.has_lease or state.phase != "standby":
         return False
@@ -93,7 +93,7 @@ def is_about_to_promote_in_pause(state: Election, now: Instant) -> bool:
 
 @logged_as("trying to acquire the lease as the candidate of a manual failover")
 def race_for_the_candidate_in_pause(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """During a pause, acquire a free lease as the candidate of a manual failover.
 
@@ -102,16 +102,10 @@ def race_for_the_candidate_in_pause(
     executed (PAUSE-02). If the leader of a switchover has not published its final LSN, the
     candidate needs the same evidence of having every acknowledged commit as in an election.
     """
-    if (
-        not state.paused
-        or state.leader is not None
-        or state.lease.asking
-        or state.shutdown.asked
-    ):
+    if state.leader is not None or state.lease.asking:
         return None
     if state.phase != "standby" or not state.is_requested_candidate:
         return None
-    assert state.cluster is not None
     request, status = state.cluster.failover, state.cluster.status
     assert request is not None
     if request.scheduled_at is not None or now < state.race.stand_back_until:
@@ -127,7 +121,7 @@ def race_for_the_candidate_in_pause(
     return acquire_lease(replace(state, promotion=promotion), now, {"request": request})
 
 
-def _may_have_other_primary(state: Election) -> bool:
+def _may_have_other_primary(state: Informed) -> bool:
     """Return True if another member may still be a primary.
 
     Either it reports that role, or it is the switchover's leader, does not respond, and
@@ -135,7 +129,7 @@ def _may_have_other_primary(state: Election) -> bool:
     """
     if running_primary(state.race.peers, state.member) is not None:
         return True
-    request = state.cluster.failover if state.cluster else None
+    request = state.cluster.failover
     if request is None or request.leader is None:
         return False
     responded = {peer.name for peer in state.race.peers if peer.answered}
@@ -153,7 +147,7 @@ def _may_have_other_primary(state: Election) -> bool:
     "member may have led since; it will be demoted when the pause ends"
 )
 def report_a_replaced_primary_in_pause(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """During a pause, log why a running primary does not acquire the free lease (PAUSE-03)."""
     if state.phase != "primary" or state.leader is not None or not state.is_replaced:
@@ -164,16 +158,14 @@ def report_a_replaced_primary_in_pause(
 @known_as("keep_hands_off_in_pause")
 @logged_as("no action. I am ({me})")
 def keep_hands_off_in_pause(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """During a pause, do not start, stop, promote or demote PostgreSQL automatically."""
-    if not state.paused:
-        return None
     if state.requests.restart is not None:
         return None
     if has_stopped_for_switchover(state):
         return None
-    if state.cluster is not None and state.cluster.failover is not None:
+    if state.cluster.failover is not None:
         # Later rules execute a switchover to a named member.
         if state.has_lease and state.phase == state.leader_phase:
             return None
@@ -182,7 +174,7 @@ def keep_hands_off_in_pause(
     return RuleResult(state)
 
 
-def has_stopped_for_switchover(state: Election) -> bool:
+def has_stopped_for_switchover(state: Informed) -> bool:
     """Return True if PostgreSQL stopped for a completed switchover and must start as a
     standby.
     """

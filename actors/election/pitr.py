@@ -7,7 +7,7 @@ that has the restored data.
 
 from regnal.actors.election.actions import release_lease
 from regnal.actors.election.replica import reinitialize_this_member
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Election, Informed
 from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.actors.shared.pitr import explain_system_mismatch
 from regnal.messages.base import Instant, Timeline
@@ -21,7 +21,7 @@ STOPPING_INTENTS = ("stop_for_shutdown", "demote_postgres")
 
 
 @logged_as("stopping postgres because {reason}")
-def stop_for_a_restore(state: Election, now: Instant) -> RuleResult[Election] | None:
+def stop_for_a_restore(state: Informed, now: Instant) -> RuleResult[Election] | None:
     """Stop PostgreSQL and release the lease for a point-in-time recovery of the
     cluster.
 
@@ -40,7 +40,7 @@ def stop_for_a_restore(state: Election, now: Instant) -> RuleResult[Election] | 
             emitted=(StopForShutdown(reason=reason),),
             facts={"reason": reason, "phase": state.phase},
         )
-    if not state.has_lease or state.lease.asking or state.settings is None:
+    if not state.has_lease or state.lease.asking:
         return None
     facts = {"reason": reason, "shutdown_lsn": state.shutdown_lsn}
     return release_lease(
@@ -50,7 +50,7 @@ def stop_for_a_restore(state: Election, now: Instant) -> RuleResult[Election] | 
 
 @logged_as("not starting postgres because {reason}")
 def leave_the_data_to_a_restore(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Keep PostgreSQL stopped and its data unchanged during a point-in-time recovery.
 
@@ -71,7 +71,7 @@ def leave_the_data_to_a_restore(
 
 @logged_as("not starting postgres because {reason}")
 def wait_after_a_restore_of_another_system(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Keep PostgreSQL stopped if a restore has changed the cluster's system identifier.
 
@@ -97,19 +97,19 @@ def reason_to_leave_the_data(state: Election) -> Reason | None:
     return None
 
 
-def mismatch_from_restore(state: Election) -> Reason | None:
+def mismatch_from_restore(state: Informed) -> Reason | None:
     """Return the reason if the server is down, and the last restore explains why its system
     identifier differs from the cluster's.
     """
     postgres, cluster = state.postgres, state.cluster
-    if postgres is None or cluster is None or state.paused or has_postmaster(state):
+    if state.paused or has_postmaster(state):
         return None
     return explain_system_mismatch(
         state.restore, postgres.system_identifier, cluster.initialize
     )
 
 
-def _is_restore_in_progress(state: Election) -> bool:
+def _is_restore_in_progress(state: Informed) -> bool:
     restore = state.restore
     if restore is None or restore.is_accepted:
         return False

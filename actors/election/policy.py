@@ -7,7 +7,7 @@ a pause.
 """
 
 from regnal.actors.election.actions import demote, release_lease
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Election, Informed
 from regnal.actors.rule_list import RuleResult, known_as, logged_as
 from regnal.actors.step import Fact
 from regnal.messages.base import Instant
@@ -18,15 +18,13 @@ from regnal.messages.reasons import Reason, because
 
 @logged_as("waiting for the check of the crash limit before restarting postgres")
 def wait_until_the_crash_is_counted(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Delay the restart of a crashed primary until the crash-loop limit has been
     checked.
 
     The incidents actor receives the same exit message and reports its verdict shortly.
     """
-    if state.phase != "stopped" or state.busy is not None or not state.has_lease:
-        return None
     return RuleResult(state) if state.awaits_crash_count(now) else None
 
 
@@ -34,7 +32,7 @@ def wait_until_the_crash_is_counted(
     "aborting the start of the primary, because PostgreSQL has crashed repeatedly"
 )
 def stop_the_start_after_too_many_crashes(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Abort a start as primary that was already in progress when a crash loop was
     detected.
@@ -49,14 +47,14 @@ def stop_the_start_after_too_many_crashes(
 @known_as("give_the_lease_up_after_too_many_crashes")
 @logged_as("removed leader lock because postgres crashed too often")
 def give_the_lease_up_after_too_many_crashes(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Release the lease if the primary has crashed too often.
 
     A healthy member can then take over, as after a crash with `primary_start_timeout:
     0`.
     """
-    if not state.is_barred or state.settings is None or state.shutdown.asked:
+    if not state.is_barred or state.shutdown.asked:
         return None
     if state.is_writable or state.lease.asking or state.lease.handed_to is not None:
         return None
@@ -81,7 +79,7 @@ def give_the_lease_up_after_too_many_crashes(
     "run `regnalctl ack` to allow it again"
 )
 def leave_the_lead_to_others_after_too_many_crashes(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Stay out of elections until an administrator has acknowledged the repeated
     crashes.
@@ -98,7 +96,7 @@ def leave_the_lead_to_others_after_too_many_crashes(
     "recent; run `regnalctl ack` to allow another one"
 )
 def hold_the_failover_after_a_recent_one(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Stay out of the election if the last automatic failover was too recent.
 
@@ -111,7 +109,7 @@ def hold_the_failover_after_a_recent_one(
     return _stay_out(state, reason, until=state.policy.hold.until)
 
 
-def _stay_out(state: Election, reason: Reason, **facts: Fact) -> RuleResult[Election]:
+def _stay_out(state: Informed, reason: Reason, **facts: Fact) -> RuleResult[Election]:
     """Publish the reason for `regnalctl list`, unless another obstacle is published."""
     facts = {"reason": reason, **facts}
     if state.race.unfit is not None:
@@ -123,7 +121,7 @@ def _stay_out(state: Election, reason: Reason, **facts: Fact) -> RuleResult[Elec
     )
 
 
-def _could_enter_election(state: Election) -> bool:
+def _could_enter_election(state: Informed) -> bool:
     """Return True if this member could be in an election, were it not for the policy.
 
     A pending restart request returns False, so that the restart does not wait for the

@@ -1,6 +1,6 @@
 """Choose the members to query before an election or a switchover, and the timeouts."""
 
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Informed
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.probes import ProbeTarget
 
@@ -15,7 +15,7 @@ the outage.
 """
 
 
-def probe_targets(state: Election) -> tuple[ProbeTarget, ...]:
+def probe_targets(state: Informed) -> tuple[ProbeTarget, ...]:
     """Return every other member that was seen under the last leader (ELEC-20).
 
     If the former leader may be unfenced, the members' PostgreSQL servers are queried
@@ -27,8 +27,8 @@ def probe_targets(state: Election) -> tuple[ProbeTarget, ...]:
         for m in state.known_members
         if state.may_have_unfenced_primary
     }
-    listed = state.cluster.failsafe if state.cluster else None
-    if state.settings is not None and state.settings.failsafe_mode:
+    listed = state.cluster.failsafe
+    if state.settings.failsafe_mode:
         # Include members that only the `failsafe` key still lists (P-FSAFE-03).
         urls = {member.name: member.api_url for member in listed or ()} | urls
     leader = state.last_leader
@@ -49,19 +49,19 @@ def probe_targets(state: Election) -> tuple[ProbeTarget, ...]:
     )
 
 
-def _is_stopping_for_switchover(state: Election, leader: MemberName | None) -> bool:
+def _is_stopping_for_switchover(state: Informed, leader: MemberName | None) -> bool:
     """Return True if `leader` is stopping for a switchover.
 
     Patroni's API does not respond until PostgreSQL has stopped, and Patroni releases
     the key only then.
     """
-    request = state.cluster.failover if state.cluster else None
+    request = state.cluster.failover
     if request is None or leader is None or request.leader != leader:
         return False
     return request.scheduled_at is None or state.requests.schedule_is_due
 
 
-def _has_vanished(state: Election, member: MemberName | None) -> bool:
-    if state.cluster is None or state.cluster.leader is not None:
+def _has_vanished(state: Informed, member: MemberName | None) -> bool:
+    if state.cluster.leader is not None:
         return False
     return all(present.name != member for present in state.cluster.members)

@@ -7,7 +7,12 @@ from collections.abc import Mapping
 from regnal.actors.election.actions import poll_postgres, release_lease, write_claim
 from regnal.actors.election.pause import is_about_to_promote_in_pause
 from regnal.actors.election.ranking import has_acknowledged_commits, votes_needed
-from regnal.actors.election.state import POLL_INTERVAL, PROMOTION_RESERVE, Election
+from regnal.actors.election.state import (
+    POLL_INTERVAL,
+    PROMOTION_RESERVE,
+    Election,
+    Informed,
+)
 from regnal.actors.election.substates import AwaitedRecord, RaceState
 from regnal.actors.election.switchover import clear_failover_command
 from regnal.actors.election.term_records import standby_claim
@@ -40,7 +45,7 @@ YIELDED_REASON = because("GAVE_WAY")
 
 @logged_as("releasing the lease, because the sync key excludes this member")
 def leave_a_lease_that_sync_does_not_allow(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Release the lease instead of promoting if the current `sync` key excludes this
     member.
@@ -52,15 +57,14 @@ def leave_a_lease_that_sync_does_not_allow(
     that, by acquiring the key or by overwriting `status`.
     """
     settings = state.settings
-    if settings is None or not settings.is_synchronous:
+    if not settings.is_synchronous:
         return None
     if not _is_promotion_due(state, now) or _sync_allows_promotion(state, now):
         return None
-    assert state.cluster is not None
     return release_lease(state, now, {"sync": state.cluster.sync})
 
 
-def _sync_allows_promotion(state: Election, now: Instant) -> bool:
+def _sync_allows_promotion(state: Informed, now: Instant) -> bool:
     if state.is_forced_candidate:
         return True
     if state.promotion.is_elected:
@@ -71,13 +75,13 @@ def _sync_allows_promotion(state: Election, now: Instant) -> bool:
     return state.promotion.sync_is_claimed or not votes_needed(state)
 
 
-def _is_promotion_due(state: Election, now: Instant) -> bool:
+def _is_promotion_due(state: Informed, now: Instant) -> bool:
     return is_about_to_promote(state, now) or is_about_to_promote_in_pause(state, now)
 
 
 @logged_as("waiting for the choice of synchronous standbys before the promotion")
 def wait_for_the_first_standbys(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Delay the promotion briefly until the first synchronous standbys are chosen.
 
@@ -92,7 +96,7 @@ def wait_for_the_first_standbys(
 
 @logged_as("waiting for PostgreSQL to respond before the promotion")
 def wait_for_postgres_before_the_claim(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Poll PostgreSQL before the claim of `sync` if the choice of first standbys timed out.
 
@@ -104,7 +108,6 @@ def wait_for_postgres_before_the_claim(
         return None
     if state.race.pending_claim or state.promotion.sync_is_claimed:
         return None
-    assert state.settings is not None
     if state.observed_at >= timed_out_at:
         return None
     if now >= timed_out_at + state.settings.retry_timeout:
@@ -113,14 +116,14 @@ def wait_for_postgres_before_the_claim(
 
 
 @logged_as("recording this member as the leader in the sync key before the promotion")
-def claim_the_sync_key(state: Election, now: Instant) -> RuleResult[Election] | None:
+def claim_the_sync_key(state: Informed, now: Instant) -> RuleResult[Election] | None:
     """Before a promotion, begin a term. In synchronous mode, write this member into `sync` as
     the leader.
 
     The key must stop listing other members as eligible before this one accepts writes
     that they do not have (SYNC-02).
     """
-    if state.cluster is None or not _is_promotion_due(state, now):
+    if not _is_promotion_due(state, now):
         return None
     if _is_claim_confirmed(state, now):
         return None
@@ -137,7 +140,7 @@ def claim_the_sync_key(state: Election, now: Instant) -> RuleResult[Election] | 
 @known_as("wait_for_the_last_record")
 @logged_as("waiting for the former leader's last WAL before the promotion")
 def wait_for_the_last_record(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Delay the promotion while the former leader's last WAL records are still
     arriving.
@@ -148,8 +151,6 @@ def wait_for_the_last_record(
     """
     if not _is_promotion_due(state, now):
         return None
-    assert state.cluster is not None
-    assert state.postgres is not None
     target_lsn = state.cluster.status.optime if state.cluster.status else 0
     if state.position >= target_lsn:
         return None
@@ -166,7 +167,6 @@ def wait_for_the_last_record(
         awaited = AwaitedRecord(wanted=target_lsn, position=state.position, since=now)
     if state.observed_at >= awaited.since + timeout:
         return None
-    assert state.settings is not None
     if now >= awaited.since + state.settings.retry_timeout:
         return None
     facts = {"wanted": target_lsn, "position": state.position}
@@ -179,7 +179,7 @@ def wait_for_the_last_record(
     "leader's WAL"
 )
 def leave_a_lease_without_the_last_record(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Release a handed-over lease if this member did not receive all of the old
     leader's WAL.
@@ -193,7 +193,6 @@ def leave_a_lease_without_the_last_record(
     )
     if not is_due or not _was_handed_over(state):
         return None
-    assert state.cluster is not None
     status, request = state.cluster.status, state.cluster.failover
     if status is None or state.position >= status.optime:
         return None
@@ -203,12 +202,16 @@ def leave_a_lease_without_the_last_record(
         "position": state.position,
     }
     released = release_lease(state, now, facts)
-    return released if request is None else _after_clearing_the_request(released, now)
+    return (
+        released
+        if request is None
+        else _after_clearing_the_request(state, now, released)
+    )
 
 
 @logged_as("removed leader lock because the WAL volume has no space for a promotion")
 def leave_a_lease_without_space_for_the_promotion(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """In synchronous mode, release the lease if the promotion would fail for lack of space.
 
@@ -217,7 +220,6 @@ def leave_a_lease_without_space_for_the_promotion(
     """
     if not state.is_synchronous or not is_about_to_promote(state, now):
         return None
-    assert state.postgres is not None
     if not state.postgres.lacks_promotion_space or state.is_forced_candidate:
         return None
     if state.race.pending_claim or state.promotion.sync_is_claimed:
@@ -228,13 +230,12 @@ def leave_a_lease_without_space_for_the_promotion(
     return release_and_yield(state, now, facts)
 
 
-def _was_handed_over(state: Election) -> bool:
+def _was_handed_over(state: Informed) -> bool:
     """Return True if a cleanly stopped leader chose this member, without an election.
 
     Return False for the candidate of a manual failover, which is promoted even if it
     lacks WAL.
     """
-    assert state.cluster is not None
     status = state.cluster.status
     if status is None or status.left_by is None or state.promotion.is_elected:
         return False
@@ -243,7 +244,7 @@ def _was_handed_over(state: Election) -> bool:
 
 @logged_as("promoted self to leader by acquiring session lock")
 def promote_with_the_lease(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Promote the standby once it holds the lease with time to spare and fencing is
     armed.
@@ -267,7 +268,7 @@ def promote_with_the_lease(
         facts={
             "lease_left": state.lease_remaining(now),
             "position": state.position,
-            "timeline": state.postgres.timeline if state.postgres else 0,
+            "timeline": state.postgres.timeline,
         },
     )
 
@@ -276,7 +277,7 @@ def promote_with_the_lease(
     "treating the promotion as complete, because PostgreSQL was a primary when it exited"
 )
 def take_a_promotion_for_done(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Treat an unconfirmed promotion as complete if PostgreSQL was a primary when it
     exited.
@@ -306,7 +307,7 @@ def take_a_promotion_for_done(
 
 @logged_as("releasing the lease, because the promotion failed")
 def release_after_a_failed_promotion(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Release the lease after a failed promotion (CB-08, ELEC-14)."""
     if (
@@ -315,7 +316,7 @@ def release_after_a_failed_promotion(
         or state.lease.asking
     ):
         return None
-    if state.settings is None or state.phase == "primary":
+    if state.phase == "primary":
         return None
     failed = replace(state.failed, intent=None, retry_at=now + state.settings.loop_wait)
     facts = {"reason": state.failed.reason}
@@ -323,7 +324,7 @@ def release_after_a_failed_promotion(
 
 
 def release_and_yield(
-    state: Election,
+    state: Informed,
     now: Instant,
     facts: Mapping[str, Fact],
     last_lsn: LSN | None = None,
@@ -333,7 +334,7 @@ def release_and_yield(
     A request that names this member as the candidate is cleared, because it would keep the
     other members out.
     """
-    request = state.cluster.failover if state.cluster else None
+    request = state.cluster.failover
     names_this_member = request is not None and request.candidate == state.member
     released = release_lease(
         replace(state, race=yield_leadership(state, now)),
@@ -341,40 +342,35 @@ def release_and_yield(
         {**facts, "request": request if names_this_member else None},
         last_lsn=last_lsn,
     ).preceded_by(CandidacyJudged(reason=YIELDED_REASON))
-    return _after_clearing_the_request(released, now) if names_this_member else released
-
-
-def _after_clearing_the_request(
-    result: RuleResult[Election], now: Instant
-) -> RuleResult[Election]:
-    state = result.state
-    clearing = replace(state, requests=replace(state.requests, clearing_failover=True))
-    return replace(result, state=clearing).preceded_by(
-        clear_failover_command(state, now)
+    return (
+        _after_clearing_the_request(state, now, released)
+        if names_this_member
+        else released
     )
 
 
-def yield_leadership(state: Election, now: Instant) -> RaceState:
+def _after_clearing_the_request(
+    state: Informed, now: Instant, result: RuleResult[Election]
+) -> RuleResult[Election]:
+    requests = replace(result.state.requests, clearing_failover=True)
+    clearing = replace(result, state=replace(result.state, requests=requests))
+    return clearing.preceded_by(clear_failover_command(state, now))
+
+
+def yield_leadership(state: Informed, now: Instant) -> RaceState:
     """Return the election state of a member that yields leadership for `loop_wait`.
 
     The other members then do not wait for it, even if it has WAL that they lack.
     """
-    assert state.settings is not None
     until = now + state.settings.loop_wait
     return replace(state.race, stand_back_until=until, unfit=YIELDED_REASON)
 
 
-def is_about_to_promote(state: Election, now: Instant) -> bool:
+def is_about_to_promote(state: Informed, now: Instant) -> bool:
     """Return True if PostgreSQL is a promotable standby and enough of the lease remains
     for a promotion.
     """
-    settings = state.settings
-    if (
-        settings is None
-        or state.is_standby_cluster
-        or state.paused
-        or state.shutdown.asked
-    ):
+    if state.is_standby_cluster or state.paused:
         return False
     if state.is_barred or state.lease.given_up:
         return False
@@ -392,7 +388,7 @@ def is_about_to_promote(state: Election, now: Instant) -> bool:
     return state.lease_remaining(now) >= state.margin + PROMOTION_RESERVE
 
 
-def _is_claim_confirmed(state: Election, now: Instant) -> bool:
+def _is_claim_confirmed(state: Informed, now: Instant) -> bool:
     """Return True if the DCS has accepted a claim for this promotion."""
     term = state.claim.term
     if state.keeps_terms:
@@ -403,14 +399,14 @@ def _is_claim_confirmed(state: Election, now: Instant) -> bool:
     return not state.is_synchronous or _is_sync_claim_confirmed(state)
 
 
-def _is_sync_claim_confirmed(state: Election) -> bool:
+def _is_sync_claim_confirmed(state: Informed) -> bool:
     """Return True if this member's claim of `sync` is confirmed, so no other is
     eligible.
 
     A key that this member wrote in an earlier term is not sufficient. It may list
     standbys, and the first commits after the promotion would not wait for them.
     """
-    sync = state.cluster.sync if state.cluster else None
+    sync = state.cluster.sync
     if sync is None or not state.promotion.sync_is_claimed:
         return False
     if sync.leader != state.member or sync.standbys:

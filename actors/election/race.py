@@ -16,7 +16,7 @@ from regnal.actors.election.ranking import (
     ranked_candidates,
     reason_for_missing_votes,
 )
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Election, Informed
 from regnal.actors.rule_list import RuleResult, known_as, logged_as
 from regnal.actors.shared.candidates import (
     EQUAL_WAL_VERDICTS,
@@ -46,7 +46,7 @@ REEVALUATION_INTERVAL = 2.0
 
 @logged_as("querying the other members, because the leader may have failed")
 def probe_the_members_on_suspicion(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Query the other members' status if the leader is gone or suspected to be down.
 
@@ -54,11 +54,11 @@ def probe_the_members_on_suspicion(
     """
     if state.race.suspicious_since is None and state.leader is not None:
         return None
-    if state.race.probing or state.peers_are_fresh(now) or state.has_lease:
+    if state.race.probing or state.peers_are_fresh(now):
         return None
-    if not state.is_standby or state.cluster is None or state.lease.asking:
+    if not state.is_standby or state.lease.asking:
         return None
-    if not state.cluster.is_initialized or state.paused or state.shutdown.asked:
+    if not state.cluster.is_initialized:
         return None
     if _is_leader_switching_over(state):
         return None
@@ -71,15 +71,15 @@ def probe_the_members_on_suspicion(
     )
 
 
-def _is_leader_switching_over(state: Election) -> bool:
+def _is_leader_switching_over(state: Informed) -> bool:
     """Return True if a Regnal leader is stopping replication for a requested
     switchover.
 
     It will hand the lease to a successor, which status queries would only delay.
     """
     cluster = state.cluster
-    request = cluster.failover if cluster else None
-    leader = cluster.leader_member if cluster else None
+    request = cluster.failover
+    leader = cluster.leader_member
     if request is None or request.scheduled_at is not None or leader is None:
         return False
     return leader.runs_regnal and leader.name in (request.leader, request.candidate)
@@ -87,7 +87,7 @@ def _is_leader_switching_over(state: Election) -> bool:
 
 @known_as("wait_for_the_answers")
 @logged_as("waiting for the other members to report their status")
-def wait_for_the_answers(state: Election, now: Instant) -> RuleResult[Election] | None:
+def wait_for_the_answers(state: Informed, now: Instant) -> RuleResult[Election] | None:
     """Wait for fresh status responses from the other members before deciding the
     election.
     """
@@ -102,12 +102,12 @@ def wait_for_the_answers(state: Election, now: Instant) -> RuleResult[Election] 
 
 @known_as("stay_out_of_the_race")
 @logged_as("not trying to take the leader lock because {reason}")
-def stay_out_of_the_race(state: Election, now: Instant) -> RuleResult[Election] | None:
+def stay_out_of_the_race(state: Informed, now: Instant) -> RuleResult[Election] | None:
     """Stay out of the election, and publish why, if this member's tags forbid
     promotion.
     """
     settings = state.settings
-    if not is_election_open(state, now) or settings is None or settings.tags.may_lead:
+    if not is_election_open(state, now) or settings.tags.may_lead:
         return None
     if state.race.may_try_at is not None and now < state.race.may_try_at:
         return None
@@ -115,7 +115,7 @@ def stay_out_of_the_race(state: Election, now: Instant) -> RuleResult[Election] 
         member=state.member,
         verdict=because("CANDIDATE_NOFAILOVER", member=state.member),
         position=state.position,
-        timeline=state.postgres.timeline if state.postgres else 0,
+        timeline=state.postgres.timeline,
         priority=settings.tags.failover_priority,
     )
     return stay_out(state, now + REEVALUATION_INTERVAL, own.verdict, (own,))
@@ -124,7 +124,7 @@ def stay_out_of_the_race(state: Election, now: Instant) -> RuleResult[Election] 
 @known_as("stay_out_of_a_race_that_we_must_not_win")
 @logged_as("not trying to take the leader lock because {reason}")
 def stay_out_of_a_race_that_we_must_not_win(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Stay out of the election if this member is ineligible or lacks a quorum of votes."""
     if not may_enter_election(state, now) or not state.peers_are_fresh(now):
@@ -149,7 +149,7 @@ def stay_out_of_a_race_that_we_must_not_win(
 
 
 def stay_out(
-    state: Election,
+    state: Informed,
     until: Instant,
     reason: Reason,
     candidates: tuple[ElectionCandidate, ...],
@@ -181,7 +181,7 @@ def _rank_delay(candidates: tuple[ElectionCandidate, ...], state: Election) -> S
 
 @logged_as("not trying to take the leader lock because {reason}")
 def stand_back_for_a_running_primary(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Stay out of the election while another member still runs as a primary.
 
@@ -209,13 +209,12 @@ def stand_back_for_a_running_primary(
     )
 
 
-def _leads_under_another_dcs(state: Election, primary: PeerStatus) -> bool:
+def _leads_under_another_dcs(state: Informed, primary: PeerStatus) -> bool:
     """Return True if a manual failover may ignore `primary`, because this member is a copy.
 
     A daemon that keeps its primary running for longer than a lease, without a key in this DCS, has
     its lease elsewhere.
     """
-    assert state.cluster is not None
     gone_at = state.race.leader_gone_at
     if not state.is_forced_candidate or not primary.answered or gone_at is None:
         return False
@@ -226,7 +225,7 @@ def _leads_under_another_dcs(state: Election, primary: PeerStatus) -> bool:
 @known_as("acquire_as_the_best_candidate")
 @logged_as("trying to take the leader lock as the best candidate")
 def acquire_as_the_best_candidate(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Acquire the free lease if this member is the best candidate."""
     if not may_enter_election(state, now) or not state.peers_are_fresh(now):
@@ -244,7 +243,7 @@ def acquire_as_the_best_candidate(
     "trying to acquire the lease, because no preferred candidate acquired it in time"
 )
 def acquire_as_the_next_candidate(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Acquire the free lease if the preferred candidates did not do so in time.
 
@@ -269,7 +268,7 @@ def acquire_as_the_next_candidate(
 
 
 def _acquire_as_elected(
-    state: Election, now: Instant, candidates: tuple[ElectionCandidate, ...]
+    state: Informed, now: Instant, candidates: tuple[ElectionCandidate, ...]
 ) -> RuleResult[Election]:
     elected = replace(
         state,
@@ -283,7 +282,7 @@ def _acquire_as_elected(
 @known_as("leave_the_race_to_a_better_one")
 @logged_as("not trying to take the leader lock yet because {reason}")
 def leave_the_race_to_a_better_one(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Wait for a better candidate to acquire the lease."""
     if not may_enter_election(state, now) or not state.peers_are_fresh(now):
@@ -301,20 +300,16 @@ def leave_the_race_to_a_better_one(
 
 @logged_as("leaving the leader lock alone because a primary may run in failsafe mode")
 def leave_the_lease_to_a_primary_without_a_store(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Leave the lease alone while a primary may be running in failsafe mode.
 
     That primary's lease has expired, and it continues because this member consented. A
     lease that was requested before the consent is released (P-FSAFE-06).
     """
-    if (
-        not state.has_failsafe_grant(now)
-        or state.settings is None
-        or state.lease.asking
-    ):
+    if not state.has_failsafe_grant(now) or state.lease.asking:
         return None
-    if not state.is_standby or state.paused or state.shutdown.asked:
+    if not state.is_standby:
         return None
     facts = {
         "promised_until": state.failsafe_grant_ends_at,

@@ -2,7 +2,7 @@
 view.
 """
 
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Election, Informed
 from regnal.actors.shared.candidates import (
     ElectionCandidate,
     has_more_wal,
@@ -16,15 +16,13 @@ from regnal.messages.probes import PeerStatus
 from regnal.messages.reasons import Reason, because
 
 
-def ranked_candidates(state: Election) -> tuple[ElectionCandidate, ...]:
+def ranked_candidates(state: Informed) -> tuple[ElectionCandidate, ...]:
     """Return all members, including this one, with their verdicts, best candidate
     first.
 
     A candidate named in a manual request excludes the others only if it is reachable
     and eligible. The candidate of a switchover must also be able to win the vote.
     """
-    assert state.cluster is not None
-    assert state.settings is not None
     request = state.cluster.failover
     requested = request.candidate if request else None
     # A failover may go to an asynchronous member, a switchover may not (P-SYNC-02).
@@ -39,15 +37,13 @@ def ranked_candidates(state: Election) -> tuple[ElectionCandidate, ...]:
 
 
 def _cannot_win(
-    state: Election, name: MemberName, everyone: tuple[ElectionCandidate, ...]
+    state: Informed, name: MemberName, everyone: tuple[ElectionCandidate, ...]
 ) -> bool:
     """Return True if the member is ineligible, or too many voters are ahead of it.
 
     Responses from before the leader key vanished do not show the latter, because the
     member may still have been receiving the leader's last WAL.
     """
-    assert state.cluster is not None
-    assert state.settings is not None
     if not any(one.member == name and one.may_lead for one in everyone):
         return True
     sync, gone_at = state.cluster.sync, state.race.leader_gone_at
@@ -66,16 +62,14 @@ def _cannot_win(
     return len(voters) < _votes_needed_by(state, name)
 
 
-def _all_peers(state: Election) -> tuple[PeerStatus, ...]:
+def _all_peers(state: Informed) -> tuple[PeerStatus, ...]:
     others = (peer for peer in state.race.peers if peer.name != state.member)
     return (local_peer_status(state), *others)
 
 
 def _evaluate_all(
-    state: Election, requested: MemberName | None, allow_asynchronous: bool
+    state: Informed, requested: MemberName | None, allow_asynchronous: bool
 ) -> tuple[ElectionCandidate, ...]:
-    assert state.cluster is not None
-    assert state.settings is not None
     return rank_candidates(
         _all_peers(state),
         state.cluster,
@@ -87,22 +81,21 @@ def _evaluate_all(
     )
 
 
-def local_peer_status(state: Election) -> PeerStatus:
+def local_peer_status(state: Informed) -> PeerStatus:
     """Return this member's status in the form in which the other members would receive
     it.
     """
-    assert state.settings is not None
     postgres = state.postgres
     return own_peer_status(
         state.settings,
         state.position,
-        postgres.end_timeline if postgres else 0,
+        postgres.end_timeline,
         unfenced=state.fencing.answer == "failed",
         barred=state.is_barred,
-        end_is_unknown=postgres is not None and postgres.end_is_unknown,
-        diverged=postgres is not None and postgres.has_diverged,
+        end_is_unknown=postgres.end_is_unknown,
+        diverged=postgres.has_diverged,
         refuses_clients=state.refuses_every_client,
-        disk_full=postgres is not None and postgres.full_disk is not None,
+        disk_full=postgres.full_disk is not None,
         replay_stalled=state.is_replay_stalled,
     )
 
@@ -116,7 +109,7 @@ def own_candidate(
     return None
 
 
-def has_enough_votes(state: Election, now: Instant) -> bool:
+def has_enough_votes(state: Informed, now: Instant) -> bool:
     """Return True if the quorum election allows this member's promotion.
 
     Enough standbys in `sync` must have reported that they are not ahead of this member,
@@ -125,7 +118,7 @@ def has_enough_votes(state: Election, now: Instant) -> bool:
     return len(supporting_voters(state, now)) >= votes_needed(state)
 
 
-def reason_for_missing_votes(state: Election, now: Instant) -> Reason:
+def reason_for_missing_votes(state: Informed, now: Instant) -> Reason:
     """Return why this member lacks votes: voters are missing, or are not ready to vote."""
     supporting = supporting_voters(state, now)
     pending = [
@@ -170,7 +163,7 @@ def _is_voter(state: Election, name: MemberName) -> bool:
     return sync.lists(name)
 
 
-def has_acknowledged_commits(state: Election, now: Instant) -> bool:
+def has_acknowledged_commits(state: Informed, now: Instant) -> bool:
     """Return True if `sync` and the votes show that this member has every acknowledged
     commit.
     """
@@ -179,7 +172,7 @@ def has_acknowledged_commits(state: Election, now: Instant) -> bool:
     return is_allowed and has_enough_votes(state, now)
 
 
-def supporting_voters(state: Election, now: Instant) -> tuple[PeerStatus, ...]:
+def supporting_voters(state: Informed, now: Instant) -> tuple[PeerStatus, ...]:
     """Return the standbys in `sync` that were not ahead of this member when they
     responded.
 
@@ -188,7 +181,7 @@ def supporting_voters(state: Election, now: Instant) -> tuple[PeerStatus, ...]:
     a wait of `ttl`.
     """
     settings, cluster = state.settings, state.cluster
-    if settings is None or cluster is None or cluster.sync is None:
+    if cluster.sync is None:
         return ()
     if not votes_needed(state):
         return ()
@@ -204,35 +197,20 @@ def supporting_voters(state: Election, now: Instant) -> tuple[PeerStatus, ...]:
     )
 
 
-def _has_waited(state: Election, now: Instant) -> bool:
+def _has_waited(state: Informed, now: Instant) -> bool:
     """Return True if the election has waited `ttl` for members that may have more WAL."""
     since = state.race.awaits_since
-    return (
-        state.settings is not None
-        and since is not None
-        and now >= since + state.settings.ttl
-    )
+    return since is not None and now >= since + state.settings.ttl
 
 
-def may_enter_election(state: Election, now: Instant) -> bool:
+def may_enter_election(state: Informed, now: Instant) -> bool:
     """Return True if an election is open to this member and its tags allow promotion."""
-    settings = state.settings
-    return (
-        settings is not None and settings.tags.may_lead and is_election_open(state, now)
-    )
+    return state.settings.tags.may_lead and is_election_open(state, now)
 
 
-def is_election_open(state: Election, now: Instant) -> bool:
+def is_election_open(state: Informed, now: Instant) -> bool:
     """Return True if the leader key is gone and the local standby could be promoted."""
-    settings, cluster = state.settings, state.cluster
-    if settings is None or cluster is None or not state.has_initial_state:
-        return False
-    if (
-        state.leader is not None
-        or state.lease.asking
-        or state.has_lease
-        or state.paused
-    ):
+    if state.leader is not None or state.lease.asking:
         return False
     if now < state.race.stand_back_until:
         return False
@@ -244,23 +222,19 @@ def is_election_open(state: Election, now: Instant) -> bool:
         return False
     if state.standing == "forked" and not state.is_forced_candidate:
         return False
-    if (
-        not cluster.is_initialized
-        or state.shutdown.asked
-        or state.store_lost_at is not None
-    ):
+    if not state.cluster.is_initialized or state.store_lost_at is not None:
         return False
     return state.is_standby
 
 
-def _may_be_synchronous_unnoticed(state: Election) -> bool:
+def _may_be_synchronous_unnoticed(state: Informed) -> bool:
     """Return True if the DCS has a `sync` key, and a configuration that is not applied yet.
 
     The saved copy may date from before synchronous mode was enabled. An election by its
     rules would ignore the key, and could lose acknowledged commits.
     """
     cluster = state.cluster
-    if state.are_settings_confirmed or state.is_synchronous or cluster is None:
+    if state.are_settings_confirmed or state.is_synchronous:
         return False
     has_sync_key = cluster.sync is not None and cluster.sync.leader is not None
     return has_sync_key and cluster.config not in (None, state.reading.dynamic)

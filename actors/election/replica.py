@@ -1,7 +1,12 @@
 """Rules for replicas, for restart and reinitialize requests, and for the idle state."""
 
 from regnal.actors.election.actions import release_lease
-from regnal.actors.election.state import POLL_INTERVAL, STREAM_TIMEOUT, Election
+from regnal.actors.election.state import (
+    POLL_INTERVAL,
+    STREAM_TIMEOUT,
+    Election,
+    Informed,
+)
 from regnal.actors.election.substates import SyncStandbyStop
 from regnal.actors.rule_list import RuleResult, known_as, logged_as
 from regnal.actors.shared.divergence import Lineage, local_lineage
@@ -61,7 +66,7 @@ RESUME_INTERVAL = 5.0
 @known_as("wait_for_the_supervisor")
 @logged_as("{action} in progress")
 def wait_for_the_supervisor(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Wait until the PostgreSQL operation in progress has finished."""
     if state.busy is None:
@@ -75,26 +80,22 @@ def wait_for_the_supervisor(
     "no longer waiting to compare timeline histories, because that leader is gone"
 )
 def wait_no_longer_for_a_leader_that_is_gone(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Stop waiting to compare timeline histories with a leader that is gone.
 
     PostgreSQL is stopped during the comparison and would otherwise stay down (RWD-05).
     A successor from which this member took the lease back counts as gone (TAKE-14).
     """
-    if (
-        state.busy != "follow_leader"
-        or state.phase != "checking"
-        or state.shutdown.asked
-    ):
+    if state.busy != "follow_leader" or state.phase != "checking":
         return None
-    if state.following.upstream is None or state.paused:
+    if state.following.upstream is None:
         return None
     if state.leader is not None and not _has_taken_the_lease(state):
         return None
     if state.following.upstream.member is None:
         return None  # the remote of a standby cluster never holds the lease
-    if state.postgres is None or state.postgres.process != "absent":
+    if state.postgres.process != "absent":
         return None
     return RuleResult(
         replace(state, following=replace(state.following, upstream=None)),
@@ -113,19 +114,14 @@ def wait_no_longer_for_a_leader_that_is_gone(
     "releasing the lease, because the comparison of timeline histories has not finished"
 )
 def release_a_lease_that_found_us_waiting(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Release a lease that was handed over while PostgreSQL awaited a divergence check.
 
     The check waits for another member, which in turn waits for this one, so the cluster
     would never get a primary.
     """
-    if (
-        not state.has_lease
-        or state.lease.asking
-        or state.settings is None
-        or state.paused
-    ):
+    if state.lease.asking:
         return None
     if state.busy != "follow_leader" or state.phase != "checking":
         return None
@@ -136,12 +132,12 @@ def release_a_lease_that_found_us_waiting(
         state.leader,
     ):
         return None
-    if state.postgres is None or state.postgres.process != "absent":
+    if state.postgres.process != "absent":
         return None
     return release_lease(state, now, {"following": state.following.upstream})
 
 
-def _has_taken_the_lease(state: Election) -> bool:
+def _has_taken_the_lease(state: Informed) -> bool:
     """Return True if this member holds both the lease and its own claim of `sync`.
 
     A snapshot that shows another leader clears the claim.
@@ -151,7 +147,7 @@ def _has_taken_the_lease(state: Election) -> bool:
 
 @logged_as("reinitializing this member on request")
 def reinitialize_this_member(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Reinitialize this member on request (BOOT-29, BOOT-30)."""
     request, source = state.requests.reinitialize, _requested_source(state)
@@ -170,7 +166,7 @@ def reinitialize_this_member(
     "asking the leader to remove this member from the sync key before a reinitialization"
 )
 def delay_a_reinitialization_until_sync_omits_this_member(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Ask to be removed from `sync` if the new copy could lack acknowledged commits.
 
@@ -223,7 +219,7 @@ def _requested_source(state: Election) -> Upstream | None:
 
 
 def begin_reinitialize(
-    state: Election,
+    state: Informed,
     source: Upstream,
     reason: Reason,
     *,
@@ -277,10 +273,10 @@ def without_stale_reinitialize(
 
 @known_as("restart_this_member")
 @logged_as("restarting PostgreSQL on request")
-def restart_this_member(state: Election, now: Instant) -> RuleResult[Election] | None:
+def restart_this_member(state: Informed, now: Instant) -> RuleResult[Election] | None:
     """Restart PostgreSQL on request."""
     request, settings = state.requests.restart, state.settings
-    if request is None or settings is None or state.busy is not None:
+    if request is None or state.busy is not None:
         return None
     if state.phase not in ("primary", "standby"):
         return None
@@ -304,7 +300,7 @@ def restart_this_member(state: Election, now: Instant) -> RuleResult[Election] |
     "not restarting postgres, because the comparison with the leader has not finished"
 )
 def reject_a_restart_during_a_long_comparison(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Reject a restart request that waits for a comparison of histories, or for its rewind.
 
@@ -331,7 +327,7 @@ def reject_a_restart_during_a_long_comparison(
 
 
 @logged_as("resuming paused WAL replay")
-def let_replay_go_on(state: Election, now: Instant) -> RuleResult[Election] | None:
+def let_replay_go_on(state: Informed, now: Instant) -> RuleResult[Election] | None:
     """Resume paused WAL replay, restarting the standby if necessary.
 
     Since PostgreSQL 14, a standby pauses replay when max_connections or a similar
@@ -339,9 +335,9 @@ def let_replay_go_on(state: Election, now: Instant) -> RuleResult[Election] | No
     Any other pause is ended after `REPLAY_PAUSE_GRACE` (REPL-29).
     """
     postgres, settings = state.postgres, state.settings
-    if state.phase != "standby" or state.busy is not None or settings is None:
+    if state.phase != "standby" or state.busy is not None:
         return None
-    if postgres is None or not postgres.is_standby or not postgres.replay_paused:
+    if not postgres.is_standby or not postgres.replay_paused:
         return None
     if postgres.server_version < REPLAY_PAUSE_MIN_VERSION:
         return None
@@ -366,13 +362,11 @@ def let_replay_go_on(state: Election, now: Instant) -> RuleResult[Election] | No
 
 
 @logged_as("following a different leader because the leader is now {leader}")
-def follow_the_leader(state: Election, now: Instant) -> RuleResult[Election] | None:
+def follow_the_leader(state: Informed, now: Instant) -> RuleResult[Election] | None:
     """Point the standby at the correct upstream if it is configured for a different
     one.
     """
-    if state.phase not in ("standby", "following", "checking"):
-        return None
-    if state.settings is None or state.cluster is None or now < state.failed.retry_at:
+    if now < state.failed.retry_at:
         return None
     if _must_keep_upstream(state):
         return None
@@ -407,7 +401,7 @@ def follow_the_leader(state: Election, now: Instant) -> RuleResult[Election] | N
 @known_as("look_whether_we_stream")
 @logged_as("checking whether replication has started")
 def look_whether_we_stream(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Poll a standby that was just given an upstream until it streams.
 
@@ -415,9 +409,9 @@ def look_whether_we_stream(
     that it streams.
     """
     postgres = state.postgres
-    if state.phase != "standby" or state.busy is not None or state.has_lease:
+    if state.phase != "standby" or state.busy is not None:
         return None
-    if postgres is None or postgres.replication_state == "streaming":
+    if postgres.replication_state == "streaming":
         return None
     if now - state.following.told_at > STREAM_TIMEOUT + POLL_INTERVAL:
         return None
@@ -434,7 +428,7 @@ def look_whether_we_stream(
     "stream or has diverged"
 )
 def compare_histories_of_a_standby_that_does_not_stream(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Check for divergence if the standby does not stream, or is known to have diverged.
 
@@ -442,10 +436,10 @@ def compare_histories_of_a_standby_that_does_not_stream(
     `COMPARE_AGAIN_AFTER` otherwise (RWD-02, P-ELEC-18). A running standby can reach a later
     timeline than the leader's through the archive, and then serves another server's rows.
     """
-    if state.phase != "standby" or state.busy is not None or state.has_lease:
+    if state.phase != "standby" or state.busy is not None:
         return None
     cluster, postgres = state.cluster, state.postgres
-    if cluster is None or postgres is None or now < state.failed.retry_at:
+    if now < state.failed.retry_at:
         return None
     following = state.following
     since = max(following.told_at, following.without_stream_since or state.observed_at)
@@ -485,7 +479,7 @@ def compare_histories_of_a_standby_that_does_not_stream(
 
 
 def compare_histories(
-    state: Election, upstream: Upstream, reason: Reason, now: Instant
+    state: Informed, upstream: Upstream, reason: Reason, now: Instant
 ) -> tuple[Election, tuple[FollowLeader]]:
     """Return the new state and the command to follow `upstream`, rewinding first if
     needed.
@@ -497,14 +491,14 @@ def compare_histories(
 
 @known_as("keep_leading")
 @logged_as("no action. I am ({me}), the {kind} with the lock")
-def keep_leading(state: Election, now: Instant) -> RuleResult[Election] | None:
+def keep_leading(state: Informed, now: Instant) -> RuleResult[Election] | None:
     """Do nothing: this member is the leader and no other rule applies."""
     return RuleResult(state) if state.has_lease else None
 
 
 @logged_as("no action. I am ({me}); {reason}")
 def ignore_a_replaced_leader(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Log why a standby does not follow the member that the leader key names (PAUSE-03)."""
     if not state.has_replaced_leader:
@@ -514,15 +508,13 @@ def ignore_a_replaced_leader(
 
 @known_as("keep_following")
 @logged_as("no action. I am ({me}), a secondary, and following a {kind} ({leader})")
-def keep_following(state: Election, now: Instant) -> RuleResult[Election] | None:
+def keep_following(state: Informed, now: Instant) -> RuleResult[Election] | None:
     """Do nothing: this member is a replica and no other rule applies."""
     return RuleResult(state)
 
 
-def desired_upstream(state: Election) -> Upstream | None:
+def desired_upstream(state: Informed) -> Upstream | None:
     """Return the server that this member should stream from, or None if there is none."""
-    assert state.cluster is not None
-    assert state.settings is not None
     settings = state.settings
     if state.standing == "forked":
         return _leader_of_the_other_branch(state)
@@ -540,13 +532,11 @@ def desired_upstream(state: Election) -> Upstream | None:
     return upstream_to_follow(state.cluster, settings)
 
 
-def _leader_of_the_other_branch(state: Election) -> Upstream | None:
+def _leader_of_the_other_branch(state: Informed) -> Upstream | None:
     """Return the leader with which a forked member compares its WAL, or None if that is pointless.
 
     The fork ends if the member has nothing that the leader lacks. It is never rewound.
     """
-    assert state.cluster is not None
-    assert state.settings is not None
     leader, memory = state.cluster.leader_member, state.dcs_memory
     if leader is None or leader.role != "primary" or state.has_lease:
         return None
@@ -555,15 +545,13 @@ def _leader_of_the_other_branch(state: Election) -> Upstream | None:
     return leader_to_compare_with(state.cluster, state.settings)
 
 
-def _lineage(state: Election) -> Lineage:
-    if state.postgres is None:
-        return Lineage("unknown")
+def _lineage(state: Informed) -> Lineage:
     # The history of a standby cluster predates replication from the remote cluster.
     cluster = None if state.is_standby_cluster else state.cluster
     return local_lineage(state.postgres, cluster)
 
 
-def _needs_comparison(state: Election) -> bool:
+def _needs_comparison(state: Informed) -> bool:
     """Return True if the local WAL must be compared with that of the next upstream.
 
     A member that streams is compared whenever streaming fails. For one tagged `nostream`, a lack
@@ -574,35 +562,34 @@ def _needs_comparison(state: Election) -> bool:
     lineage = _lineage(state)
     if lineage.verdict != "unverified":
         return lineage.is_contradicted
-    leader = state.cluster.leader_member if state.cluster else None
+    leader = state.cluster.leader_member
     is_settled = leader is not None and leader.checkpoint_after_promote is not False
-    return is_settled and state.settings is not None and state.settings.tags.nostream
+    return is_settled and state.settings.tags.nostream
 
 
-def _must_keep_upstream(state: Election) -> bool:
+def _must_keep_upstream(state: Informed) -> bool:
     """Return True if this member's upstream must not be changed now.
 
     The leader has no upstream. The leader of a standby cluster does follow the remote
     server, except that its upstream is left alone during bootstrap and lease
     acquisition.
     """
-    if state.settings is not None and state.settings.is_standby_cluster:
+    if state.settings.is_standby_cluster:
         return state.creation.initialize != "no" or state.lease.asking == "acquire"
     return state.has_lease
 
 
-def _allows_no_upstream(state: Election) -> bool:
+def _allows_no_upstream(state: Informed) -> bool:
     """Return True if the settings allow no upstream, so that WAL comes only from the
     archive.
     """
-    assert state.settings is not None
     if state.settings.tags.nostream or state.standing == "forked":
         return True
     is_leader = state.leader == state.settings.name
     return is_leader and state.settings.is_standby_cluster
 
 
-def _is_following(state: Election, desired: Upstream | None) -> bool:
+def _is_following(state: Informed, desired: Upstream | None) -> bool:
     if state.standing == "forked" and desired is not None:
         return state.busy is not None and state.following.upstream == desired
     if state.following.upstream == desired:
@@ -610,13 +597,12 @@ def _is_following(state: Election, desired: Upstream | None) -> bool:
     status = state.postgres
     return (
         state.following.upstream is None
-        and status is not None
         and _is_configured_for(status, desired)
         and not state.following.was_primary
     )
 
 
-def _has_different_upstream(state: Election, desired: Upstream | None) -> bool:
+def _has_different_upstream(state: Informed, desired: Upstream | None) -> bool:
     """Return True if the standby reports another upstream, or none, well after being
     given one.
 
@@ -624,7 +610,7 @@ def _has_different_upstream(state: Election, desired: Upstream | None) -> bool:
     progress may have restored the earlier settings.
     """
     status = state.postgres
-    if status is None or not status.is_accepting or not status.is_standby:
+    if not status.is_accepting or not status.is_standby:
         return False
     if state.observed_at < state.following.told_at + STREAM_TIMEOUT:
         return False
@@ -652,8 +638,8 @@ streaming.
 """
 
 
-def _leader_changed_while_following(state: Election) -> bool:
-    if state.busy != "follow_leader" or state.cluster is None or state.settings is None:
+def _leader_changed_while_following(state: Informed) -> bool:
+    if state.busy != "follow_leader":
         return False
     if state.phase not in ("following", "checking"):
         return False
@@ -661,7 +647,7 @@ def _leader_changed_while_following(state: Election) -> bool:
     return desired is not None and desired != state.following.upstream
 
 
-def leader_timeline(state: Election) -> int:
+def leader_timeline(state: Informed) -> int:
     """Return the leader's timeline, or 0 if there is no leader or it reports none."""
-    leader = state.cluster.leader_member if state.cluster else None
+    leader = state.cluster.leader_member
     return leader.timeline or 0 if leader else 0

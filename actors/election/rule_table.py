@@ -5,10 +5,11 @@ from graphlib import TopologicalSorter
 from itertools import pairwise
 from typing import NamedTuple, TypeAlias
 
-from regnal.actors.election.state import Election
-from regnal.actors.rule_list import Rule
+from regnal.actors.election.state import Election, Informed
+from regnal.actors.rule_list import RuleResult
+from regnal.messages.base import Instant
 
-ElectionRule: TypeAlias = Rule[Election]
+ElectionRule: TypeAlias = Callable[[Informed, Instant], RuleResult[Election] | None]
 
 
 class Sublist(NamedTuple):
@@ -18,7 +19,7 @@ class Sublist(NamedTuple):
     condition: str
     """`holds` in words."""
 
-    holds: Callable[[Election], bool]
+    holds: Callable[[Informed], bool]
     rules: tuple[ElectionRule, ...]
 
 
@@ -38,7 +39,7 @@ class Table(NamedTuple):
             for rule in (entry.rules if isinstance(entry, Sublist) else (entry,))
         )
 
-    def rules_for(self, state: Election) -> Iterator[ElectionRule]:
+    def rules_for(self, state: Informed) -> Iterator[ElectionRule]:
         for entry in self.entries:
             if not isinstance(entry, Sublist):
                 yield entry

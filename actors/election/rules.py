@@ -65,7 +65,7 @@ from regnal.actors.election.common_rules import COMMON, RULES_BEFORE_INITIAL_STA
 from regnal.actors.election.lease_renewal import run_periodic_tasks
 from regnal.actors.election.rule_table import ElectionRule, merge
 from regnal.actors.election.situations import SITUATIONS, situation
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Election, Informed, is_informed
 from regnal.actors.election.update import update
 from regnal.actors.foreign.update import after_unknown_result
 from regnal.actors.rule_list import (
@@ -214,7 +214,7 @@ def handle(
         updated = replace(
             updated, lease=replace(updated.lease, must_lead_by=must_lead_by)
         )
-    if updated.has_initial_state:
+    if is_informed(updated):
         step = first_that_applies(rules_for(updated), updated, now)
     else:
         step = first_that_applies(RULES_BEFORE_INITIAL_STATE, updated, now)
@@ -228,7 +228,7 @@ def handle(
     )
 
 
-def rules_for(state: Election) -> Iterable[ElectionRule]:
+def rules_for(state: Informed) -> Iterable[ElectionRule]:
     """Return the rules that can fire in `state`, in order of precedence."""
     return chain(COMMON.rules_for(state), situation(state).rules_for(state))
 

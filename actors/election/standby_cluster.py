@@ -8,7 +8,7 @@ writes.
 from regnal.actors.election.actions import demote
 from regnal.actors.election.replica import compare_histories, desired_upstream
 from regnal.actors.election.startup import start_following
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Election, Informed
 from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.actors.shared.upstreams import remote_upstream
 from regnal.messages.base import Instant, Seconds
@@ -25,14 +25,14 @@ received.
 
 @logged_as("stopping writes, because the cluster is now a standby cluster")
 def end_the_writes_of_a_standby_cluster(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Demote the primary when the cluster becomes a standby cluster.
 
     The shutdown is clean, so every streaming standby receives the last WAL record
     (P-SBY-05).
     """
-    if not _is_standby_cluster(state) or state.phase != "primary":
+    if not state.settings.is_standby_cluster or state.phase != "primary":
         return None
     if state.busy is not None or state.stepping_down or state.shutdown.asked:
         return None
@@ -44,15 +44,13 @@ def end_the_writes_of_a_standby_cluster(
 
 @logged_as("starting PostgreSQL as the standby leader")
 def start_the_standby_leader(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Start the stopped PostgreSQL of a standby cluster's leader, keeping the lease.
 
     If the start fails, a later rule releases the lease (SBY-07).
     """
-    if not _is_standby_cluster(state) or state.phase != "stopped":
-        return None
-    if state.busy is not None or state.shutdown.asked or state.paused:
+    if not state.settings.is_standby_cluster:
         return None
     if not state.lease_is_safe(now) or state.lease.asking in ("release", "hand_over"):
         return None
@@ -67,16 +65,16 @@ def start_the_standby_leader(
     "comparing timeline histories with the remote server, because this standby does not stream"
 )
 def compare_histories_with_the_remote(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """In a standby cluster, check for divergence if the standby does not stream.
 
     After a failover, the remote cluster may lack WAL that this member has received
     (SBY-10).
     """
-    if not _is_standby_cluster(state) or state.phase != "standby":
+    if not state.settings.is_standby_cluster or state.phase != "standby":
         return None
-    if state.busy is not None or state.postgres is None or now < state.failed.retry_at:
+    if state.busy is not None or now < state.failed.retry_at:
         return None
     if (
         state.postgres.replication_state == "streaming"
@@ -86,7 +84,6 @@ def compare_histories_with_the_remote(
     ended_at = state.race.suspicious_since or state.following.told_at
     if state.observed_at < max(ended_at, state.following.told_at) + COMPARE_AFTER:
         return None
-    assert state.settings is not None
     desired = desired_upstream(state)
     if desired is None or remote_upstream(state.settings) is None:
         return None
@@ -96,7 +93,3 @@ def compare_histories_with_the_remote(
         ),
         facts={"upstream": desired, "timeline": state.postgres.timeline},
     )
-
-
-def _is_standby_cluster(state: Election) -> bool:
-    return state.settings is not None and state.settings.is_standby_cluster

@@ -8,7 +8,7 @@ from regnal.actors.election.lost_wal import has_older_timeline
 from regnal.actors.election.pause import has_stopped_for_switchover
 from regnal.actors.election.promotion import release_and_yield
 from regnal.actors.election.replica import desired_upstream, leader_timeline
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Election, Informed
 from regnal.actors.election.takeover import standbys_may_take_over
 from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.messages.base import Instant, RequestId, Seconds
@@ -22,12 +22,9 @@ possible.
 """
 
 
-def may_restart_primary(state: Election, now: Instant) -> bool:
+def may_restart_primary(state: Informed, now: Instant) -> bool:
     """Return True if the leader's primary is down and should be restarted in place."""
-    if state.phase != "stopped" or state.busy is not None or state.shutdown.asked:
-        return False
-    settings = state.settings
-    if settings is None or not state.lease_is_safe(now) or state.lease.asking:
+    if not state.lease_is_safe(now) or state.lease.asking:
         return False
     if state.lease.given_up or standbys_may_take_over(state, now):
         return False
@@ -48,7 +45,7 @@ def may_restart_primary(state: Election, now: Instant) -> bool:
     return not (state.has_candidates and has_to_fail_over)
 
 
-def _holds_term_as_primary(state: Election, now: Instant) -> bool:
+def _holds_term_as_primary(state: Informed, now: Instant) -> bool:
     """Return False for a standby's claim, which could be given back after this start, and for a
     disputed one, because a standby may have taken over while the primary was down.
     """
@@ -56,7 +53,7 @@ def _holds_term_as_primary(state: Election, now: Instant) -> bool:
     return is_final and state.authority(now) == "holder" and state.disputant is None
 
 
-def _has_start_timed_out(state: Election, now: Instant) -> bool:
+def _has_start_timed_out(state: Informed, now: Instant) -> bool:
     """Return True once `primary_start_timeout` has passed, which is at once if it is 0
     (ELEC-11).
     """
@@ -66,7 +63,7 @@ def _has_start_timed_out(state: Election, now: Instant) -> bool:
 
 @logged_as("waiting until no standby may take over before restarting postgres")
 def wait_until_nobody_may_take_over(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Delay the primary's restart while `sync` permits an early takeover that is not
     fenced.
@@ -74,7 +71,7 @@ def wait_until_nobody_may_take_over(
     An earlier daemon run wrote the key, and no guard would stop PostgreSQL before the
     standbys take over. The key is being rewritten (invariant 1).
     """
-    sync = state.cluster.sync if state.cluster else None
+    sync = state.cluster.sync
     if sync is None or sync.leader != state.member or sync.takeover_state is None:
         return None
     if state.takeover.is_heard or not may_restart_primary(state, now):
@@ -84,19 +81,14 @@ def wait_until_nobody_may_take_over(
 
 @logged_as("restarting the primary, because this member still holds the lease")
 def start_the_primary_again(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Restart a stopped primary that still holds the lease, once fencing is armed.
 
     No other member has been the leader since, so a restart avoids a failover (ELEC-11,
     P-ELEC-11).
     """
-    settings = state.settings
-    if (
-        settings is None
-        or not may_restart_primary(state, now)
-        or state.fencing.answer != "stands"
-    ):
+    if not may_restart_primary(state, now) or state.fencing.answer != "stands":
         return None
     return RuleResult(
         replace(
@@ -121,7 +113,7 @@ def start_the_primary_again(
     "aborting the start of the primary, because it exceeded primary_start_timeout"
 )
 def make_way_after_a_long_start(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Abort a start that exceeds `primary_start_timeout` if another member can take
     over.
@@ -129,9 +121,9 @@ def make_way_after_a_long_start(
     Without a candidate, aborting would only restart the crash recovery (ELEC-11,
     PG-35).
     """
-    if state.busy != "start_as_primary" or not state.has_lease or state.paused:
+    if state.busy != "start_as_primary" or not state.has_lease:
         return None
-    if state.settings is None or not state.has_candidates:
+    if not state.has_candidates:
         return None
     if state.starting_since is None or not _has_start_timed_out(state, now):
         return None
@@ -142,23 +134,15 @@ def make_way_after_a_long_start(
 
 @logged_as("removed leader lock because postgres is not running")
 def release_the_lease_of_a_dead_primary(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Release the lease if PostgreSQL failed to start or must not be restarted.
 
     A lease that is about to expire is left to do so (ELEC-14).
     """
-    if (
-        state.phase != "stopped"
-        or state.busy is not None
-        or not state.lease_is_safe(now)
-    ):
+    if not state.lease_is_safe(now):
         return None
-    if (
-        state.lease.asking
-        or state.settings is None
-        or state.requests.switchover is not None
-    ):
+    if state.lease.asking or state.requests.switchover is not None:
         return None
     if state.lease.handed_to is not None:
         return None
@@ -169,14 +153,14 @@ def release_the_lease_of_a_dead_primary(
 
 @logged_as("waiting for another member to become the leader before starting postgres")
 def stay_down_until_another_leads(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """After releasing the lease of a crashed primary, stay down briefly for the
     election.
 
     As a standby, this member would have the most WAL and win the lease back (ELEC-14).
     """
-    if state.phase != "stopped" or state.busy is not None or state.leader is not None:
+    if state.leader is not None:
         return None
     if now >= state.race.stand_back_until or not state.has_candidates:
         return None
@@ -185,7 +169,7 @@ def stay_down_until_another_leads(
 
 @logged_as("waiting for the promotion of {leader} before starting postgres")
 def wait_for_the_promotion_of_the_successor(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """After a handover, delay the start as a standby until the successor is promoted.
 
@@ -194,7 +178,7 @@ def wait_for_the_promotion_of_the_successor(
     """
     if state.phase != "stopped" or state.busy is not None or state.leader is None:
         return None
-    if now >= state.following.start_by or state.cluster is None:
+    if now >= state.following.start_by:
         return None
     leader = state.cluster.leader_member
     is_promoted = (
@@ -208,18 +192,16 @@ def wait_for_the_promotion_of_the_successor(
 
 
 @logged_as("starting as a secondary")
-def start_as_standby(state: Election, now: Instant) -> RuleResult[Election] | None:
+def start_as_standby(state: Informed, now: Instant) -> RuleResult[Election] | None:
     """Start a stopped PostgreSQL as a standby if the lease is not held or is expiring.
 
     The data is first checked for divergence (invariant 5). The standby also starts
     during a DCS outage, to serve reads (ELEC-03, P-ELEC-09).
     """
-    settings, cluster = state.settings, state.cluster
-    if settings is None or cluster is None or state.phase != "stopped":
+    if state.phase != "stopped":
         return None
     if (
         state.busy is not None
-        or state.shutdown.asked
         or (state.paused and not has_stopped_for_switchover(state))
         or now < state.failed.retry_at
     ):
@@ -231,7 +213,7 @@ def start_as_standby(state: Election, now: Instant) -> RuleResult[Election] | No
         )
         if state.lease_is_safe(now) or has_pending_request:
             return None
-    if state.postgres is not None and state.postgres.data_directory != "valid":
+    if state.postgres.data_directory != "valid":
         return None
     if state.has_lease and not was_handed_over:
         state = drop_expired_lease(state)
@@ -239,7 +221,7 @@ def start_as_standby(state: Election, now: Instant) -> RuleResult[Election] | No
 
 
 def start_following(
-    state: Election, reason: Reason, request: RequestId | None = None
+    state: Informed, reason: Reason, request: RequestId | None = None
 ) -> RuleResult[Election]:
     """Start PostgreSQL as a standby, with a divergence check unless the lease was
     handed over.
@@ -267,16 +249,16 @@ def start_following(
 
 
 @logged_as("starting PostgreSQL on request")
-def start_on_request(state: Election, now: Instant) -> RuleResult[Election] | None:
+def start_on_request(state: Informed, now: Instant) -> RuleResult[Election] | None:
     """During a pause, start a stopped PostgreSQL on a restart request.
 
     The server gets its previous role, unless another member is or has since been the
     leader (PAUSE-02).
     """
     request, settings = state.requests.restart, state.settings
-    if request is None or settings is None or not state.paused or state.lease.asking:
+    if request is None or state.lease.asking:
         return None
-    if state.phase != "stopped" or state.busy is not None or state.shutdown.asked:
+    if state.phase != "stopped" or state.busy is not None:
         return None
     state = replace(state, requests=replace(state.requests, restart=None))
     if not _is_still_primary(state):
@@ -294,9 +276,9 @@ def start_on_request(state: Election, now: Instant) -> RuleResult[Election] | No
     )
 
 
-def _is_still_primary(state: Election) -> bool:
+def _is_still_primary(state: Informed) -> bool:
     control, cluster = state.control, state.cluster
-    if control is None or control.was_standby or cluster is None:
+    if control is None or control.was_standby:
         return False
     if state.is_standby_cluster:
         return False

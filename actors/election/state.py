@@ -1,6 +1,7 @@
 """The immutable state of the election actor, on which its rules are evaluated."""
 
 from dataclasses import field
+from typing import TypeGuard
 
 from regnal.actors.election.substates import (
     BootstrapState,
@@ -33,9 +34,10 @@ from regnal.messages.base import Instant, MemberName, Seconds, Timeline
 from regnal.messages.cluster import ClusterView, MemberView, Revision
 from regnal.messages.frozen import frozen
 from regnal.messages.operations import Phase
-from regnal.messages.postgres import ControlData, Upstream
+from regnal.messages.postgres import ControlData, PostgresStatus, Upstream
 from regnal.messages.reasons import Reason
 from regnal.messages.restore import RestoreRecord
+from regnal.messages.settings import Settings
 from regnal.messages.term_record import Term
 
 PROMOTION_RESERVE = 2.0
@@ -224,18 +226,6 @@ class Election(Facts):
         if self.cluster is None or self.settings is None or self.has_replaced_leader:
             return None
         return source_to_clone(self.cluster, self.settings)
-
-    @property
-    def has_initial_state(self) -> bool:
-        """Return True once the settings, the DCS contents and the PostgreSQL status are
-        known.
-        """
-        return (
-            self.settings is not None
-            and self.cluster is not None
-            and self.postgres is not None
-            and self.phase != "unknown"
-        )
 
     @property
     def is_writable(self) -> bool:
@@ -618,3 +608,25 @@ class Election(Facts):
 
     def peers_are_fresh(self, now: Instant) -> bool:
         return now < self.peers_are_fresh_until
+
+
+class Informed(Election):
+    """The state once the settings, the DCS contents and the PostgreSQL status are known.
+
+    This class only narrows the types, and has no instances.
+    """
+
+    __slots__ = ()
+
+    settings: Settings
+    cluster: ClusterView
+    postgres: PostgresStatus
+
+
+def is_informed(state: Election) -> TypeGuard[Informed]:
+    return (
+        state.settings is not None
+        and state.cluster is not None
+        and state.postgres is not None
+        and state.phase != "unknown"
+    )

@@ -1,6 +1,6 @@
 """Choose the leader's successor for a switchover or a daemon shutdown."""
 
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Informed
 from regnal.actors.election.substates import SwitchoverState
 from regnal.actors.shared.candidates import (
     ElectionCandidate,
@@ -9,7 +9,7 @@ from regnal.actors.shared.candidates import (
 )
 from regnal.actors.shared.collation_consent import reason_for_consent
 from regnal.messages.application_name import sender_key
-from regnal.messages.base import LSN, MemberName, Timeline
+from regnal.messages.base import LSN, MemberName
 from regnal.messages.cluster import ClusterView
 from regnal.messages.frozen import replace
 from regnal.messages.probes import PeerStatus
@@ -17,7 +17,7 @@ from regnal.messages.reasons import because
 
 
 def choose_successor(
-    state: Election,
+    state: Informed,
 ) -> tuple[MemberName | None, tuple[ElectionCandidate, ...]]:
     """Return the successor of a stopped leader, or None, and the candidates considered.
 
@@ -36,10 +36,8 @@ def choose_successor(
 
 
 def candidates_for(
-    state: Election, switchover: SwitchoverState
+    state: Informed, switchover: SwitchoverState
 ) -> tuple[ElectionCandidate, ...]:
-    assert state.cluster is not None
-    assert state.settings is not None
     requested = switchover.candidate
     allow_asynchronous = switchover.asked_by_failover and requested is not None
     peers = _streaming_peers(state) if state.shutdown.asked else _updated_peers(state)
@@ -81,7 +79,7 @@ def _without_other_collations(
     return tuple(sorted(judged, key=lambda one: not one.may_lead))
 
 
-def _receives_all_wal(state: Election, candidate: ElectionCandidate) -> bool:
+def _receives_all_wal(state: Informed, candidate: ElectionCandidate) -> bool:
     """Return False for an eligible candidate that might not receive all of this
     leader's WAL.
 
@@ -90,7 +88,7 @@ def _receives_all_wal(state: Election, candidate: ElectionCandidate) -> bool:
     """
     if not candidate.may_lead or _confirmed_lsn(state, candidate.member) is not None:
         return True
-    member = state.cluster.member(candidate.member) if state.cluster else None
+    member = state.cluster.member(candidate.member)
     return (
         member is not None
         and member.replication_state == "streaming"
@@ -103,7 +101,7 @@ def _mark_not_streaming(candidate: ElectionCandidate) -> ElectionCandidate:
     return replace(candidate, verdict=verdict)
 
 
-def _updated_peers(state: Election) -> tuple[PeerStatus, ...]:
+def _updated_peers(state: Informed) -> tuple[PeerStatus, ...]:
     """Return the members' responses, updated with what the local WAL senders report.
 
     A response can be `loop_wait` old but is compared with the leader's current state. A
@@ -117,24 +115,23 @@ def _updated_peers(state: Election) -> tuple[PeerStatus, ...]:
         else peer.model_copy(
             update={
                 "position": max(peer.position, confirmed),
-                "timeline": _own_timeline(state) or peer.timeline,
+                "timeline": state.postgres.timeline or peer.timeline,
             }
         )
         for peer in state.race.peers
     )
 
 
-def _streaming_peers(state: Election) -> tuple[PeerStatus, ...]:
+def _streaming_peers(state: Informed) -> tuple[PeerStatus, ...]:
     """Return the other members' status, with LSNs only for those that stream from this
     one.
     """
-    assert state.cluster is not None
     return tuple(
         PeerStatus(
             name=member.name,
             answered=True,
             state=member.state,
-            timeline=_own_timeline(state) or member.timeline,
+            timeline=state.postgres.timeline or member.timeline,
             position=_confirmed_lsn(state, member.name),
             nofailover=not member.tags.may_lead,
             failover_priority=member.tags.failover_priority,
@@ -148,29 +145,24 @@ def _streaming_peers(state: Election) -> tuple[PeerStatus, ...]:
     )
 
 
-def _own_timeline(state: Election) -> Timeline:
-    """Return the local timeline, or 0 if it is unknown."""
-    return state.postgres.timeline if state.postgres else 0
-
-
-def _confirmed_lsn(state: Election, member: MemberName) -> LSN | None:
+def _confirmed_lsn(state: Informed, member: MemberName) -> LSN | None:
     """Return the flush LSN that `member` has confirmed, or None if it does not stream
     from here.
     """
     key = sender_key(member)
-    senders = state.postgres.senders if state.postgres else ()
+    senders = state.postgres.senders
     for sender in senders or state.shutdown.senders:
         if sender_key(sender.application_name) == key and sender.state == "streaming":
             return sender.flush_lsn
     return None
 
 
-def has_enough_voters(state: Election) -> bool:
+def has_enough_voters(state: Informed) -> bool:
     """Return True if enough voters are running for a successor to get a quorum
     (P-QUORUM-07).
     """
     settings, cluster = state.settings, state.cluster
-    if settings is None or cluster is None or settings.synchronous_mode != "quorum":
+    if settings.synchronous_mode != "quorum":
         return True
     sync = cluster.sync
     if sync is None or sync.leader is None:

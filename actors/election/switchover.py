@@ -13,7 +13,12 @@ from regnal.actors.election.actions import (
     probe_members,
     release_lease,
 )
-from regnal.actors.election.state import POLL_INTERVAL, STREAM_TIMEOUT, Election
+from regnal.actors.election.state import (
+    POLL_INTERVAL,
+    STREAM_TIMEOUT,
+    Election,
+    Informed,
+)
 from regnal.actors.election.substates import SwitchoverState, UnclaimedLease
 from regnal.actors.election.successors import (
     candidates_for,
@@ -81,11 +86,11 @@ def stop_postgres_for_the_shutdown(
 
 @known_as("hand_the_lease_over")
 @logged_as("transferring the lease to the successor")
-def hand_the_lease_over(state: Election, now: Instant) -> RuleResult[Election] | None:
+def hand_the_lease_over(state: Informed, now: Instant) -> RuleResult[Election] | None:
     """Hand the lease over to a successor after the primary has shut down cleanly
     (P-ELEC-02).
     """
-    if not state.has_lease or state.lease.asking or state.settings is None:
+    if not state.has_lease or state.lease.asking:
         return None
     if state.shutdown_lsn is None or state.lease.handed_to is not None:
         return None
@@ -99,14 +104,13 @@ def hand_the_lease_over(state: Election, now: Instant) -> RuleResult[Election] |
 
 
 def _transfer_lease(
-    state: Election,
+    state: Informed,
     now: Instant,
     chosen: MemberName,
     last_lsn: LSN,
     facts: Mapping[str, Fact],
 ) -> RuleResult[Election]:
-    assert state.settings is not None
-    member = state.cluster.member(chosen) if state.cluster else None
+    member = state.cluster.member(chosen)
     if member is None or not member.runs_regnal:
         # Patroni does not support a handover; the `failover` key names the successor.
         return release_lease(state, now, facts, last_lsn=last_lsn)
@@ -138,24 +142,23 @@ def _transfer_lease(
     )
 
 
-def _is_needed_for_commits(state: Election, chosen: MemberName) -> bool:
+def _is_needed_for_commits(state: Informed, chosen: MemberName) -> bool:
     """Return True if the successor's first commits may wait for this member.
 
     That is the case unless enough other members are synchronous standbys already, and their
     sites do not matter.
     """
-    assert state.settings is not None
     if not state.settings.is_synchronous:
         return False
     if state.settings.synchronous_cross_site in REMOTE_MODES:
         return True
-    sync = state.cluster.sync if state.cluster else None
+    sync = state.cluster.sync
     others = [name for name in sync.standbys if name != chosen] if sync else []
     return len(others) < max(state.settings.synchronous_node_count, 1)
 
 
 def _unclaimed_lease(
-    state: Election, chosen: MemberName, now: Instant
+    state: Informed, chosen: MemberName, now: Instant
 ) -> UnclaimedLease | None:
     """Return the record needed to take the lease back, or None if that would not be
     safe.
@@ -163,10 +166,7 @@ def _unclaimed_lease(
     The candidate of a manual failover claims `sync` regardless of the key's content, so
     the lease cannot be taken back from it.
     """
-    sync, switchover = (
-        state.cluster.sync if state.cluster else None,
-        state.requests.switchover,
-    )
+    sync, switchover = state.cluster.sync, state.requests.switchover
     if sync is None or sync.leader != state.member or sync.takeover_after is None:
         return None
     if switchover is None or switchover.asked_by_failover:
@@ -176,7 +176,7 @@ def _unclaimed_lease(
 
 @logged_as("canceling the switchover, because the primary did not shut down cleanly")
 def give_the_switchover_up_after_a_crash(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Cancel a switchover if the primary crashed or was fenced before its clean
     shutdown.
@@ -212,7 +212,7 @@ def give_the_switchover_up_after_a_crash(
     "withdrawing the transfer of the lease, because the successor did not accept it in time"
 )
 def withdraw_an_unanswered_hand_over(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Withdraw a handover that the successor did not accept in time.
 
@@ -225,7 +225,7 @@ def withdraw_an_unanswered_hand_over(
         or state.lease.asking
     ):
         return None
-    if state.settings is None or now - state.lease.handed_at < HANDOVER_TIMEOUT:
+    if now - state.lease.handed_at < HANDOVER_TIMEOUT:
         return None
     return RuleResult(
         replace(state, lease=replace(state.lease, asking="withdraw")),
@@ -240,8 +240,7 @@ def withdraw_an_unanswered_hand_over(
     )
 
 
-def withdraw_hand_over_command(state: Election, now: Instant) -> WithdrawHandOver:
-    assert state.settings is not None
+def withdraw_hand_over_command(state: Informed, now: Instant) -> WithdrawHandOver:
     assert state.lease.handed_to is not None
     return WithdrawHandOver(
         member=state.member,
@@ -293,21 +292,19 @@ def _complete_shutdown(
 
 @logged_as("querying the other members before the switchover")
 def probe_before_the_switchover(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Query the other members' status before starting a requested switchover."""
     if not _switchover_is_due(state) or state.requests.switchover is not None:
         return None
     if state.peers_are_fresh(now) and not state.race.probing:
         return None
-    return probe_members(
-        state, {"request": state.cluster.failover if state.cluster else None}
-    )
+    return probe_members(state, {"request": state.cluster.failover})
 
 
 @logged_as("waiting for a candidate to stream before the switchover")
 def wait_until_a_candidate_streams(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Delay a switchover briefly until a candidate streams from this leader.
 
@@ -315,7 +312,6 @@ def wait_until_a_candidate_streams(
     """
     if not _switchover_is_due(state) or state.requests.switchover is not None:
         return None
-    assert state.cluster is not None
     assert state.cluster.failover is not None
     since = state.requests.awaits_stream_since
     since = now if since is None else since
@@ -335,13 +331,13 @@ def wait_until_a_candidate_streams(
 @logged_as(
     "discarding the scheduled switchover, because its time is long past or invalid"
 )
-def drop_a_stale_schedule(state: Election, now: Instant) -> RuleResult[Election] | None:
+def drop_a_stale_schedule(state: Informed, now: Instant) -> RuleResult[Election] | None:
     """Discard a scheduled switchover that is overdue or has an unreadable time.
 
     A switchover more than 1.5 times `loop_wait` late would be unexpected (SCHED-02).
     """
     cluster, settings = state.cluster, state.settings
-    if cluster is None or cluster.failover is None or settings is None:
+    if cluster.failover is None:
         return None
     request = cluster.failover
     if (
@@ -350,11 +346,7 @@ def drop_a_stale_schedule(state: Election, now: Instant) -> RuleResult[Election]
         or not state.has_lease
     ):
         return None
-    if (
-        state.requests.switchover is not None
-        or state.busy is not None
-        or state.shutdown.asked
-    ):
+    if state.requests.switchover is not None or state.busy is not None:
         return None
     due_at = state.requests.schedule_at
     if due_at is not None and now - due_at <= MAX_LATE_CYCLES * settings.loop_wait:
@@ -373,17 +365,17 @@ def drop_a_stale_schedule(state: Election, now: Instant) -> RuleResult[Election]
     "aborting the start of the primary, because a failover or switchover was requested"
 )
 def make_way_for_a_request_while_starting(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Abort the start of the primary if a failover or switchover is requested.
 
     The lease is then released as for a primary that failed to start (ELEC-12).
     """
-    if state.busy != "start_as_primary" or not state.has_lease or state.paused:
+    if state.busy != "start_as_primary" or not state.has_lease:
         return None
     if not state.request_is_due or not state.has_candidates:
         return None
-    request = state.cluster.failover if state.cluster else None
+    request = state.cluster.failover
     assert request is not None
     reason = because("SWITCHOVER", candidate=request.candidate)
     return demote(state, "immediate", reason, {"request": request})
@@ -391,11 +383,10 @@ def make_way_for_a_request_while_starting(
 
 @known_as("begin_the_switchover")
 @logged_as("processing the switchover request")
-def begin_the_switchover(state: Election, now: Instant) -> RuleResult[Election] | None:
+def begin_the_switchover(state: Informed, now: Instant) -> RuleResult[Election] | None:
     """Start a requested switchover, or reject it if no candidate is eligible."""
     if not _switchover_is_due(state) or state.requests.switchover is not None:
         return None
-    assert state.cluster is not None
     assert state.cluster.failover is not None
     request = state.cluster.failover
     switchover = _switchover_from_request(request)
@@ -413,7 +404,7 @@ def begin_the_switchover(state: Election, now: Instant) -> RuleResult[Election] 
             ),
             facts={**facts, "refused": True},
         )
-    if state.settings is not None and state.is_standby_cluster:
+    if state.is_standby_cluster:
         # A standby cluster accepts no writes, so PostgreSQL need not stop.
         backoff_until = now + state.settings.loop_wait
         backing_off = replace(
@@ -440,7 +431,7 @@ def _switchover_from_request(request: FailoverRequest) -> SwitchoverState:
 
 
 def _rejection_reasons(
-    state: Election, candidates: tuple[ElectionCandidate, ...]
+    state: Informed, candidates: tuple[ElectionCandidate, ...]
 ) -> tuple[Reason, ...]:
     reasons = tuple(c.verdict for c in candidates if not c.may_lead)
     if len(reasons) == len(candidates):
@@ -450,13 +441,13 @@ def _rejection_reasons(
 
 @logged_as("removing a failover request that is complete or names a former leader")
 def clear_a_request_that_is_done(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """As the leader, clear a failover request that is complete or names a former
     leader.
     """
     cluster = state.cluster
-    if cluster is None or cluster.failover is None or not state.has_lease:
+    if cluster.failover is None or not state.has_lease:
         return None
     if (
         state.requests.clearing_failover
@@ -478,12 +469,10 @@ def clear_a_request_that_is_done(
     )
 
 
-def clear_failover_command(state: Election, now: Instant) -> WriteFailover:
+def clear_failover_command(state: Informed, now: Instant) -> WriteFailover:
     """Return the command to clear the `failover` key if it is unchanged since last
     observed.
     """
-    assert state.cluster is not None
-    assert state.settings is not None
     request = state.cluster.failover
     return WriteFailover(
         leader=None,
@@ -494,7 +483,7 @@ def clear_failover_command(state: Election, now: Instant) -> WriteFailover:
     )
 
 
-def _switchover_is_due(state: Election) -> bool:
+def _switchover_is_due(state: Informed) -> bool:
     if not state.has_lease or state.phase != state.leader_phase:
         return False
     if state.busy is not None or state.lease.handed_to is not None:

@@ -1,6 +1,6 @@
 """The rule that has a synchronous standby replaced before a planned stop."""
 
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Election, Informed
 from regnal.actors.election.substates import SyncStandbyStop
 from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.actors.shared.synchronous_standby_names import parse_standby_names
@@ -27,7 +27,7 @@ publish their synchronous_standby_names.
     "waiting for the leader to replace this synchronous standby before stopping postgres"
 )
 def let_commits_do_without_us(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Before a synchronous standby stops, wait for the leader to replace it.
 
@@ -35,7 +35,7 @@ def let_commits_do_without_us(
     (SYNC-13).
     """
     settings, cluster = state.settings, state.cluster
-    if settings is None or cluster is None or not settings.is_synchronous:
+    if not settings.is_synchronous:
         return None
     if not _is_about_to_stop(state) or not _has_reachable_leader(state):
         return None
@@ -62,7 +62,7 @@ def let_commits_do_without_us(
     )
 
 
-def _is_about_to_stop(state: Election) -> bool:
+def _is_about_to_stop(state: Informed) -> bool:
     """Return True if a later rule would stop the local standby."""
     if state.phase != "standby" or state.busy is not None or state.has_lease:
         return False
@@ -74,20 +74,20 @@ def _is_about_to_stop(state: Election) -> bool:
     )
 
 
-def _commits_wait_for_this_standby(state: Election) -> bool | None:
+def _commits_wait_for_this_standby(state: Informed) -> bool | None:
     """Return True if the leader waits for this standby, or None if it does not publish
     that.
     """
-    leader = state.cluster.leader_member if state.cluster else None
+    leader = state.cluster.leader_member
     if leader is None or leader.synchronous_standby_names is None:
         return None
     value = parse_standby_names(leader.synchronous_standby_names)
     return None if value is None else sender_key(state.member) in value.names
 
 
-def _has_reachable_leader(state: Election) -> bool:
+def _has_reachable_leader(state: Informed) -> bool:
     """Return True if another member is a running leader and the DCS is reachable."""
-    leader = state.cluster.leader_member if state.cluster else None
+    leader = state.cluster.leader_member
     if leader is None or leader.name == state.member or state.store_lost_at is not None:
         return False
     return leader.is_running

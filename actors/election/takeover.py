@@ -7,7 +7,7 @@ acknowledge its heartbeats.
 """
 
 from regnal.actors.election.actions import demote
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Election, Informed
 from regnal.actors.election.switchover import clear_failover_command
 from regnal.actors.election.term_records import term_before_promotion
 from regnal.actors.rule_list import RuleResult, logged_as
@@ -59,7 +59,7 @@ def step_down_before_the_standbys_take_over(
 
 @logged_as("trying to take over from an unresponsive leader")
 def take_over_from_a_silent_leader(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Take the lease from an unresponsive leader once the standbys have agreed.
 
@@ -68,7 +68,7 @@ def take_over_from_a_silent_leader(
     stops PostgreSQL before a takeover however long the lease lasts (TAKE-22).
     """
     due, cluster, settings = state.takeover.due, state.cluster, state.settings
-    if due is None or cluster is None or settings is None or not state.is_standby:
+    if due is None or not state.is_standby:
         return None
     if cluster.leader_name != due.leader or cluster.sync is None:
         return None
@@ -78,15 +78,15 @@ def take_over_from_a_silent_leader(
         return None  # keys from a backup give no right to the lease (KNOW-06)
     if state.disputant is not None:
         return None
-    if state.has_lease or state.lease.asking or now < state.failed.retry_at:
+    if state.lease.asking or now < state.failed.retry_at:
         return None
-    if state.paused or state.shutdown.asked or not settings.tags.may_lead:
+    if not settings.tags.may_lead:
         return None
     if state.is_barred or state.failover_is_held(now):
         return None
     if state.fencing.answer == "failed" or now < state.race.stand_back_until:
         return None
-    if state.postgres is not None and state.postgres.lacks_promotion_space:
+    if state.postgres.lacks_promotion_space:
         return None  # The takeover would remove the other standbys from `sync`.
     return RuleResult(
         replace(
@@ -110,7 +110,7 @@ def take_over_from_a_silent_leader(
 
 @logged_as("trying to take the leader lock back from {leader}, which has not used it")
 def take_back_an_unclaimed_lease(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Take back a handed-over lease if the successor has not claimed `sync` in time.
 
@@ -122,7 +122,7 @@ def take_back_an_unclaimed_lease(
         state.cluster,
         state.settings,
     )
-    if unclaimed is None or cluster is None or settings is None:
+    if unclaimed is None:
         return None
     if now < unclaimed.until or state.has_lease or state.lease.asking:
         return None
@@ -130,7 +130,7 @@ def take_back_an_unclaimed_lease(
         return None
     if state.paused or state.shutdown.asked or state.is_barred:
         return None
-    if state.postgres is not None and state.postgres.lacks_promotion_space:
+    if state.postgres.lacks_promotion_space:
         return None  # The other standbys would be removed from `sync`.
     has_request = cluster.failover is not None
     return RuleResult(

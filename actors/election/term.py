@@ -21,7 +21,7 @@ from regnal.actors.election.lost_wal import find_standby_ahead, has_lost_wal
 from regnal.actors.election.pause import has_foreign_data
 from regnal.actors.election.probe import PROBE_TIMEOUT
 from regnal.actors.election.ranking import own_candidate, ranked_candidates
-from regnal.actors.election.state import PROBE_VALIDITY, Election
+from regnal.actors.election.state import PROBE_VALIDITY, Election, Informed
 from regnal.actors.election.term_records import (
     primary_claim,
     return_of_claim,
@@ -44,7 +44,7 @@ SETTLING_TIME: Seconds = 2.0
 
 @logged_as("trying to acquire the lease, which is free or names this member")
 def acquire_the_lease_to_continue(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Acquire a leader key that names this member, or a free one for a running primary.
 
@@ -64,7 +64,7 @@ def acquire_the_lease_to_continue(
     return acquire_lease(state, now, facts, only_if_ours=is_named)
 
 
-def _is_primary_without_key(state: Election, now: Instant) -> bool:
+def _is_primary_without_key(state: Informed, now: Instant) -> bool:
     if state.leader is not None and not state.lease.disowned:
         return False
     if state.phase != "primary" or state.busy is not None or state.shutdown.asked:
@@ -73,12 +73,12 @@ def _is_primary_without_key(state: Election, now: Instant) -> bool:
         return False
     if state.paused:
         return now >= state.race.stand_back_until
-    return state.cluster is not None and state.cluster.is_initialized
+    return state.cluster.is_initialized
 
 
 @logged_as("releasing the lease, because nothing entitles this member to lead")
 def release_a_lease_without_a_claim(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Release a lease under which this member may not claim. Unless the cluster is paused, demote
     a primary first.
@@ -104,7 +104,7 @@ def release_a_lease_without_a_claim(
 
 @logged_as("checking that no other member has been the leader since this one was")
 def check_for_a_later_term(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Ask the other members for their records before a claim that rests on the record alone.
 
@@ -119,7 +119,7 @@ def check_for_a_later_term(
     return probe_members(state, timeout=timeout)
 
 
-def _record_to_justify(state: Election, now: Instant) -> Term | None:
+def _record_to_justify(state: Informed, now: Instant) -> Term | None:
     """Return the record if it is the only evidence for an unused lease, or else None."""
     record = state.term
     if record is None or not _lacks_claim(state, now):
@@ -128,16 +128,15 @@ def _record_to_justify(state: Election, now: Instant) -> Term | None:
     return None if is_chosen else record
 
 
-def _awaits_evidence(state: Election, now: Instant) -> bool:
+def _awaits_evidence(state: Informed, now: Instant) -> bool:
     if not state.peers_are_fresh(now):
         return True
-    is_scanning = state.postgres is not None and state.postgres.end_is_unknown
-    if not is_scanning or state.is_writable:
+    if not state.postgres.end_is_unknown or state.is_writable:
         return False
     return has_lost_wal(state)
 
 
-def _lacks_claim(state: Election, now: Instant) -> bool:
+def _lacks_claim(state: Informed, now: Instant) -> bool:
     """Return True if this member has a valid lease that it has neither used nor begun to give up."""
     if state.authority(now) not in ("current", "forked"):
         return False
@@ -146,12 +145,11 @@ def _lacks_claim(state: Election, now: Instant) -> bool:
     return state.creation.initialize == "no" and not state.shutdown.asked
 
 
-def _is_chosen(state: Election, record: Term, now: Instant) -> bool:
+def _is_chosen(state: Informed, record: Term, now: Instant) -> bool:
     """Return True if an administrator, an election, a takeover or the holder chose this standby.
 
     The rules in `promotion.py` check that it has the WAL which that choice requires.
     """
-    assert state.cluster is not None
     if state.is_forced_candidate:
         return True
     if state.standing == "forked":
@@ -168,12 +166,11 @@ def _is_chosen(state: Election, record: Term, now: Instant) -> bool:
     return has_left and not record.recovered
 
 
-def _is_still_the_best(state: Election, now: Instant) -> bool:
+def _is_still_the_best(state: Informed, now: Instant) -> bool:
     """Return False if the DCS granted the lease so late that the election no longer counts.
 
     In asynchronous mode, a member with more WAL may have returned meanwhile.
     """
-    assert state.settings is not None
     if state.paused or state.promotion.awaited is not None or state.race.pending_claim:
         return True
     if now > state.race.peers_at + PROBE_VALIDITY + state.settings.retry_timeout:
@@ -182,14 +179,14 @@ def _is_still_the_best(state: Election, now: Instant) -> bool:
     return own is not None and own.verdict.code in ("BEST", *EQUAL_WAL_VERDICTS)
 
 
-def _why_not_standby(state: Election, record: Term) -> Reason | None:
+def _why_not_standby(state: Informed, record: Term) -> Reason | None:
     """Return why a standby that was not chosen may not lead, or None if the term is its own."""
     is_intact = state.standing == "current" and not record.recovered
     is_own = record.holder == state.member and is_intact
     return None if is_own else because("LEADER_REPLACED")
 
 
-def _why_not_primary(state: Election) -> Reason | None:
+def _why_not_primary(state: Informed) -> Reason | None:
     """Return why the local server may not continue as the primary, or None if it may."""
     if state.is_replaced or (state.is_writable and has_lost_wal(state)):
         return because("LEADER_REPLACED")
@@ -210,7 +207,7 @@ def _why_not_primary(state: Election) -> Reason | None:
     return None
 
 
-def _find_later_leader(state: Election, record: Term) -> str | None:
+def _find_later_leader(state: Informed, record: Term) -> str | None:
     """Return a member that knows of another member's later term, or that is a primary while
     the local server is not.
     """
@@ -223,13 +220,12 @@ def _find_later_leader(state: Election, record: Term) -> str | None:
 
 
 def _give_up(
-    state: Election, now: Instant, reason: Reason, facts: Mapping[str, Fact]
+    state: Informed, now: Instant, reason: Reason, facts: Mapping[str, Fact]
 ) -> RuleResult[Election]:
     if state.lease.asking or state.stepping_down:
         return RuleResult(state)
     if state.is_writable and not state.paused:
         return demote(state, "immediate", reason)
-    assert state.settings is not None
     # A paused primary keeps running, and would otherwise acquire the free key again at once.
     backoff = now + state.settings.loop_wait if state.is_writable else 0.0
     race = replace(
@@ -240,7 +236,7 @@ def _give_up(
 
 @logged_as("recording the term of this primary in the sync key")
 def claim_the_term_of_the_primary(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Write the record for a primary that has not claimed under its lease, or whose published
     values have changed. A stopped primary is started only afterward.
@@ -263,7 +259,7 @@ def claim_the_term_of_the_primary(
     return write_claim(state, primary_claim(state, now), {"term": state.term})
 
 
-def _needs_claim(state: Election, now: Instant) -> bool:
+def _needs_claim(state: Informed, now: Instant) -> bool:
     record, granted = state.term, state.authority(now)
     if granted == "foreign":
         # The record takes effect when the last member of an earlier release has gone.
@@ -287,7 +283,7 @@ def _needs_claim(state: Election, now: Instant) -> bool:
 
 @logged_as("giving the claim of the sync key back, because no promotion followed")
 def give_an_unused_claim_back(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Restore the previous leader and standbys in `sync` after a claim that led to no promotion.
 
@@ -307,23 +303,22 @@ def give_an_unused_claim_back(
         return None
     if state.shutdown.said or record.recovered:
         return None
-    assert state.cluster is not None
     if state.standing == "foreign" and not _is_last_claim(state, record):
         return None
     return write_claim(state, return_of_claim(state, record, now), {"term": record})
 
 
-def _is_last_claim(state: Election, record: Term) -> bool:
+def _is_last_claim(state: Informed, record: Term) -> bool:
     """Return False if a member that keeps no terms may have led since."""
-    sync = state.cluster.sync if state.cluster else None
+    sync = state.cluster.sync
     is_named = sync is not None and sync.leader == state.member
     return is_named and state.last_leader in (None, state.member)
 
 
-def _cannot_be_promoted(state: Election, record: Term) -> bool:
+def _cannot_be_promoted(state: Informed, record: Term) -> bool:
     """Return True if no promotion has been requested that PostgreSQL could still complete."""
     postgres = state.postgres
-    if postgres is None or postgres.end_is_unknown or state.busy == "become_primary":
+    if postgres.end_is_unknown or state.busy == "become_primary":
         return False
     if state.phase == "stopped":
         return state.control is not None and state.control.was_standby

@@ -1,6 +1,6 @@
 """Build the values that the election writes to the `sync` key to claim or give back a term."""
 
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Informed
 from regnal.messages.base import Instant, MemberName, Timeline
 from regnal.messages.cluster import FirstStandbys
 from regnal.messages.dcs_commands import WriteSync
@@ -11,10 +11,9 @@ MAX_ANCESTORS = 32
 
 
 def standby_claim(
-    state: Election, now: Instant, first: FirstStandbys | None
+    state: Informed, now: Instant, first: FirstStandbys | None
 ) -> WriteSync:
     """Return the claim that precedes a promotion. It leaves no other member eligible."""
-    assert state.settings is not None
     return WriteSync(
         leader=_leader_to_name(state),
         standbys=(),
@@ -27,11 +26,10 @@ def standby_claim(
     )
 
 
-def term_before_promotion(state: Election, now: Instant) -> Term | None:
+def term_before_promotion(state: Informed, now: Instant) -> Term | None:
     """Return the record for a standby's claim, or None if this member keeps no terms."""
     if not state.keeps_terms:
         return None
-    assert state.cluster is not None
     sync, record, timeline = state.cluster.sync, state.term, state.own_timeline
     if record is not None and state.is_unused_claim(record) and not record.recovered:
         return _next_write(state, record)
@@ -48,13 +46,11 @@ def term_before_promotion(state: Election, now: Instant) -> Term | None:
     return term if is_final else term.model_copy(update={"before": before})
 
 
-def primary_claim(state: Election, now: Instant) -> WriteSync:
+def primary_claim(state: Informed, now: Instant) -> WriteSync:
     """Return the claim of a server that is already a primary.
 
     Its standbys stay in the key only if the DCS has kept every write of its term.
     """
-    assert state.cluster is not None
-    assert state.settings is not None
     sync, record = state.cluster.sync, state.term
     is_own = record is not None and record.holder == state.member
     if (
@@ -83,12 +79,11 @@ def primary_claim(state: Election, now: Instant) -> WriteSync:
     )
 
 
-def return_of_claim(state: Election, record: Term, now: Instant) -> WriteSync:
+def return_of_claim(state: Informed, record: Term, now: Instant) -> WriteSync:
     """Return the write that restores what the unused claim `record` has replaced.
 
     The previous holder gets a new term, because the other members have already stored this one.
     """
-    assert state.settings is not None
     before, term = record.before, None
     assert before is not None
     if record.ancestors:
@@ -115,10 +110,8 @@ def return_of_claim(state: Election, record: Term, now: Instant) -> WriteSync:
     )
 
 
-def with_published_values(state: Election, record: Term) -> Term:
+def with_published_values(state: Informed, record: Term) -> Term:
     """Return `record` with the values on which the other members base their waits."""
-    assert state.cluster is not None
-    assert state.settings is not None
     is_applied = state.reading.dynamic in (None, state.cluster.config)
     return record.model_copy(
         update={
@@ -132,18 +125,18 @@ def with_published_values(state: Election, record: Term) -> Term:
     )
 
 
-def _system(state: Election) -> str | None:
-    return (state.cluster.initialize if state.cluster else None) or None
+def _system(state: Informed) -> str | None:
+    return state.cluster.initialize or None
 
 
-def _leader_to_name(state: Election) -> MemberName | None:
+def _leader_to_name(state: Informed) -> MemberName | None:
     """Return None in asynchronous mode. Patroni then treats the key as empty, and leaves it alone."""
-    sync = state.cluster.sync if state.cluster else None
+    sync = state.cluster.sync
     is_named = state.is_synchronous or (sync is not None and sync.leader is not None)
     return state.member if is_named else None
 
 
-def _next_write(state: Election, record: Term) -> Term:
+def _next_write(state: Informed, record: Term) -> Term:
     update = {
         "sequence": record.sequence + 1,
         "recovered": False,
@@ -152,7 +145,7 @@ def _next_write(state: Election, record: Term) -> Term:
     return with_published_values(state, record.model_copy(update=update))
 
 
-def _new_term(state: Election, now: Instant, timeline: Timeline) -> Term:
+def _new_term(state: Informed, now: Instant, timeline: Timeline) -> Term:
     """Return a term that descends from both the stored record and the one in the DCS."""
     stored = state.stored_term
     ended: dict[str, PastTerm] = {}

@@ -9,7 +9,7 @@ from regnal.actors.election.actions import release_lease
 from regnal.actors.election.lease import drop_expired_lease
 from regnal.actors.election.pitr import STOPPING_INTENTS, has_postmaster
 from regnal.actors.election.replica import begin_reinitialize, reinitialize_this_member
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Election, Informed
 from regnal.actors.election.substates import UpgradeState
 from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.actors.shared.upstreams import upstream_from
@@ -26,7 +26,7 @@ from regnal.messages.reasons import because
 UPGRADE_INTENTS = ("upgrade_primary", "upgrade_member")
 
 
-def may_begin_upgrade(state: Election, now: Instant) -> bool:
+def may_begin_upgrade(state: Informed, now: Instant) -> bool:
     """Return True if a requested upgrade names this member, which is a healthy leader."""
     record, postgres = state.upgrade.record, state.postgres
     if record is None or record.step != "switching" or record.leader != state.member:
@@ -37,11 +37,11 @@ def may_begin_upgrade(state: Election, now: Instant) -> bool:
         return False
     if state.requests.switchover is not None or state.stepping_down:
         return False
-    return postgres is not None and postgres.system_identifier == record.old_system
+    return postgres.system_identifier == record.old_system
 
 
 @logged_as("upgrading postgres to a new major version")
-def begin_the_upgrade(state: Election, now: Instant) -> RuleResult[Election] | None:
+def begin_the_upgrade(state: Informed, now: Instant) -> RuleResult[Election] | None:
     """Stop the primary and run pg_upgrade on request, keeping the lease (UPG-01)."""
     record = state.upgrade.record
     if record is None or state.busy is not None or not may_begin_upgrade(state, now):
@@ -67,7 +67,7 @@ def begin_the_upgrade(state: Election, now: Instant) -> RuleResult[Election] | N
 
 @logged_as("interrupting the upgrade, because it can no longer be committed")
 def interrupt_an_abandoned_upgrade(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Interrupt pg_upgrade if the upgrade can no longer be committed (UPG-03)."""
     record = state.upgrade.record
@@ -83,7 +83,7 @@ def interrupt_an_abandoned_upgrade(
 
 @logged_as("giving up the lease, which could not be renewed during the upgrade")
 def drop_an_expiring_lease_during_an_upgrade(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Drop a lease that cannot be renewed while an upgrade keeps PostgreSQL stopped.
 
@@ -102,7 +102,7 @@ def drop_an_expiring_lease_during_an_upgrade(
 
 @logged_as("waiting for the major version upgrade")
 def wait_for_the_outcome_of_the_upgrade(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Neither start nor promote PostgreSQL while an upgrade could still be committed.
 
@@ -120,7 +120,7 @@ def wait_for_the_outcome_of_the_upgrade(
 
 @logged_as("stopping postgres because {reason}")
 def stop_a_server_with_obsolete_data(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Stop PostgreSQL if an upgrade or its undo has made its data obsolete (UPG-04).
 
@@ -154,7 +154,7 @@ def stop_a_server_with_obsolete_data(
 
 @logged_as("installing the upgraded data")
 def install_the_upgraded_data(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Replace obsolete data with the result of pg_upgrade, without copying tables.
 
@@ -185,7 +185,7 @@ def install_the_upgraded_data(
     "releasing the lease, because an upgrade or its undo has made the local data obsolete"
 )
 def release_the_lease_with_obsolete_data(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Release the lease of a stopped server whose data are obsolete (UPG-04).
 
@@ -204,7 +204,7 @@ def release_the_lease_with_obsolete_data(
 
 @logged_as("cloning this member again because {reason}")
 def clone_over_obsolete_data(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Clone this member if its data are obsolete and cannot be upgraded in place.
 
@@ -223,7 +223,7 @@ def clone_over_obsolete_data(
 
 @logged_as("not starting postgres because {reason}")
 def keep_obsolete_data_stopped(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Keep a member with obsolete data from being started, promoted or rewound (UPG-04)."""
     reason = state.obsolete_data
@@ -236,7 +236,7 @@ def keep_obsolete_data_stopped(
 
 @logged_as("not starting postgres because {reason}")
 def wait_for_the_new_version_to_stop(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """During an undo, start only the member that was held back, after all others stopped.
 
@@ -244,7 +244,7 @@ def wait_for_the_new_version_to_stop(
     member that has missed the commit is still running, and is stopped for the same reason.
     """
     record, cluster = state.upgrade.record, state.cluster
-    if record is None or record.step != "undoing" or cluster is None:
+    if record is None or record.step != "undoing":
         return None
     others = [one for one in cluster.members if one.name != state.member]
     has_other_leader = state.leader not in (None, state.member)
@@ -264,7 +264,7 @@ def wait_for_the_new_version_to_stop(
     return RuleResult(state, facts={"reason": reason})
 
 
-def _may_replace(state: Election, now: Instant) -> bool:
+def _may_replace(state: Informed, now: Instant) -> bool:
     """Return True if the data are obsolete and not held back, and PostgreSQL is stopped."""
     reason = state.obsolete_data
     if reason is None or reason.code == "UPGRADE_HELD_BACK" or state.paused:
@@ -278,10 +278,10 @@ def _may_replace(state: Election, now: Instant) -> bool:
     return now >= state.failed.retry_at
 
 
-def _running_leader(state: Election) -> Upstream | None:
+def _running_leader(state: Informed) -> Upstream | None:
     """Return the leader if it is another member that runs a primary with the current data."""
     record, cluster = state.upgrade.record, state.cluster
-    if record is None or cluster is None or state.settings is None:
+    if record is None:
         return None
     if record.step == "undoing" or cluster.initialize != record.system:
         return None

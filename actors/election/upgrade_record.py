@@ -7,7 +7,7 @@ on a change only after a snapshot shows it.
 
 import json
 
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Election, Informed
 from regnal.actors.election.upgrade import may_begin_upgrade
 from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.actors.shared.upgrade import (
@@ -32,12 +32,12 @@ TASK_RETRY_PERIOD: Seconds = 60.0
 
 
 @logged_as("committing the upgrade")
-def commit_the_upgrade(state: Election, now: Instant) -> RuleResult[Election] | None:
+def commit_the_upgrade(state: Informed, now: Instant) -> RuleResult[Election] | None:
     """Make the upgraded data authoritative, once pg_upgrade has succeeded (UPG-02)."""
     record, staged = state.upgrade.record, state.upgrade.staged
     if record is None or staged is None or not _may_commit(state, record, now):
         return None
-    sync = state.cluster.sync if state.cluster else None
+    sync = state.cluster.sync
     if sync is not None and sync.leader == state.member and sync.takeover_state:
         # A standby that has not seen the record could take over and promote the old data. The
         # key is being rewritten, because the primary has stopped.
@@ -54,7 +54,7 @@ def commit_the_upgrade(state: Election, now: Instant) -> RuleResult[Election] | 
 
 
 @logged_as("abandoning the upgrade because {reason}")
-def abandon_the_upgrade(state: Election, now: Instant) -> RuleResult[Election] | None:
+def abandon_the_upgrade(state: Informed, now: Instant) -> RuleResult[Election] | None:
     """Return to the old version if the upgrade has failed or another member has the lease
     (UPG-03).
     """
@@ -72,7 +72,7 @@ def abandon_the_upgrade(state: Election, now: Instant) -> RuleResult[Election] |
 
 
 def _reason_to_abandon(
-    state: Election, record: UpgradeRecord, now: Instant
+    state: Informed, record: UpgradeRecord, now: Instant
 ) -> Reason | None:
     if record.leader != state.member:
         reason = because("LEADER_CHANGED", leader=state.member)
@@ -87,7 +87,7 @@ def _reason_to_abandon(
     return (has_failed and state.failed.reason) or because("UPGRADE_INTERRUPTED")
 
 
-def _may_commit(state: Election, record: UpgradeRecord, now: Instant) -> bool:
+def _may_commit(state: Informed, record: UpgradeRecord, now: Instant) -> bool:
     upgrade = state.upgrade
     if upgrade.staged is None or (record.step, record.began) != (
         "switching",
@@ -101,11 +101,11 @@ def _may_commit(state: Election, record: UpgradeRecord, now: Instant) -> bool:
 
 @logged_as("writing the upgrade record again, because the DCS has lost it")
 def repair_the_upgrade_record(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Write the record of a committed upgrade again if the DCS has lost it (UPG-08)."""
     record = _record_of_leader(state)
-    if record is None or state.cluster is None:
+    if record is None:
         return None
     if not has_lost_record(record, state.cluster):
         return None
@@ -114,14 +114,14 @@ def repair_the_upgrade_record(
 
 @logged_as("changing the system identifier of the cluster")
 def change_the_system_identifier(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Write the `initialize` key before the data of the other version accept writes.
 
     Members that do not know the upgrade record then refuse to start obsolete data.
     """
     record, cluster = _record_of_leader(state), state.cluster
-    if record is None or cluster is None or state.settings is None:
+    if record is None:
         return None
     if cluster.initialize is None or cluster.initialize == record.system:
         return None
@@ -137,7 +137,7 @@ def change_the_system_identifier(
 
 @logged_as("requesting a failover to the held-back member to undo the upgrade")
 def request_the_lease_for_the_undo(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Request a manual failover to the member that was held back.
 
@@ -155,7 +155,6 @@ def request_the_lease_for_the_undo(
         or state.is_forced_candidate
     ):
         return None
-    assert state.settings is not None
     command = WriteFailover(
         leader=None,
         candidate=state.member,
@@ -166,11 +165,11 @@ def request_the_lease_for_the_undo(
     return _write(state, command, now)
 
 
-def _awaits_first_promotion(state: Election, record: UpgradeRecord) -> bool:
+def _awaits_first_promotion(state: Informed, record: UpgradeRecord) -> bool:
     """Return True if the undo is committed, and nothing shows that the old data have had a
     primary since. A forced failover would otherwise discard that primary's commits.
     """
-    if not state.last_undone_timeline or record.results or state.cluster is None:
+    if not state.last_undone_timeline or record.results:
         return False
     return not any(
         one.is_running for one in state.cluster.members if one.name != state.member
@@ -178,7 +177,7 @@ def _awaits_first_promotion(state: Election, record: UpgradeRecord) -> bool:
 
 
 @logged_as("committing the undo of the upgrade")
-def commit_the_undo(state: Election, now: Instant) -> RuleResult[Election] | None:
+def commit_the_undo(state: Informed, now: Instant) -> RuleResult[Election] | None:
     """Make the old data authoritative again before they are promoted (UPG-07)."""
     record = _record_of_leader(state)
     if record is None or record.step != "undoing":
@@ -191,7 +190,7 @@ def commit_the_undo(state: Election, now: Instant) -> RuleResult[Election] | Non
 
 @logged_as("running the next task after the upgrade")
 def run_the_next_upgrade_task(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Run the tasks that follow an upgrade on the primary, one at a time (UPG-09)."""
     record, upgrade = _record_of_leader(state), state.upgrade
@@ -210,7 +209,7 @@ def run_the_next_upgrade_task(
 
 @logged_as("scheduling another attempt at a failed upgrade task")
 def retry_a_failed_upgrade_task(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Repeat a failed task at growing intervals, in case the cause is temporary (UPG-09)."""
     upgrade = state.upgrade
@@ -228,7 +227,7 @@ def retry_a_failed_upgrade_task(
 
 @logged_as("recording the result of an upgrade task")
 def record_the_result_of_an_upgrade_task(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Add the result of a task to the record, where `regnalctl upgrade` reads it."""
     record, result = _record_of_leader(state), state.upgrade.result
@@ -239,13 +238,13 @@ def record_the_result_of_an_upgrade_task(
 
 @logged_as("recording which logical slots are still missing after the upgrade")
 def record_the_missing_slots(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Remove a logical slot from the record once it exists or is no longer permanent (UPG-12)."""
     record, postgres = state.upgrade.record, state.postgres
     if record is None or not record.missing_slots or stops_the_leader(record):
         return None
-    if postgres is None or postgres.system_identifier == record.obsolete_system:
+    if postgres.system_identifier == record.obsolete_system:
         return None
     if state.phase != "primary" or not state.has_lease:
         return None
@@ -256,8 +255,8 @@ def record_the_missing_slots(
     return _write_record(state, record.changed(missing_slots=missing), now)
 
 
-def _logical_slots(state: Election) -> tuple[str, ...]:
-    slots = state.settings.slots if state.settings else ()
+def _logical_slots(state: Informed) -> tuple[str, ...]:
+    slots = state.settings.slots
     return tuple(
         one.name
         for one in slots
@@ -267,7 +266,7 @@ def _logical_slots(state: Election) -> tuple[str, ...]:
 
 @logged_as("deleting the upgraded catalogs that were kept for the standbys")
 def discard_the_upgrade_bundle(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Delete the catalogs that were kept for the standbys, once the upgrade has finished."""
     record = state.upgrade.record
@@ -281,20 +280,20 @@ def discard_the_upgrade_bundle(
     )
 
 
-def _record_of_leader(state: Election) -> UpgradeRecord | None:
+def _record_of_leader(state: Informed) -> UpgradeRecord | None:
     """Return the record of a committed upgrade if this member leads with its data."""
     record, cluster, postgres = state.upgrade.record, state.cluster, state.postgres
-    if record is None or cluster is None or postgres is None or not state.has_lease:
+    if record is None or not state.has_lease:
         return None
     is_current = postgres.system_identifier == record.system
     return record if is_current and applies_to(record, cluster) else None
 
 
 def _write_record(
-    state: Election, record: UpgradeRecord, now: Instant
+    state: Informed, record: UpgradeRecord, now: Instant
 ) -> RuleResult[Election] | None:
     cluster, settings = state.cluster, state.settings
-    if cluster is None or cluster.config is None or settings is None:
+    if cluster.config is None:
         return None
     try:
         document = {
@@ -312,7 +311,7 @@ def _write_record(
 
 
 def _write(
-    state: Election, command: Message, now: Instant
+    state: Informed, command: Message, now: Instant
 ) -> RuleResult[Election] | None:
     """Emit a DCS write, unless an earlier one may still take effect."""
     if now < state.upgrade.retry_at:

@@ -11,7 +11,7 @@ from regnal.actors.election.ranking import (
     may_enter_election,
     ranked_candidates,
 )
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Election, Informed
 from regnal.actors.rule_list import RuleResult, known_as, logged_as
 from regnal.actors.shared.candidates import may_have_more_wal
 from regnal.messages.base import Instant, MemberName
@@ -22,7 +22,7 @@ from regnal.messages.reasons import because
 @known_as("wait_for_members_that_may_have_more")
 @logged_as("not trying to take the leader lock yet because {reason}")
 def wait_for_members_that_may_have_more(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Wait up to `ttl` for reachable members that may have more WAL than this one.
 
@@ -33,11 +33,7 @@ def wait_for_members_that_may_have_more(
     this member, however long it takes.
     """
     settings = state.settings
-    if (
-        settings is None
-        or not may_enter_election(state, now)
-        or not state.peers_are_fresh(now)
-    ):
+    if not may_enter_election(state, now) or not state.peers_are_fresh(now):
         return None
     if state.is_requested_candidate:
         return None
@@ -59,9 +55,7 @@ def wait_for_members_that_may_have_more(
     )
 
 
-def members_that_may_have_more(state: Election) -> tuple[MemberName, ...]:
-    assert state.cluster is not None
-    assert state.settings is not None
+def members_that_may_have_more(state: Informed) -> tuple[MemberName, ...]:
     own_status = local_peer_status(state)
     others = (peer for peer in state.race.peers if peer.name != state.member)
     return tuple(

@@ -15,9 +15,10 @@ from regnal.actors.election.actions import (
 from regnal.actors.election.lease import has_unused_key
 from regnal.actors.election.lost_wal import find_standby_ahead
 from regnal.actors.election.pause import has_foreign_data
-from regnal.actors.election.state import Election
+from regnal.actors.election.rule_table import ElectionRule
+from regnal.actors.election.state import Election, Informed
 from regnal.actors.foreign.provisional_lease import has_leased_as_replaced_primary
-from regnal.actors.rule_list import Rule, RuleResult, logged_as
+from regnal.actors.rule_list import RuleResult, logged_as
 from regnal.actors.shared.candidates import running_primary
 from regnal.actors.step import Fact
 from regnal.messages.base import Instant, MemberName
@@ -26,9 +27,9 @@ from regnal.messages.probes import PeerStatus
 from regnal.messages.reasons import because
 
 
-def _without_record(rule: Rule[Election]) -> Rule[Election]:
+def _without_record(rule: ElectionRule) -> ElectionRule:
     @wraps(rule)
-    def restricted(state: Election, now: Instant) -> RuleResult[Election] | None:
+    def restricted(state: Informed, now: Instant) -> RuleResult[Election] | None:
         return rule(state, now) if state.standing == "foreign" else None
 
     return restricted
@@ -36,7 +37,7 @@ def _without_record(rule: Rule[Election]) -> Rule[Election]:
 
 @logged_as("releasing the lease, which was acquired only to remove a stale leader key")
 def release_what_was_taken_to_let_it_go(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Release a lease that was acquired only so that a stale leader key could be
     removed.
@@ -54,7 +55,7 @@ def release_what_was_taken_to_let_it_go(
 )
 @_without_record
 def give_up_the_lease_of_a_replaced_primary(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Release a lease that a replaced primary has acquired. Unless the cluster is paused,
     demote the primary first.
@@ -74,7 +75,7 @@ def give_up_the_lease_of_a_replaced_primary(
 
 @logged_as("acquiring the lease, because the leader key names this member")
 @_without_record
-def take_up_our_lease(state: Election, now: Instant) -> RuleResult[Election] | None:
+def take_up_our_lease(state: Informed, now: Instant) -> RuleResult[Election] | None:
     """Acquire the lease if the leader key legitimately names this member.
 
     The key dates from before a daemon restart, was handed over to this member, or
@@ -91,7 +92,7 @@ def take_up_our_lease(state: Election, now: Instant) -> RuleResult[Election] | N
 )
 @_without_record
 def ask_whether_another_has_led(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Check that no other member was the leader before reusing a key found at startup.
 
@@ -111,7 +112,7 @@ def ask_whether_another_has_led(
         return _release_stale_key(state, now, {"later": later})
     ahead = find_standby_ahead(state)
     if ahead is not None:
-        if state.postgres is not None and state.postgres.end_is_unknown:
+        if state.postgres.end_is_unknown:
             # The local WAL is being scanned. The wait ends when the key expires.
             return RuleResult(state, facts={"ahead": ahead})
         return _release_stale_key(state, now, {"ahead": ahead, "lsn": state.position})
@@ -126,7 +127,7 @@ def ask_whether_another_has_led(
     return acquire_lease(checked, now, facts, only_if_ours=True)
 
 
-def _may_come_from_an_election(state: Election) -> bool:
+def _may_come_from_an_election(state: Informed) -> bool:
     """Return True if the winner's checks of `sync` must be repeated for a key found at
     startup.
 
@@ -134,7 +135,6 @@ def _may_come_from_an_election(state: Election) -> bool:
     checks are unnecessary only if the leader in `sync` has stopped and published its final
     LSN, which the promotion then requires instead.
     """
-    assert state.cluster is not None
     sync, status = state.cluster.sync, state.cluster.status
     if not state.is_synchronous or sync is None or sync.leader is None:
         return False
@@ -146,7 +146,7 @@ def _may_come_from_an_election(state: Election) -> bool:
 )
 @_without_record
 def let_go_of_a_key_that_is_no_right(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Release a leader key that names this member but gives it no right to the lease.
 
@@ -163,7 +163,7 @@ def let_go_of_a_key_that_is_no_right(
 
 
 def _release_stale_key(
-    state: Election, now: Instant, facts: Mapping[str, Fact]
+    state: Informed, now: Instant, facts: Mapping[str, Fact]
 ) -> RuleResult[Election]:
     """Release the leader key, acquiring it first if necessary.
 
@@ -176,7 +176,7 @@ def _release_stale_key(
     return acquire_lease(replace(state, foreign=foreign), now, facts, only_if_ours=True)
 
 
-def _may_use_key(state: Election, now: Instant) -> bool:
+def _may_use_key(state: Informed, now: Instant) -> bool:
     """Return True if this member's name in the leader key entitles it to the lease.
 
     That holds after a recent acquisition or handover. Unless the DCS has lost data, it
@@ -191,7 +191,7 @@ def _may_use_key(state: Election, now: Instant) -> bool:
     return state.phase == "primary" or state.paused or state.is_standby_cluster
 
 
-def _find_later_leader(state: Election) -> MemberName | None:
+def _find_later_leader(state: Informed) -> MemberName | None:
     """Return a member that runs as a primary, is on a later timeline, or has seen later
     keys than the DCS holds. Return None if there is none.
     """
@@ -211,7 +211,7 @@ def _find_later_leader(state: Election) -> MemberName | None:
 )
 @_without_record
 def retake_a_deleted_lease(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """Reacquire the lease for a running primary whose leader key was deleted, or is from
     before a loss of the DCS's data.
@@ -220,8 +220,6 @@ def retake_a_deleted_lease(
     later timeline (ELEC-21, P-ELEC-05).
     """
     cluster = state.cluster
-    if not state.has_initial_state or cluster is None:
-        return None
     is_outdated = state.dcs_memory.lost_at is not None and has_unused_key(state, now)
     if state.leader is not None and not state.lease.disowned and not is_outdated:
         return None
@@ -244,7 +242,7 @@ def retake_a_deleted_lease(
             "immediate",
             because("CANDIDATE_NOT_SYNCHRONOUS", member=state.member),
         )
-    timeline = state.postgres.timeline if state.postgres else 0
+    timeline = state.postgres.timeline
     required_timeline = max(
         cluster.timeline, state.restore.timeline if state.restore else 0
     )
@@ -266,16 +264,16 @@ def retake_a_deleted_lease(
 @logged_as("acquiring the free lease, because PostgreSQL runs as a primary")
 @_without_record
 def take_the_free_lease_in_pause(
-    state: Election, now: Instant
+    state: Informed, now: Instant
 ) -> RuleResult[Election] | None:
     """During a pause, acquire a free lease if PostgreSQL runs as a primary.
 
     A primary whose data belongs to another cluster does not acquire it (PAUSE-03,
     PAUSE-06). Neither does a former primary that lacks acknowledged commits.
     """
-    if not state.paused or state.leader is not None or state.lease.asking:
+    if state.leader is not None or state.lease.asking:
         return None
-    if state.phase != "primary" or state.busy is not None or state.shutdown.asked:
+    if state.phase != "primary" or state.busy is not None:
         return None
     if state.has_unobserved_lease or now < state.race.stand_back_until:
         return None
@@ -284,7 +282,7 @@ def take_the_free_lease_in_pause(
     return acquire_lease(state, now)
 
 
-def was_promoted_outside(state: Election, peer: PeerStatus) -> bool:
+def was_promoted_outside(state: Informed, peer: PeerStatus) -> bool:
     """Return True if no leader of the cluster can have started the timeline of `peer`.
 
     This applies if no member reports data loss in the DCS. That alone proves nothing,
@@ -292,7 +290,6 @@ def was_promoted_outside(state: Election, peer: PeerStatus) -> bool:
     must therefore have published its timeline there, and this daemon must have seen the
     leader in `sync` at work, which a daemon that was down since a backup has not.
     """
-    assert state.cluster is not None
     sync, member = state.cluster.sync, state.cluster.member(peer.name)
     if sync is None or sync.leader is None or sync.allows(peer.name):
         return False

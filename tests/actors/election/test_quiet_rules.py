@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from regnal.actors.election import pause, replica
-from regnal.actors.election.rules import RULES
+from regnal.actors.election.rules import RULES, rules_for
 from regnal.actors.election.state import Election
 from regnal.actors.election.substates import PendingReinitialize, PendingRestart
 from regnal.actors.foreign import rules as foreign
@@ -264,7 +264,7 @@ def test_rule_fires(
     ],
 )
 def test_rule_does_not_fire(rule: Rule[Election], given: Election) -> None:
-    assert rule(given, NOW) is None
+    assert rule not in rules_for(given) or rule(given, NOW) is None
 
 
 @pytest.mark.parametrize(
