@@ -717,6 +717,7 @@
 - why: A switchover names the successor in its demotion, which waits for that member's WAL replay.
   actor: election
   records:
+    0ef1748/switchover_ctl/0002: { 290: begin_the_switchover }
     38cfe64/switchover_rest/0002: { 343: begin_the_switchover }
     db97242/switchover_rest/0002: { 280: begin_the_switchover }
     ef7dc73/manual_failover_rest/0001: { 332: begin_the_switchover }
@@ -726,6 +727,48 @@
     (KNOW-12).
   actor: cluster_keeper
   records:
+    0ef1748/dcs_wiped/0002:
+      { 177: keep_what_the_store_says }
+    0ef1748/host_lost/0001:
+      { 92: null, 181: null, 211: null, 390: keep_what_the_store_says, 501: keep_what_the_store_says }
+    0ef1748/host_lost/0002:
+      { 210: keep_what_the_store_says }
+    0ef1748/host_lost/0003:
+      { 114: null, 204: null, 212: null, 398: keep_what_the_store_says, 429: keep_what_the_store_says }
+    0ef1748/manual_failover_in_pause/0001:
+      { 105: null, 209: null, 214: null, 517: keep_what_the_store_says, 531: keep_what_the_store_says }
+    0ef1748/manual_failover_in_pause/0002:
+      { 74: null, 165: null, 180: null, 522: keep_what_the_store_says, 596: keep_what_the_store_says }
+    0ef1748/switchover_ctl/0001:
+      { 101: null, 189: null, 201: null, 278: keep_what_the_store_says, 289: null, 375: keep_what_the_store_says }
+    0ef1748/switchover_ctl/0002:
+      { 178: keep_what_the_store_says, 212: null, 231: null, 357: keep_what_the_store_says, 352: null, 388: keep_what_the_store_says }
+    0ef1748/switchover_ctl/0003:
+      { 76: null, 170: null, 197: null, 272: keep_what_the_store_says, 281: null, 296: keep_what_the_store_says }
+    b26eee5/leader_dcs_refused/0001:
+      { 71: null, 117: keep_what_the_store_says, 170: null, 191: null, 422: keep_what_the_store_says, 455: keep_what_the_store_says, 522: keep_what_the_store_says, 559: null, 577: keep_what_the_store_says }
+    b26eee5/leader_dcs_refused/0002:
+      { 188: keep_what_the_store_says, 208: keep_what_the_store_says }
+    b26eee5/leader_dcs_refused/0003:
+      { 98: null, 130: keep_what_the_store_says, 200: null, 206: null, 430: keep_what_the_store_says, 452: keep_what_the_store_says, 474: keep_what_the_store_says, 478: null, 519: null, 547: keep_what_the_store_says }
+    b26eee5/postmaster_sigkill_failover/0001:
+      { 190: keep_what_the_store_says, 212: keep_what_the_store_says, 246: null, 265: null, 324: null, 403: keep_what_the_store_says, 430: keep_what_the_store_says, 448: keep_what_the_store_says }
+    b26eee5/postmaster_sigkill_failover/0002:
+      { 90: null, 128: keep_what_the_store_says, 209: null, 222: null, 273: null, 326: keep_what_the_store_says, 356: keep_what_the_store_says, 438: keep_what_the_store_says }
+    b26eee5/postmaster_sigkill_failover/0003:
+      { 98: keep_what_the_store_says, 125: keep_what_the_store_says, 168: null, 213: null, 268: null, 307: keep_what_the_store_says, 326: keep_what_the_store_says, 336: keep_what_the_store_says }
+    b26eee5/pre_promote_refuses/0001:
+      { 104: null, 125: keep_what_the_store_says, 160: null, 199: null, 382: keep_what_the_store_says, 412: keep_what_the_store_says, 488: keep_what_the_store_says, 505: keep_what_the_store_says, 527: keep_what_the_store_says, 550: keep_what_the_store_says, 582: keep_what_the_store_says, 614: keep_what_the_store_says, 691: keep_what_the_store_says, 711: keep_what_the_store_says, 731: keep_what_the_store_says, 757: keep_what_the_store_says, 780: keep_what_the_store_says, 815: keep_what_the_store_says, 891: keep_what_the_store_says, 922: keep_what_the_store_says, 942: keep_what_the_store_says, 965: keep_what_the_store_says, 987: keep_what_the_store_says, 1012: keep_what_the_store_says, 1086: keep_what_the_store_says }
+    b26eee5/pre_promote_refuses/0002:
+      { 170: keep_what_the_store_says, 187: keep_what_the_store_says }
+    b26eee5/pre_promote_refuses/0003:
+      { 104: null, 117: keep_what_the_store_says, 181: null, 191: null, 369: keep_what_the_store_says, 385: keep_what_the_store_says, 416: keep_what_the_store_says, 459: keep_what_the_store_says, 482: keep_what_the_store_says, 560: keep_what_the_store_says, 588: keep_what_the_store_says, 608: keep_what_the_store_says, 631: keep_what_the_store_says, 662: keep_what_the_store_says, 684: keep_what_the_store_says, 762: keep_what_the_store_says, 784: keep_what_the_store_says, 806: keep_what_the_store_says, 829: keep_what_the_store_says, 866: keep_what_the_store_says, 901: keep_what_the_store_says, 980: keep_what_the_store_says, 991: keep_what_the_store_says, 1007: keep_what_the_store_says, 1036: keep_what_the_store_says }
+    b26eee5/switchover_rest/0001:
+      { 119: null, 129: keep_what_the_store_says, 187: null, 209: null, 295: keep_what_the_store_says, 304: null, 340: keep_what_the_store_says, 394: keep_what_the_store_says, 426: null, 443: null, 485: keep_what_the_store_says }
+    b26eee5/switchover_rest/0002:
+      { 208: keep_what_the_store_says, 217: keep_what_the_store_says, 237: null, 246: null, 376: keep_what_the_store_says, 389: null, 414: keep_what_the_store_says, 422: keep_what_the_store_says, 426: null, 443: null, 499: null, 526: keep_what_the_store_says }
+    b26eee5/switchover_rest/0003:
+      { 125: null, 135: keep_what_the_store_says, 211: null, 215: null, 291: keep_what_the_store_says, 299: null, 317: keep_what_the_store_says, 327: keep_what_the_store_says, 358: null, 374: null, 397: keep_what_the_store_says }
     38cfe64/dcs_wiped/0001:
       { 92: keep_what_the_store_says, 101: keep_what_the_store_says }
     38cfe64/dcs_wiped/0002:

@@ -60,6 +60,30 @@ journals:
   38cfe64/switchover_rest/0001: {steps: 188, states: 12}
   38cfe64/switchover_rest/0002: {steps: 222, states: 12}
   38cfe64/switchover_rest/0003: {steps: 175, states: 12}
+  0ef1748/dcs_wiped/0001: {steps: 147, states: 12}
+  0ef1748/dcs_wiped/0002: {steps: 171, states: 12}
+  0ef1748/dcs_wiped/0003: {steps: 142, states: 12}
+  0ef1748/host_lost/0001: {steps: 206, states: 12}
+  0ef1748/host_lost/0002: {steps: 115, states: 12}
+  0ef1748/host_lost/0003: {steps: 202, states: 12}
+  0ef1748/manual_failover_in_pause/0001: {steps: 237, states: 12}
+  0ef1748/manual_failover_in_pause/0002: {steps: 260, states: 12}
+  0ef1748/manual_failover_in_pause/0003: {steps: 153, states: 12}
+  0ef1748/switchover_ctl/0001: {steps: 181, states: 12}
+  0ef1748/switchover_ctl/0002: {steps: 200, states: 12}
+  0ef1748/switchover_ctl/0003: {steps: 156, states: 12}
+  b26eee5/leader_dcs_refused/0001: {steps: 252, states: 12}
+  b26eee5/leader_dcs_refused/0002: {steps: 241, states: 12}
+  b26eee5/leader_dcs_refused/0003: {steps: 238, states: 12}
+  b26eee5/postmaster_sigkill_failover/0001: {steps: 196, states: 12}
+  b26eee5/postmaster_sigkill_failover/0002: {steps: 194, states: 12}
+  b26eee5/postmaster_sigkill_failover/0003: {steps: 163, states: 12}
+  b26eee5/pre_promote_refuses/0001: {steps: 456, states: 12}
+  b26eee5/pre_promote_refuses/0002: {steps: 102, states: 12}
+  b26eee5/pre_promote_refuses/0003: {steps: 438, states: 12}
+  b26eee5/switchover_rest/0001: {steps: 205, states: 12}
+  b26eee5/switchover_rest/0002: {steps: 220, states: 12}
+  b26eee5/switchover_rest/0003: {steps: 170, states: 12}
 causes:
   db97242/daemon_frozen_and_thawed: daemon_frozen
   db97242/disk_full_data: disk_full
@@ -78,3 +102,11 @@ causes:
   38cfe64/host_lost_and_back: host_lost
   38cfe64/leader_isolated_healed: leader_cut_off_from_dcs
   38cfe64/switchover_rest: switchover
+  0ef1748/dcs_wiped: dcs_key_deleted
+  0ef1748/host_lost: host_lost
+  0ef1748/manual_failover_in_pause: manual_failover
+  0ef1748/switchover_ctl: switchover
+  b26eee5/leader_dcs_refused: leader_cut_off_from_dcs
+  b26eee5/postmaster_sigkill_failover: postgres_killed
+  b26eee5/pre_promote_refuses: pre_promote_refused
+  b26eee5/switchover_rest: switchover
