@@ -1,6 +1,6 @@
 """The election's rules for each situation of a member. They follow the common rules.
 
-What a table does not list cannot happen in its situation, so a rule does not repeat the
+No other rule can fire in a situation, so a rule does not repeat the
 conditions that all of its tables imply. Two tables list their common entries in the same order.
 """
 
@@ -281,7 +281,7 @@ NO_DATA = Table(
 
 OPERATION = Table(
     "operation",
-    "PostgreSQL is being started, stopped, promoted, cloned or rewound",
+    "anything else, such as a start, stop, promotion, clone or rewind",
     (
         promotion.take_a_promotion_for_done,
         promotion.release_after_a_failed_promotion,

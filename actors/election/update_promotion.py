@@ -45,7 +45,9 @@ _NO_ATTEMPT = Promotion()
 
 
 def _has_attempt_ended(before: Election, state: Election, message: Message) -> bool:
-    """Return True once the evidence has been used for a promotion, or its lease is gone."""
+    """Return True once the evidence has been used for a promotion, the lease has been released,
+    handed over or refused, or another member leads.
+    """
     if before.busy == "become_primary":
         return True
     match message:

@@ -7,6 +7,7 @@ Both are generated from the code that the daemon runs, so they cannot be out of 
 import inspect
 import json
 from collections.abc import Sequence
+from itertools import count
 
 import click
 
@@ -63,7 +64,7 @@ def rules_command(situation: str | None, form: str) -> None:
         ]
         click.echo(json.dumps(rows, indent=2))
     elif form == MERMAID:
-        click.echo("\n".join(_rules_as_mermaid(rules)))
+        click.echo("\n".join(_tables_as_mermaid(tables)))
     else:
         click.echo("\n".join(_tables_as_text(tables, is_complete=not situation)))
 
@@ -104,7 +105,7 @@ def _tables_as_text(tables: Sequence[Table], *, is_complete: bool) -> list[str]:
     if not is_complete:
         return [
             *lines,
-            "Without a situation, this command also lists the rules in parentheses.",
+            "Run `regnal rules` to see the groups in parentheses.",
         ]
     names = ", ".join(sorted(rule.__name__ for rule in RULES_BEFORE_INITIAL_STATE))
     return [
@@ -122,13 +123,19 @@ def _row(entry: ElectionRule | Sublist) -> tuple[str, str]:
     return entry.__name__, _rule_summary(entry)
 
 
-def _rules_as_mermaid(rules: Sequence[ElectionRule]) -> list[str]:
-    lines = ["flowchart TD"]
-    for number, rule in enumerate(rules, 1):
-        lines.append(f'  r{number}{{"{rule.__name__}?"}}')
-        lines.append(f'  r{number} -- yes --> d{number}["decides"]')
-        if number < len(rules):
-            lines.append(f"  r{number} -- no --> r{number + 1}")
+def _tables_as_mermaid(tables: Sequence[Table]) -> list[str]:
+    """Return the chain of the first table, which branches into those of the others."""
+    lines, ends = ["flowchart TD"], []
+    numbers = count(1)
+    for table in tables:
+        arrow = f"r{ends[0]} -- {table.name} -->" if ends else ""
+        for rule, number in zip(table.rules, numbers, strict=False):
+            lines.append(f'  r{number}{{"{rule.__name__}?"}}')
+            lines.append(f'  r{number} -- yes --> d{number}["decides"]')
+            if arrow:
+                lines.append(f"  {arrow} r{number}")
+            arrow = f"r{number} -- no -->"
+        ends.append(number)
     return lines
 
 

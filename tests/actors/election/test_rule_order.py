@@ -10,6 +10,8 @@ from typing import NamedTuple
 import pytest
 
 from regnal.actors.election import rules
+from regnal.actors.election.common_rules import COMMON
+from regnal.actors.election.situations import PAUSED, SITUATIONS
 
 
 class Precedence(NamedTuple):
@@ -253,12 +255,6 @@ PRECEDENCES = (
         ),
     ),
     *before(
-        ("start_the_primary_again", "follow_the_leader"),
-        keep_hands_off_in_pause=(
-            "The daemon would start or reconfigure PostgreSQL during maintenance."
-        ),
-    ),
-    *before(
         ("begin_the_switchover",),
         drop_a_stale_schedule="A long overdue switchover would stop the primary.",
         probe_before_the_switchover=(
@@ -304,12 +300,47 @@ PRECEDENCES = (
 )
 
 
+NOT_NEEDED = {
+    # The administrator has chosen the candidate, and no guard is armed.
+    "paused": {
+        "leave_the_lease_to_a_primary_without_a_store",
+        "release_without_fencing",
+        "wait_for_the_voters_to_detach",
+        "release_the_lease_if_the_voters_do_not_detach",
+        "leave_a_lease_without_space_for_the_promotion",
+        "wait_for_the_first_standbys",
+        "wait_for_postgres_before_the_claim",
+    },
+    # It applies only to a stopped server that has data.
+    "standby-with-lease": {"take_a_promotion_for_done"},
+    "no-data": {"take_a_promotion_for_done"},
+}
+"""For each situation, the earlier rules of pairs that its table omits deliberately."""
+
+
+def names_in(table):
+    return [rule.__name__ for rule in (*COMMON.rules, *table.rules)]
+
+
 @pytest.mark.parametrize(
     "pair", PRECEDENCES, ids=lambda pair: f"{pair.earlier}-{pair.later}"
 )
-def test_safety_rule_precedes_the_rule_that_it_restricts(pair: Precedence) -> None:
-    names = [rule.__name__ for rule in rules.RULES]
-    assert names.index(pair.earlier) < names.index(pair.later), pair.reason
+def test_safety_rule_precedes_the_rule_that_it_restricts_in_every_table(pair):
+    tables = [
+        table
+        for table in SITUATIONS
+        if pair.later in names_in(table)
+        and pair.earlier not in NOT_NEEDED.get(table.name, ())
+    ]
+    assert tables
+    for table in tables:
+        names = names_in(table)
+        earlier = names[: names.index(pair.later)]
+        assert pair.earlier in earlier, f"{table.name}: {pair.reason}"
+
+
+def test_postgres_is_neither_restarted_nor_redirected_during_a_pause():
+    assert not {"start_the_primary_again", "follow_the_leader"} & {*names_in(PAUSED)}
 
 
 def test_rules_used_at_startup_keep_their_relative_order() -> None:
