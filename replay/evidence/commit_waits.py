@@ -96,7 +96,8 @@ def measure_wait_after_restart(evidence: Evidence, interval: WriteInterval) -> S
         return 0.0
     stall = evidence.first(since, run.last, StallNoticed, member=leader)
     seen_until = stall.timestamp - stall.content.missing if stall else run.last
-    until = _find_end_of_reconnection(evidence, leader, since)
+    changes = _list_blocking(evidence, leader, since)
+    until = next((at for at, is_blocked in changes if not is_blocked), inf)
     if interval.end_evidence in ("observed", "silent"):
         until = min(until, interval.until)
     if until <= seen_until:
@@ -104,10 +105,35 @@ def measure_wait_after_restart(evidence: Evidence, interval: WriteInterval) -> S
     return inf if seen_until > since + OBSERVATION_DELAY else 0.0
 
 
-def _find_end_of_reconnection(
+def find_start_of_final_wait(
+    evidence: Evidence, interval: WriteInterval
+) -> Timestamp | None:
+    """Return since when commits had waited for a standby at the interval's end, or None."""
+    leader, end = interval.member, interval.until
+    if not evidence.covers(leader, end) or evidence.histories[leader].is_observed:
+        return None
+    waits = (
+        *_find_waits_without_standby(evidence),
+        *_find_waits_for_unresponsive(evidence),
+    )
+    starts = [
+        one.since
+        for one in waits
+        if one.leader == leader and one.since < end <= one.until + CONFIRMATION_DELAY
+    ]
+    changes = [
+        one for one in _list_blocking(evidence, leader, interval.since) if one[0] < end
+    ]
+    # The first run of changes can be a standby that the daemon has yet to see.
+    runs = [list(run) for _, run in groupby(changes, lambda one: one[1])][1:]
+    starts += [run[0][0] for run in runs[-1:] if run[0][1]]
+    return max(min(starts), interval.since) if starts else None
+
+
+def _list_blocking(
     evidence: Evidence, leader: MemberName, since: Timestamp
-) -> Timestamp:
-    """Return when no missing standby blocked commits any longer, or infinity."""
+) -> Iterator[tuple[Timestamp, bool]]:
+    """Yield, for `since` and each later change, whether a disconnected standby blocked commits."""
     history, timestamp = evidence.histories[leader], evidence.clocks.to_timestamp
     values = {timestamp(one.when): one.value for one in history.standby_names}
     streams = {timestamp(when): names for when, names in history.streaming}
@@ -117,9 +143,7 @@ def _find_end_of_reconnection(
         if at < since:
             continue
         missing = set(_names_in(value)) - streaming - {PLACEHOLDER, "*"}
-        if not _find_blocking_standbys(value, missing):
-            return at
-    return inf
+        yield at, bool(_find_blocking_standbys(value, missing))
 
 
 def _names_in(value: str) -> tuple[str, ...]:

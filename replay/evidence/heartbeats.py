@@ -40,7 +40,11 @@ def find_final_heartbeat(evidence: Evidence, term: LeadershipTerm) -> Timestamp 
     if beat is None or was_taken_over_in_silence(evidence, beat, until):
         return beat
     status = evidence.last_status(term.holder, until)
-    has_published = status is not None and status.timestamp > beat + PUBLISH_TOLERANCE
+    has_published = (
+        status is not None
+        and status.timestamp > beat + PUBLISH_TOLERANCE
+        and status.role != "uninitialized"
+    )
     is_back = has_published or evidence.first(beat, until, LeaderHeardAgain)
     return None if is_back or _was_heard_to_its_end(evidence, beat, until) else beat
 

@@ -25,7 +25,7 @@ from regnal.replay.evidence.evidence import (
     StateSpan,
     Timestamp,
 )
-from regnal.replay.evidence.heartbeats import find_last_heartbeat
+from regnal.replay.evidence.heartbeats import PUBLISH_TOLERANCE, find_last_heartbeat
 from regnal.replay.evidence.inferred_terms import (
     KEY_EXPIRY_TOLERANCE,
     find_late_wal,
@@ -198,7 +198,11 @@ def _infer_end_of_term(
         return
     if evidence.state(term.holder, "postgres", run.last) == "primary":
         return
-    before, since = evidence.last_status(term.holder, run.last), run.last
+    # A status that was sent just before the last record is seen after it.
+    before, since = (
+        evidence.last_status(term.holder, run.last),
+        run.last + PUBLISH_TOLERANCE,
+    )
     statuses = evidence.published.get(term.holder, ())
     if evidence.state(term.holder, "store", run.last) != "reachable":
         # The first status that others read after a DCS outage can be from before it.

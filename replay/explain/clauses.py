@@ -1,5 +1,6 @@
 """The clauses of an incident's one-sentence summary that all sources share."""
 
+import math
 import re
 from collections.abc import Iterable
 
@@ -69,7 +70,11 @@ def describe_duration(outage: Outage, state: str = "writes were unavailable") ->
 
 def describe_caveats(outage: Outage, former: MemberName) -> str:
     """Return the clauses that must follow the outage's duration wherever it is stated."""
-    text = ", not counting the promotion" if outage.excludes_promotion else ""
+    text = (
+        "" if outage.longest is None else f", and at most {math.ceil(outage.longest)} s"
+    )
+    if outage.excludes_promotion:
+        text += ", not counting the promotion"
     if outage.excludes_shutdown:
         text += (
             f", not counting the time for which {former} may have been shutting down"
@@ -79,6 +84,8 @@ def describe_caveats(outage: Outage, former: MemberName) -> str:
     if outage.stalled_since is not None:
         earlier = outage.since - outage.stalled_since
         text += f", and for {earlier:.0f} s before that if PostgreSQL was frozen too"
+    if outage.prior_wait is not None:
+        text += f", after commits had waited {outage.prior_wait:.0f} s or more for a standby"
     if outage.is_unconfirmed:
         text += f", unless {former} kept running as a primary without the leader key"
     return text

@@ -1,6 +1,7 @@
 """Measure the duration of a write outage and divide it into phases."""
 
 import math
+from itertools import pairwise
 from typing import Literal
 
 from regnal.messages.availability import report_delay
@@ -18,6 +19,8 @@ from regnal.messages.postgres import (
 )
 from regnal.messages.takeover import LeaderEnded, LeaderFellSilent
 from regnal.replay.evidence.commit_waits import (
+    MIN_REPORTED_WAIT,
+    find_start_of_final_wait,
     measure_wait_after_promotion,
     measure_wait_after_restart,
 )
@@ -26,6 +29,7 @@ from regnal.replay.evidence.evidence import Timestamp
 from regnal.replay.evidence.history_postgres import SHUTDOWN_DETECTION_TIME
 from regnal.replay.explain.outage_bounds import (
     KnownStop,
+    find_earliest_stop,
     find_known_end,
     find_known_stop,
     find_possible_joint_stall,
@@ -100,6 +104,11 @@ def measure_outage(context: OutageContext) -> Outage:
     if certainty == "at_least":
         since, evidence = find_known_stop(context)
         known_end = find_known_end(context)
+    earliest = find_earliest_stop(context) if certainty == "at_least" else None
+    if earliest is not None and earliest == context.final_heartbeat:
+        # The leader confirms no commit for long after it, so this bound is the close one.
+        since, evidence, earliest = earliest, "last_beat", None
+        certainty, known_end = "at_most", context.end
     is_announced, is_smart = (
         is_dated_by_announcement(context),
         context.is_smart_shutdown,
@@ -123,11 +132,11 @@ def measure_outage(context: OutageContext) -> Outage:
     is_polled = crash is not None and certainty == "measured"
     # A hang begins at some time between two probes.
     is_polled |= evidence == "silent" and not context.is_observed
-    # Without its journal, another member's promotion is known only approximately.
+    # Without its journal, the start of the next primary is known only approximately.
     successor = context.outage.successor
     is_end_inferred = (
         certainty != "at_most"
-        and successor not in (None, context.member)
+        and successor is not None
         and not context.evidence.covers(successor or "", context.end)
     )
     seconds = max(MIN_DURATION, known_end - since)
@@ -147,6 +156,7 @@ def measure_outage(context: OutageContext) -> Outage:
         until=until,
         seconds=seconds,
         certainty=certainty,
+        longest=None if earliest is None else context.end - earliest,
         how=f"from: {start}; to: {end}",
         is_approximate=is_announced or is_polled or is_end_inferred,
         excludes_shutdown=evidence == "standbys"
@@ -154,6 +164,7 @@ def measure_outage(context: OutageContext) -> Outage:
         and is_restart_seen_in_dcs(context)
         and (reason is None or reason.signal is None),
         excludes_open_sessions=evidence == "silent" and not _was_hang_complete(context),
+        prior_wait=_measure_prior_wait(context, since),
         commit_wait=None if is_waiting else wait,
         commits_still_wait=is_waiting,
         stalled_since=find_possible_joint_stall(context)
@@ -187,6 +198,11 @@ def _was_hang_complete(context: OutageContext) -> bool:
         one.state == "complete" and context.writes_ended <= one.since <= context.end
         for one in spans
     )
+
+
+def _measure_prior_wait(context: OutageContext, until: Timestamp) -> Seconds | None:
+    since = find_start_of_final_wait(context.evidence, context.outage.before)
+    return None if since is None or until - since < MIN_REPORTED_WAIT else until - since
 
 
 def _measure_commit_wait(context: OutageContext) -> Seconds | None:
@@ -226,7 +242,8 @@ def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
         or context.outage.is_overlap
     ):
         return ()
-    started, end = context.writes_ended, context.end
+    started = min(context.writes_ended, measure_outage(context).since)
+    end = context.end
     noticed = min(max(_find_detection_time(context), started), end)
     among = " with a journal" if context.outage.unrecorded else ""
     what = "reacted" if context.outage.upgrade else "detected the failure"
@@ -265,9 +282,7 @@ def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
             "until PostgreSQL accepted writes again, under the same lease",
         )
     if (streaming_at := _find_streaming_time(context)) is not None:
-        what = "until a standby streamed again, so that commits can be replicated"
-        if context.outage.unrecorded:
-            what = "until a standby with a journal streamed again"
+        what = "until the leader saw a standby stream, so that commits were replicated"
         ends["clients_back"] = streaming_at, what
     # If both primaries overlapped briefly, the next one's start precedes the end of writes.
     return build_phases(min(started, end), ends)
@@ -330,16 +345,25 @@ def _describe_decision_phase(
 
 
 def _find_streaming_time(context: OutageContext) -> Timestamp | None:
-    """Return when the first standby streamed again after writes resumed, or None."""
-    ended = context.outage.ended
-    if ended is None:
+    """Return when the new primary first saw a standby stream, or None if its journal lacks that.
+
+    A standby's own journal does not show from which server it streams.
+    """
+    evidence, after = context.evidence, context.outage.after
+    history = evidence.histories.get(after.member) if after else None
+    if after is None or history is None:
         return None
-    streams = [
-        span.since
-        for member in context.evidence.members
-        if member != context.outage.successor
-        for span in context.evidence.spans_of(member, "replication")
-        if span.state == "streaming"
-        and ended - 1 <= span.since <= context.outage.recovered + 1
+    # A standby can have connected before the promotion.
+    changes = [
+        (evidence.clocks.to_timestamp(at), names) for at, names in history.streaming
     ]
-    return min(streams, default=None)
+    return next(
+        (
+            max(since, after.since)
+            for (since, names), (until, _) in pairwise(
+                [*changes, (math.inf, frozenset())]
+            )
+            if names and until > after.since and since <= after.until
+        ),
+        None,
+    )

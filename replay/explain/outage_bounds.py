@@ -25,6 +25,7 @@ from regnal.replay.evidence.inferred_terms import (
     find_final_stream_end,
     find_late_wal,
     find_stopping_time,
+    infer_write_intervals,
 )
 from regnal.replay.evidence.outages import RELATED_WINDOW
 from regnal.replay.evidence.polled_roles import list_polled_roles, list_probed_roles
@@ -192,6 +193,24 @@ def find_known_stop(context: OutageContext) -> KnownStop:
         ):
             return KnownStop(stopping, "observed")
     return stop
+
+
+def find_earliest_stop(context: OutageContext) -> Timestamp | None:
+    """Return the start of an upper bound that the other members' journals give, or None.
+
+    The leader's own journal must not make the answer worse than it would be without it.
+    """
+    term, outage = context.outage.term, context.outage
+    if term is None or outage.successor in (None, context.member):
+        return None
+    intervals = list(infer_write_intervals(context.evidence, term))
+    if not intervals or intervals[-1].end_evidence != "last_sign":
+        return None
+    earliest = intervals[-1].until
+    is_earlier = outage.before.since < earliest < context.writes_ended
+    return (
+        earliest if is_earlier and outage.before.end_evidence != "last_sign" else None
+    )
 
 
 def _find_probed_stop(context: OutageContext, since: Timestamp) -> Timestamp | None:
@@ -473,4 +492,4 @@ def _is_cut_off(context: OutageContext) -> bool:
             True  # Its commits may have waited since the standbys stopped responding.
         )
     others = [context.has_lost_dcs(member) for member in context.others]
-    return context.ended_without_lease and False in others
+    return context.ended_without_lease and (False in others or True not in others)

@@ -120,6 +120,9 @@ class Outage(ReportPart):
     how: str
     """A description of the evidence for the start and the end of the outage."""
 
+    longest: Seconds | None = None
+    """An upper bound in addition to the lower bound `seconds`, or None if there is none."""
+
     is_approximate: bool = False
     """True if the start or the end is from a log that has only whole seconds, or if only
     polling shows both.
@@ -141,6 +144,11 @@ class Outage(ReportPart):
     is_unconfirmed: bool = False
     """True if only a free leader key indicates the outage. The former primary may have
     kept accepting writes without the key.
+    """
+
+    prior_wait: Seconds | None = None
+    """Time before `since` for which commits had already waited for a synchronous standby. None if
+    that was brief or is not known.
     """
 
     commit_wait: Seconds | None = None

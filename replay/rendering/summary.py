@@ -150,9 +150,7 @@ def _describe_phase(phase: Phase, report: Story) -> str:
     if phase.code == "decision" and report.leader == report.former:
         return "until the promotion began"  # The member may have kept its lease.
     text = PHASES[phase.code]
-    # A member without a journal may have been the first.
-    is_bound = lacks_a_journal(report)
-    if phase.code == "clients_back" and is_bound:
+    if phase.code == "clients_back":
         return f"at most, {text}"
     if phase.code in ("startup", "promotion") and report.outage is not None:
         is_bound = phase.what.endswith(POLLED) or report.outage.certainty == "at_most"
@@ -161,6 +159,8 @@ def _describe_phase(phase: Phase, report: Story) -> str:
         return text
     if report.verdict.root in REQUESTED_CAUSES:
         text = "until a member reacted"
+    # A member without a journal may have been the first.
+    is_bound = lacks_a_journal(report)
     if report.outage is not None:
         is_bound = (
             report.outage.certainty == "at_most"

@@ -46,7 +46,9 @@ def _drill(
         def leave() -> None:
             if not uses_snapshot:
                 cluster.kill_host(name)
-            if server.exists and server.saved_view is not None:
+            # Data that an upgrade has made obsolete never lead.
+            is_usable = server.exists and not cluster.upgrades.is_obsolete(name)
+            if is_usable and server.saved_view is not None:
                 keys = copy_keys(cluster.dcs.keys)
                 disks.append(_run_drill(cluster, server.take_snapshot(), keys))
 

@@ -15,6 +15,7 @@ from regnal.replay.simulation.member import SimulatedMember
 from regnal.replay.simulation.network import Network
 from regnal.replay.simulation.postgres import SimulatedPostgres
 from regnal.replay.simulation.scheduler import Scheduler
+from regnal.replay.simulation.upgrade_invariants import UpgradeHistory
 from regnal.replay.simulation.upgrade_operator import UpgradeOperator
 
 ADMINISTRATOR = Caller(address="192.0.2.1", username="ann", user_agent="simulation")
@@ -27,6 +28,7 @@ class FaultTarget(Protocol):
     network: Network
     dcs: SimulatedDCS
     clients: Clients
+    upgrades: UpgradeHistory
     upgrade_operator: UpgradeOperator
     limits: LimitWatch
     commits: CommitWatch

@@ -11,7 +11,7 @@ from datetime import datetime
 from regnal.journal.reader import JournalRecord, scan
 from regnal.replay.explain.investigation import Investigation
 from tests.oracle.agreement import compare_lists
-from tests.oracle.checks import TOLERANCE
+from tests.oracle.durations import TOLERANCE
 from tests.oracle.truth import Period
 
 

@@ -3,45 +3,13 @@
 from random import Random
 from typing import NamedTuple
 
-from regnal.replay.simulation.faults import KINDS, Fault, sort_faults
+from regnal.replay.simulation.faults import KINDS, Fault, parse_fault, sort_faults
 from regnal.replay.simulation.run import SETUP_TIME, RunSpec
+from tests.oracle.faults import AMOUNTS, AMOUNTS_BY_KIND, COMMON, DURATIONS_BY_KIND
 
 NAMES = ("pg1", "pg2", "pg3")
 
-STALLED = {"daemon_frozen", "daemon_stalled", "fenced_by_guard"}
-CUT_OFF = {"leader_cut_off_from_dcs", "member_cut_off_from_dcs"}
-NOT_HEARD = {"leader_not_heard", "leader_cut_off_from_members", "fenced_by_guard"}
-
-TRUE_CAUSES = {
-    "kill_host": {"host_lost"},
-    "suspend_host": STALLED,
-    "kill_daemon": {"daemon_killed", "fenced_by_guard"},
-    "freeze_daemon": STALLED,
-    "kill_postgres": {"postgres_killed", "postgres_crashed"},
-    "kill_backend": {"backend_crashed"},
-    "freeze_postgres": {"postgres_frozen", "start_failed_after_crash"},
-    "stop_postgres": {"postgres_stopped_by_hand"},
-    "cut_from_store": CUT_OFF,
-    "cut_from_peers": NOT_HEARD,
-    "cut_off": CUT_OFF | NOT_HEARD,
-    "store_down": {"dcs_down"},
-    "delete_leader_key": {"dcs_key_deleted"},
-    "restart_postgres": {"restart_requested"},
-    "stop_daemon": {"leader_shut_down"},
-    "switchover": {"switchover"},
-    "pause": {"paused"},
-}
-"""The kinds of faults and of operator actions, with the causes that are true of each."""
-
-CONSEQUENCES = {"standby_silent", "replica_failed", "no_eligible_candidate"}
-"""The causes of minor incidents that state an observation, which any fault can lead to."""
-
-CAUSES_OF = {
-    "daemon_interrupted": {"host_lost", "daemon_killed"},
-    "stall": STALLED,
-    "store_outage": {"dcs_down", *CUT_OFF},
-}
-"""The causes that name each kind of `LastingFault`."""
+SITES = {"pg1": {"site": "east"}, "pg2": {"site": "east"}, "pg3": {"site": "west"}}
 
 TAKEOVER = {
     "synchronous_mode": "quorum",
@@ -57,30 +25,65 @@ MODES = (
 )
 
 
-def draw_run(seed):
+def draw_run(seed, most=3):
+    """Draw a run with at most that many faults. Nine in ten have one or two."""
     random = Random(seed)
+    count = min(most, random.choices((1, 2, 3), (4, 5, 1))[0])
+    kinds = [random.choice(list(KINDS))]
+    for _ in range(count - 1):
+        kinds.append(random.choice(COMMON if random.random() < 0.8 else list(KINDS)))
+    if random.random() < 0.3:
+        kinds[0] = random.choice(COMMON)
+    if random.random() < 0.3:
+        kinds.reverse()
     at, faults = SETUP_TIME + random.uniform(0, 10), []
-    for _ in range(random.randint(1, 3)):
-        kind = random.choice(["kill_host", *TRUE_CAUSES])
-        target = random.choice(["@primary", "@primary", "@primary", "@standby"])
-        targets = ("@standby" if kind == "switchover" else target,)
-        duration = round(random.uniform(3, 50), 1) if KINDS[kind].lasts else 0.0
-        # Deleting the key of a leader that cannot react is unsafe (docs/safety.md). The
-        # simulator omits such a deletion, but only if the other fault comes first.
-        if kind == "delete_leader_key" and any(
-            one.at == round(at, 1) and one.kind in {"freeze_daemon", "kill_daemon"}
-            for one in faults
-        ):
-            at += 0.1
-        faults.append(
-            Fault(round(at, 1), kind, targets[: KINDS[kind].targets], duration)
-        )
-        at += random.choice([0, random.uniform(0, duration or 5)])
-        at += 0.5 if kind == "delete_leader_key" else 0
-    kinds = {one.kind for one in faults}
-    if "cut_from_store" in kinds and kinds & {"freeze_daemon", "kill_daemon"}:
-        faults = [one for one in faults if one.kind != "delete_leader_key"]
-    return RunSpec(NAMES, seed, sort_faults(faults), random.choice(MODES))
+    for kind in kinds:
+        if kind in ("undo_upgrade", "finish_upgrade"):
+            faults.append(Fault(round(at, 1), "upgrade", amount=1))
+            at += 40
+        faults.append(draw_fault(random, kind, round(at, 1)))
+        at += random.choice([0, random.uniform(0, faults[-1].duration or 5)])
+    return build_run(seed, random.randrange(len(MODES)), faults)
+
+
+def draw_fault(random, kind, at):
+    spec = KINDS[kind]
+    targets = random.choice([("@primary", "@standby")] * 3 + [("@standby", "@primary")])
+    if kind in ("switchover", "failover", "reinitialize") or kind.startswith("drill"):
+        targets = ("@standby",)
+    duration = (
+        round(random.uniform(*DURATIONS_BY_KIND.get(kind, (3, 50))), 1)
+        if spec.lasts
+        else 0.0
+    )
+    amount = 0.0
+    if kind == "upgrade":
+        amount = random.randrange(2)
+    elif spec.amount:
+        limits = AMOUNTS_BY_KIND.get(kind) or AMOUNTS[spec.amount]
+        amount = round(random.uniform(*limits), 2)
+    return Fault(at, kind, targets[: spec.targets], duration, amount)
+
+
+def build_run(seed, mode, faults):
+    """The members get sites if a fault strikes one."""
+    if not any(one.kind.endswith("_site") for one in faults):
+        return RunSpec(NAMES, seed, sort_faults(faults), MODES[mode])
+    sites = {"synchronous_cross_site": "prefer_remote"} if MODES[mode] else {}
+    return RunSpec(NAMES, seed, sort_faults(faults), MODES[mode] | sites, SITES)
+
+
+def format_run(run):
+    """Return the run as a line of `failed.txt`."""
+    mode = max(n for n, one in enumerate(MODES) if one.items() <= run.settings.items())
+    return f"{run.seed} {mode} {'; '.join(map(str, run.schedule))}"
+
+
+def parse_run(line):
+    seed, mode, faults = line.split(maxsplit=2)
+    return build_run(
+        int(seed), int(mode), [parse_fault(one) for one in faults.split(";")]
+    )
 
 
 class View(NamedTuple):
@@ -89,6 +92,11 @@ class View(NamedTuple):
     name: str
     members: tuple[str, ...]
     until: float
+
+    def __str__(self):
+        return (
+            f"the view {self.name!r} ({', '.join(self.members)} until {self.until:.1f})"
+        )
 
 
 def draw_views(seed, truth):

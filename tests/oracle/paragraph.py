@@ -1,0 +1,100 @@
+"""Read the first paragraph of a rendered report, as a user would."""
+
+import re
+from math import inf
+from typing import NamedTuple
+
+from regnal.replay.rendering.text import render_text
+
+
+class Bounds(NamedTuple):
+    least: float
+    most: float
+
+
+class Paragraph(NamedTuple):
+    """What the paragraph states. None means that it says nothing of that."""
+
+    text: str
+    blamed: str | None
+    successor: str | None
+    """The member that leads afterward, or "" if the paragraph says that none does."""
+
+    seconds: Bounds | None
+    """The duration of the outage, with the precision that its wording claims."""
+
+    prior_wait: float
+    """The shortest time for which commits had waited before it."""
+
+    wait: float | None
+    """The longest time for which commits then waited."""
+
+    lost: Bounds
+    """The number of lost transactions."""
+
+    acknowledged: Bounds
+    """The number of those that had been acknowledged."""
+
+
+UNKNOWN = Bounds(0, inf)
+
+
+def read_paragraph(report):
+    text = " ".join(render_text(report, width=200).split("\n\n")[1].split())
+    blamed = re.search(r"pg\d", re.split(r"[;(]", text)[0])
+    successor = re.search(
+        r"(pg\d) (?:took over|resumed as primary)|no member (?:took|was left)", text
+    )
+    wait = re.search(r"commits then waited (?:up to ([\d.]+) s)?", text)
+    prior = re.search(r"after commits had waited (\d+) s or more", text)
+    return Paragraph(
+        text,
+        blamed and blamed[0],
+        successor and (successor[1] or ""),
+        read_duration(text),
+        float(prior[1]) if prior else 0,
+        wait and float(wait[1] or inf),
+        *read_loss(text),
+    )
+
+
+def read_duration(text):
+    found = re.search(
+        r"writes were unavailable for (?:an unknown time|(at most |at least |about )?"
+        r"(?:([\d.]+) s|a second)( or less| or more)?)([^;]*)",
+        text,
+    )
+    if found is None:
+        return None
+    if "an unknown time" in found[0]:
+        return UNKNOWN
+    seconds, rounding = float(found[2] or 1), float(found[1] == "about ")
+    least, most = seconds - rounding, seconds + rounding
+    if (
+        found[1] == "at most "
+        or found[3] == " or less"
+        or "except possibly" in found[4]
+    ):
+        least = 0
+    if found[1] == "at least " or found[3] == " or more" or "not counting" in found[4]:
+        most = inf
+    if longest := re.match(r", and at most (\d+) s", found[4]):
+        most = float(longest[1])
+    return Bounds(least, most)
+
+
+def read_loss(text):
+    if re.search("nothing was lost|no transaction was lost", text):
+        return Bounds(0, 0), Bounds(0, 0)
+    lost = acknowledged = UNKNOWN
+    if count := re.search(r"(\d+) transactions? in it", text):
+        lost = Bounds(int(count[1]), int(count[1]))
+    elif re.search("of WAL (lost|was discarded)", text):
+        lost = Bounds(0, 1e9)
+    if re.search("none acknowledged|no acknowledged transaction was lost", text):
+        acknowledged = Bounds(0, 0)
+    elif re.search("some of them had been|including transactions acknowledged", text):
+        acknowledged = Bounds(1, inf)
+    elif "in it had been acknowledged" in text:
+        acknowledged = lost
+    return lost, acknowledged
