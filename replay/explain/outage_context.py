@@ -145,6 +145,13 @@ class OutageContext:
     def next_run(self) -> RunSpan | None:
         return self.evidence.run_after(self.run) if self.run is not None else None
 
+    @property
+    def witnessed_until(self) -> Timestamp:
+        """The end of the outage, or the next start of the former leader's daemon if that is
+        earlier. A failure that the new run reports did not stop the writes.
+        """
+        return min(self.end, self.next_run.started) if self.next_run else self.end
+
     @cached_property
     def switchover_step(self) -> MemberEvent[SwitchoverJudged] | None:
         """The step in which the former leader started a planned leader change, or None."""
@@ -192,12 +199,12 @@ class OutageContext:
 
     @cached_property
     def exits(self) -> tuple[MemberEvent[PostmasterExited], ...]:
-        """The unexpected postmaster exits on the former leader until writes resumed."""
+        """The unexpected postmaster exits on the former leader until `witnessed_until`."""
         return tuple(
             exited
             for exited in self.evidence.between(
                 self.just_before,
-                self.end,
+                self.witnessed_until,
                 PostmasterExited,
                 member=self.member,
             )
@@ -241,7 +248,7 @@ class OutageContext:
         )
         for status in self.evidence.published.get(self.member, ()):
             text = status.step_down_reason
-            if text and self.just_before <= status.timestamp <= self.end:
+            if text and self.just_before <= status.timestamp <= self.witnessed_until:
                 reason = decode_step_down_reason(text)
                 if (
                     reason

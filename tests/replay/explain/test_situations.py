@@ -3,7 +3,9 @@
 import pytest
 
 from regnal.messages.operations import PhaseChanged
+from regnal.replay.explain.classify import analyze_incident
 from regnal.replay.explain.investigation import Investigation
+from regnal.replay.explain.verdict import summarize_incident
 from regnal.replay.simulation.faults import parse_fault
 from regnal.replay.simulation.run import RunSpec, build_cluster, simulate
 from tests.replay.scenarios import Scenario
@@ -98,6 +100,22 @@ def test_loss_of_all_hosts_is_not_blamed_on_one(start, explain):
     world.start()
     world.run(40)
     assert latest(explain(world)).verdict.sentence.startswith("All hosts went down")
+
+
+@pytest.mark.parametrize("boots_at", [52.0, 70.0])
+def test_start_that_fails_after_a_power_loss_is_not_its_cause(boots_at):
+    """The power loss has left postmaster.pid empty, so the postmaster exits at once."""
+    scenario = Scenario(*NAMES)
+    for name in NAMES:
+        scenario.vanish(name, 50.0).start(name, boots_at, boot="second")
+    scenario.exit("pg1", boots_at + 1, exit_status=1)
+    reason = '{"code": "POSTGRES_CRASHED", "status": 1}'
+    scenario.publishes("pg1", boots_at + 1.1, state="crashed", last_words=reason)
+    scenario.leads("pg2", boots_at + 5)
+    evidence = scenario.evidence()
+    (incident,) = (one for one in scenario.incidents() if one.outage)
+    analysis = analyze_incident(evidence, incident)
+    assert summarize_incident(evidence, incident, analysis).startswith("All hosts went")
 
 
 def test_host_lost_during_a_dcs_outage_is_named_and_does_not_extend_it(start, explain):
