@@ -234,7 +234,9 @@ class DiskSpace(Value):
         """Return True if the file system has too little space or too few inodes for
         PostgreSQL.
         """
-        is_short_of_files = self.free_files is not None and self.free_files < 1
+        is_short_of_files = (
+            self.free_files is not None and self.free_files < MIN_FREE_FILES
+        )
         is_short = (
             self.free < MIN_FREE_BYTES or self.free < MIN_FREE_FRACTION * self.size
         )
@@ -243,5 +245,10 @@ class DiskSpace(Value):
 
 MIN_FREE_BYTES: Bytes = 16 * 1024 * 1024
 """Free space below which a file system cannot hold another WAL segment."""
+
+MIN_FREE_FILES = 10
+"""Free inodes below which a file system is full. A server that has failed for lack of inodes
+frees a few when it exits, such as that of postmaster.pid.
+"""
 
 MIN_FREE_FRACTION = 0.002

@@ -110,6 +110,7 @@ class BackendCrashed(RecordedFacts):
 
     pid: int | None = None
     oom_killed: bool | None = None
+    full_disk: str | None = None
 
 
 class SlowRenewal(RecordedFacts):

@@ -64,6 +64,9 @@ class ServerTracker:
         or None if it has not.
         """
 
+        self._full_disk: str | None = None
+        """The directory whose disk was full at the last observation, or None."""
+
         self._stopped_pid: int | None = None
         """PID of the postmaster that the daemon has stopped, until it starts another."""
 
@@ -83,6 +86,7 @@ class ServerTracker:
             case PostgresObserved(status=status) if self._is_stale(status, facts):
                 pass
             case PostgresObserved() as observed:
+                self._full_disk = observed.status.full_disk
                 self._process_status(
                     observed.status,
                     self._get_effective_time(observed, entry, when),
@@ -161,7 +165,9 @@ class ServerTracker:
         self, status: PostgresStatus, when: BootTime, number: int
     ) -> None:
         history, state = self.history, _classify_status(status)
-        if state == "absent" or not self._is_stopping:
+        if status.process == "unresponsive" and self._last_state == "starting":
+            state = "starting"  # The status still has the role from before the crash.
+        if state == "absent" or self._last_state != "stopping":
             history.record_change("postgres", when, state, number)
         if status.receiver is not None and status.receiver.status == "streaming":
             history.record_change("replication", when, "streaming", number)
@@ -231,10 +237,17 @@ class ServerTracker:
                     )
         elif last.state in ("primary", "standby"):
             since = when._replace(at=max(when.at - survived.lasted, last.when.at))
-            facts = {"pid": self._accepting_pid, "oom_killed": survived.oom_killed}
-            history.events.append(entry.to_event(since, "backend_crashed", facts))
+            self._add_crash(entry, since, oom_killed=survived.oom_killed)
             history.record_change("postgres", since, "starting", entry.number)
             history.record_change("postgres", when, last.state, entry.number)
+
+    def _add_crash(
+        self, entry: ScannedRecord, since: BootTime, *, oom_killed: bool | None
+    ) -> None:
+        facts: dict[str, Any] = {"pid": self._accepting_pid, "oom_killed": oom_killed}
+        if self._full_disk is not None:
+            facts["full_disk"] = self._full_disk
+        self.history.events.append(entry.to_event(since, "backend_crashed", facts))
 
     def record_unconfirmed_wal(self, entry: ScannedRecord, when: BootTime) -> None:
         """Record the synchronous standbys that left WAL unconfirmed for at least one
@@ -257,9 +270,9 @@ class ServerTracker:
                 )
 
     @property
-    def _is_stopping(self) -> bool:
+    def _last_state(self) -> str | None:
         changes = self.history.changes_of("postgres")
-        return bool(changes) and changes[-1].state == "stopping"
+        return changes[-1].state if changes else None
 
     def _record_standby_names(
         self,
@@ -296,11 +309,10 @@ class ServerTracker:
         if pid is None or pid != self._accepting_pid or process == "accepting":
             return when
         since = self._unresponsive_since = self._unresponsive_since or when
-        if process != "starting" or self._is_stopping:
+        if process != "starting" or self._last_state == "stopping":
             return when
+        self._add_crash(entry, since, oom_killed=observed.oom_killed)
         self._accepting_pid = None
-        facts = {"pid": pid, "oom_killed": observed.oom_killed}
-        self.history.events.append(entry.to_event(since, "backend_crashed", facts))
         return since
 
 

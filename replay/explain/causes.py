@@ -81,7 +81,7 @@ CAUSES: Mapping[str, CauseDescription] = {
     "disk_full": CauseDescription(
         "PostgreSQL's disk on {member} was full",
         "the postmaster exited, and no space was left for its data or its WAL",
-        "free disk space; check for a replication slot that retains WAL, a "
+        "free disk space or inodes; check for a replication slot that retains WAL, a "
         "failing archive_command, or temporary files",
     ),
     "start_failed_after_crash": CauseDescription(

@@ -142,11 +142,15 @@ def find_hang(context: OutageContext) -> Symptom | None:
 
 
 def find_disk_shortage(context: OutageContext) -> Symptom | None:
-    """Find an exit with a full disk, at first or during an attempt to restart."""
+    """Find a crash with a full disk, at first or during an attempt to restart."""
     for exited in context.exits:
         if (disk := find_full_disk(exited.content)) is not None:
             facts = {"disk": disk.model_dump()}
             return symptoms.FullDisk(facts=facts, shown_by=(exited,))
+    crash = context.crashed_backend
+    if crash and crash.content.full_disk and not crash.content.oom_killed:
+        facts = {"disk": {"path": crash.content.full_disk}}
+        return symptoms.FullDisk(facts=facts, shown_by=(crash,))
     return None
 
 

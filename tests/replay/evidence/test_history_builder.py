@@ -163,3 +163,29 @@ def test_recovery_from_a_dcs_problem_is_marked_once() -> None:
         "lease_unconfirmed",
         "prompt_renewal",
     ]
+
+
+def test_recovering_server_that_stops_responding_is_no_primary_again() -> None:
+    """Its status still has the role from before the crash."""
+    journal = TrackedJournal()
+    journal.append(5.0, primary(postmaster_pid=100))
+    for at, process in enumerate(("starting", "unresponsive", "starting"), 50):
+        journal.append(at, primary(postmaster_pid=100, process=process))
+    assert journal.postgres == [(5.0, "primary"), (50, "starting")]
+
+
+@pytest.mark.parametrize(
+    "crash",
+    [
+        primary(postmaster_pid=100, process="starting", full_disk="/pgdata"),
+        BackendCrashSurvived(lasted=0.2, oom_killed=False),
+    ],
+)
+def test_backend_crash_names_the_disk_that_was_full(crash: Message) -> None:
+    journal = TrackedJournal()
+    journal.append(5.0, primary(postmaster_pid=100, full_disk="/pgdata"))
+    journal.append(50.0, crash)
+    events = journal.tracker.finish().events
+    assert [
+        one.content.full_disk for one in events if one.kind == "backend_crashed"
+    ] == ["/pgdata"]

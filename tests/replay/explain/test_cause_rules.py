@@ -32,6 +32,8 @@ FULL_DISKS = [{"path": "/pgdata", "free": 0, "size": 1 << 30, "free_files": None
 DISKS_WITH_SPACE = [
     {"path": "/pgdata", "free": 1 << 29, "size": 1 << 30, "free_files": None}
 ]
+DISKS_WITHOUT_INODES = [{**DISKS_WITH_SPACE[0], "free_files": 1}]
+"""The postmaster has removed postmaster.pid on its exit."""
 
 KERNEL_COUNTERS = {
     "ran": 0.0,
