@@ -25,7 +25,7 @@ from regnal.cli.doctor.findings import DoctorFinding, format_size
 from regnal.configuration.dcs_types import selected_dcs
 from regnal.configuration.tree import Document
 from regnal.journal.paths import LOCK_FILE
-from regnal.messages.host import DiskSpace
+from regnal.messages.host import MIN_FREE_FILES, DiskSpace
 from regnal.runtime.client_options import HasConfiguration
 from regnal.runtime.options import journal_options
 
@@ -77,6 +77,13 @@ def _nearest_existing(path: Path) -> Path:
 
 
 def check_free_space(space: DiskSpace) -> Iterator[DoctorFinding]:
+    if space.free_files is not None and space.free_files < MIN_FREE_FILES:
+        yield DoctorFinding(
+            "critical",
+            "disk",
+            f"the file system of {space.path} has run out of inodes",
+            "enlarge it, or delete files that are not PostgreSQL's",
+        )
     fraction = space.free / space.size if space.size else 1.0
     if fraction >= LOW_SPACE_FRACTION:
         return

@@ -183,6 +183,12 @@ def test_low_disk_space_is_reported(free: int, severity: str | None) -> None:
     )
 
 
+def test_disk_without_inodes_is_reported() -> None:
+    space = DiskSpace(path="/data", free=10**11, size=10**11, free_files=0)
+    (finding,) = check_free_space(space)
+    assert (finding.severity, "inodes" in finding.text) == ("critical", True)
+
+
 def test_guard_without_locked_memory_is_reported() -> None:
     assert [one.subject for one in check_guard_memory("VmLck:\t       0 kB\n")] == [
         "guard"
