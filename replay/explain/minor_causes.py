@@ -8,6 +8,7 @@ from regnal.messages.availability import LoginChecked, UpstreamLoginChecked
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import StoreUnreachable
 from regnal.messages.daemon import ShutdownRequested
+from regnal.messages.dcs_changes import MemberLeft
 from regnal.messages.frozen import replace
 from regnal.messages.host import StallNoticed
 from regnal.messages.lease import LeaderAcquired, LeaderReleased, LeaseRefused
@@ -316,11 +317,7 @@ def _explain_expired_member(
     missing = (f"the journal of {member}",)
     if minor_incident.severity == "notice":
         return CauseFinding("leader_shut_down", missing=missing)
-    # The member key outlives the member for a while.
-    streams = evidence.keeps_streaming(
-        member, minor_incident.started + RELATED_WINDOW, minor_incident.ended
-    )
-    if streams:
+    if _has_streamed_without_daemon(evidence, minor_incident):
         return CauseFinding(
             "daemon_killed",
             missing=missing,
@@ -328,7 +325,7 @@ def _explain_expired_member(
             certainty="probable",
             headline=(
                 f"The daemon of standby {member} was probably killed or is frozen: its "
-                "PostgreSQL is still streaming"
+                "PostgreSQL kept streaming"
             ),
         )
     return CauseFinding(
@@ -338,6 +335,27 @@ def _explain_expired_member(
         certainty="probable",
         headline=f"The host of standby {member} was probably lost",
     )
+
+
+def _has_streamed_without_daemon(evidence: Evidence, absence: MinorIncident) -> bool:
+    """Return True if the standby flushed WAL after its daemon had missed a renewal of its key."""
+    expired = min(
+        one.timestamp
+        for one in evidence.between(absence.started, absence.ended, MemberLeft)
+        if one.content.member == absence.member
+    )
+    for member, history in evidence.histories.items():
+        settings = evidence.settings(member, expired)
+        renewed = expired - settings.get("ttl", DEFAULT_TTL)
+        missed = renewed + settings.get("loop_wait", DEFAULT_LOOP_WAIT) + WATCH_DELAY
+        flushed = {
+            one.lsn
+            for one in history.received.get(absence.member, ())
+            if missed < evidence.clocks.to_timestamp(one.when) <= absence.ended
+        }
+        if len(flushed) > 1:
+            return True
+    return False
 
 
 def _explain_daemon_exit(
