@@ -349,27 +349,6 @@ class Evidence:
         ]
         return min(later)[1] if later else None
 
-    def keeps_streaming(
-        self, member: MemberName, since: Timestamp, until: Timestamp
-    ) -> bool | None:
-        """Return whether the standby flushed more WAL from a primary in the given period.
-
-        Return False if the primary's WAL advanced but the standby's did not. Return
-        None if no WAL was written or no positions were recorded.
-        """
-        for history in self.histories.values():
-            found = history.received.get(member, [])
-            before = [p.lsn for p in found if self.clocks.to_timestamp(p.when) <= since]
-            if not before:
-                continue
-            for positions, result in ((found, True), (history.positions, False)):
-                if any(
-                    one.lsn > before[-1] and self.clocks.to_timestamp(one.when) <= until
-                    for one in positions
-                ):
-                    return result
-        return None
-
     def last_status(
         self, member: MemberName, timestamp: Timestamp
     ) -> PublishedStatus | None:
