@@ -584,22 +584,24 @@ class ClusterObserved(Observation):
 
 
 class StoreUnreachable(Observation):
-    """A DCS watch or read received no response. The last snapshot may be stale."""
+    """A DCS request was denied or received no response. The last snapshot may be stale."""
 
     kind: Literal["store_unreachable"] = "store_unreachable"
-    report_template: ClassVar[str] = "the DCS does not respond: {error}"
+    report_template: ClassVar[str] = "a request to the DCS failed: {error}"
     error: str
     unanswered_for: Seconds
     """Time since the last response of the DCS to any request."""
 
+    is_denied: bool = False
+    """True if the DCS rejected the credentials or permissions."""
+
     def log_lines(self) -> Iterable[LogLine]:
-        yield LogLine(
-            "warning",
-            (
-                f"DCS is not accessible: {self.error}; check that it is running and that "
-                "its configured address is correct"
-            ),
+        remedy = (
+            "check this member's credentials and permissions"
+            if self.is_denied
+            else "check that it is running and that its configured address is correct"
         )
+        yield LogLine("warning", f"DCS is not accessible: {self.error}; {remedy}")
 
 
 class StoreAnswered(Observation):
@@ -707,3 +709,5 @@ class KeyUnconfirmed(Outcome):
     key: KeyName
     error: str
     request: str | None = None
+    is_denied: bool = False
+    """True if the DCS rejected the credentials or permissions."""

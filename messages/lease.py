@@ -200,10 +200,12 @@ class LeaseUnconfirmed(Outcome):
 
     kind: Literal["lease_unconfirmed"] = "lease_unconfirmed"
     report_template: ClassVar[str] = (
-        "no response to the lease request ({action}): {error}"
+        "the lease request ({action}) was not confirmed: {error}"
     )
     action: LeaseAction
     error: str
+    is_denied: bool = False
+    """True if the DCS rejected the credentials or permissions."""
 
 
 class LeaseLapsed(Decision):

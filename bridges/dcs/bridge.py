@@ -210,11 +210,10 @@ class DcsBridge:
             delay = WATCH_RETRY_DELAY
             try:
                 self._dcs.watch(self._on_watched_view)
-            except DCSDenied as error:
-                delay = DENIED_RETRY_DELAY
-                self._record_failure(str(error))
             except DCSUnavailable as error:
-                self._record_failure(str(error))
+                if isinstance(error, DCSDenied):
+                    delay = DENIED_RETRY_DELAY
+                self._record_failure(str(error), is_denied=error.is_denied)
             except Exception:
                 logger.exception("The DCS watch failed unexpectedly; restarting it.")
             # The randomness only spreads the load; no decision depends on it.
@@ -317,7 +316,7 @@ class DcsBridge:
             if may_repeat and self._views.is_reachable and self._has_stalled(deadline):
                 self._read(command, envelope, may_repeat=False)
             else:
-                self._record_failure(str(error), envelope)
+                self._record_failure(str(error), envelope, is_denied=error.is_denied)
 
     def _emit_unconfirmed(self, envelope: Envelope[Command], error: str) -> None:
         """Emit an "unknown" outcome for a command that was not executed or that failed."""
@@ -343,7 +342,7 @@ class DcsBridge:
         if not isinstance(outcome, LeaseUnconfirmed | KeyUnconfirmed):
             self._views.record_response()
         elif sent_at < deadline and not self._has_stalled(deadline):
-            self._record_failure(outcome.error)
+            self._record_failure(outcome.error, is_denied=outcome.is_denied)
 
     def _has_stalled(self, deadline: Instant) -> bool:
         """Return True if the daemon did not run at the deadline of a request that has just
@@ -352,12 +351,12 @@ class DcsBridge:
         return self._clock() > deadline + MAX_OVERRUN
 
     def _record_failure(
-        self, error: str, cause: Envelope[Command] | None = None
+        self, error: str, cause: Envelope[Command] | None = None, *, is_denied: bool
     ) -> None:
         if self._stopping.is_set():
             return  # the error was caused by `stop`
         self._on_request_failed()
-        self._views.record_failure(error, cause)
+        self._views.record_failure(error, cause, is_denied=is_denied)
 
 
 def _request_exit(*queues: queue.Queue[QueuedCommand]) -> None:

@@ -32,15 +32,22 @@ because a stalled daemon or a slow journal disk has the same effect.
 class DCSUnavailable(Exception):
     """The DCS did not respond in time. The request may or may not have been applied."""
 
+    is_denied = False
+    """True if the DCS rejected the credentials or permissions."""
+
 
 class DCSDenied(DCSUnavailable):
     """The DCS rejected the credentials or permissions. Retrying cannot succeed until an
     administrator fixes the cause.
     """
 
+    is_denied = True
+
 
 class DCSUnsupported(DCSDenied):
     """The servers do not support the configured protocol. The message gives the remedy."""
+
+    is_denied = False
 
 
 class DCSMisconfigured(Exception):

@@ -66,7 +66,9 @@ def perform_write(
     try:
         result = _write(dcs, command, view)
     except DCSUnavailable as error:
-        return KeyUnconfirmed(key=key, error=str(error), request=request)
+        return KeyUnconfirmed(
+            key=key, error=str(error), request=request, is_denied=error.is_denied
+        )
     if not result.written:
         return KeyRefused(key=key, request=request)
     return KeyWritten(

@@ -95,7 +95,9 @@ def perform_lease_command(
             case _:
                 assert_never(command)
     except DCSUnavailable as error:
-        return LeaseUnconfirmed(action=action, error=str(error))
+        return LeaseUnconfirmed(
+            action=action, error=str(error), is_denied=error.is_denied
+        )
 
 
 def action_of(command: LeaseCommand) -> LeaseAction:

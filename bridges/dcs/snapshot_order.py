@@ -79,7 +79,7 @@ class SnapshotEmitter:
                 self._emitter.emit(StoreAnswered())
 
     def record_failure(
-        self, error: str, cause: Envelope[Command] | None = None
+        self, error: str, cause: Envelope[Command] | None = None, *, is_denied: bool
     ) -> None:
         """Emit `StoreUnreachable` if the DCS was reachable until now, or if `cause`
         needs a response.
@@ -89,7 +89,10 @@ class SnapshotEmitter:
                 self._is_reachable = False
                 unreachable_for = max(0.0, self._clock() - self._responded_at)
                 self._emitter.emit(
-                    StoreUnreachable(error=error, unanswered_for=unreachable_for), cause
+                    StoreUnreachable(
+                        error=error, unanswered_for=unreachable_for, is_denied=is_denied
+                    ),
+                    cause,
                 )
 
     def _emit_if_newer(

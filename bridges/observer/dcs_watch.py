@@ -71,7 +71,9 @@ class DCSWatch:
                     delay = step()
                 except DCSUnavailable as error:
                     if not self._stopping.is_set():
-                        self._views.record_failure(str(error))
+                        self._views.record_failure(
+                            str(error), is_denied=error.is_denied
+                        )
                 except Exception:  # top level of the thread
                     logger.exception("Could not read the DCS; will retry.")
 
