@@ -11,6 +11,7 @@ from regnal.actors.incidents.state import DEFAULT_LOOP_WAIT
 from regnal.actors.incidents.update import FAILURES_FOR_INCIDENT
 from regnal.messages.availability import LoginChecked
 from regnal.messages.base import MemberName, Seconds
+from regnal.messages.cluster import StoreUnreachable
 from regnal.messages.daemon import ActorFailed
 from regnal.messages.dcs_commands import WriteSync
 from regnal.messages.frozen import replace
@@ -111,6 +112,9 @@ def find_dcs_outages(
             if is_over
             else describe_length(ended - started, is_over=False)
         )
+        errors = evidence.between(started, ended, StoreUnreachable)
+        is_denied = any(one.content.is_denied for one in errors)
+        failed = "was unavailable to" if is_denied else "did not respond to"
         yield MinorIncident(
             kind="store_outage",
             severity=_rate_interruption(evidence, group[0].member, started, at_most)
@@ -121,7 +125,7 @@ def find_dcs_outages(
             member=group[0].member,
             members=members,
             name=f"store-{group[0].member}-{group[0].record}",
-            text=f"the DCS did not respond to {format_names(members)} for {length}"
+            text=f"the DCS {failed} {format_names(members)} for {length}"
             + _describe_surviving_primary(evidence, members, started, ended),
         )
 

@@ -213,10 +213,10 @@ CAUSES: Mapping[str, CauseDescription] = {
     ),
     "dcs_write_rejected": CauseDescription(
         "the DCS rejected the requests of {member}",
-        "Patroni's log shows a denied request, or repeated failures to acquire a free "
-        "leader key",
-        "check the permissions of {member} in the DCS (Kubernetes RBAC, Consul ACL, "
-        "etcd role), and the space quota of etcd",
+        "a request was denied, or Patroni's log shows repeated failures to acquire a "
+        "free leader key",
+        "check the credentials and permissions of {member} in the DCS (Kubernetes RBAC, "
+        "Consul ACL, etcd role), and the space quota of etcd",
     ),
     "dcs_slow": CauseDescription(
         "the DCS responded too slowly",

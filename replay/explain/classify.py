@@ -31,9 +31,12 @@ def analyze_incident(evidence: Evidence, incident: DetectedIncident) -> CauseAna
     if root.code in REQUESTED_CAUSES:  # a pause does not block a requested change
         found = tuple(one for one in found if one.code != "paused")
     if root.code.startswith("dcs_"):
-        # A DCS outage that has ended is then the root cause itself.
+        # A rejection, or a DCS outage that has ended, is then the root cause itself.
         found = tuple(
-            one for one in found if one.code != "dcs_down" or not one.duration
+            one
+            for one in found
+            if one.code not in ("dcs_certificate", "dcs_write_rejected")
+            and (one.code != "dcs_down" or not one.duration)
         )
     decided = (
         None

@@ -1,10 +1,12 @@
 """Find blockers: the reasons why a failover was delayed or did not happen."""
 
+import math
 from collections.abc import Iterator
 
 from regnal.messages.availability import LoginChecked
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.blockers import HoldUpEnded
+from regnal.messages.cluster import StoreUnreachable
 from regnal.messages.dcs_changes import MemberJoined, MemberLeft
 from regnal.messages.frozen import replace
 from regnal.messages.lease import LeaderAcquired
@@ -27,6 +29,7 @@ from regnal.replay.evidence.minor_incident import get_span_end
 from regnal.replay.evidence.outages import RELATED_WINDOW
 from regnal.replay.explain.cause_rules import find_cause
 from regnal.replay.explain.causes import CAUSES, REQUESTED_CAUSES
+from regnal.replay.explain.certificates import find_credential_error
 from regnal.replay.explain.dcs_data_loss import detect_dcs_wipe
 from regnal.replay.explain.findings import CauseFinding
 from regnal.replay.explain.message_text import describe_reason
@@ -419,13 +422,21 @@ def _find_dcs_outage(context: OutageContext) -> Iterator[CauseFinding]:
     )
     if others and (is_ongoing or duration >= MIN_DCS_DELAY):
         unseen = [name for name in context.outage.unrecorded if name != context.member]
-        yield CauseFinding(
+        finding = CauseFinding(
             "dcs_down",
             {"members": others},
             certainty="probable" if unseen else "shown",
             missing=tuple(f"the journal of {name}" for name in unseen),
-            duration=0.0 if is_ongoing else duration,
         )
+        errors = (
+            context.evidence.last(
+                -math.inf, context.end, StoreUnreachable, member=member
+            )
+            for member in others
+        )
+        if rejected := find_credential_error(filter(None, errors)):
+            finding = find_cause(rejected)
+        yield replace(finding, duration=0.0 if is_ongoing else duration)
 
 
 def _find_failover_due(context: OutageContext) -> Timestamp:

@@ -26,7 +26,7 @@ from regnal.replay.evidence.standbys import PostgresFailure, was_shut_down
 from regnal.replay.evidence.write_intervals import has_adopted_primary
 from regnal.replay.explain import symptoms
 from regnal.replay.explain.cause_rules import SIGKILL
-from regnal.replay.explain.certificates import find_certificate_error
+from regnal.replay.explain.certificates import find_credential_error
 from regnal.replay.explain.dcs_scope import determine_scope
 from regnal.replay.explain.key_loss import find_key_losses
 from regnal.replay.explain.message_text import describe_reason
@@ -328,7 +328,7 @@ def _find_dcs_failure(context: OutageContext) -> Symptom | None:
         context.writes_ended - RELATED_WINDOW,
         context.writes_ended + RELATED_WINDOW,
     )
-    return find_certificate_error(failures) or determine_scope(
+    return find_credential_error(failures) or determine_scope(
         symptoms.DcsFailure(
             responses=responses, facts={"without_answers": also_lost}, shown_by=failures
         ),

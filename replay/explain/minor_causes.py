@@ -31,7 +31,7 @@ from regnal.replay.evidence.standbys import find_unexpected_exit
 from regnal.replay.evidence.write_intervals import get_stall_duration
 from regnal.replay.explain import symptoms
 from regnal.replay.explain.cause_rules import find_cause
-from regnal.replay.explain.certificates import find_certificate_error
+from regnal.replay.explain.certificates import find_credential_error
 from regnal.replay.explain.dcs_scope import determine_scope
 from regnal.replay.explain.findings import CauseFinding
 from regnal.replay.explain.journal_symptoms import (
@@ -138,7 +138,7 @@ def _explain_dcs_outage(
     """
     since = minor_incident.started - RELATED_WINDOW
     errors = tuple(evidence.between(since, minor_incident.ended, StoreUnreachable))
-    rejected = find_certificate_error(errors)
+    rejected = find_credential_error(errors)
     if rejected is not None:
         return find_cause(rejected)
     affected, started = minor_incident.members, minor_incident.started

@@ -236,6 +236,7 @@ CAUSES_BY_FAULT = {
         "dcs_down",
         "dcs_slow",
         "dcs_certificate",
+        "dcs_write_rejected",
         "leader_cut_off_from_dcs",
     ),
     "stall": ("daemon_frozen", "daemon_stalled"),

@@ -234,6 +234,12 @@ def certificate_expired() -> Scenario:
     return scenario.steps_down("pg1", 65.0, "LEASE_ENDING").leads("pg2", 70.5)
 
 
+def credentials_rejected() -> Scenario:
+    scenario = three_members().cut_from_dcs("pg1", 50.0)
+    scenario.mark("pg1", 50.0, "lease_unconfirmed", action="renew", is_denied=True)
+    return scenario.steps_down("pg1", 65.0, "LEASE_ENDING").leads("pg2", 70.5)
+
+
 def down_and_slow_to_come_back() -> Scenario:
     """The DCS responds again, slowly, just after the leader has stepped down."""
     scenario = three_members()
@@ -427,6 +433,20 @@ CASES = [
         lambda: crashed(exit_status=1, disks=FULL_DISKS),
         "disk_full",
     ),
+    Case(
+        "the_disk_was_full",
+        lambda: crashed(exit_status=1, disks=DISKS_WITHOUT_INODES),
+        "disk_full",
+    ),
+    Case(
+        "the_disk_was_full", lambda: restarted_itself(full_disk="/pgdata"), "disk_full"
+    ),
+    Case(
+        "postgres_restarted_itself",
+        lambda: restarted_itself(full_disk="/pgdata", oom_killed=True),
+        "backend_oom_killed",
+    ),
+    Case("the_store_did_not_answer", credentials_rejected, "dcs_write_rejected"),
     Case(
         "postgres_could_not_be_started_again",
         not_startable,

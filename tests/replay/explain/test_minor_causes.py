@@ -3,6 +3,7 @@
 import pytest
 
 from regnal.messages.application_name import PLACEHOLDER
+from regnal.replay.evidence.member_history import WalSample
 from regnal.replay.explain.classify import analyze_incident
 from regnal.replay.explain.investigation import LATEST, Investigation
 from regnal.replay.explain.outage import measure_outage
@@ -231,3 +232,43 @@ def test_key_that_the_leader_released_was_not_deleted():
     scenario.key(None, 50.1).key("pg1", 50.3)
     (incident,) = (one for one in scenario.incidents() if one.kind == "leader_key_lost")
     assert analyze_incident(scenario.evidence(), incident).cause.code == "paused"
+
+
+@pytest.mark.parametrize(
+    ("streamed_until", "code"),
+    [(50.0, "host_lost"), (59.5, "host_lost"), (200.0, "daemon_killed")],
+)
+def test_standby_streams_on_only_if_it_did_after_its_last_renewal_was_due(
+    streamed_until: float, code: str
+) -> None:
+    """Its daemon last renews the key at 50, and its host can fail at any time until 60."""
+    scenario = Scenario("pg1", "pg2").publishes("pg2", 50.0, role="replica")
+    scenario.mark("pg1", 80.0, "member_left", member="pg2").without("pg2")
+    scenario.tracks["pg1"].received["pg2"] = [
+        WalSample(scenario.when(at), int(min(at, streamed_until) * 100))
+        for at in range(12, 100, 10)
+    ]
+    (incident,) = scenario.incidents()
+    assert analyze_incident(scenario.evidence(), incident).root.code == code
+
+
+@pytest.mark.parametrize("leader", ["keeps_leading", "steps_down", "crashes"])
+def test_dcs_that_rejects_the_credentials_is_not_called_unreachable(
+    leader: str,
+) -> None:
+    scenario = Scenario("pg1", "pg2")
+    for name in ("pg1", "pg2"):
+        scenario.lane(name, "store", 50.0, "unreachable")
+        scenario.mark(name, 50.0, "store_unreachable", is_denied=True)
+    if leader == "steps_down":
+        scenario.mark("pg1", 55.0, "lease_unconfirmed", action="renew", is_denied=True)
+        scenario.steps_down("pg1", 65.0, "LEASE_ENDING")
+    if leader == "crashes":
+        scenario.exit("pg1", 55.0, signal=11)
+    evidence, incident = scenario.evidence(), scenario.incidents()[-1]
+    analysis = analyze_incident(evidence, incident)
+    sentence = summarize_incident(evidence, incident, analysis)
+    assert analysis.cause.code == "dcs_write_rejected"
+    assert sentence.count("rejected the requests") == 1
+    assert "unreachable" not in sentence
+    assert "did not respond" not in sentence
