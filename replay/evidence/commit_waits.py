@@ -3,7 +3,7 @@ synchronous standbys.
 """
 
 from collections.abc import Collection, Iterator, Sequence
-from itertools import groupby, pairwise, zip_longest
+from itertools import groupby, pairwise, takewhile
 from math import inf
 from typing import NamedTuple
 
@@ -121,12 +121,13 @@ def find_start_of_final_wait(
         for one in waits
         if one.leader == leader and one.since < end <= one.until + CONFIRMATION_DELAY
     ]
-    changes = [
-        one for one in _list_blocking(evidence, leader, interval.since) if one[0] < end
-    ]
-    # The first run of changes can be a standby that the daemon has yet to see.
-    runs = [list(run) for _, run in groupby(changes, lambda one: one[1])][1:]
-    starts += [run[0][0] for run in runs[-1:] if run[0][1]]
+    # A leader removes a disconnected standby at once, unless it lacks the DCS.
+    if evidence.state(leader, "store", end) == "unreachable":
+        changes = takewhile(
+            lambda one: one[0] < end, _list_blocking(evidence, leader, interval.since)
+        )
+        runs = [next(run) for _, run in groupby(changes, lambda one: one[1])]
+        starts += [at for at, is_blocked in runs[1:][-1:] if is_blocked]
     return max(min(starts), interval.since) if starts else None
 
 
@@ -205,14 +206,16 @@ def _drop_early_observations(
     """Drop each standby list that a poll showed before the daemon had confirmed it. Commits
     may wait until the confirmation.
     """
-    return [
-        one
-        for one, following in zip_longest(values, values[1:])
-        if following is None
-        or one.value == PLACEHOLDER
-        or following.value != one.value
-        or not 0 <= following.when.at - one.when.at <= CONFIRMATION_DELAY
-    ]
+    kept: list[ObservedStandbyNames] = []
+    for value, run in groupby(values, lambda one: one.value):
+        first, *later = run
+        is_early = (
+            value != PLACEHOLDER
+            and bool(later)
+            and 0 <= later[0].when.at - first.when.at <= CONFIRMATION_DELAY
+        )
+        kept += later if is_early else (first, *later)
+    return kept
 
 
 def _find_blocking_standbys(

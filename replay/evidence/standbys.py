@@ -191,9 +191,8 @@ def _was_lost_by_dcs(
     left: MemberEvent[MemberLeft],
     resumed: Timestamp,
 ) -> bool:
-    """Return True if the key expired during a DCS outage or vanished together with the
-    leader key, and was written again at `resumed` as soon as a running daemon would have
-    done so.
+    """Return True if the key was written again at once. Also return True if it expired during a
+    DCS outage or with the leader key, and was back as soon as a running daemon would write it.
     """
     reporter, at = left.member, left.timestamp
     outages = evidence.overlapping(
@@ -208,7 +207,7 @@ def _was_lost_by_dcs(
         and term.ended is not None
         and abs(term.ended - at) < MERGE_WINDOW
     ]
-    return any(resumed <= end + cycle for end in ends)
+    return resumed < at + MERGE_WINDOW or any(resumed <= end + cycle for end in ends)
 
 
 def _find_rejoin_time(

@@ -156,7 +156,7 @@ def postgres_ended(exited: symptoms.PostmasterExit) -> CauseFinding:
         text = "probably the daemon and PostgreSQL on {member} were killed together"
         return replace(cause, headline=text)
     if exited.signal == SIGKILL:
-        return shows(exited, "postgres_killed")
+        return shows(exited, "postgres_killed", "fenced_by_guard")
     if exited.signal in MANUAL_STOP_SIGNALS or exited.status == 0:
         return shows(exited, MANUAL_STOP)
     if exited.signal is not None or exited.status is not None:
@@ -306,6 +306,7 @@ def postgres_died_alone(absence: symptoms.PostgresAbsence) -> CauseFinding:
         case "down":
             causes = ("postgres_crashed", "postgres_killed", "postgres_oom_killed")
             causes += ("backend_crashed", MANUAL_STOP, "disk_full", "restart_requested")
+            causes += ("fenced_by_guard",) if absence.has_guard else ()
     return suggests(absence, *causes)
 
 

@@ -71,7 +71,9 @@ def describe_duration(outage: Outage, state: str = "writes were unavailable") ->
 def describe_caveats(outage: Outage, former: MemberName) -> str:
     """Return the clauses that must follow the outage's duration wherever it is stated."""
     text = (
-        "" if outage.longest is None else f", and at most {math.ceil(outage.longest)} s"
+        ""
+        if outage.longest is None
+        else f", and at most {math.ceil(10 * outage.longest) / 10} s"
     )
     if outage.excludes_promotion:
         text += ", not counting the promotion"

@@ -1,6 +1,7 @@
 """Find the evidence that a leader key vanished before its lease expired."""
 
 from collections.abc import Iterator
+from math import inf
 
 from regnal.messages.dcs_changes import LeaderElected, LeaderLost
 from regnal.messages.lease import LeaseRefused, LeaseUnconfirmed
@@ -15,11 +16,15 @@ from regnal.replay.explain.symptoms import Symptom
 def find_key_losses(context: OutageContext) -> Iterator[Symptom | None]:
     """Yield the signs that the leader lost its key before the lease expired."""
     failures = context.renewal_failures
+    # A primary outlasts its lease in a pause. The key has then simply expired.
+    ttl = context.settings.get("ttl", inf)
+    expired_at = failures[0].timestamp + ttl if failures else inf
     rejections = [
         (failure, failure.content.holder)
         for failure in failures
         if isinstance(failure.content, LeaseRefused)
         and failure.content.action == "renew"
+        and failure.timestamp < expired_at
     ]
     unnoticed = _find_loss_seen_by_standby(context)
     if rejections or unnoticed:

@@ -331,7 +331,7 @@ def _explain_expired_member(
     return CauseFinding(
         "host_lost",
         missing=missing,
-        alternatives=("daemon_killed", "member_cut_off_from_dcs"),
+        alternatives=("daemon_killed", "daemon_frozen", "member_cut_off_from_dcs"),
         certainty="probable",
         headline=f"The host of standby {member} was probably lost",
     )

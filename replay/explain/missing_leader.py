@@ -234,5 +234,7 @@ def detect_restart(context: OutageContext) -> Symptom | None:
     if dcs_outage or (term and term.ended is not None and term.ended <= context.end):
         return dcs_outage
     return symptoms.PostgresAbsence(
-        state="down", detail="it was unavailable, and its member remained the leader"
+        state="down",
+        detail="it was unavailable, and its member remained the leader",
+        has_guard=context.evidence.runs_regnal(context.member),
     )

@@ -196,11 +196,13 @@ def find_known_stop(context: OutageContext) -> KnownStop:
 
 
 def find_earliest_stop(context: OutageContext) -> Timestamp | None:
-    """Return the start of an upper bound that the other members' journals give, or None.
+    """Return the start of an upper bound in addition to a lower one, or None.
 
-    The leader's own journal must not make the answer worse than it would be without it.
+    The leader's own journal must not make the answer worse than the other journals alone.
     """
-    term, outage = context.outage.term, context.outage
+    term, outage, stall = context.outage.term, context.outage, context.stall
+    if stall and outage.after and _is_failure_noticed_after_stall(context):
+        return max(outage.before.since, stall.timestamp - get_stall_duration(stall))
     if term is None or outage.successor in (None, context.member):
         return None
     intervals = list(infer_write_intervals(context.evidence, term))

@@ -38,7 +38,7 @@ def its_daemon_was_reached(seen: OutsideView) -> CauseFinding | None:
     if seen.claims_to_be_primary:
         causes = ("daemon_stalled", CUT_OFF)
     elif seen.has_lease_expired:
-        causes = (CUT_OFF, "daemon_stalled", "dcs_slow")
+        causes = (CUT_OFF, "daemon_stalled", "dcs_slow", "host_lost")
     detail = "its daemon responded when the leader key was free"
     return suggests(seen, *causes, detail=detail)
 
@@ -47,7 +47,7 @@ def others_lost_the_store(seen: OutsideView) -> CauseFinding | None:
     if seen.dcs_lost_by is None:
         return None
     detail = f"{seen.dcs_lost_by} could not reach it"
-    return suggests(seen, "dcs_down", "dcs_slow", "host_lost", detail=detail)
+    return suggests(seen, "dcs_down", "dcs_slow", "host_lost", CUT_OFF, detail=detail)
 
 
 def its_postgres_outlived_it(seen: OutsideView) -> CauseFinding | None:
@@ -69,7 +69,7 @@ def its_postgres_outlived_it(seen: OutsideView) -> CauseFinding | None:
             detail=outlived,
         )
     detail = f"it does not respond, and {outlived}"
-    return suggests(seen, "daemon_frozen", *others, detail=detail)
+    return suggests(seen, "daemon_frozen", *others, "host_lost", detail=detail)
 
 
 def its_postgres_shut_down(seen: OutsideView) -> CauseFinding | None:
@@ -112,7 +112,9 @@ def its_host_did_not_respond(seen: OutsideView) -> CauseFinding:
         return suggests(seen, *causes, detail=detail)
     if seen.is_silent:
         detail = "its heartbeats stopped"
-        return suggests(seen, "host_lost", "daemon_frozen", CUT_OFF, detail=detail)
+        return suggests(
+            seen, "host_lost", "daemon_frozen", CUT_OFF, "daemon_killed", detail=detail
+        )
     if seen.has_lease_expired:
         detail = "no contact with it is recorded before its key expired"
         return suggests(

@@ -153,6 +153,8 @@ class PostgresAbsence(Symptom):
     has_server_log: bool = False
     """True if PostgreSQL's log is available, and so would have shown a crash."""
 
+    has_guard: bool = False
+
 
 class CrashRecovery(Symptom):
     """A former leader's crash recovery, in records that begin after its failure."""

@@ -98,7 +98,8 @@ def has_kept_its_disk(failover, truth):
         "upgrade",
         "reinitialize",
     }
-    return failover is truth.failovers[-1] and not kinds & replaced
+    is_last = failover is truth.failovers[-1] and truth.has_recovered
+    return is_last and not kinds & replaced
 
 
 def check_concurrent(reading, view, truth):

@@ -53,7 +53,9 @@ def check_views(journals, views, truth):
     for view in views:
         found = Investigation(
             {name: journals / name for name in view.members},
-            read_until=format_wall_time(EPOCH_US + round(view.until * 1e6) + 1000),
+            read_until=None
+            if view.until == truth.end
+            else format_wall_time(EPOCH_US + round(view.until * 1e6) + 1000),
         )
         outages = (one for one in found.incidents if one.outage)
         reports = [found.build_report(one, with_records=False) for one in outages]

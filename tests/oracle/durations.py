@@ -7,6 +7,7 @@ from regnal.replay.explain.report import Story
 from regnal.replay.simulation.faults import KINDS
 from regnal.replay.simulation.host import EPOCH_US
 from tests.oracle.paragraph import Paragraph
+from tests.oracle.runs import TAKEOVER
 from tests.oracle.truth import Period
 
 EPOCH = EPOCH_US / 1e6
@@ -99,6 +100,11 @@ def check_duration(reading, view, truth):
     most += said.wait or TOLERANCE
     if said.prior_wait:
         least, most = least + said.prior_wait - TOLERANCE, inf
+    kinds = {kind for _, kind, _ in truth.faults}
+    if "freeze_postgres" in kinds and kinds & UNWATCHED:
+        most += (
+            2 * DETECTION_TIME
+        )  # Only two samples of a standby's position could show the hang.
     if least > max(total(gaps), TOLERANCE) + TOLERANCE:
         yield "too long", actual
     elif most < own - TOLERANCE:
@@ -120,7 +126,8 @@ def slack_of_a_bound(gap, view, truth):
     if view.name == "one":
         return inf
     slack = time_to_notice(gap, view._replace(name="all"), truth)
-    if view.name == "all" and truth.has_heartbeats and len(truth.faults) == 1:
+    is_missed = truth.has_heartbeats and gap.seconds > TAKEOVER["takeover_after"]
+    if view.name == "all" and is_missed and len(truth.faults) == 1:
         return max(slack, 3 * TOLERANCE)
     # Without heartbeats, a silent fault lies somewhere between two records.
     slack = max(slack, DETECTION_TIME)
@@ -197,7 +204,7 @@ def compare_views(complete, partial, view, truth):
             continue
         (whole,), (part,) = found
         errors = [measure_error(one.said, gap.seconds) for one in (whole, part)]
-        if errors[0] > errors[1] + 2 * TOLERANCE:
+        if errors[0] > errors[1] + TOLERANCE:
             yield "worse answer", f"{gap}: {whole.said.text} || {part.said.text}"
 
 
@@ -218,7 +225,7 @@ def check_commit_waits(found, readings, view, truth):
     kinds = {kind for _, kind, _ in truth.faults}
     # The journals do not show the settings of sessions, as the manual says.
     for wait in () if kinds & {"local_commits", "alter_system"} else waits:
-        actual = total(during(wait, truth.without_commits, view))
+        actual = sum(max(0, wait.overlap(one)) for one in truth.without_commits)
         if wait.seconds > actual + 2 * TOLERANCE:
             yield "invented wait", f"{wait}, but for {actual:.1f} s"
     if view.name != "all" or kinds & UNWATCHED:

@@ -78,7 +78,7 @@ def read_duration(text):
         least = 0
     if found[1] == "at least " or found[3] == " or more" or "not counting" in found[4]:
         most = inf
-    if longest := re.match(r", and at most (\d+) s", found[4]):
+    if longest := re.match(r", and at most ([\d.]+) s", found[4]):
         most = float(longest[1])
     return Bounds(least, most)
 

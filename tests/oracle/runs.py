@@ -103,6 +103,8 @@ def draw_views(seed, truth):
     random = Random(seed)
     yield View("all", NAMES, truth.end)
     yield View("one", (random.choice(NAMES),), truth.end)
+    if any(kind == "set_clock" for _, kind, _ in truth.faults):
+        return  # The other views end at a time that is read from the wall clocks.
     for name, periods in truth.down.items():
         others = tuple(other for other in NAMES if other != name)
         yield from (View("down", others, one.until - 0.1) for one in periods[:1])

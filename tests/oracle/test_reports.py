@@ -1,65 +1,47 @@
 """No view of a simulated run gets a report that the truth contradicts."""
 
+from pathlib import Path
+
 import pytest
 
 from regnal.replay.explain.investigation import Investigation
-from regnal.replay.simulation.faults import parse_fault
+from regnal.replay.simulation.faults import KINDS, parse_fault
 from regnal.replay.simulation.run import RunSpec
-from tests.oracle.checks import check_run, check_view
-from tests.oracle.runs import MODES, NAMES, View, draw_run
+from tests.oracle.checks import check_run, check_views
+from tests.oracle.runs import MODES, NAMES, View, draw_run, parse_run
 from tests.oracle.truth import LastingFault, Period, observe
 
 pytestmark = pytest.mark.heavy
 
-ONCE_FAILED = (
-    *(233, 244, 251, 286, 295, 303, 313, 370, 404, 423, 429, 467),
-    *(468, 512, 528, 624, 631, 733, 761, 768, 787, 792, 821, 873),
-    *(916, 917, 924, 950, 1013, 1020, 1023, 1037, 1085, 1090, 1125, 1134),
-    *(1299, 1313, 1347, 5189, 5274, 5345, 5349, 5424, 5456, 5459, 6260, 6266),
-    *(
-        6122,
-        6179,
-        6286,
-        6377,
-        6535,
-        6553,
-        6681,
-        6768,
-        6829,
-        6986,
-    ),
-    *(1798890055, 1798890124, 1798890132, 1798890159, 1798890194),
-    *(1798890020, 1798897993007, 1798915996002, 1798915996056),
-    *(1798915996137, 1798915996177, 1798918807163, 1798918807167),
-    *(1798929715005, 1798946595046, 1798946595170, 1798946595213),
-    *(1798946595263, 1798966000043, 1798966000105, 1798966000114, 1798966000155),
-    *(1798966000212, 1798966000499, 1798967000310, 1798967000469),
-    *(1798985866048, 1798985866105, 1798985866128, 1798985866159, 1799029589099),
-)
+SEEDS = range(200)
 
-KNOWN_ERRORS = {
-    1798915996111: "too short in View(name='one'",
-    1798967000532: "too long in View(name='down'",
-    1799035214149: "disagreement in View(name='all'",
-}
-"""Seeds with three faults. The first two have a wrong duration without the former leader's journal.
-In the third, the daemon records its demotion as part of an earlier stall.
-"""
+ONCE_FAILED = [
+    line
+    for line in Path(__file__).with_name("failed.txt").read_text().splitlines()
+    if not line.startswith("#")
+]
 
 
 def run_of(settings, *faults):
     return RunSpec(NAMES, 9021, tuple(map(parse_fault, faults)), settings)
 
 
-@pytest.mark.parametrize("seed", [*range(200), *ONCE_FAILED])
+@pytest.mark.parametrize("seed", SEEDS)
 def test_reports_are_true(seed):
-    assert check_run(draw_run(seed)) == []
+    assert check_run(draw_run(seed, most=2)) == []
 
 
-@pytest.mark.parametrize("seed", KNOWN_ERRORS)
-def test_a_known_error_is_the_only_one_of_its_run(seed):
-    (finding,) = check_run(draw_run(seed))
-    assert finding.startswith(KNOWN_ERRORS[seed])
+@pytest.mark.parametrize("line", ONCE_FAILED, ids=lambda line: line.split()[0])
+def test_run_that_once_failed_has_only_its_known_errors(line):
+    run, _, known = line.partition(" | ")
+    findings = check_run(parse_run(run))
+    assert ", ".join(sorted({one.kind for one in findings})) == known, findings
+
+
+def test_every_kind_of_fault_is_drawn_and_most_runs_have_few():
+    runs = [draw_run(seed) for seed in range(2000)]
+    assert {one.kind for run in runs for one in run.schedule} == set(KINDS)
+    assert sum(len(run.schedule) <= 2 for run in runs) > 0.8 * len(runs)
 
 
 @pytest.mark.parametrize(
@@ -113,23 +95,32 @@ def test_cause_of_silent_standbys_after_a_deleted_key(tmp_path, faults, cause, a
 
 def test_each_check_notices_another_truth(tmp_path):
     _, truth = observe(run_of(MODES[-1], "40 kill_host @primary 10"), tmp_path)
-    (gap,) = truth.without_primary
+    (gap,) = truth.without_commits
 
     def kinds(**changes):
         other = type(truth)(**vars(truth) | changes)
-        view = View("all", NAMES, truth.end)
-        return {one.kind for one in check_view(tmp_path, view, other)}
+        views = [View("all", NAMES, truth.end)]
+        return {one.kind for one in check_views(tmp_path, views, other)}
 
     def with_gaps(*gaps):
-        return kinds(without_primary=gaps, without_commits=gaps)
+        return kinds(
+            without_primary=gaps, without_commits=gaps, without_any_commits=gaps
+        )
+
+    def with_failover(**changes):
+        return kinds(
+            failovers=[*truth.failovers[:-1], truth.failovers[-1]._replace(**changes)]
+        )
 
     assert kinds() == set()
     assert with_gaps() == {"invented outage"}
     assert with_gaps(Period(20, 25), gap) == {"missed outage"}
-    assert with_gaps(Period(gap.since - 2, gap.until)) == {"too short"}
     assert with_gaps(Period(gap.since + 2, gap.until)) == {"too long"}
+    assert kinds(without_commits=[Period(gap.since, gap.until + 3)]) == {"too short"}
     assert kinds(faults=[(40, "store_down", ())]) == {"false cause"}
-    assert kinds(failovers=[truth.failovers[-1]._replace(lost=1)]) == {"false loss"}
-    assert kinds(without_commits=[Period(5, 35), gap]) == {"missed wait"}
+    assert with_failover(acknowledged=1) == {"false loss"}
+    assert with_failover(successor="pg4") == {"false successor"}
+    assert kinds(without_any_commits=[Period(5, 35), gap]) == {"missed wait"}
     assert kinds(lasting=[LastingFault("stall", "pg1", gap)]) == {"unnamed fault"}
     assert kinds(two_primaries=[gap], is_synchronous=False) == {"missed primary"}
+    assert kinds(streams={}) == {"false phase"}

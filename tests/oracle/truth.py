@@ -77,6 +77,7 @@ class Truth:
     """The periods in which each host was down."""
 
     end: float = 0.0
+    has_recovered: bool = True
     has_heartbeats: bool = False
     is_synchronous: bool = False
     """If True, a replaced primary acknowledges no commit."""
@@ -163,4 +164,5 @@ def observe(spec, journals):
     truth.faults = list(cluster.injector.started)
     truth.end, truth.is_synchronous = cluster.now, "synchronous_mode" in spec.settings
     truth.has_heartbeats = "takeover_after" in spec.settings
+    truth.has_recovered = not result.has_failed and not result.stranded
     return result, truth

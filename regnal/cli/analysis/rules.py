@@ -125,7 +125,8 @@ def _row(entry: ElectionRule | Sublist) -> tuple[str, str]:
 
 def _tables_as_mermaid(tables: Sequence[Table]) -> list[str]:
     """Return the chain of the first table, which branches into those of the others."""
-    lines, ends = ["flowchart TD"], []
+    lines = ["flowchart TD"]
+    ends: list[int] = []
     numbers = count(1)
     for table in tables:
         arrow = f"r{ends[0]} -- {table.name} -->" if ends else ""

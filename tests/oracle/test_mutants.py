@@ -1,0 +1,97 @@
+"""The oracle catches reports that are deliberately wrong."""
+
+from dataclasses import replace
+
+import pytest
+
+from regnal.replay.explain import classify, data_loss, outage, verdict
+from tests.mutations.mutant import Patch, always, patched
+from tests.oracle.checks import check_views
+from tests.oracle.runs import NAMES, View, draw_views, parse_run
+from tests.oracle.truth import observe
+
+pytestmark = pytest.mark.heavy
+
+LOST_HOST = "1 0 35 kill_host @primary 45"
+ISOLATED_LEADER = "1 0 35 cut_off @primary 40"
+LOST_STANDBY = "1 1 35 kill_host @sync 30; 35 kill_postgres @primary"
+
+
+def changing_result(where, name, change):
+    """Pass the result of a function through `change`."""
+    return Patch(where, name, lambda real: lambda *arguments: change(real(*arguments)))
+
+
+def as_full_disk(found):
+    rule, root = found
+    return rule, replace(
+        root, code="disk_full"
+    ) if root.certainty == "probable" else root
+
+
+def longer_by_three_seconds(describe):
+    return lambda one: describe(one.model_copy(update={"seconds": one.seconds + 3}))
+
+
+MUTANTS = {
+    "the successor is blamed": (
+        Patch(
+            verdict,
+            "_find_subject",
+            lambda _: lambda incident, _: incident.successor or "",
+        ),
+        LOST_HOST,
+        "false blame",
+    ),
+    "every probable cause is a full disk": (
+        changing_result(classify, "find_root_cause", as_full_disk),
+        LOST_HOST,
+        "false probable cause",
+    ),
+    "the loss is always unknown": (
+        always(data_loss, "_find_divergence_check", None),
+        LOST_HOST,
+        "unknown loss",
+    ),
+    "only the text says that nothing was lost": (
+        changing_result(
+            verdict,
+            "calculate_loss",
+            lambda loss: (
+                loss and loss.model_copy(update={"sentence": "nothing was lost"})
+            ),
+        ),
+        ISOLATED_LEADER,
+        "false loss",
+    ),
+    "the printed duration is 3 s too long": (
+        Patch(verdict, "describe_duration", longer_by_three_seconds),
+        "1 0 35 kill_postgres @primary",
+        "too long",
+    ),
+    "a wait for commits is 10 s too long": (
+        changing_result(
+            outage, "_measure_commit_wait", lambda wait: wait and wait + 10
+        ),
+        LOST_STANDBY,
+        "long wait",
+    ),
+    "the leader's own journal makes the answer worse": (
+        always(outage, "find_earliest_stop", None),
+        "3 2 35 cut_off @primary 25",
+        "worse answer",
+    ),
+}
+
+
+@pytest.mark.parametrize("name", MUTANTS)
+def test_wrong_report_is_caught(name, tmp_path):
+    mutation, line, kind = MUTANTS[name]
+    _, truth = observe(parse_run(line), tmp_path)
+    views = [
+        *draw_views(1, truth),
+        *(View("one", (name,), truth.end) for name in NAMES),
+    ]
+    assert check_views(tmp_path, views, truth) == []
+    with patched(mutation):
+        assert kind in {one.kind for one in check_views(tmp_path, views, truth)}
