@@ -191,8 +191,8 @@ def _was_lost_by_dcs(
     left: MemberEvent[MemberLeft],
     resumed: Timestamp,
 ) -> bool:
-    """Return True if the key was written again at once. Also return True if it expired during a
-    DCS outage or with the leader key, and was back as soon as a running daemon would write it.
+    """Return True if the key vanished during a DCS outage, with the leader key or long before its
+    expiration, and was back at `resumed` as soon as a running daemon would have written it.
     """
     reporter, at = left.member, left.timestamp
     outages = evidence.overlapping(
@@ -207,7 +207,14 @@ def _was_lost_by_dcs(
         and term.ended is not None
         and abs(term.ended - at) < MERGE_WINDOW
     ]
-    return resumed < at + MERGE_WINDOW or any(resumed <= end + cycle for end in ends)
+    status = evidence.last_status(left.content.member, at)
+    if (
+        status is not None
+        and status.timestamp > at - cycle
+        and status.state == "running"
+    ):
+        ends.append(at)
+    return any(resumed <= end + cycle for end in ends)
 
 
 def _find_rejoin_time(

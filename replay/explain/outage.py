@@ -137,6 +137,7 @@ def measure_outage(context: OutageContext) -> Outage:
     is_end_inferred = (
         certainty != "at_most"
         and successor is not None
+        and (successor != context.member or certainty == "measured")
         and not context.evidence.covers(successor or "", context.end)
     )
     seconds = max(MIN_DURATION, known_end - since)
@@ -282,7 +283,7 @@ def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
             "until PostgreSQL accepted writes again, under the same lease",
         )
     if (streaming_at := _find_streaming_time(context)) is not None:
-        what = "until the leader saw a standby stream, so that commits were replicated"
+        what = "until a standby streamed again, as the leader saw it"
         ends["clients_back"] = streaming_at, what
     # If both primaries overlapped briefly, the next one's start precedes the end of writes.
     return build_phases(min(started, end), ends)

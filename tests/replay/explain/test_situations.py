@@ -198,11 +198,13 @@ def test_skipped_recovery_is_explained(start, explain, fault, cause):
     assert not report.advice
 
 
-def test_outage_of_an_unheard_leader_is_a_lower_bound(tmp_path):
+def test_outage_of_an_unheard_leader_is_counted_from_its_last_heartbeat(tmp_path):
     """Its commits wait for the standbys before it steps down."""
     simulate(
         RunSpec(NAMES, 1, (parse_fault("35 cut_off @primary 8"),), TAKEOVER),
         journals=tmp_path,
     )
     found = Investigation({name: tmp_path / name for name in NAMES})
-    assert latest(found).outage.certainty == "at_least"
+    outage = latest(found).outage
+    assert outage.certainty == "at_most"
+    assert outage.seconds > TAKEOVER["takeover_after"]

@@ -52,7 +52,12 @@ def test_an_upgrade_is_a_notice_with_the_share_of_pg_upgrade() -> None:
     assert (report.verdict.cause, report.weight) == ("major_upgrade", "notice")
     assert report.verdict.sentence.endswith("6.11 s, of which pg_upgrade took 4.38 s")
     assert (report.loss, report.advice) == (None, ())
-    assert [one.code for one in report.phases] == ["shutdown", "upgrade", "startup"]
+    assert [one.code for one in report.phases] == [
+        "shutdown",
+        "upgrade",
+        "startup",
+        "clients_back",
+    ]
     assert "replica_lost" not in [one.kind for one in report.episodes]
     assert build_summary(report).sections[0].code == "phases"
     states = {
