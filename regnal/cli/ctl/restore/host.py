@@ -1,8 +1,6 @@
 """The member on whose host a restore of the whole cluster runs, and what the steps share."""
 
-import getpass
 import os
-import socket
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -24,6 +22,7 @@ from regnal.bridges.postgres.restore.server import RestoredServer, RunningCluste
 from regnal.bridges.postgres.restore.workspace import real_directory, work_directory
 from regnal.cli.ctl.backups.choice import NO_CHOICE, BackupChoice
 from regnal.cli.ctl.backups.local_member import LocalMember
+from regnal.cli.ctl.operator import operator_name
 from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.cli.ctl.restore.cluster_waits import ClusterWaits
 from regnal.cli.ctl.restore.replicas import OtherMembers
@@ -71,7 +70,7 @@ class RestoreHost:
 
     @property
     def operator(self) -> str:
-        return f"{getpass.getuser()}@{socket.gethostname()}"
+        return operator_name()
 
     @property
     def current(self) -> RestoreRecord:

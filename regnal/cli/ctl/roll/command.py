@@ -1,8 +1,6 @@
 """`roll`: restart, reload or run a command on all members, one at a time."""
 
-import getpass
 import shlex
-import socket
 from collections.abc import Sequence
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -15,6 +13,7 @@ from regnal.cli.ctl.incident_lists import gather_incidents
 from regnal.cli.ctl.list import print_members
 from regnal.cli.ctl.member_selection import force_option, group_option
 from regnal.cli.ctl.modes import reject_unused
+from regnal.cli.ctl.operator import operator_name
 from regnal.cli.ctl.poolers import HoldMode, hold_option
 from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.cli.ctl.roll.execution import RollExecution, RollOptions, RollTiming
@@ -241,7 +240,7 @@ def _new_roll(view: ClusterView, task: RollTask, *, pending: bool) -> Roll:
         one.name for one in view.members if pending and not one.pending_restart
     )
     started = datetime.now(UTC).isoformat(timespec="seconds")
-    by = f"{getpass.getuser()}@{socket.gethostname()}"
+    by = operator_name()
     return Roll(task.action, started, by, skipped, pending=pending, skipped=skipped)
 
 

@@ -1,7 +1,5 @@
 """Start, resume, finish and undo an upgrade."""
 
-import getpass
-import socket
 from contextlib import ExitStack, suppress
 from datetime import UTC, datetime
 from functools import partial
@@ -18,6 +16,7 @@ from regnal.bridges.http.status_document import parse_status
 from regnal.cli.ctl.exclusion import check_upgrade_may_run, reject_during_local_restore
 from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.member_selection import confirm_or_abort
+from regnal.cli.ctl.operator import operator_name
 from regnal.cli.ctl.poolers import check_pooler_clients
 from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.cli.ctl.roll.drain import Drain
@@ -199,7 +198,7 @@ class UpgradeWorkflow:
         record = UpgradeRecord(
             step="switching",
             began=datetime.now(UTC).isoformat(),
-            by=f"{getpass.getuser()}@{socket.gethostname()}",
+            by=operator_name(),
             leader=plan.leader,
             held=plan.held,
             old_version=plan.old_version,
