@@ -9,6 +9,7 @@ nothing usable.
 import gzip
 import hashlib
 import io
+import json
 import re
 import shutil
 import zlib
@@ -33,6 +34,7 @@ from regnal.journal.bundle_manifest import (
     Manifest,
 )
 from regnal.journal.progress import Progress, ignore_progress
+from regnal.journal.restores import RESTORES_FILE
 from regnal.journal.segment_input import describe_read_error, open_regular_file
 from regnal.messages.base import Bytes
 
@@ -249,6 +251,7 @@ class _Extraction:
         result = self._result
         if result.manifest is not None:
             self._compare(result.manifest)
+            self._write_restore_steps(result.manifest)
         elif not result.folders:
             first_defect = "".join(f"; {defect.text}" for defect in result.defects[:1])
             raise BundleRejected(
@@ -286,6 +289,13 @@ class _Extraction:
                     file.write(chunk)
         finally:
             self._digests[name] = digest.hexdigest()
+
+    def _write_restore_steps(self, manifest: Manifest) -> None:
+        for journal in manifest.journals:
+            if journal.restore_steps and journal.folder in self._result.folders:
+                lines = (f"{json.dumps(step)}\n" for step in journal.restore_steps)
+                path = self._target / journal.folder / RESTORES_FILE
+                path.write_text("".join(lines))
 
     def _read_manifest(self, entry: ArchiveEntry) -> None:
         if entry.size > MAXIMUM_MANIFEST_SIZE:

@@ -84,6 +84,9 @@ class BundledJournal(_ManifestModel):
     damages: tuple[str, ...] = ()
     starts: tuple[BundledStart, ...] = ()
     configuration: BundledConfiguration | None = None
+    restore_steps: tuple[dict[str, Any], ...] = ()
+    """The lines of `restores.jsonl`. Earlier releases would report that file as a defect."""
+
     files: tuple[BundledFile, ...]
 
 

@@ -9,10 +9,11 @@ the bundle. A daemon serves its own journal in the same format (`GET
 
 import gzip
 import hashlib
+import json
 import os
 from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import BinaryIO, NamedTuple
+from typing import Any, BinaryIO, NamedTuple
 
 from regnal.journal.bundle_archive import (
     CHUNK_SIZE,
@@ -29,7 +30,7 @@ from regnal.journal.bundle_manifest import (
     to_bundled_configuration,
     to_bundled_start,
 )
-from regnal.journal.encoding import FORMAT
+from regnal.journal.encoding import FORMAT, masked_line
 from regnal.journal.metadata import (
     RecordedConfiguration,
     find_last_configuration,
@@ -44,10 +45,14 @@ from regnal.journal.paths import (
 )
 from regnal.journal.progress import Progress, ignore_progress
 from regnal.journal.reader import ALL_RECORDS, JournalWindow
+from regnal.journal.restores import read_steps
 from regnal.journal.segment_input import open_regular_file, select_segments
 from regnal.journal.verification import VerificationResult, verify
 from regnal.messages.base import Bytes
 from regnal.messages.frozen import frozen
+
+MAXIMUM_RESTORE_STEPS = 200
+"""Number of a member's latest restore steps that are bundled, which keeps the manifest small."""
 
 _GZIP_LEVEL = 1
 """gzip level. It is low because most segments are already compressed and a user is
@@ -190,6 +195,7 @@ class Bundle:
             is_masked_copy=content.is_masked_copy,
             starts=tuple(map(to_bundled_start, summary.starts)),
             configuration=to_bundled_configuration(configuration),
+            restore_steps=_read_restore_steps(content.directory),
             files=(),
         )
         if not self._verify_chains:
@@ -242,6 +248,13 @@ class Bundle:
                 yield segment.path
             if segment.is_pinned:
                 yield segment.pin
+
+
+def _read_restore_steps(directory: Path) -> tuple[dict[str, Any], ...]:
+    steps = list(read_steps(directory))[-MAXIMUM_RESTORE_STEPS:]
+    return tuple(
+        json.loads(masked_line(step.model_dump_json().encode())) for step in steps
+    )
 
 
 def _verification_fields(result: VerificationResult) -> dict[str, object]:

@@ -15,6 +15,7 @@ from pydantic_core import from_json
 from regnal.journal.encoding import NO_HASH, Hash, chain_hash, masked_line
 from regnal.journal.paths import COALESCE_FILE, Segment, list_segments, segment_path
 from regnal.journal.reader import JournalWindow
+from regnal.journal.restores import copy_steps
 from regnal.journal.segment_input import (
     MAXIMUM_LINE,
     READ_ERRORS,
@@ -42,6 +43,7 @@ def write_masked_copy(directory: Path, target: Path) -> None:
     held = b"".join(map(masked_line, _held_lines(directory)))
     if held:
         (target / COALESCE_FILE).write_bytes(held)
+    copy_steps(directory, target)  # They are masked when they are bundled.
     rewriter = _ChainRewriter()
     for segment in list_segments(directory):
         path = segment_path(target, segment.first)

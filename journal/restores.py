@@ -5,6 +5,7 @@ therefore separate from them and from their hash chain.
 """
 
 import os
+import shutil
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
@@ -44,6 +45,12 @@ def append_step(directory: Path, step: JournaledStep) -> None:
         file.flush()
         os.fsync(descriptor)
     sync_directory(directory)
+
+
+def copy_steps(directory: Path, target: Path) -> None:
+    """Copy the file into the copy of a journal, unless it is missing or unreadable."""
+    with suppress(OSError):
+        shutil.copyfile(directory / RESTORES_FILE, target / RESTORES_FILE)
 
 
 def read_steps(directory: Path) -> Iterator[JournaledStep]:

@@ -8,6 +8,7 @@ from pathlib import Path
 from regnal.journal.chain_check import ChainVerifier, Damage
 from regnal.journal.paths import COALESCE_FILE, RecordNumber, Segment, list_segments
 from regnal.journal.reader import SegmentReader
+from regnal.journal.restores import RESTORES_FILE, copy_steps
 from regnal.journal.segment_input import first_record
 from regnal.messages.frozen import frozen
 
@@ -56,6 +57,8 @@ def write_segments(chosen: Iterable[Segment], quiet: Path | None, target: Path) 
     target.mkdir(mode=0o700, parents=True)
     for segment in chosen:
         copy = target / segment.path.name
+        if not (target / RESTORES_FILE).exists():
+            copy_steps(segment.path.parent, target)
         if segment.is_compressed:
             copy.symlink_to(
                 segment.path.resolve()

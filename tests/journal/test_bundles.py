@@ -8,6 +8,7 @@ import os
 import re
 import tarfile
 import tempfile
+from datetime import UTC, datetime
 from pathlib import Path
 
 import pytest
@@ -27,6 +28,12 @@ from regnal.journal.bundle_writer import (
 from regnal.journal.paths import list_segments
 from regnal.journal.pins import pin
 from regnal.journal.reader import JournalWindow
+from regnal.journal.restores import (
+    RESTORES_FILE,
+    JournaledStep,
+    append_step,
+    read_steps,
+)
 from regnal.journal.retention import compress
 from regnal.journal.segment_input import segment_start_time
 from regnal.messages.cluster import StoreAnswered
@@ -559,3 +566,19 @@ def unpack_and_compare(content: bytes, archive: bytes) -> None:
                 file = files.extractfile(entry)
                 assert file is not None
                 assert (target / entry.name).read_bytes() == file.read()
+
+
+def test_restore_steps_are_bundled_without_another_file(
+    cluster: Path, tmp_path: Path
+) -> None:
+    """Earlier releases report any other file name as a defect."""
+    step = JournaledStep(
+        at=datetime.now(UTC), by="ann@db1", action="swap", to="x", evidence={"a": 1}
+    )
+    append_step(cluster / "pg1", step)
+    bundle, metadata = tmp_path / "bundle.tar.gz", BundleMetadata("now", "test")
+    write_bundle(bundle, [BundleInput(cluster / "pg1")], metadata)
+    with tarfile.open(bundle) as archive:
+        assert not any(RESTORES_FILE in name for name in archive.getnames())
+    assert not unpack_bundle(bundle, tmp_path / "out").defects
+    assert list(read_steps(tmp_path / "out" / "0001")) == [step]
