@@ -40,6 +40,8 @@ IncidentType: TypeAlias = Literal[
     "actor_failed",
     "second_primary",
     "commits_blocked",
+    "cluster_restored",
+    "upgrade_abandoned",
 ]
 """The type of an incident.
 
@@ -57,6 +59,8 @@ IncidentType: TypeAlias = Literal[
 - `second_primary`: PostgreSQL runs as a primary besides the leader's, in a paused cluster or
   because another program promoted it.
 - `commits_blocked`: The primary had no synchronous standby in strict synchronous mode.
+- `cluster_restored`: A restore was accepted, so its data replace those of all members.
+- `upgrade_abandoned`: The primary stopped for a major version upgrade, and resumed without it.
 """
 
 IncidentSeverity: TypeAlias = Literal["outage", "degraded", "notice"]
@@ -141,7 +145,7 @@ class IncidentVerdict(Value):
     """
 
     loss: IncidentLoss | None = None
-    """None if no other member took over, or if an earlier release explained the incident."""
+    """None if the leader resumed with its data, or if an earlier release explained the incident."""
 
 
 class Incident(Value):
@@ -393,6 +397,7 @@ REQUESTED_CAUSES = frozenset(
         "manual_failover",
         "leader_shut_down",
         "upgrade_undo",
+        "cluster_restored",
     }
 )
 """The cause codes (see `regnal explain --causes`) that denote a requested change."""

@@ -38,6 +38,7 @@ _OWN_PRIMARY_TYPES: tuple[IncidentType, ...] = (
     "fenced",
     "second_primary",
     "commits_blocked",
+    "upgrade_abandoned",
 )
 """The types of incident that concern the local primary. No other member records them."""
 
@@ -91,13 +92,9 @@ def queue_settled_incidents(
 ) -> Incidents:
     """Queue the settled incidents that this member is to explain.
 
-    Planned leader changes are included, because the history shows their explanations.
+    Requested changes are included, because the history shows their explanations.
     """
-    names = tuple(
-        incident.name
-        for incident in settled
-        if incident.weight != "notice" or incident.what == "reign_ended"
-    )
+    names = (incident.name for incident in settled)
     return _queue(state, (*names, *_find_abandoned(state, settled)))
 
 

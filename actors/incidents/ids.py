@@ -4,6 +4,8 @@ A leadership term ("reign") is identified by the revision of its leader key, on 
 all members agree. The end of a term therefore has the same ID on every member.
 """
 
+import hashlib
+
 from regnal.messages.cluster import Revision
 from regnal.messages.envelope import MessageId
 from regnal.messages.incidents import IncidentName, IncidentType
@@ -20,6 +22,8 @@ _ID_PREFIXES: dict[IncidentType, str] = {
     "actor_failed": "actor",
     "second_primary": "primary",
     "commits_blocked": "commits",
+    "cluster_restored": "restore",
+    "upgrade_abandoned": "upgrade",
 }
 
 
@@ -28,6 +32,14 @@ def term_incident_id(revision: Revision) -> IncidentName:
     revision.
     """
     return f"reign-{revision}"
+
+
+def operation_incident_id(incident_type: IncidentType, began: str) -> IncidentName:
+    """Return the ID of the restore or the upgrade that began at this time, such as
+    `upgrade-5f0c21aa`. That of an upgrade is also the name of its trace.
+    """
+    text = f"{len(began)}:{began}".encode(errors="backslashreplace")
+    return f"{_ID_PREFIXES[incident_type]}-{hashlib.sha256(text).hexdigest()[:8]}"
 
 
 def is_term_incident(name: IncidentName) -> bool:

@@ -5,7 +5,11 @@ incident. An unsettled incident is merged into a more severe one that follows it
 """
 
 from regnal.actors.incidents.history import apply_event
-from regnal.actors.incidents.ids import local_incident_id, term_incident_id
+from regnal.actors.incidents.ids import (
+    local_incident_id,
+    operation_incident_id,
+    term_incident_id,
+)
 from regnal.actors.incidents.state import (
     BLOCKED_COMMITS_LIMIT,
     Incidents,
@@ -14,13 +18,14 @@ from regnal.actors.incidents.state import (
 )
 from regnal.actors.rule_list import RuleResult
 from regnal.actors.shared.upgrade import parse_upgrade
-from regnal.messages.base import Instant, Message, WallTime
+from regnal.messages.base import Instant, MemberName, Message, WallTime
 from regnal.messages.cluster import FailoverRequest
 from regnal.messages.frozen import replace
 from regnal.messages.incidents import (
     ChangeOfLeader,
     Incident,
     IncidentContinued,
+    IncidentName,
     IncidentOpened,
     IncidentSeverity,
     IncidentType,
@@ -44,6 +49,7 @@ _PRECEDENCE: dict[IncidentType, int] = {
     "backend_crashed": 2,
     "primary_unresponsive": 2,
     "fenced": 2,
+    "upgrade_abandoned": 2,
     "store_outage": 1,
     "stall": 1,
     "actor_failed": 1,
@@ -51,7 +57,7 @@ _PRECEDENCE: dict[IncidentType, int] = {
 PRIMARY_EXIT_TYPES = tuple(
     what
     for what, gravity in _PRECEDENCE.items()
-    if gravity > 1 and what != "second_primary"
+    if gravity > 1 and what not in ("second_primary", "upgrade_abandoned")
 )
 """The incident types that an unexpected exit of the primary can be, or be part of."""
 
@@ -61,6 +67,7 @@ _SEVERITIES: dict[IncidentType, IncidentSeverity] = {
     "backend_crashed": "outage",
     "primary_unresponsive": "outage",
     "fenced": "outage",
+    "upgrade_abandoned": "outage",
     "store_outage": "degraded",
     "stall": "degraded",
     "actor_failed": "degraded",
@@ -128,7 +135,8 @@ def open_when_a_reign_ends(
         text,
         merged,
         duration=now - since,
-        former=former,
+        name=term_incident_id(former.leader.revision),
+        member=name,
     )
     return _open_incident(replace(state, gone_told=True), now, opened)
 
@@ -140,6 +148,9 @@ def _ended_term_key(state: Incidents, now: Instant) -> LastLeaderKey | None:
         gone_long = now - state.reigns.gone_at >= SAME_TERM_WINDOW
         former = state.key if gone_long else None
     if former is None:
+        return None
+    unsettled = state.memory.unsettled
+    if former.is_restoring and any(one.what == "cluster_restored" for one in unsettled):
         return None
     incident = state.memory.find(term_incident_id(former.leader.revision))
     is_reported = (
@@ -181,6 +192,42 @@ def _requests_other_leader(
     return request.is_due(state.context.wall_us)
 
 
+def open_when_a_restore_is_accepted(
+    state: Incidents, now: Instant
+) -> RuleResult[Incidents] | None:
+    """Record a restore, which includes the end of the term that stopped for it."""
+    restore = state.context.accepted_restore
+    if restore is None:
+        return None
+    merged = tuple(
+        incident
+        for incident in state.memory.unsettled
+        if incident.weight == "notice" and incident.leader is None
+    )
+    gone_at = state.reigns.gone_at
+    opened = _build_opened(
+        state,
+        now,
+        "cluster_restored",
+        "notice",
+        f"{restore.by} restored the cluster to {restore.to}, which discards all later commits",
+        merged,
+        duration=0.0 if gone_at is None else now - gone_at,
+        name=operation_incident_id("cluster_restored", restore.began),
+        member=restore.host,
+    )
+    return _open_incident(state, now, opened)
+
+
+def open_when_an_upgrade_is_abandoned(
+    state: Incidents, now: Instant
+) -> RuleResult[Incidents] | None:
+    """Open an incident when the primary resumes on the old version after stopping for an
+    upgrade.
+    """
+    return _open_if_triggered(state, now, "upgrade_abandoned")
+
+
 def note_the_successor(state: Incidents, now: Instant) -> RuleResult[Incidents] | None:
     """Record the new leader in the incidents of terms that have ended."""
     leader, view = state.leader, state.cluster
@@ -216,17 +263,22 @@ def _classify_change(
 def open_when_the_store_stays_away(
     state: Incidents, now: Instant
 ) -> RuleResult[Incidents] | None:
-    """Open an incident when the DCS has been unreachable for `loop_wait`."""
-    if state.silent_since is None or state.store_told:
+    """Open an incident when the DCS is unreachable and has not responded for `loop_wait`.
+
+    It begins with the first failure, because the DCS may have worked long after its last
+    response to an idle member.
+    """
+    if state.silent_since is None or state.store_lost_at is None or state.store_told:
         return None
-    outage_duration = now - state.silent_since
-    if outage_duration < state.loop_wait:
+    if now - state.silent_since < state.loop_wait:
         return None
     updated = replace(state, store_told=True)
     # The text is shown for as long as the incident is kept, so it states no duration.
     text = "the DCS stopped responding"
     return _open_or_continue(
-        updated, now, IncidentTrigger("store_outage", text, lasted=outage_duration)
+        updated,
+        now,
+        IncidentTrigger("store_outage", text, lasted=now - state.store_lost_at),
     )
 
 
@@ -356,7 +408,14 @@ def _open_or_continue(
         )
     merged = tuple(i for i in unsettled if _PRECEDENCE[i.what] < _PRECEDENCE[what])
     opened = _build_opened(
-        state, now, what, severity, trigger.text, merged, duration=trigger.lasted
+        state,
+        now,
+        what,
+        severity,
+        trigger.text,
+        merged,
+        duration=trigger.lasted,
+        name=trigger.name,
     )
     return _open_incident(state, now, opened)
 
@@ -370,18 +429,15 @@ def _build_opened(
     merged: tuple[Incident, ...],
     *,
     duration: float,
-    former: LastLeaderKey | None = None,
+    name: IncidentName | None = None,
+    member: MemberName | None = None,
 ) -> IncidentOpened:
-    if former is None:
-        name, member = local_incident_id(what, state.context.id), state.member
-    else:
-        name, member = term_incident_id(former.leader.revision), former.leader.name
     began_at = min([now - duration, *(part.began_at for part in merged)])
     return IncidentOpened(
-        incident=name,
+        incident=name or local_incident_id(what, state.context.id),
         what=what,
         weight=severity,
-        member=member,
+        member=member or state.member,
         began=state.context.wall_before(now - began_at),
         began_at=began_at,
         text="; ".join([*(part.text for part in merged), text])[:MAXIMUM_TEXT],

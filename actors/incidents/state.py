@@ -19,6 +19,7 @@ from regnal.messages.incidents import (
     OwnTerm,
 )
 from regnal.messages.requests import AcknowledgementRequested
+from regnal.messages.restore import RestoreRecord
 from regnal.messages.terms import TermTracker
 
 LATEST_US = 253_402_300_799_000_000.0
@@ -57,6 +58,9 @@ class IncidentTrigger:
     lasted: Seconds = 0.0
     """How long the event had lasted when it was detected."""
 
+    name: IncidentName | None = None
+    """The ID of the incident, or None if it is derived from the message."""
+
 
 @frozen
 class MessageContext:
@@ -88,6 +92,9 @@ class MessageContext:
     """Time since which there was no leader before the new term, or None if there was no
     gap.
     """
+
+    accepted_restore: RestoreRecord | None = None
+    """The restore that the message shows to have been accepted just now, or None."""
 
     back: tuple[MemberName, ...] = ()
     """Members that stream now and did not in the previous DCS snapshot."""
@@ -142,6 +149,12 @@ class Incidents(Facts):
     """Time at which the previous run ended while it led with a running primary, until both
     PostgreSQL and the DCS have been observed.
     """
+
+    upgrading_since: Instant | None = None
+    """Time since which the primary is stopped for an upgrade, until any member leads again."""
+
+    left_stopped_at: Instant | None = None
+    """Like `left_primary_at`, if the journal does not show that the primary was running."""
 
     handed_over: bool = False
     """True if this member handed the leader key over at the end of its last term."""

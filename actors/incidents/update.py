@@ -1,12 +1,14 @@
 """Update the incidents actor's state from messages. This module makes no decisions."""
 
 from regnal.actors.incidents.history import apply_event
+from regnal.actors.incidents.ids import operation_incident_id
 from regnal.actors.incidents.state import (
     Incidents,
     IncidentTrigger,
     MessageContext,
 )
 from regnal.actors.shared.pitr import parse_restore
+from regnal.actors.shared.upgrade import parse_upgrade
 from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.availability import ServiceObserved
 from regnal.messages.base import Instant, MemberName, Message, Seconds
@@ -32,7 +34,9 @@ from regnal.messages.lease import LeaderHandedOver
 from regnal.messages.operations import Phase, PhaseChanged
 from regnal.messages.postgres import BackendCrashSurvived, PostmasterExited
 from regnal.messages.requests import AcknowledgementRequested
+from regnal.messages.restore import RestoreRecord
 from regnal.messages.terms import TermTracker
+from regnal.messages.upgrade import UpgradeRecord
 
 FAILURES_FOR_INCIDENT = 3
 """Number of consecutive errors of an actor that open an incident. Five cause a
@@ -72,6 +76,7 @@ def update(
     state = replace(state, hearing=context, resumed_at=resumed_at)
     updated = _track_commits(_apply_message(before, state, message, now), now)
     updated = _track_step_down(_check_left_primary(updated, now), message, now)
+    updated = _track_upgrade(updated, message, now)
     if not updated.is_healthy:
         return replace(updated, well_since=None)
     since = now if updated.well_since is None else updated.well_since
@@ -83,10 +88,16 @@ def _check_left_primary(state: Incidents, now: Instant) -> Incidents:
 
     The leader key can survive that, so no term ends.
     """
-    since = state.left_primary_at
-    if since is None or state.cluster is None or state.phase == "unknown":
+    if state.cluster is None or state.phase == "unknown":
         return state
-    state = replace(state, left_primary_at=None)
+    since = state.left_primary_at
+    if since is None and state.left_stopped_at is None:
+        return state
+    if since is None and _find_own_upgrade(state) is not None:
+        since = state.left_stopped_at
+    state = replace(state, left_primary_at=None, left_stopped_at=None)
+    if since is None:
+        return state
     is_open = any(one.weight == "outage" for one in state.memory.unsettled)
     if is_open or state.runs != "absent" or _has_other_leader(state):
         return state
@@ -117,6 +128,31 @@ def _track_step_down(state: Incidents, message: Message, now: Instant) -> Incide
     text = "the daemon stopped the primary as a precaution, and then resumed as leader"
     trigger = IncidentTrigger("primary_stopped", text, lasted=now - since)
     return _report(replace(state, stepped_down_at=None), trigger)
+
+
+def _track_upgrade(state: Incidents, message: Message, now: Instant) -> Incidents:
+    """Report a primary that stopped for an upgrade and resumed on the old version."""
+    match message:
+        case PhaseChanged(phase="stopping", intent="upgrade_primary"):
+            state = replace(state, upgrading_since=now)
+    since = state.upgrading_since
+    if since is None or not (state.phase == "primary" or _has_other_leader(state)):
+        return state
+    record = _find_own_upgrade(state)
+    if record is not None and record.step == "switching":
+        return state  # The failure may not be recorded yet.
+    state = replace(state, upgrading_since=None)
+    if record is None or record.step != "failed" or _has_other_leader(state):
+        return state
+    text = f"the upgrade to PostgreSQL {record.new_version} was abandoned after the primary had stopped"
+    name = operation_incident_id("upgrade_abandoned", record.began)
+    return _report(state, IncidentTrigger("upgrade_abandoned", text, now - since, name))
+
+
+def _find_own_upgrade(state: Incidents) -> UpgradeRecord | None:
+    """Return the record of the last upgrade if this member was to run pg_upgrade, or None."""
+    record = parse_upgrade(state.cluster.config) if state.cluster else None
+    return record if record is not None and record.leader == state.member else None
 
 
 def _has_other_leader(state: Incidents) -> bool:
@@ -190,6 +226,7 @@ def _apply_other_message(state: Incidents, message: Message, now: Instant) -> In
                 reigns=TermTracker(own_key, is_led=True),
                 left_at=until,
                 left_primary_at=None if term.writable_at is None else until,
+                left_stopped_at=until if term.writable_at is None else None,
             )
             return replace(updated, memory=apply_event(state.memory, message))
         case IncidentsRecalled() | IncidentJudged():
@@ -235,9 +272,13 @@ def _resume_released_term(state: Incidents, view: ClusterView) -> Incidents:
 def _apply_snapshot(
     before: ClusterView | None, state: Incidents, view: ClusterView, now: Instant
 ) -> Incidents:
-    context = replace(state.context, back=_newly_streaming(before, view))
     leader, terms = view.leader, state.reigns
     restore = parse_restore(view.config)
+    context = replace(
+        state.context,
+        back=_newly_streaming(before, view),
+        accepted_restore=restore if _is_newly_accepted(before, restore) else None,
+    )
     is_restoring = restore is not None and not restore.is_accepted
     state = replace(state, is_restoring=state.is_restoring or is_restoring)
     updated = replace(state, hearing=context, reigns=terms.with_key(leader, now))
@@ -256,6 +297,20 @@ def _apply_snapshot(
         updated,
         handed_over=state.handed_over and leader.name != state.member,
         hearing=replace(context, former=state.key, gone_at=terms.gone_at),
+    )
+
+
+def _is_newly_accepted(
+    before: ClusterView | None, restore: RestoreRecord | None
+) -> bool:
+    """Canceling a restore puts back the record of the previous one, which began earlier."""
+    if before is None or restore is None or not restore.is_accepted:
+        return False
+    earlier = parse_restore(before.config)
+    return (
+        earlier is not None
+        and not earlier.is_accepted
+        and earlier.began == restore.began
     )
 
 

@@ -16,6 +16,7 @@ RootName = Literal[
     "switchover",
     "failover averted",
     "upgrade undo",
+    "restore",
     "bootstrap",
     "reinitialize",
     "rebuild",

@@ -163,6 +163,8 @@ class SpanBuilder(NamedTuple):
         upgrade = self.segment.upgrade
         if upgrade is not None and upgrade.step == "undone":
             return "upgrade undo"
+        if self.segment.what == "restore":
+            return "restore"
         if change == "planned" or (not change and ending.is_planned):
             return "switchover"
         return "failover averted" if ending.former == ending.leader else "failover"

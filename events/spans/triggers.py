@@ -87,6 +87,8 @@ def _handle_incident_or_request(
 ) -> list[Span]:
     message = envelope.message
     match message:
+        case incidents.IncidentOpened(what="cluster_restored"):
+            return _handle_restore(tracker, envelope, message)
         case incidents.IncidentOpened():
             return _handle_opened_incident(tracker, envelope, message)
         case incidents.IncidentContinued(text=text):
@@ -206,6 +208,22 @@ def handle_daemon_start(
     memory.reigns = replace(memory.reigns, gone_at=None, key_at=None)
     spans += tracker.record_symptom(envelope, "start")
     tracker.segment.started = True
+    return spans
+
+
+def _handle_restore(
+    tracker: SegmentTracker,
+    envelope: Envelope[Message],
+    opened: incidents.IncidentOpened,
+) -> list[Span]:
+    """Make the restore the subject of the trace on its host, which becomes the leader."""
+    if opened.member != tracker.reporter.member:
+        return []
+    spans = tracker.record_symptom(envelope, "restore", is_fresh=False)
+    segment = tracker.segment
+    segment.incident = opened.incident
+    if not opened.includes and not segment.ordinal:
+        segment.ending = None  # The term continues if the key is back at once.
     return spans
 
 

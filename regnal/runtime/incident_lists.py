@@ -27,6 +27,8 @@ INCIDENT_DESCRIPTIONS = {
     "actor_failed": "an actor of {member} failed",
     "second_primary": "{member} ran a second primary",
     "commits_blocked": "{member} had no standby to confirm commits",
+    "cluster_restored": "restore on {member}, discarding later commits",
+    "upgrade_abandoned": "{member} stopped for an upgrade that was abandoned",
 }
 LEADER_CHANGE_DESCRIPTIONS = {
     "planned": "planned change of leader",
@@ -208,9 +210,10 @@ def _is_same_dcs_outage(earlier: ServedIncident, later: ServedIncident) -> bool:
 
 def describe_incident(incident: ServedIncident) -> str:
     if incident.get("what") == "reign_ended":
-        return LEADER_CHANGE_DESCRIPTIONS.get(
-            incident.get("change"), "change of leader"
-        )
+        # Several terms of one outage can lead back to the first leader.
+        is_same = incident.get("leader") == incident.get("member")
+        change = "none" if is_same else incident.get("change")
+        return LEADER_CHANGE_DESCRIPTIONS.get(change, "change of leader")
     text = INCIDENT_DESCRIPTIONS.get(
         str(incident.get("what")), str(incident.get("what"))
     )

@@ -813,3 +813,29 @@
     38cfe64/switchover_rest/0003:
       { 105: keep_what_the_store_says, 211: null, 229: null, 299: keep_what_the_store_says,
         307: null, 332: keep_what_the_store_says }
+
+- why: A DCS outage begins with the first failed request, not with the last response.
+  actor: incidents
+  records:
+    38cfe64/disk_full_data/0003:
+      54: open_when_the_store_stays_away
+      377: settle_what_is_over
+      524: open_when_a_reign_ends+note_the_successor
+    38cfe64/leader_isolated_healed/0001:
+      375: open_when_the_store_stays_away
+      683: open_when_a_reign_ends+note_the_successor
+    b26eee5/leader_dcs_refused/0002:
+      296: open_when_the_store_stays_away
+    ef7dc73/etcd_stopped_failsafe/0001:
+      276: open_when_the_store_stays_away
+      480: settle_what_is_over
+    ef7dc73/etcd_stopped_failsafe/0002:
+      358: open_when_the_store_stays_away
+      619: settle_what_is_over+explain_what_has_settled
+      624: null
+    ef7dc73/etcd_stopped_failsafe/0003:
+      324: open_when_the_store_stays_away
+      520: settle_what_is_over
+    ef7dc73/leader_isolated_healed/0002:
+      299: open_when_the_store_stays_away
+      571: open_when_a_reign_ends+note_the_successor

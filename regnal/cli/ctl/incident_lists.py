@@ -77,7 +77,7 @@ def open_incidents(incidents: Iterable[ServedIncident]) -> list[ServedIncident]:
 def incident_for_history_entry(
     line: HistoryLine, incidents: Sequence[ServedIncident]
 ) -> ServedIncident | None:
-    """Return the newest end-of-term incident that matches the leader and the time of a
+    """Return the newest end of a term or restore that matches the leader and the time of a
     history entry, or None if there is none.
     """
     promoted = parse_timestamp(line.at)
@@ -88,7 +88,10 @@ def incident_for_history_entry(
             parse_timestamp(incident.get("began")),
             parse_timestamp(incident.get("settled")),
         )
-        if incident.get("what") != "reign_ended" or started is None:
+        if (
+            incident.get("what") not in ("reign_ended", "cluster_restored")
+            or started is None
+        ):
             continue
         if (
             incident.get("leader") != line.leader

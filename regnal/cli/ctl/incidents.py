@@ -95,11 +95,11 @@ def _row(incident: ServedIncident, *, pretty: bool) -> Row:
 
 
 def _leader_cell(incident: ServedIncident) -> str:
-    """Return the Leader column: `old → new` for the end of a term, and otherwise the
+    """Return the Leader column: `old → new` for a change of leader, and otherwise the
     leader's name.
     """
     before, after = incident.get("member"), incident.get("leader")
-    if incident.get("what") != "reign_ended":
+    if incident.get("what") != "reign_ended" or before == after:
         return str(after or "")
     return f"{before} → {after or 'no leader'}"
 

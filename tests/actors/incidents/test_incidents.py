@@ -1,5 +1,6 @@
 """Incidents: what opens one, what is part of another, and when it is over."""
 
+import json
 from typing import Any
 
 import pytest
@@ -199,6 +200,47 @@ def test_cluster_restore_is_only_a_notice(later: str) -> None:
     assert incidents(harness)["reign-10"].weight == "notice"
 
 
+def restore_config(step: str, began: str = "2") -> str:
+    record = {"step": step, "began": began, "host": "pg2", "by": "ann@db2", "to": "x"}
+    return json.dumps({"restore": record})
+
+
+@pytest.mark.parametrize("accepted_at", [100.1, 160.0])
+@pytest.mark.parametrize("led_after", [0.1, 5.0])
+def test_accepted_restore_is_one_incident(accepted_at: float, led_after: float) -> None:
+    accepted = restore_config("accepted")
+    harness = standby(held_by(None, config=restore_config("stopping")))
+    harness = harness.receive(WAKE, held_by(None, config=accepted), at=accepted_at)
+    harness = harness.receive(
+        held_by("pg2", 33, config=accepted), at=accepted_at + led_after
+    )
+    (incident,) = incidents(harness).values()
+    assert (incident.what, incident.member) == ("cluster_restored", "pg2")
+    assert "ann@db2" in incident.text
+    assert not any(isinstance(one, SuccessorNoted) for one in harness.all_emitted)
+
+
+def test_canceled_restore_is_not_taken_for_the_previous_one() -> None:
+    harness = standby(held_by("pg2", config=restore_config("stopping")))
+    harness = harness.receive(held_by("pg2", config=restore_config("accepted", "1")))
+    assert not incidents(harness)
+
+
+@pytest.mark.parametrize(
+    ("step", "expected"), [("failed", ["upgrade_abandoned"]), ("upgraded", [])]
+)
+def test_stop_for_an_upgrade_is_an_incident_if_that_is_abandoned(
+    step: str, expected: list[str]
+) -> None:
+    harness = leader(
+        held_by("pg1", config=upgrade_config("switching")),
+        phase("stopping", "primary", intent="upgrade_primary"),
+        held_by("pg1", config=upgrade_config(step)),
+        phase("primary"),
+    )
+    assert [one.what for one in incidents(harness).values()] == expected
+
+
 @pytest.mark.parametrize(("gone", "severity"), [((), "notice"), (("pg2",), "outage")])
 def test_undo_of_an_upgrade_is_a_notice_unless_the_leader_died(
     gone: tuple[str, ...], severity: str
@@ -304,6 +346,11 @@ def test_text_of_a_dcs_outage_stays_true_while_it_lasts() -> None:
     harness = leader(DCS_DOWN).receive(DCS_DOWN, WAKE, at=200.0)
     opened = only([m for m in harness.all_emitted if isinstance(m, IncidentOpened)])
     assert opened.text == "the DCS stopped responding"
+
+
+def test_dcs_outage_begins_with_the_first_failure() -> None:
+    harness = leader().receive(StoreUnreachable(error="", unanswered_for=7.6), at=100.0)
+    assert only(harness.receive(WAKE, at=103.0).of(IncidentOpened)).began_at == 100.0
 
 
 def test_dcs_outage_is_reported_once() -> None:

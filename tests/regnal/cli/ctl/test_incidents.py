@@ -430,7 +430,19 @@ def test_later_leader_does_not_replace_the_first_successor(ctl, members):
     serve_incidents_on_all(members, incident_record(leader="n1", change="none"))
     later = incident_record(leader="n3", settled="2026-11-28T15:00:00+00:00")
     serve_incidents(members["n3"], later)
-    assert "n1 → n1" in ctl("incidents").stdout
+    shown = ctl("incidents").stdout
+    assert "the leader key was lost" in shown
+    assert "→" not in shown
+
+
+def test_terms_that_lead_back_to_the_first_leader_are_no_failover(ctl, members):
+    diagnosis = {**DIAGNOSIS, "outage_began": "2026-11-28T07:31:02+00:00"}
+    away = incident_record("reign-4", leader="n3")
+    back = incident_record(member="n3", leader="n1", began="2026-11-28T07:31:04+00:00")
+    serve_incidents_on_all(members, back | diagnosis, away | diagnosis)
+    (row,) = [line for line in ctl("incidents").stdout.splitlines() if "reign-" in line]
+    cells = {cell.strip() for cell in row.split("|")}
+    assert {"the leader key was lost", "n1"} <= cells
 
 
 @pytest.mark.parametrize("options", [(), ("--all",)])
