@@ -131,8 +131,8 @@ class _LeadershipMoved(Event):
 
 
 class FailoverCompleted(_LeadershipMoved):
-    """A failover is complete, and the new leader accepts writes. Only the new leader
-    observes this event.
+    """A failover is complete, and the new leader accepts writes. The new leader reports this.
+    If it may have missed the start, the other members do, without measuring the outage.
     """
 
     name: ClassVar[EventName] = "failover.completed"

@@ -1,6 +1,6 @@
 """Derive the start and completion events of failovers and switchovers.
 
-Only the new leader reports a completion. It does so once it knows both that its term
+The new leader reports a completion (but see `unended_failovers`). It does so once it knows both that its term
 follows the one that ended and that its PostgreSQL accepts writes. These two facts can
 arrive in either order.
 """
@@ -25,6 +25,7 @@ from regnal.events.translator_state import (
     ObservedPromotion,
     TrackedLeaderChange,
     TranslatorState,
+    UnendedFailover,
     unreceived_wal,
 )
 from regnal.messages.application_name import PLACEHOLDER
@@ -88,6 +89,16 @@ def record_opened_incident(
             text=opened.text,
         )
         drafts.append(EventDraft(started, name, name))
+        if former is not None and former.timeline:
+            updated = updated.with_unended(
+                UnendedFailover(
+                    incident=name,
+                    former=opened.member,
+                    began=opened.began,
+                    timeline=former.timeline,
+                    witnesses=former.witnesses,
+                )
+            )
     return updated.with_change(change), drafts
 
 
@@ -172,6 +183,7 @@ def completion_events(
         if event is not None:
             drafts.append(EventDraft(event, change.incident, change.incident))
             memory = memory.with_change(change.model_copy(update={"told": True}))
+            memory = memory.without_unended(change.incident)
             if memory.hold is not None and not isinstance(event, FailoverAverted):
                 hold = memory.hold.model_copy(update={"change": change})
                 memory = memory.model_copy(update={"hold": hold})

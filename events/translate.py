@@ -67,6 +67,7 @@ from regnal.events.translator_state import (
     is_paused,
     parse_published_state,
 )
+from regnal.events.unended_failovers import ending_events
 from regnal.messages import daemon, dcs_changes, incidents
 from regnal.messages.base import Message, kind_of
 from regnal.messages.cluster import ClusterObserved
@@ -166,7 +167,8 @@ def _draft_events(
             memory, steps = upgrade_events(check_suspicion(memory, view, now), view)
             memory, elected = apply_snapshot(memory, view, now)
             memory, suspected = hang_events(memory, envelope, view, reporter)
-            return memory, [*recovered, *steps, *elected, *suspected]
+            memory, endings = ending_events(memory, view, reporter)
+            return memory, [*recovered, *steps, *elected, *suspected, *endings]
         case dcs_changes.LeaderElected(member=member, previous=previous):
             return elected_events(memory, member, previous)
         case dcs_changes.LeaderLost(previous=former):

@@ -21,6 +21,7 @@ from regnal.messages.base import (
     RequestId,
     Seconds,
     Timeline,
+    WallTime,
 )
 from regnal.messages.cluster import ClusterView, MemberView
 
@@ -103,6 +104,25 @@ class ObservedTerm(_StoredModel):
 
     ended_at: Instant | None = None
     """Time at which this run of the daemon saw the term end, or None if it did not."""
+
+    timeline: Timeline = 0
+    """The timeline of the cluster in the term's last snapshot, or 0 if unknown."""
+
+    witnesses: tuple[MemberName, ...] = ()
+    """The members in that snapshot, or none if an earlier run of the daemon received it."""
+
+
+class UnendedFailover(_StoredModel):
+    """A reported `failover.started` without an ending. It outlasts a restart of the daemon."""
+
+    incident: str
+    former: MemberName
+    began: WallTime
+    timeline: Timeline
+    """The `timeline` of the term that ended."""
+
+    witnesses: tuple[MemberName, ...]
+    """The members that have been present since that term."""
 
 
 class TrackedLeaderChange(_StoredModel):
@@ -216,6 +236,7 @@ class TranslatorState(_StoredModel):
     """IDs of the incidents that are not settled, newest last."""
 
     changes: tuple[TrackedLeaderChange, ...] = ()
+    unended: tuple[UnendedFailover, ...] = ()
     promotion: ObservedPromotion | None = None
     hold: CommitHold | None = None
     """The hold whose release is still to be reported, or None if there is none."""
@@ -259,7 +280,7 @@ class TranslatorState(_StoredModel):
         """
         forgotten = dict.fromkeys(("suspicion", "stopping_at", "failed_at", "ended_at"))
         terms = {
-            name: term.model_copy(update=forgotten)
+            name: term.model_copy(update={**forgotten, "witnesses": ()})
             for name, term in (("reign", self.reign), ("former", self.former))
             if term is not None
         }
@@ -290,6 +311,8 @@ class TranslatorState(_StoredModel):
                 revision=str(view.leader.revision),
                 position=max(_position(view), current.position if current else 0),
                 system=view.initialize or None,
+                timeline=_timeline(view),
+                witnesses=tuple(member.name for member in view.members),
                 suspicion=current.suspicion if current else None,
                 failed_at=_failed_at(current, view, now),
                 stopping_at=_stopping_at(current, self.facts.cluster, view, now)
@@ -309,6 +332,16 @@ class TranslatorState(_StoredModel):
         return self.model_copy(
             update={"changes": (*others, change)[-MAXIMUM_INCIDENTS:]}
         )
+
+    def with_unended(self, failover: UnendedFailover) -> "TranslatorState":
+        others = self.without_unended(failover.incident).unended
+        return self.model_copy(
+            update={"unended": (*others, failover)[-MAXIMUM_INCIDENTS:]}
+        )
+
+    def without_unended(self, incident: str) -> "TranslatorState":
+        remaining = tuple(one for one in self.unended if one.incident != incident)
+        return self.model_copy(update={"unended": remaining})
 
     def with_incident(self, name: str, includes: tuple[str, ...]) -> "TranslatorState":
         remaining = [n for n in self.unsettled if n != name and n not in includes]
@@ -480,3 +513,10 @@ def _position(view: ClusterView) -> LSN:
         leader.position if leader is not None else 0,
         status.optime if status is not None else 0,
     )
+
+
+def _timeline(view: ClusterView) -> Timeline:
+    """The history is written after a promotion, and a stopped leader publishes no timeline."""
+    leader = view.leader_member
+    published = (leader.timeline if leader is not None else None) or 0
+    return max(published, view.history[-1].timeline + 1 if view.history else 1)
