@@ -95,7 +95,9 @@ class Author(ReportPart):
     """The origin of the request that caused the incident."""
 
     what: str
-    """The requested action: `switchover`, `failover`, `restart`, `shutdown` or `upgrade`."""
+    """The requested action: `switchover`, `failover`, `restart`, `shutdown`, `upgrade` or
+    `restore`.
+    """
 
     address: str | None
     """The client's address, or None if the request came from a signal or a DCS key."""

@@ -207,6 +207,7 @@ OUTAGE_KINDS = (
     "shutdown_unfinished",
     "leaderless",
     "cluster_stopped",
+    "cluster_restored",
 )
 """The kinds of incident in which a leader stopped accepting writes."""
 

@@ -65,6 +65,7 @@ KINDS = {
     "wraparound": "PostgreSQL refused writes to avoid a wraparound",
     "paused": "automatic failover was paused",
     "cluster_stopped": "the cluster was stopped",
+    "cluster_restored": "the cluster was restored from a backup",
     "warning_logged": "a log shows a problem",
     "no_incident": "the logs show no incident",
     "bootstrap_unfinished": "a bootstrap has not finished",
@@ -290,8 +291,8 @@ def _format_reference(at: Reference) -> str:
 
 def describe_author(author: Author) -> str:
     """Describe who requested a change, and which member received the request."""
-    if author.what == "upgrade":
-        return f"{author.username or 'an unknown user'}, with `regnalctl upgrade`"
+    if author.what in ("upgrade", "restore"):
+        return f"{author.username or 'an unknown user'}, with `regnalctl {author.what}`"
     if author.address is None:
         how = {
             "shutdown": "a signal to the daemon",
