@@ -84,7 +84,7 @@ def _find_owner(
         one
         for one in incidents
         if one.outage is not None
-        and one.member == opened.content.member
+        and (what == "cluster_restored" or one.member == opened.content.member)
         and one.started <= at
         and (at <= one.ended + OPENING_DELAY or (may_be_late and _was_unseen(one)))
     )

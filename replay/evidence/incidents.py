@@ -18,6 +18,7 @@ from regnal.replay.evidence.outages import (
     WriteOutage,
     find_outages,
 )
+from regnal.replay.evidence.restores import find_accepted_restore
 from regnal.replay.evidence.terms import find_terms
 
 IncidentKind = Literal[
@@ -43,6 +44,7 @@ IncidentKind = Literal[
     "wraparound",
     "paused",
     "cluster_stopped",
+    "cluster_restored",
     "cluster_created",
 ]
 
@@ -246,6 +248,8 @@ def _from_outage(evidence: Evidence, outage: WriteOutage) -> DetectedIncident:
     name = f"write-{outage.member}-{outage.first_record or round(outage.started)}"
     if term is not None and kind in ("leader_changed", "leaderless"):
         name = term.name
+    if outage.successor and find_accepted_restore(evidence, outage):
+        kind = "cluster_restored"
     return DetectedIncident(
         name=name,
         kind=kind,

@@ -2,8 +2,10 @@
 
 When the former leader returns, it compares timeline histories and records both its own
 end of WAL and the fork point. Until then, only its last journaled or published position
-is known.
+is known. After a restore, the standbys make the same comparison, whichever member leads.
 """
+
+from collections.abc import Iterator
 
 from regnal.messages.base import LSN, Bytes, format_lsn
 from regnal.messages.lease import LeaderHandedOver, ReleaseLeader
@@ -16,8 +18,10 @@ from regnal.messages.postgres import (
     PostgresRewound,
     ReplicationEnded,
 )
+from regnal.messages.restore import RestoreRecord
 from regnal.replay.evidence.evidence import MemberEvent, is_observed
 from regnal.replay.evidence.inferred_terms import MAX_PUBLISH_DELAY, find_stopping_time
+from regnal.replay.evidence.restores import find_accepted_restore
 from regnal.replay.evidence.terms import find_terms
 from regnal.replay.explain.acknowledged_commits import (
     AcknowledgedCommits,
@@ -40,13 +44,21 @@ PLANNED_CAUSES = (
     "restart_requested",
 )
 
+CONCLUSIVE = ("can_follow", "diverged")
+"""The verdicts of a divergence check that compared the two histories."""
+
 
 def calculate_loss(context: OutageContext, cause: str) -> Loss | None:
-    """Return the data loss of the outage, or None if no other member took over."""
+    """Return the data loss of the outage, or None if the leader resumed with its data."""
     if (undo := context.outage.undo) is not None:
         return describe_undo_loss(undo.content, _get_fork_lsn(context.promotion))
+    if context.outage.successor is None:
+        return None
+    restore = find_accepted_restore(context.evidence, context.outage)
+    if restore is not None or context.outage.successor == context.member:
+        return _measure_rollback(context, restore)
     loss = _measure_loss(context, cause)
-    if loss is None or 0 in (loss.wal_bytes, loss.transactions, loss.acknowledged):
+    if 0 in (loss.wal_bytes, loss.transactions, loss.acknowledged):
         return loss
     found = find_skipped_with_more_wal(context, loss.switch)
     explanations = [sentence(one.code, str(one.facts["member"])) for one in found]
@@ -58,12 +70,120 @@ def calculate_loss(context: OutageContext, cause: str) -> Loss | None:
     )
 
 
-def _measure_loss(context: OutageContext, cause: str) -> Loss | None:
-    if context.outage.successor in (None, context.member):
+def _measure_rollback(
+    context: OutageContext, restore: RestoreRecord | None
+) -> Loss | None:
+    """Return what a leader with older data lacks, or None if nothing shows that they are older.
+
+    A standby may have lagged, so what it discards is a lower bound.
+    """
+    found = [
+        (
+            _measure_lost_wal(one, one.switch_lsn),
+            one.lost_commits,
+            one.local_lsn,
+            one.switch_lsn,
+        )
+        for one in _find_diverged_members(context)
+    ]
+    confirmed, resumed = _find_confirmed_lsn(context), _find_resumed_lsn(context)
+    # A promotion omits an incomplete last record, of which a standby may have a part.
+    is_continued = context.outage.upgrade is None and context.promotion is None
+    if is_continued and resumed is not None and resumed < confirmed:
+        found.append((confirmed - resumed, None, confirmed, None))
+    if not found and restore is None:
         return None
+    wal_bytes, commits, end, fork_lsn = max(
+        found,
+        key=lambda one: (one[1] is not None, one[1] or 0, one[0] or 0),
+        default=(None, None, None, None),
+    )
+    if restore is None:
+        text = f"{context.member} came back with older data"
+    else:
+        text = "the restore discarded any commit after its target"
+    if commits:
+        text += f": at least {commits} committed transaction{'s' * (commits > 1)} lost"
+    elif wal_bytes and commits is None:
+        text += f": at least {format_size(wal_bytes)} of WAL lost"
+    else:
+        text += ", and these journals do not show how much was lost"
+    return Loss(
+        wal_bytes=wal_bytes or None,
+        certainty="at_least" if wal_bytes else "unknown",
+        transactions=commits or None,
+        acknowledged=commits or None,
+        former_end=end,
+        switch=fork_lsn,
+        sentence=text,
+    )
+
+
+def _find_diverged_members(context: OutageContext) -> Iterator[DivergenceChecked]:
+    """Yield a check of each member that had only the former leader's WAL, and cannot follow."""
+    evidence, before, after = (
+        context.evidence,
+        context.outage.before,
+        context.outage.after,
+    )
+    assert after is not None
+    for member in evidence.members:
+        checks = evidence.between(
+            before.until, after.until, DivergenceChecked, member=member
+        )
+        check = next((one for one in checks if one.content.verdict in CONCLUSIVE), None)
+        if check is None or check.content.verdict != "diverged":
+            continue
+        streamed = evidence.overlapping(
+            member, "replication", "streaming", before.since, before.until
+        )
+        led = evidence.overlapping(
+            member, "postgres", "primary", before.since, check.timestamp
+        )
+        if member == context.member or (any(streamed) and not any(led)):
+            yield check.content
+
+
+def _find_confirmed_lsn(context: OutageContext) -> LSN:
+    """Return the highest LSN that a standby confirmed to the former leader since that began to
+    accept writes, or 0. No crash takes the leader back behind it.
+    """
+    before, history = (
+        context.outage.before,
+        context.evidence.histories.get(context.member),
+    )
+    return max(
+        (
+            one.lsn
+            for positions in (history.received.values() if history else ())
+            for one in positions
+            if before.since
+            <= context.evidence.clocks.to_timestamp(one.when)
+            <= before.until
+        ),
+        default=0,
+    )
+
+
+def _find_resumed_lsn(context: OutageContext) -> LSN | None:
+    """Return the first position that the new leader recorded after the outage, or None."""
+    evidence = context.evidence
+    history = evidence.histories.get(context.outage.successor or "")
+    later = (
+        one.lsn
+        for one in (history.positions if history else ())
+        if evidence.clocks.to_timestamp(one.when) >= context.end > context.writes_ended
+    )
+    return next(later, None)
+
+
+def _measure_loss(context: OutageContext, cause: str) -> Loss:
     fork_lsn = _get_fork_lsn(context.promotion)
     check = _find_divergence_check(context)
-    if check is not None:
+    # A member that returns from a snapshot no longer has the end of its WAL.
+    if check is not None and not 0 < check.content.local_lsn < _find_confirmed_lsn(
+        context
+    ):
         return _loss_from_divergence_check(context, check, fork_lsn)
     if cause in PLANNED_CAUSES and (
         _was_handed_over(context) or _successor_has_all_wal(context, fork_lsn)
@@ -100,7 +220,7 @@ def _find_divergence_check(
         DivergenceChecked,
         member=context.member,
     ):
-        if found.content.verdict in ("can_follow", "diverged"):
+        if found.content.verdict in CONCLUSIVE:
             return found
     return None
 

@@ -162,8 +162,8 @@ class Investigation:
         the list.
 
         `latest` is the most recent unplanned outage or second primary, or degradation
-        since the last leader change. If there is none, it is the most recent leader
-        change or upgrade, or else any other non-routine incident. `latest~N` goes back N such
+        since the last leader change. If there is none, it is the most recent planned
+        outage, or else any other non-routine incident. `latest~N` goes back N such
         incidents. Raise NoSuchIncident if nothing matches.
         """
         if not self.incidents:
@@ -262,7 +262,7 @@ class Investigation:
         """Return the incidents among which `latest` chooses, in chronological order."""
         return (
             self.find_serious()
-            or [one for one in self.incidents if _is_change(one)]
+            or [one for one in self.incidents if _is_change(one) or _has_resumed(one)]
             or [one for one in self.incidents if not _is_routine(one)]
         )
 
@@ -359,22 +359,23 @@ class Investigation:
         return found
 
     def _note_later_changes(self, incident: DetectedIncident) -> tuple[Trouble, ...]:
-        """Return notes on leader changes and upgrades after the incident, as `latest` skips
-        planned changes.
+        """Return notes on the outages and leader changes after the incident, as `latest` skips
+        planned ones.
         """
-        changes = [
-            one
-            for one in self.incidents
-            if _is_change(one) and one.started > incident.started
-        ]
-        later = [one for one in changes if one.kind == "leader_changed"]
+        following = [one for one in self.incidents if one.started > incident.started]
+        later = [one for one in following if one.kind == "leader_changed"]
         notes = [
             Trouble(
                 code="OTHER_INCIDENTS",
-                text=f"writes were paused later for a major version upgrade; see incident {one.name}",
+                text=(
+                    "writes were paused later for a major version upgrade"
+                    if one.outage and one.outage.upgrade
+                    else f"writes stopped again later, at {format_clock(one.started, with_date=True)[:19]} UTC"
+                )
+                + f"; see incident {one.name}",
             )
-            for one in changes
-            if one not in later
+            for one in following
+            if one not in later and (_is_change(one) or _has_resumed(one))
         ][-1:]
         if not later:
             return tuple(notes)
@@ -444,9 +445,14 @@ AFTERMATH_PERIOD: Seconds = 600.0
 
 
 def _is_change(incident: DetectedIncident) -> bool:
-    """Return True for a change of the leader or of the major version."""
+    """Return True for a change of the leader, of the major version or of the data."""
     is_upgrade = incident.outage is not None and incident.outage.upgrade is not None
-    return is_upgrade or incident.kind == "leader_changed"
+    return is_upgrade or incident.kind in ("leader_changed", "cluster_restored")
+
+
+def _has_resumed(incident: DetectedIncident) -> bool:
+    """Return True for an outage that ended within the journals."""
+    return incident.outage is not None and incident.outage.ended is not None
 
 
 def _is_routine(incident: DetectedIncident) -> bool:

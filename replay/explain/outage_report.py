@@ -5,6 +5,7 @@ cluster.
 from regnal.messages.frozen import replace
 from regnal.messages.requests import RestartRequested, SwitchoverRequested
 from regnal.replay.evidence.evidence import MemberEvent
+from regnal.replay.evidence.restores import find_accepted_restore
 from regnal.replay.explain.advice import AdviceInput, collect_advice
 from regnal.replay.explain.candidates import list_candidates
 from regnal.replay.explain.causal_chain import build_causal_chain
@@ -34,7 +35,8 @@ def build_outage_report(inputs: ReportInput) -> Story:
         root=inputs.analysis.root.code,
         root_facts=inputs.analysis.root.facts,
         blockers=inputs.analysis.blockers,
-        loss=loss,
+        # No setting protects against a return to older data.
+        loss=loss if inputs.incident.kind == "leader_changed" else None,
         settings=context.settings,
     )
     details = replace(
@@ -72,6 +74,14 @@ def find_author(context: OutageContext) -> Author | None:
     requested.
     """
     request, stop = context.request, context.outage.upgrade
+    if restore := find_accepted_restore(context.evidence, context.outage):
+        return Author(
+            what="restore",
+            address=None,
+            username=restore.by,
+            user_agent=None,
+            through=restore.host or context.member,
+        )
     if stop is not None:
         # The record does not name the user who requested an undo.
         user = None if stop.is_undo else stop.request.content.by

@@ -39,7 +39,7 @@ class Period(NamedTuple):
         return (
             f"{text} and after {format_clock(self.until, with_date=True)[:-4]} UTC were not "
             "examined, because no member recorded an unplanned incident later; --list reads them "
-            "all, and shows any later switchover"
+            "all, and shows any later planned outage"
         )
 
 

@@ -75,6 +75,9 @@ def test_a_dropped_table_is_back_on_all_members(cluster: ScenarioCluster) -> Non
     (kept,) = preserved_directories(leader)
     report = " ".join(cluster.ctl("explain").split())
     assert f"set aside as {kept.name}" in report, report
+    assert "the cluster was restored" in report, report
+    assert "committed transactions lost" in report, report
+    assert f"restore on {leader.name}" in cluster.ctl("incidents", "--all")
     steps = [one.action for one in read_steps(leader.journal)]
     assert steps == ["stop_cluster", "recover", "promote", "swap", "accept", "finish"]
 
