@@ -9,7 +9,6 @@ from regnal.events.cloudevents import Reporter
 from regnal.journal.public_events import EventReader
 from regnal.journal.reader import JournalRecord, scan
 from regnal.messages.incidents import IncidentOpened
-from regnal.messages.postgres import PostgresPromoted
 from regnal.replay.explain.investigation import NoSuchIncident
 from regnal.replay.sources.journal_set import open_journals
 from regnal.replay.tracing import group_traces, read_spans
@@ -23,15 +22,12 @@ TAKEOVER_AFTER = 2.0
 SUSPICION_POLL_INTERVAL = 3.0
 """Seconds between the polls of a standby that has lost its stream."""
 
-REQUESTED_STOPS = (
-    "cluster_restored",
-    "major_upgrade",
-    "upgrade_abandoned",
-    "upgrade_interrupted",
-)
-"""Causes for which the daemons record an incident only if the term ends."""
-
 COMPLETIONS = ("failover.completed/", "switchover.completed/")
+STARTED = "failover.started/"
+CHANGES = (STARTED, "failover.averted/", *COMPLETIONS)
+
+ENDING_DELAY = 15.0
+"""Seconds for which a primary must have run until every member has seen its history."""
 
 
 def compare_lists(found, journals, listed):
@@ -49,7 +45,7 @@ def compare_lists(found, journals, listed):
     traced = list_traces(list(journals.values()))
     selected = {one.name for name in traced if (one := select(found, name))}
     for one in listed:
-        if one.weight != "outage" or one.outage is None or one.cause in REQUESTED_STOPS:
+        if one.weight != "outage" or one.outage is None:
             continue
         if {*recorded, *merged}.isdisjoint(one.recorded_as):
             if not has_daemon_ended_in_crash_recovery(found, one):
@@ -72,12 +68,13 @@ def select(found, name):
         return None
 
 
-def compare_events(found, journals, was_dcs_down):
-    """Yield a description of each event whose outage contradicts the report."""
-    evidence = found.evidence
-    promotions = evidence.between(evidence.start, evidence.end, PostgresPromoted)
-    promoted = {one.member: journals[one.member] for one in promotions}
-    for event in list_completions(promoted):
+def compare_events(found, journals, was_dcs_down, holds=(), tolerance=TOLERANCE):
+    """Yield a description of each failover without an ending, and of each event whose outage
+    contradicts the report. Only reports count the periods `holds`, in which poolers held clients.
+    """
+    events = list(list_leader_changes(journals))
+    yield from find_unended_failovers(found, events)
+    for event in (one for one in events if one.id.startswith(COMPLETIONS)):
         seconds = event.data["outage_seconds"]
         incident = select(found, event.data["incident"])
         if seconds is None or incident is None:
@@ -88,10 +85,17 @@ def compare_events(found, journals, was_dcs_down):
             TAKEOVER_AFTER if event.data.get("symptom") == "heartbeat_timeout" else 0
         )
         unseen = measure_unseen_restarts(found, incident.outage)
-        is_long = (
-            bound != "at_least" and seconds > reported + waited + unseen + TOLERANCE
+        held = sum(
+            max(
+                0,
+                min(one.until, outage.since + reported) - max(one.since, outage.since),
+            )
+            for one in (holds if outage else ())
         )
-        is_short = bound != "at_most" and seconds < reported - TOLERANCE
+        is_long = (
+            bound != "at_least" and seconds > reported + waited + unseen + tolerance
+        )
+        is_short = bound != "at_most" and seconds < reported - held - tolerance
         # A standby has no symptom of a hang or a stop that the leader could not publish.
         last = incident.outage and incident.outage.before
         is_unseen = last and (
@@ -100,13 +104,24 @@ def compare_events(found, journals, was_dcs_down):
                 event.id.startswith("switchover.")
                 and (
                     was_dcs_down(last.until)
-                    or evidence.state(last.member, "store", last.until) == "unreachable"
+                    or found.evidence.state(last.member, "store", last.until)
+                    == "unreachable"
                 )
             )
         )
         if is_long or (is_short and not is_unseen):
             source = f"{event.id} of {event.reporter} ({event.data.get('symptom')})"
             yield f"{source} has {seconds} s, but the report {reported:.2f} s ({bound})"
+
+
+def find_unended_failovers(found, events):
+    started = {one.data["incident"] for one in events if one.id.startswith(STARTED)}
+    ended = {one.data["incident"] for one in events if not one.id.startswith(STARTED)}
+    for name in sorted(started - ended):
+        incident = select(found, name)
+        after = incident and incident.outage and incident.outage.after
+        if after and after.until - after.since > ENDING_DELAY:
+            yield f"no event ends failover.started/{name}"
 
 
 def measure_unseen_restarts(found, outage):
@@ -121,13 +136,13 @@ def measure_unseen_restarts(found, outage):
     return outage.before.until - last.until
 
 
-def list_completions(journals):
+def list_leader_changes(journals):
     for member, journal in journals.items():
         reader = EventReader(Reporter("demo", member))
         for record in scan(journal):
             if isinstance(record, JournalRecord):
                 events = reader.read(record)
-                yield from (one for one in events if one.id.startswith(COMPLETIONS))
+                yield from (one for one in events if one.id.startswith(CHANGES))
 
 
 def list_traces(journals):

@@ -32,10 +32,9 @@ from regnal.demo.cluster import (
     leave_unchanged,
     member_pids,
 )
-from regnal.demo.writer import DemoWriter
 from regnal.journal.chain_check import Damage
 from regnal.journal.reader import JournalRecord, follow
-from tests.oracle.real_clusters import check_reports
+from tests.oracle.real_clusters import WitnessingWriter, check_reports
 from tests.servers.postgres import HAS_EVERY_PROGRAM, postgres_programs
 from tests.servers.processes import ServerProcess
 from tests.servers.scratch import SCRATCH
@@ -109,7 +108,7 @@ class ExternalDCS:
 class ScenarioCluster:
     cluster: DemoCluster
     dcs: DCSControl
-    writer: DemoWriter
+    writer: WitnessingWriter
     outages: dict[str, float] = field(default_factory=dict)
     """Longest time without an acknowledged commit, by cause."""
 
@@ -341,7 +340,9 @@ def running_cluster(
         if variations
         else kind(plan, amend=configure)
     )
-    running = ScenarioCluster(cluster, dcs, DemoWriter(cluster.connection_string()))
+    running = ScenarioCluster(
+        cluster, dcs, WitnessingWriter(cluster.connection_string())
+    )
     with contextlib.ExitStack() as cleanup:
         cleanup.callback(_remove, running, directory)
         cleanup.callback(cluster.stop)
