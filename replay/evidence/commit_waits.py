@@ -24,6 +24,9 @@ OBSERVATION_DELAY: Seconds = 1.5
 CONFIRMATION_DELAY: Seconds = 2.0
 """Time within which the daemon confirms a `synchronous_standby_names` that it has set."""
 
+STANDBY_POLL_INTERVAL: Seconds = 1.0
+"""Longest time between two polls of a standby that does not confirm WAL."""
+
 MIN_REPORTED_WAIT: Seconds = 3.0
 """Minimum commit wait that is reported. A promotion or a standby change causes shorter
 ones.
@@ -119,7 +122,7 @@ def find_start_of_final_wait(
     starts = [
         one.since
         for one in waits
-        if one.leader == leader and one.since < end <= one.until + CONFIRMATION_DELAY
+        if one.leader == leader and one.since < end <= one.until + STANDBY_POLL_INTERVAL
     ]
     # A leader removes a disconnected standby at once, unless it lacks the DCS.
     if evidence.state(leader, "store", end) == "unreachable":

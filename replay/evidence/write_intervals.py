@@ -28,6 +28,7 @@ from regnal.replay.evidence.evidence import (
 from regnal.replay.evidence.heartbeats import PUBLISH_TOLERANCE, find_last_heartbeat
 from regnal.replay.evidence.inferred_terms import (
     KEY_EXPIRY_TOLERANCE,
+    find_final_stream_end,
     find_late_wal,
     find_unresolved_loss,
     infer_write_intervals,
@@ -421,7 +422,11 @@ def _build_observed_interval(
     is_observed = evidence.histories[span.member].is_observed
     if stall and exited and not exited.content.expected and not is_observed:
         started = stall.timestamp - get_stall_duration(stall)
-        if evidence.first(started, noticed_by, LeaderElected):
+        if elected := evidence.first(started, noticed_by, LeaderElected):
+            if lost := find_final_stream_end(
+                evidence, span.member, started, elected.timestamp - MAX_FENCING_DELAY
+            ):
+                return WriteInterval(span.member, span.since, lost, "standbys")
             return WriteInterval(
                 span.member, span.since, max(started, span.since), "last_record"
             )

@@ -306,7 +306,7 @@ def postgres_died_alone(absence: symptoms.PostgresAbsence) -> CauseFinding:
         case "down":
             causes = ("postgres_crashed", "postgres_killed", "postgres_oom_killed")
             causes += ("backend_crashed", MANUAL_STOP, "disk_full", "restart_requested")
-            causes += ("fenced_by_guard",) if absence.has_guard else ()
+            causes += ("fenced_by_guard", CUT_OFF) if absence.is_regnal else ()
     return suggests(absence, *causes)
 
 

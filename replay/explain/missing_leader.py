@@ -236,5 +236,5 @@ def detect_restart(context: OutageContext) -> Symptom | None:
     return symptoms.PostgresAbsence(
         state="down",
         detail="it was unavailable, and its member remained the leader",
-        has_guard=context.evidence.runs_regnal(context.member),
+        is_regnal=context.evidence.runs_regnal(context.member),
     )

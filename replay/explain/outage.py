@@ -247,7 +247,11 @@ def split_into_phases(context: OutageContext) -> tuple[Phase, ...]:
     end = context.end
     noticed = min(max(_find_detection_time(context), started), end)
     among = " with a journal" if context.outage.unrecorded else ""
-    what = "reacted" if context.outage.upgrade else "detected the failure"
+    what = (
+        "reacted"
+        if context.outage.upgrade or context.restore_step
+        else "detected the failure"
+    )
     ends: dict[PhaseCode, tuple[Timestamp, str]] = {
         "detection": (noticed, f"until a member{among} {what}")
     }

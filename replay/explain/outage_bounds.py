@@ -205,14 +205,12 @@ def find_earliest_stop(context: OutageContext) -> Timestamp | None:
         return max(outage.before.since, stall.timestamp - get_stall_duration(stall))
     if term is None or outage.successor in (None, context.member):
         return None
-    intervals = list(infer_write_intervals(context.evidence, term))
-    if not intervals or intervals[-1].end_evidence != "last_sign":
+    last = list(infer_write_intervals(context.evidence, term))[-1:]
+    signs = [one.until for one in last if one.end_evidence == "last_sign"]
+    earliest = context.final_heartbeat or next(iter(signs), None)
+    if earliest is None or outage.before.end_evidence == "last_sign":
         return None
-    earliest = intervals[-1].until
-    is_earlier = outage.before.since < earliest < context.writes_ended
-    return (
-        earliest if is_earlier and outage.before.end_evidence != "last_sign" else None
-    )
+    return earliest if outage.before.since < earliest < context.writes_ended else None
 
 
 def _find_probed_stop(context: OutageContext, since: Timestamp) -> Timestamp | None:

@@ -153,7 +153,8 @@ class PostgresAbsence(Symptom):
     has_server_log: bool = False
     """True if PostgreSQL's log is available, and so would have shown a crash."""
 
-    has_guard: bool = False
+    is_regnal: bool = False
+    """True if the leader runs Regnal, which can be demoted or fenced and keep its key."""
 
 
 class CrashRecovery(Symptom):

@@ -86,7 +86,9 @@ def _run_drill(
         drill.run(STEP_TIME)
         if drill.primaries:
             break
-        if drill.dcs.keys.holder is None and drill.dcs.keys.failover is None:
+        if drill.is_paused:
+            drill.edit_configuration(paused=False)
+        elif drill.dcs.keys.holder is None and drill.dcs.keys.failover is None:
             drill.request_switchover(None, name)
     else:
         raise InvariantViolation(

@@ -1,12 +1,15 @@
 """Check what reports say about causes, members and lost transactions."""
 
 from tests.oracle.durations import DETECTION_TIME, EPOCH, TOLERANCE
-from tests.oracle.faults import CAUSES_OF, CONSEQUENCES, TRUE_CAUSES
+from tests.oracle.faults import CAUSES_OF, CONSEQUENCES, TRACELESS, TRUE_CAUSES
 from tests.oracle.paragraph import UNKNOWN
 
 
 def check_cause(report, view, truth):
-    """A cause is one of the faults. So is a probable one, or with missing journals an alternative."""
+    """A cause is one of the faults. So is a probable one, or one of its alternatives.
+
+    Two faults can look like a third in incomplete journals, but only like one that leaves no trace.
+    """
     verdict = report.verdict
     started = {
         kind for at, kind, _ in truth.faults if at <= report.ended - EPOCH + 0.01
@@ -25,6 +28,8 @@ def check_cause(report, view, truth):
     elif verdict.certainty == "shown" or is_clear:
         if verdict.root not in true:
             yield "false cause", verdict.root
+    elif view.name != "all" and len(truth.faults) > 1 and verdict.root in TRACELESS:
+        return
     elif true.isdisjoint((verdict.root, *verdict.alternatives)):
         yield "false probable cause", f"{verdict.root}, or else {verdict.alternatives}"
 

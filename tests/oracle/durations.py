@@ -190,7 +190,7 @@ def check_phases(reading, view, truth):
 
 
 def compare_views(complete, partial, view, truth):
-    """More evidence must not give a worse answer: no journal alone has a closer bound."""
+    """More evidence must not give a worse answer: no part has a closer upper bound."""
     for gap in truth.without_commits:
         found = [
             [
@@ -203,8 +203,11 @@ def compare_views(complete, partial, view, truth):
         if [len(one) for one in found] != [1, 1] or gap.until > view.until:
             continue
         (whole,), (part,) = found
-        errors = [measure_error(one.said, gap.seconds) for one in (whole, part)]
-        if errors[0] > errors[1] + TOLERANCE:
+        upper = part.said.seconds.most
+        if (
+            measure_error(whole.said, gap.seconds)
+            > abs(upper - gap.seconds) + TOLERANCE
+        ):
             yield "worse answer", f"{gap}: {whole.said.text} || {part.said.text}"
 
 

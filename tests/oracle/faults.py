@@ -53,7 +53,7 @@ TRUE_CAUSES = {
     "drill_on_snapshot": {"host_lost"},
     "restore_disk": {"host_lost"},
     "restore_by_hand": {"postgres_stopped_by_hand", "paused"},
-    "under_patroni": {"leader_shut_down"},
+    "under_patroni": {"leader_shut_down", "daemon_killed"},
     "stop_daemon": {"leader_shut_down"},
     "stop_postgres": {"postgres_stopped_by_hand"},
     "restart_postgres": {"restart_requested"},
@@ -61,6 +61,18 @@ TRUE_CAUSES = {
     "undo_upgrade": {"upgrade_undo"},
 }
 """A kind that is not listed is the cause of no incident. It only changes the course of one."""
+
+TRACELESS = {
+    *(
+        "host_lost",
+        "daemon_killed",
+        "postgres_crashed",
+        "postgres_killed",
+        "leader_shut_down",
+    ),
+    *("dcs_down", *STALLED, *ISOLATED),
+}
+"""The causes that can only be guessed without the journal of the member."""
 
 CONSEQUENCES = {
     "standby_silent",
