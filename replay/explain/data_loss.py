@@ -134,9 +134,13 @@ def _find_diverged_members(context: OutageContext) -> Iterator[DivergenceChecked
         check = next((one for one in checks if one.content.verdict in CONCLUSIVE), None)
         if check is None or check.content.verdict != "diverged":
             continue
-        streamed = evidence.overlapping(
-            member, "replication", "streaming", before.since, before.until
+        # Between two runs of its daemon, a member can have been anywhere, as in a drill.
+        run = evidence.run_at(member, check.timestamp)
+        since = max(before.since, run.started if run else check.timestamp)
+        spans = evidence.overlapping(
+            member, "replication", "streaming", since, before.until
         )
+        streamed = (one for one in spans if run and one.since >= run.started)
         led = evidence.overlapping(
             member, "postgres", "primary", before.since, check.timestamp
         )

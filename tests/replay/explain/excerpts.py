@@ -16,11 +16,13 @@ from regnal.replay.explain.investigation import Investigation
 from regnal.replay.explain.report import Story
 
 TESTS = Path(__file__).parents[2]
+FOLDERS = ("data/observed", "journals/38cfe64", "journals/db97242", "journals/ef7dc73")
+"""Another folder would change the bundle that each seed of a former failure selects."""
+
 BUNDLES = {
     f"{path.parent.name}/{path.name.removesuffix('.tar.gz')}": path
-    for path in sorted(
-        (*TESTS.glob("journals/*/*.tar.gz"), *TESTS.glob("data/observed/*.tar.gz"))
-    )
+    for folder in FOLDERS
+    for path in sorted(TESTS.glob(f"{folder}/*.tar.gz"))
 }
 
 Record = dict[str, Any]
