@@ -274,7 +274,7 @@ def open_when_the_store_stays_away(
         return None
     updated = replace(state, store_told=True)
     # The text is shown for as long as the incident is kept, so it states no duration.
-    text = "the DCS stopped responding"
+    text = "requests to the DCS failed"
     return _open_or_continue(
         updated,
         now,

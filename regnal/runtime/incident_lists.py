@@ -22,7 +22,7 @@ INCIDENT_DESCRIPTIONS = {
     "backend_crashed": "a PostgreSQL process on {member} crashed",
     "primary_unresponsive": "PostgreSQL of {member} did not respond",
     "fenced": "the guard fenced {member}",
-    "store_outage": "{member} could not reach the DCS",
+    "store_outage": "{member} could not use the DCS",
     "stall": "the daemon of {member} stalled",
     "actor_failed": "an actor of {member} failed",
     "second_primary": "{member} ran a second primary",

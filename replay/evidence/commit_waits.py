@@ -24,9 +24,6 @@ OBSERVATION_DELAY: Seconds = 1.5
 CONFIRMATION_DELAY: Seconds = 2.0
 """Time within which the daemon confirms a `synchronous_standby_names` that it has set."""
 
-STANDBY_POLL_INTERVAL: Seconds = 1.0
-"""Longest time between two polls of a standby that does not confirm WAL."""
-
 MIN_REPORTED_WAIT: Seconds = 3.0
 """Minimum commit wait that is reported. A promotion or a standby change causes shorter
 ones.
@@ -111,26 +108,26 @@ def measure_wait_after_restart(evidence: Evidence, interval: WriteInterval) -> S
 def find_start_of_final_wait(
     evidence: Evidence, interval: WriteInterval
 ) -> Timestamp | None:
-    """Return since when commits had waited for a standby at the interval's end, or None."""
+    """Return since when commits had waited for a standby at the interval's end, or None.
+
+    Only a leader without the DCS is considered. Any other soon removes such a standby.
+    """
     leader, end = interval.member, interval.until
-    if not evidence.covers(leader, end) or evidence.histories[leader].is_observed:
+    if (
+        evidence.state(leader, "store", end) != "unreachable"
+        or evidence.histories[leader].is_observed
+    ):
         return None
-    waits = (
-        *_find_waits_without_standby(evidence),
-        *_find_waits_for_unresponsive(evidence),
-    )
     starts = [
         one.since
-        for one in waits
-        if one.leader == leader and one.since < end <= one.until + STANDBY_POLL_INTERVAL
+        for one in _find_waits_for_unresponsive(evidence)
+        if one.leader == leader and one.since < end <= one.until + CONFIRMATION_DELAY
     ]
-    # A leader removes a disconnected standby at once, unless it lacks the DCS.
-    if evidence.state(leader, "store", end) == "unreachable":
-        changes = takewhile(
-            lambda one: one[0] < end, _list_blocking(evidence, leader, interval.since)
-        )
-        runs = [next(run) for _, run in groupby(changes, lambda one: one[1])]
-        starts += [at for at, is_blocked in runs[1:][-1:] if is_blocked]
+    changes = takewhile(
+        lambda one: one[0] < end, _list_blocking(evidence, leader, interval.since)
+    )
+    runs = [next(run) for _, run in groupby(changes, lambda one: one[1])]
+    starts += [at for at, is_blocked in runs[1:][-1:] if is_blocked]
     return max(min(starts), interval.since) if starts else None
 
 

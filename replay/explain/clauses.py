@@ -58,6 +58,10 @@ def describe_successor(
 
 
 def describe_duration(outage: Outage, state: str = "writes were unavailable") -> str:
+    if outage.longest is not None:
+        most = math.ceil(10 * outage.longest) / 10
+        least = describe_duration(outage.model_copy(update={"longest": None}), state)
+        return f"{least}, and at most {most} s"
     if outage.certainty == "at_least" and not outage.seconds:
         return f"{state} for an unknown time"
     if not outage.is_approximate:
@@ -70,13 +74,7 @@ def describe_duration(outage: Outage, state: str = "writes were unavailable") ->
 
 def describe_caveats(outage: Outage, former: MemberName) -> str:
     """Return the clauses that must follow the outage's duration wherever it is stated."""
-    text = (
-        ""
-        if outage.longest is None
-        else f", and at most {math.ceil(10 * outage.longest) / 10} s"
-    )
-    if outage.excludes_promotion:
-        text += ", not counting the promotion"
+    text = ", not counting the promotion" if outage.excludes_promotion else ""
     if outage.excludes_shutdown:
         text += (
             f", not counting the time for which {former} may have been shutting down"

@@ -8,6 +8,7 @@ is known. After a restore, the standbys make the same comparison, whichever memb
 from collections.abc import Iterator
 
 from regnal.messages.base import LSN, Bytes, format_lsn
+from regnal.messages.dcs_changes import LeaderElected
 from regnal.messages.lease import LeaderHandedOver, ReleaseLeader
 from regnal.messages.operations import IntentFailed
 from regnal.messages.postgres import (
@@ -21,6 +22,7 @@ from regnal.messages.postgres import (
 from regnal.messages.restore import RestoreRecord
 from regnal.replay.evidence.evidence import MemberEvent, is_observed
 from regnal.replay.evidence.inferred_terms import MAX_PUBLISH_DELAY, find_stopping_time
+from regnal.replay.evidence.outages import RELATED_WINDOW
 from regnal.replay.evidence.restores import find_accepted_restore
 from regnal.replay.evidence.terms import find_terms
 from regnal.replay.explain.acknowledged_commits import (
@@ -134,6 +136,8 @@ def _find_diverged_members(context: OutageContext) -> Iterator[DivergenceChecked
         check = next((one for one in checks if one.content.verdict in CONCLUSIVE), None)
         if check is None or check.content.verdict != "diverged":
             continue
+        if evidence.first(after.since + RELATED_WINDOW, check.timestamp, LeaderElected):
+            continue  # It was compared with a later leader.
         # Between two runs of its daemon, a member can have been anywhere, as in a drill.
         run = evidence.run_at(member, check.timestamp)
         since = max(before.since, run.started if run else check.timestamp)

@@ -150,14 +150,18 @@ def measure_outage(context: OutageContext) -> Outage:
                 seconds + (SHUTDOWN_DETECTION_TIME if is_smart else POLL_INTERVAL)
             )
     reason = context.step_down_reason
-    wait = _measure_commit_wait(context)
+    prior_wait, wait = (
+        _measure_prior_wait(context, since),
+        _measure_commit_wait(context),
+    )
     is_waiting = wait is not None and context.end + wait >= context.evidence.end - 0.001
     return Outage(
         since=since,
         until=until,
         seconds=seconds,
         certainty=certainty,
-        longest=None if earliest is None else context.end - earliest,
+        # The upper bound would contain the wait.
+        longest=None if earliest is None or prior_wait else context.end - earliest,
         how=f"from: {start}; to: {end}",
         is_approximate=is_announced or is_polled or is_end_inferred,
         excludes_shutdown=evidence == "standbys"
@@ -165,7 +169,7 @@ def measure_outage(context: OutageContext) -> Outage:
         and is_restart_seen_in_dcs(context)
         and (reason is None or reason.signal is None),
         excludes_open_sessions=evidence == "silent" and not _was_hang_complete(context),
-        prior_wait=_measure_prior_wait(context, since),
+        prior_wait=prior_wait,
         commit_wait=None if is_waiting else wait,
         commits_still_wait=is_waiting,
         stalled_since=find_possible_joint_stall(context)

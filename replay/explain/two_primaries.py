@@ -42,7 +42,9 @@ def warn_of_two_primaries(
         )
         for overlap in find_split_brains(closed)
     ]
-    warnings += map(_warn, _describe_unfenced_primaries(terms, intervals, closed))
+    warnings += map(
+        _warn, _describe_unfenced_primaries(evidence, terms, intervals, closed)
+    )
     for before, after in pairwise(intervals):
         if reason := _find_sign_of_overlap(evidence, terms, before, after):
             has_rejoined = _has_rejoined(evidence, before.member, before.until)
@@ -122,6 +124,7 @@ def describe_stray_writes(former: MemberName, *, has_rejoined: bool) -> str:
 
 
 def _describe_unfenced_primaries(
+    evidence: Evidence,
     terms: Sequence[LeadershipTerm],
     intervals: Sequence[WriteInterval],
     closed: Sequence[WriteInterval],
@@ -138,6 +141,8 @@ def _describe_unfenced_primaries(
         if (
             is_open
             and leader.holder != one.member
+            # A slow watch can show the terms in another order.
+            and evidence.state(one.member, "lease", known.until) != "held"
             and known.until > leader.started + HANDOVER_OVERLAP
         ):
             yield (

@@ -134,15 +134,16 @@ def build_outline(report: Story, *, is_full: bool) -> Outline:
 
 def heading(report: Story) -> tuple[str, str]:
     """Return the report's title, and a line with the cluster, start time and duration."""
-    started = format_clock(report.began, with_date=True)
+    began = min(report.began, report.outage.since) if report.outage else report.began
+    started = format_clock(began, with_date=True)
     cluster = f"Cluster {report.cluster}, from" if report.scope else "From"
-    seconds = report.ended - report.began
+    seconds = report.ended - began
     length = f"; incident duration {seconds:.1f} s"
     resumed = None if report.outage is None else report.outage.until
     if report.outage and resumed is not None:
         ended = max(report.ended, resumed + (report.outage.commit_wait or 0.0))
-        seconds = ended - report.began
-    if resumed is not None and report.began + seconds - resumed >= MIN_RECOVERY:
+        seconds = ended - began
+    if resumed is not None and began + seconds - resumed >= MIN_RECOVERY:
         length = f"; {seconds:.1f} s including recovery"
     if report.source == "logs" and (
         report.outage is None

@@ -24,7 +24,7 @@ def _accept_older_records(compare):
 
 
 def _ignore_restart(weigh):
-    return lambda stored, cluster, **_: weigh(stored, cluster, is_seen=True)
+    return lambda *facts, **_: weigh(*facts, is_seen=True)
 
 
 IGNORE_PAUSE = (_property(Election, "may_have_unfenced_primary", lambda _: False),)

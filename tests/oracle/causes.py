@@ -1,8 +1,11 @@
 """Check what reports say about causes, members and lost transactions."""
 
+from regnal.replay.fakes.postgres import BYTES_PER_RECORD
 from tests.oracle.durations import DETECTION_TIME, EPOCH, TOLERANCE
 from tests.oracle.faults import CAUSES_OF, CONSEQUENCES, TRACELESS, TRUE_CAUSES
 from tests.oracle.paragraph import UNKNOWN
+
+OTHER_RECORDS = 5
 
 
 def check_cause(report, view, truth):
@@ -71,7 +74,13 @@ def check_loss(reading, view, truth):
     actual = f"{lost} rows were lost, {acknowledged} of them acknowledged"
     # Without synchronous replication, a row is acknowledged one moment after it is written.
     most = acknowledged + failover.acknowledged_locally + (not truth.is_synchronous)
-    if (
+    is_loaded = any(kind.endswith("_load") for _, kind, _ in truth.faults)
+    if said.wal_bytes.most < BYTES_PER_RECORD * lost or (
+        said.wal_bytes.least > BYTES_PER_RECORD * (lost + OTHER_RECORDS)
+        and not is_loaded
+    ):
+        yield "false loss", f"{actual}, in {BYTES_PER_RECORD} bytes each"
+    elif (
         not said.lost.least <= lost <= said.lost.most
         or said.acknowledged.most < acknowledged
         or said.acknowledged.least > most

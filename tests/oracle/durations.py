@@ -84,7 +84,11 @@ def check_duration(reading, view, truth):
     if said.seconds is None:
         return
     least, most = said.seconds
-    if not least - 0.01 <= report.outage.seconds <= most + 0.01:
+    figure = report.outage.seconds if said.figure is None else said.figure
+    if (
+        abs(figure - report.outage.seconds) > 0.01
+        or not least - 0.01 <= report.outage.seconds <= most + 0.01
+    ):
         yield "other duration", f"the field has {report.outage.seconds:.2f} s"
     if truth.two_primaries and not least:
         return  # The leader changed without a gap, which an upper bound allows.
@@ -93,7 +97,13 @@ def check_duration(reading, view, truth):
     if not gaps and not during(period, truth.without_primary, view):
         yield "invented outage", "writes did not stop"
         return
-    own = total(own_part(reading, truth.without_commits, view, truth))
+    # Once a primary commits again, an application that cannot reach it has another outage.
+    ends = during(period, truth.without_any_commits, view)
+    resumed = max([period.until, *(one.until for one in ends)])
+    cut = [Period(one.since, min(one.until, resumed)) for one in truth.without_commits]
+    own = total(own_part(reading, cut, view, truth))
+    if (report.outage.longest or 0) > total(gaps) + TTL + DETECTION_TIME:
+        yield "weak bound", actual
     if report.outage.stalled_since is not None:
         most += report.outage.since - report.outage.stalled_since
     # A wait of less than a second is not reported, and the client records no such gap.
@@ -204,7 +214,7 @@ def compare_views(complete, partial, view, truth):
             continue
         (whole,), (part,) = found
         upper = part.said.seconds.most
-        if (
+        if upper < whole.said.seconds.most and (
             measure_error(whole.said, gap.seconds)
             > abs(upper - gap.seconds) + TOLERANCE
         ):
@@ -240,7 +250,7 @@ def check_commit_waits(found, readings, view, truth):
     ]
     for gap in truth.without_any_commits:
         covered = sum(max(0, gap.overlap(one)) for one in known)
-        if gap.seconds - covered > 2 * DETECTION_TIME:
+        if gap.seconds - covered > DETECTION_TIME * min(len(truth.faults), 2):
             yield "missed wait", str(gap)
 
 

@@ -23,12 +23,16 @@ class Paragraph(NamedTuple):
     seconds: Bounds | None
     """The duration of the outage, with the precision that its wording claims."""
 
+    figure: float | None
+    """The first number in that statement, if it is exact."""
+
     prior_wait: float
     """The shortest time for which commits had waited before it."""
 
     wait: float | None
     """The longest time for which commits then waited."""
 
+    wal_bytes: Bounds
     lost: Bounds
     """The number of lost transactions."""
 
@@ -47,13 +51,16 @@ def read_paragraph(report):
     )
     wait = re.search(r"commits then waited (?:up to ([\d.]+) s)?", text)
     prior = re.search(r"after commits had waited (\d+) s or more", text)
+    figure = re.search(r"unavailable for (?:at most |at least )?([\d.]+) s", text)
     return Paragraph(
         text,
         blamed and blamed[0],
         successor and (successor[1] or ""),
         read_duration(text),
+        figure and float(figure[1]),
         float(prior[1]) if prior else 0,
         wait and float(wait[1] or inf),
+        read_lost_wal(text),
         *read_loss(text),
     )
 
@@ -66,8 +73,9 @@ def read_duration(text):
     )
     if found is None:
         return None
+    longest = re.match(r", and at most ([\d.]+) s", found[4])
     if "an unknown time" in found[0]:
-        return UNKNOWN
+        return Bounds(0, float(longest[1])) if longest else UNKNOWN
     seconds, rounding = float(found[2] or 1), float(found[1] == "about ")
     least, most = seconds - rounding, seconds + rounding
     if (
@@ -78,18 +86,31 @@ def read_duration(text):
         least = 0
     if found[1] == "at least " or found[3] == " or more" or "not counting" in found[4]:
         most = inf
-    if longest := re.match(r", and at most ([\d.]+) s", found[4]):
+    if longest:
         most = float(longest[1])
     return Bounds(least, most)
+
+
+def read_lost_wal(text):
+    found = re.search(r"(at least )?([\d.]+) (bytes|KiB|MiB|GiB) of WAL lost", text)
+    if found is None:
+        return UNKNOWN
+    unit = 1024 ** ("bytes", "KiB", "MiB", "GiB").index(found[3])
+    size, rounding = float(found[2]) * unit, unit / 10
+    return Bounds(size - rounding, inf if found[1] else size + rounding)
 
 
 def read_loss(text):
     if re.search("nothing was lost|no transaction was lost", text):
         return Bounds(0, 0), Bounds(0, 0)
+    if count := re.search(r"at least (\d+) committed transactions? lost", text):
+        return Bounds(int(count[1]), inf), Bounds(int(count[1]), inf)
     lost = acknowledged = UNKNOWN
     if count := re.search(r"(\d+) transactions? in it", text):
         lost = Bounds(int(count[1]), int(count[1]))
-    elif re.search("of WAL (lost|was discarded)", text):
+    elif "came back with older data" in text:
+        lost = Bounds(1, inf)
+    elif "of WAL lost" in text:
         lost = Bounds(0, 1e9)
     if re.search("none acknowledged|no acknowledged transaction was lost", text):
         acknowledged = Bounds(0, 0)

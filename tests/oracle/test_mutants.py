@@ -64,6 +64,23 @@ MUTANTS = {
         ISOLATED_LEADER,
         "false loss",
     ),
+    "the lost WAL is a thousand times too large": (
+        changing_result(
+            data_loss, "_measure_lost_wal", lambda size: size and 1000 * size
+        ),
+        ISOLATED_LEADER,
+        "false loss",
+    ),
+    "a restarted primary is said to have older data": (
+        always(data_loss, "_find_resumed_lsn", 1),
+        "1 0 35 kill_postgres @primary",
+        "false loss",
+    ),
+    "a printed upper bound is 3 s too long": (
+        Patch(verdict, "describe_duration", longer_by_three_seconds),
+        LOST_HOST,
+        "other duration",
+    ),
     "the printed duration is 3 s too long": (
         Patch(verdict, "describe_duration", longer_by_three_seconds),
         "1 0 35 kill_postgres @primary",

@@ -345,7 +345,7 @@ def test_dcs_outage_opens_incident_after_one_cycle() -> None:
 def test_text_of_a_dcs_outage_stays_true_while_it_lasts() -> None:
     harness = leader(DCS_DOWN).receive(DCS_DOWN, WAKE, at=200.0)
     opened = only([m for m in harness.all_emitted if isinstance(m, IncidentOpened)])
-    assert opened.text == "the DCS stopped responding"
+    assert opened.text == "requests to the DCS failed"
 
 
 def test_dcs_outage_begins_with_the_first_failure() -> None:

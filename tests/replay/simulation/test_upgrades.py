@@ -123,7 +123,7 @@ MUTANTS = {
         "31 upgrade 1; 31:install_upgrade kill_host @sender 40",
         "accepts writes with obsolete data",
     ),
-    "commit_the_undo": ("31 upgrade 1; 45 undo_upgrade", "acknowledged rows"),
+    "commit_the_undo": ("31 upgrade 1; 45 undo_upgrade", "which neither failed"),
 }
 """The faults and the expected violation, keyed by the names of the removed rules."""
 
