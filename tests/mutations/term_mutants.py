@@ -40,9 +40,7 @@ TRUST_RESTORED_RECORD = (
 TRUST_RESTORED_KEY = (*TRUST_RESTORED_RECORD, always(term, "_find_later_leader", None))
 KEEP_UNUSED_CLAIM = (always(term, "_cannot_be_promoted", False),)
 IGNORE_STALLED_REPLAY = (_property(Facts, "is_replay_stalled", lambda _: False),)
-ASSUME_RESTORE, IGNORE_DISPUTES, OVERRULE_LEADER = (
-    (one,) for one in TRUST_ANY_LATER_RECORD
-)
+ASSUME_RESTORE, IGNORE_DISPUTES = ((one,) for one in TRUST_ANY_LATER_RECORD[:2])
 IGNORE_RESTART = (Patch(last_dcs_state, "weigh_rollback", _ignore_restart),)
 ASSUME_MAJORITY = (always(rollback_evidence, "_is_majority", True),)
 IGNORE_OTHER_WAL = (always(rollback_evidence, "_has_other_wal", False),)
@@ -72,10 +70,4 @@ TERM_MUTANTS = (
     _in("drill-failover", "overrule a running standby", IGNORE_OTHER_MEMBERS),
     _in("drill", "leave a dispute unsettled", IGNORE_DISPUTES, recovers=True),
     _in("drill-shutdown", "ignore the WAL that was published", IGNORE_OTHER_WAL),
-    _in(
-        "drill-and-fault",
-        "overrule the leader key",
-        OVERRULE_LEADER,
-        kinds=("end_session",),
-    ),
 )

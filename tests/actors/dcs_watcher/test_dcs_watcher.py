@@ -23,6 +23,7 @@ from regnal.messages.cluster import (
     KeyWritten,
     StoreAnswered,
     StoreUnreachable,
+    SyncState,
 )
 from regnal.messages.daemon import JournalKept, ShutdownCompleted, ShutdownRequested
 from regnal.messages.dcs_cache import ClusterRecalled
@@ -44,6 +45,7 @@ from regnal.messages.dcs_commands import (
     WriteConfig,
     WriteFailsafe,
     WriteHistory,
+    WriteSync,
 )
 from regnal.messages.lease import AcquireLeader, LeaderReleased
 from regnal.messages.operations import (
@@ -83,7 +85,9 @@ from tests.actors.builders import (
     primary,
     standby,
     start_actor,
+    successor_of,
     tags,
+    term,
 )
 from tests.actors.incidents.scenarios import exited
 
@@ -911,3 +915,22 @@ def test_rejection_by_the_dcs_is_published_with_a_code_while_it_lasts():
         "DCS_REJECTION",
     )
     assert "trouble" not in shown(harness.receive(written))
+
+
+@pytest.mark.parametrize(("leader", "writes"), [("pg2", 0), (None, 1)])
+def test_later_term_is_not_written_over_another_leader(leader, writes) -> None:
+    """KNOW-06: it may lead a cluster that has lost nothing."""
+    earlier = term("pg1")
+    later = successor_of(earlier, "pg1")
+
+    def snapshot(record, leader):
+        sync = SyncState(leader=None, standbys=(), quorum=0, revision=1, term=record)
+        members = (member(name, protocol=PROTOCOL) for name in ("pg1", "pg2"))
+        return cluster_observed(*members, leader=leader, sync=sync)
+
+    given = start_actor(
+        DCS_WATCHER, configured(protocol=PROTOCOL), primary(), snapshot(later, None)
+    )
+    harness = given.receive(snapshot(earlier, leader))
+    assert harness.state.standing == "rolled_back"
+    assert len(harness.of(WriteSync)) == writes
