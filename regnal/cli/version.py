@@ -13,12 +13,12 @@ _PATRONI_PROGRAM_NAMES = frozenset({"patroni", "patronictl", "patroni_raft_contr
 def version_text(program: str) -> str:
     """Return Regnal's version.
 
-    If the program was invoked under a Patroni name, the compatible Patroni version
-    comes first, because scripts depend on it.
+    Under a Patroni name, it is the build metadata of the compatible Patroni version, because
+    Kubernetes operators parse the whole text as a semantic version.
     """
     own_version = version("regnal")
     if Path(program).name in _PATRONI_PROGRAM_NAMES:
-        return f"{PATRONI_VERSION} (regnal {own_version})"
+        return f"{PATRONI_VERSION}+regnal.{own_version}"
     return own_version
 
 

@@ -18,7 +18,7 @@ VOLATILE = (
     (r"\bport([= ])\d+", r"port\1NUMBER"),
     (r"\b[0-9A-F]{1,8}/[0-9A-F]{1,8}\b", "LSN"),
     (r"\b\d{7,}\b", "NUMBER"),
-    (r" \(regnal [\d.]+\)", ""),
+    (r" \(regnal [\d.]+\)|\+regnal\.[\d.]+", ""),
 )
 """Patterns for timestamps, addresses, LSNs, identifiers and Regnal's version suffix."""
 

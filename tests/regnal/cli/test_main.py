@@ -78,7 +78,7 @@ def test_all_commands_are_listed() -> None:
     ("program", "text"),
     [
         ("regnal", r"regnal \d+\.\d+\.\d+"),
-        ("patroni", r"patroni 4\.\d.* \(regnal .*\)"),
+        ("patroni", r"patroni 4\.\d+\.\d+\+regnal\.[0-9A-Za-z.-]+"),
     ],
 )
 def test_the_version_is_printed(program: str, text: str) -> None:
