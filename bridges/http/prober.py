@@ -16,9 +16,9 @@ from regnal.bridges.http.member_client import (
     endpoint_url,
 )
 from regnal.bridges.http.options import ClientOptions
-from regnal.bridges.http.status_document import parse_status
+from regnal.bridges.http.status_document import parse_identity, parse_status
 from regnal.bridges.interface import Clock, Emitter, HybridClock
-from regnal.messages.base import Command, Message, Seconds
+from regnal.messages.base import Command, MemberName, Message, Seconds
 from regnal.messages.envelope import Envelope
 from regnal.messages.probes import (
     AskFailsafe,
@@ -30,7 +30,7 @@ from regnal.messages.probes import (
     ProbeTarget,
 )
 
-LIVENESS_TIMEOUT: Seconds = 3
+NAME_CHECK_TIMEOUT: Seconds = 3
 
 CheckPostgres: TypeAlias = Callable[[str, Seconds], bool | None]
 """A function of a `conn_url` and a timeout that returns True if that PostgreSQL server
@@ -187,21 +187,18 @@ class Prober:
         return response
 
 
-def is_alive(api_url: str, options: ClientOptions) -> bool:
-    """Return True if a daemon responds to `GET /liveness` at `api_url`, with any status
-    (P-ELEC-14).
+def is_running_at(
+    api_url: str, scope: str, name: MemberName, options: ClientOptions
+) -> bool:
+    """Return True if the daemon at `api_url` has this scope and name (P-ELEC-14).
 
     Call this before the local REST API starts listening. It takes at most
-    `LIVENESS_TIMEOUT` seconds.
+    `NAME_CHECK_TIMEOUT` seconds.
     """
-    return asyncio.run(_is_alive(api_url, options))
-
-
-async def _is_alive(api_url: str, options: ClientOptions) -> bool:
+    client = MemberClient(options, must_load=False)
     try:
-        await MemberClient(options, must_load=False).call(
-            "GET", endpoint_url(api_url, "liveness"), LIVENESS_TIMEOUT
-        )
-    except MemberRequestFailed:
+        url = endpoint_url(api_url, "patroni")
+        response = asyncio.run(client.call("GET", url, NAME_CHECK_TIMEOUT))
+        return parse_identity(response.body) == (scope, name)
+    except (MemberRequestFailed, ValueError):
         return False
-    return True

@@ -10,17 +10,24 @@ from regnal.messages.base import MemberName
 from regnal.messages.probes import PeerStatus
 
 
-def parse_status(name: MemberName, body: bytes) -> PeerStatus:
-    """Parse the body of `GET /patroni` (tests/reference/wire-contract.md, section 4.3).
+def parse_identity(body: bytes) -> tuple[str | None, str | None]:
+    """Return the scope and the member name in the body of `GET /patroni`.
 
     Raise ValueError if it is not a JSON object.
     """
-    try:
-        document = json.loads(body)
-    except RecursionError as error:
-        raise ValueError("nested too deeply") from error
-    if not isinstance(document, dict):
-        raise ValueError("not a status document")
+    return _identity(_parse_document(body))
+
+
+def parse_status(name: MemberName, body: bytes) -> PeerStatus:
+    """Parse the body of `GET /patroni` (tests/reference/wire-contract.md, section 4.3).
+
+    Raise ValueError if it is not a JSON object, or if it is the status of another member, which
+    has taken over the address.
+    """
+    document = _parse_document(body)
+    _, author = _identity(document)
+    if author not in (None, name):
+        raise ValueError(f"the member {author!r} responds at its address")
     role = document.get("role")
     tags = _mapping(document.get("tags"))
     xlog = _mapping(document.get("xlog", document.get("wal")))
@@ -51,6 +58,23 @@ def parse_status(name: MemberName, body: bytes) -> PeerStatus:
         sync_revision=_number(document.get("sync_revision")),
         term=parse_term(document.get("term")),
     )
+
+
+def _parse_document(body: bytes) -> Mapping[str, Any]:
+    try:
+        document = json.loads(body)
+    except RecursionError as error:
+        raise ValueError("nested too deeply") from error
+    if not isinstance(document, dict):
+        raise ValueError("not a status document")
+    return document
+
+
+def _identity(document: Mapping[str, Any]) -> tuple[str | None, str | None]:
+    """Return the scope and the name. Patroni reports one that looks like a number as a number."""
+    daemon = _mapping(document.get("patroni"))
+    scope, name = daemon.get("scope"), daemon.get("name")
+    return None if scope is None else str(scope), None if name is None else str(name)
 
 
 def _position(xlog: Mapping[str, Any]) -> int | None:

@@ -41,7 +41,7 @@ from regnal.bridges.heartbeat.key_sharing import KeySharing
 from regnal.bridges.heartbeat.keyring import Keyring
 from regnal.bridges.http.bridge import HttpBridge
 from regnal.bridges.http.options import RestOptions
-from regnal.bridges.http.prober import is_alive
+from regnal.bridges.http.prober import is_running_at
 from regnal.bridges.http.upgrade_endpoint import UpgradeEndpoint
 from regnal.bridges.interface import Bridge
 from regnal.bridges.metric import Measurement
@@ -316,9 +316,10 @@ class Daemon:
         existing = view.member(self._settings.name)
         if existing is None or not existing.api_url:
             return None
-        if not is_alive(existing.api_url, self._client):
+        scope = self._settings.scope
+        if not is_running_at(existing.api_url, scope, existing.name, self._client):
             return None
-        conflict = describe_name_conflict(existing, self._settings.scope)
+        conflict = describe_name_conflict(existing, scope)
         return f"Can't start; there is already a node named {existing.name!r} running: {conflict}"
 
     def _emit_daemon_started(self) -> None:

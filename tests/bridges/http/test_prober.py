@@ -18,9 +18,10 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from regnal.bridges.http.get_handlers import initial_snapshot
 from regnal.bridges.http.member_client import MemberClient
 from regnal.bridges.http.options import BasicCredentials, UnusableOptions
-from regnal.bridges.http.prober import is_alive
+from regnal.bridges.http.prober import is_running_at
 from regnal.bridges.http.status_document import parse_status
 from regnal.messages.base import Message
 from regnal.messages.probes import (
@@ -577,19 +578,39 @@ def test_a_client_certificate_that_cannot_be_used_is_named(tmp_path: Path) -> No
 # Detection of a duplicate member name.
 
 
+@contextlib.contextmanager
+def serving_as(name):
+    with serving() as other:
+        other.publish(initial_snapshot(name, "demo", "4.1.6", 0.0))
+        yield other
+
+
 def test_running_daemon_with_the_same_name_is_detected(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """P-ELEC-14: any response is evidence. P-ELEC-23: a missing response is not logged."""
-    with serving() as other:
-        assert is_alive(url(other), CLIENT)
-        other.publish(primary(ttl=0))
-        assert other.status("/liveness") == 503
-        assert is_alive(url(other), CLIENT)
+    """P-ELEC-14. P-ELEC-23: a missing response is not logged."""
+    with serving_as("pg1") as other:
+        assert is_running_at(url(other), "demo", "pg1", CLIENT)
     caplog.clear()
-    assert not is_alive(unused_url(), CLIENT)
-    assert not is_alive("nonsense", CLIENT)
+    assert not is_running_at(unused_url(), "demo", "pg1", CLIENT)
+    assert not is_running_at("nonsense", "demo", "pg1", CLIENT)
     assert caplog.records == []
+
+
+def test_another_program_at_the_former_address_is_no_namesake() -> None:
+    with serving_as("pg1") as other:
+        assert not is_running_at(url(other), "demo", "pg2", CLIENT)
+        assert not is_running_at(url(other), "other", "pg1", CLIENT)
+    with raw_server(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok") as address:
+        assert not is_running_at(address, "demo", "pg1", CLIENT)
+
+
+def test_member_at_the_former_address_of_another_does_not_answer_for_it(api) -> None:
+    """Otherwise its WAL position would count twice in an election."""
+    with serving_as("pg3") as other:
+        peer, owner = probe(api, url(other), url(other)).peers
+    assert (peer.answered, owner.answered) == (False, True)
+    assert peer.error == "the member 'pg3' responds at its address"
 
 
 def unused_url() -> str:

@@ -349,7 +349,8 @@ class UpgradeWorkflow:
                 continue
             try:
                 response = client.request(member, "GET", "patroni")
-            except MemberUnreachable:
+                status = parse_status(member.name, response.text.encode())
+            except (MemberUnreachable, ValueError):
                 continue
             if (
                 response.document().get("database_system_identifier")
@@ -357,7 +358,6 @@ class UpgradeWorkflow:
             ):
                 continue
             if member.tags.may_lead:
-                status = parse_status(member.name, response.text.encode())
                 found[member.name] = status.position
             else:
                 ineligible.append(member.name)
