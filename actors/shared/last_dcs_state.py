@@ -110,7 +110,7 @@ def update_memory(
         return _note_fork(memory)
     if past is None or _has_other_data(past, cluster):
         return _accept_snapshot(memory, cluster)
-    if not memory.is_seen and _was_removed(past, cluster):
+    if not memory.is_seen and memory.lost_at is None and _was_removed(past, cluster):
         return _accept_snapshot(memory, cluster)
     # `initialize` is among the keys that the next leader repairs.
     is_recovered = cluster.term is not None and cluster.term.recovered
@@ -162,11 +162,16 @@ def _note_fork(memory: DCSMemory) -> DCSMemory:
 
 def _awaits_repair(past: ClusterView, cluster: ClusterView) -> bool:
     """Return True if the record was written back, and no primary has rewritten the other keys."""
-    term = cluster.term
-    assert term is not None
-    if term.recovered or (term.before is not None and term.before.recovered):
+    if _is_written_back(cluster.term):
         return True
     return not cluster.is_initialized or has_lost_upgrade(past, cluster)
+
+
+def _is_written_back(term: Term | None) -> bool:
+    """Return True for a recovered record, or a claim on one that no primary has settled."""
+    if term is None:
+        return False
+    return term.recovered or (term.before is not None and term.before.recovered)
 
 
 def _note_loss(memory: DCSMemory, cluster: ClusterView, now: Instant) -> DCSMemory:
@@ -229,8 +234,11 @@ def _was_removed(past: ClusterView, cluster: ClusterView) -> bool:
     """Return True if the cluster's keys were deleted deliberately, not lost by the DCS.
 
     A snapshot saved before a restart must not prevent the cluster from being created
-    again.
+    again. The revision of an emptied DCS catches up with the saved one, so it shows a loss only
+    at first.
     """
+    if _is_written_back(cluster.term):
+        return False
     if cluster.initialize is not None or None in (past.position, cluster.position):
         return False
     assert past.position is not None
