@@ -145,6 +145,8 @@ class ServiceRegistration:
         }
         if settings.tls_server_name:
             check["TLSServerName"] = settings.tls_server_name
+        # With EnableTagOverride, an agent that was cut off from the servers would replace
+        # these tags with the catalog's, which may name the former role.
         return {
             "ID": self._service_id(member),
             "Name": service_name(self._scope),
@@ -152,5 +154,4 @@ class ServiceRegistration:
             "Port": postgres_url.port,
             "Tags": [*tags, "master"] if role == "primary" else tags,
             "Check": check,
-            "EnableTagOverride": True,
         }

@@ -1,5 +1,6 @@
 """Tests with real Consul servers: service discovery and the loss of a server."""
 
+import json
 from base64 import b64decode
 from collections.abc import Callable
 from pathlib import Path
@@ -8,6 +9,9 @@ from typing import Any
 import pytest
 
 from regnal.bridges.dcs.clock import boottime
+from regnal.bridges.dcs.consul.client import ConsulClient
+from regnal.bridges.dcs.consul.service import ServiceRegistration
+from regnal.bridges.dcs.consul.settings import consul_settings
 from regnal.bridges.dcs.interface import (
     DCS,
     DCSDenied,
@@ -28,6 +32,8 @@ from tests.waiting import TIMEOUT, wait_for
 pytestmark = [pytest.mark.server, needs_consul]
 
 TTL = 300.0
+ALIVE = 1
+"""The status of a reachable agent in `/agent/members`."""
 ADMIN_TOKEN = "11111111-2222-3333-4444-555555555555"
 ACL = {"enabled": True, "default_policy": "deny", "tokens": {"master": ADMIN_TOKEN}}
 
@@ -81,6 +87,59 @@ def test_clients_find_the_primary_by_its_role(consul: ConsulCluster) -> None:
         publish("primary", "stopped")
         assert consul_request(server, "/agent/services") == {}
     dcs.close()
+
+
+def test_role_tag_reaches_the_catalog_after_an_outage_of_the_servers(
+    tmp_path: Path,
+) -> None:
+    """DCS-CONSUL-13: with EnableTagOverride, the agent would take the catalog's old tags."""
+    with ConsulCluster(tmp_path) as cluster, fake_members("pg1") as members:
+        (server,) = cluster.servers
+        (tmp_path / "host").mkdir()
+        with ConsulCluster(
+            tmp_path / "host",
+            server=False,
+            bootstrap_expect=0,
+            retry_join=[f"127.0.0.1:{server.serf_port}"],
+            performance={"rpc_hold_timeout": "10ms"},
+            node_name="host",
+            gossip_lan={"probe_interval": "200ms", "probe_timeout": "100ms"},
+        ) as host:
+            (agent,) = host.servers
+            settings = consul_settings({"host": agent.host, "register_service": True})
+            service = ServiceRegistration(
+                ConsulClient(settings, boottime), "demo", boottime
+            )
+
+            def register(role: str, port: int) -> None:
+                url = f"postgres://127.0.0.1:{port}/postgres"
+                fields = {
+                    "state": "running",
+                    "conn_url": url,
+                    "api_url": members["pg1"].url,
+                }
+                service.update(
+                    "pg1", json.dumps({**fields, "role": role}), TTL, deadline_in()
+                )
+
+            def tags_by_port() -> dict[int, list[str]]:
+                found = consul_request(server, "/catalog/service/demo")
+                return {each["ServicePort"]: each["ServiceTags"] for each in found}
+
+            def is_server_alive() -> bool:
+                known = consul_request(agent, "/agent/members")
+                return any(
+                    m["Name"] == server.name and m["Status"] == ALIVE for m in known
+                )
+
+            register("replica", 5433)
+            wait_for("the replica", lambda: tags_by_port() == {5433: ["replica"]})
+            server.pause()
+            wait_for("the loss of the server", lambda: not is_server_alive())
+            register("primary", 5434)  # The port shows when the catalog is updated.
+            server.resume()
+            wait_for("the update of the catalog", lambda: 5434 in tags_by_port())
+            assert tags_by_port() == {5434: ["primary", "master"]}
 
 
 def test_lock_survives_deregistration_of_the_agent_node(tmp_path: Path) -> None:

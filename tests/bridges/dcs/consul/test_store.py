@@ -410,7 +410,6 @@ def test_service_has_the_address_and_role_of_postgres(
             "DeregisterCriticalServiceAfter": "150s",
             "TLSServerName": "pg1.example.org",
         },
-        "EnableTagOverride": True,
     }
     dcs.touch_member("pg1", member_document("primary"), TTL, deadline_in())
     tags = agent.state.services["My Cluster/pg1"]["Tags"]
