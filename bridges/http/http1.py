@@ -21,6 +21,7 @@ from regnal.bridges.http.responses import (
     ResponseFormat,
     text,
 )
+from regnal.messages.base import Seconds
 from regnal.messages.frozen import frozen
 
 logger = logging.getLogger(__name__)
@@ -90,6 +91,9 @@ class Application(Protocol):
 class Registry(Protocol):
     """The tracker of all open connections."""
 
+    @property
+    def request_timeout(self) -> Seconds: ...
+
     def opened(self, connection: "HttpConnection") -> None: ...
 
     def closed(self, connection: "HttpConnection") -> None: ...
@@ -121,6 +125,10 @@ class HttpConnection(asyncio.Protocol):
         self._task: asyncio.Task[None] | None = None
         self._ends_with_client = False
         self._drained: asyncio.Future[None] | None = None
+        self._awaits_request = True
+        """True before the first request, and while a request is incomplete."""
+
+        self._request_timer: asyncio.TimerHandle | None = None
         self.active_at = 0.0
         """Time, by the registry's clock, at which the client last started a request or
         received a response. It is used to detect idle clients.
@@ -144,12 +152,14 @@ class HttpConnection(asyncio.Protocol):
         self._has_certificate = bool(transport.get_extra_info("peercert"))
         self.active_at = self._registry.now()
         self._registry.opened(self)
+        self._restart_request_timer()
 
     def connection_lost(self, exc: Exception | None) -> None:
         if exc is not None:
             logger.debug("Lost the connection of %s: %s", self._address, exc)
         self._transport = None
         self._waiting.clear()
+        self._restart_request_timer()
         self._registry.closed(self)
         self.resume_writing()
         if self._task is not None:
@@ -198,6 +208,7 @@ class HttpConnection(asyncio.Protocol):
 
     def on_message_begin(self) -> None:
         self.active_at = self._registry.now()
+        self._awaits_request = True
         self._request = HttpRequest()
         self._url = b""
         self._body = []
@@ -231,6 +242,7 @@ class HttpConnection(asyncio.Protocol):
 
     def on_message_complete(self) -> None:
         self._head_bytes = 0
+        self._awaits_request = False
         if self._rejection is not None:
             return
         parser, request = self._parser, self._request
@@ -264,6 +276,17 @@ class HttpConnection(asyncio.Protocol):
         if self._rejection is not None and self._task is None and self._is_open:
             method = self._parser.get_method().decode("latin-1")
             self._send(self._rejection, method, keep_alive=False)
+        self._restart_request_timer()
+
+    def _restart_request_timer(self) -> None:
+        """Drop the client if it stays silent while the server waits for its request."""
+        if self._request_timer is not None:
+            self._request_timer.cancel()
+            self._request_timer = None
+        if self._awaits_request and self._is_open and not self.is_busy:
+            self._request_timer = asyncio.get_running_loop().call_later(
+                self._registry.request_timeout, self.abort
+            )
 
     async def _serve_later(
         self, request: HttpRequest, found: Coroutine[Any, Any, AnyResponse]

@@ -10,7 +10,14 @@ from dataclasses import field
 from pathlib import Path
 from typing import Literal
 
+from regnal.messages.base import Seconds
 from regnal.messages.frozen import frozen
+
+HANDSHAKE_TIMEOUT: Seconds = 2
+"""Default value of `restapi.handshake_timeout`, as in Patroni."""
+
+REQUEST_TIMEOUT: Seconds = 5
+"""Default value of `restapi.request_timeout`, as in Patroni."""
 
 
 class UnusableOptions(Exception):
@@ -93,6 +100,10 @@ class RestOptions:
     """The listen backlog."""
 
     thread_pool_size: int
+    handshake_timeout: Seconds = HANDSHAKE_TIMEOUT
+    request_timeout: Seconds = REQUEST_TIMEOUT
+    """Maximum time between two parts of a request, and before a connection's first."""
+
     listen_option: str = "restapi.listen"
     """The option that sets the listen address, for use in error messages."""
 

@@ -29,10 +29,9 @@ from regnal.messages.base import Message, Seconds
 logger = logging.getLogger(__name__)
 
 IDLE_TIMEOUT: Seconds = 60
-"""Maximum time that a client may be idle or take to send one request."""
-
-HANDSHAKE_TIMEOUT: Seconds = 10
-"""Timeout for the TLS handshake."""
+"""Maximum time that a client may be idle between requests or take to send one, unless
+`restapi.request_timeout` is longer.
+"""
 
 CERTIFICATE_CHECK_INTERVAL: Seconds = 60
 """Interval for checking the certificate files for changes, since they may be renewed
@@ -84,7 +83,7 @@ class HttpServer:
         self._certificates = fingerprint(self._options.tls)
         self._listeners = listen(self._options)
         self._thread.start()
-        self._thread.run(self._serve_on(self._listeners, context))
+        self._thread.run(self._serve_on(self._listeners, context, self._options))
         self._thread.submit(self._reload_certificates())
 
     def stop(self) -> None:
@@ -102,8 +101,9 @@ class HttpServer:
         """
         certificates = fingerprint(options.tls)
         moved = _listen_settings(options) != _listen_settings(self._options)
-        if not moved and (options.tls, certificates) == (
+        if not moved and (options.tls, options.handshake_timeout, certificates) == (
             self._options.tls,
+            self._options.handshake_timeout,
             self._certificates,
         ):
             self._options = options
@@ -111,7 +111,7 @@ class HttpServer:
         context = server_context(options.tls) if options.tls else None
         listeners = listen(options) if moved else self._listeners
         former = self._servers
-        self._thread.run(self._serve_on(listeners, context))
+        self._thread.run(self._serve_on(listeners, context, options))
         self._thread.run(_close(former))
         if moved:
             close_all(self._listeners)
@@ -130,6 +130,10 @@ class HttpServer:
     def now(self) -> float:
         return self._thread.loop.time()
 
+    @property
+    def request_timeout(self) -> Seconds:
+        return self._options.request_timeout
+
     def opened(self, connection: HttpConnection) -> None:
         if len(self._connections) >= self._maximum:
             former = min(self._connections, key=lambda c: (c.is_busy, c.active_at))
@@ -147,7 +151,7 @@ class HttpServer:
         """Drop idle connections. The timer runs only while there are connections, so an
         idle member does not wake up for it.
         """
-        oldest = self._thread.loop.time() - IDLE_TIMEOUT
+        oldest = self._thread.loop.time() - max(IDLE_TIMEOUT, self.request_timeout)
         for connection in tuple(self._connections):
             if not connection.is_busy and connection.active_at < oldest:
                 connection.abort()
@@ -156,17 +160,20 @@ class HttpServer:
             self._thread.loop.call_later(IDLE_TIMEOUT / 4, self._sweep)
 
     async def _serve_on(
-        self, listeners: list[socket.socket], context: ssl.SSLContext | None
+        self,
+        listeners: list[socket.socket],
+        context: ssl.SSLContext | None,
+        options: RestOptions,
     ) -> None:
         # Each server gets a duplicate of the descriptor. The accept queue belongs to
         # the socket, so one server can replace another without refusing any client
         # (P-REST-16).
-        timeout = HANDSHAKE_TIMEOUT if context is not None else None
+        timeout = options.handshake_timeout if context is not None else None
         self._servers = [
             await self._thread.loop.create_server(
                 lambda: HttpConnection(self._application, self),
                 sock=listener.dup(),
-                backlog=backlog_of(self._options),
+                backlog=backlog_of(options),
                 ssl=context,
                 ssl_handshake_timeout=timeout,
             )
@@ -194,7 +201,7 @@ class HttpServer:
                 continue
             if options is self._options and self._servers:
                 former = self._servers
-                await self._serve_on(self._listeners, context)
+                await self._serve_on(self._listeners, context, options)
                 await _close(former)
                 self._certificates = found
 

@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+from regnal.bridges.http.options import HANDSHAKE_TIMEOUT, REQUEST_TIMEOUT
 from regnal.bridges.schema.types import (
     Address,
     Anything,
@@ -112,6 +113,19 @@ RESTAPI = Section(
         ),
         "https_extra_headers": replace(
             _TEXT_MAPPING, description="Additional headers for HTTPS responses."
+        ),
+        "handshake_timeout": Option(
+            Time(minimum=1),
+            default=HANDSHAKE_TIMEOUT,
+            description="The time within which a client must complete the TLS handshake.",
+        ),
+        "request_timeout": Option(
+            Time(minimum=1),
+            default=REQUEST_TIMEOUT,
+            description=(
+                "The time for which a client may send nothing before its request is "
+                "complete. It does not limit the wait for a response."
+            ),
         ),
         "request_queue_size": Option(
             Integer(minimum=1),

@@ -40,7 +40,7 @@ from tests.bridges.http.api_harness import (
 )
 from tests.servers.ports import free_port
 from tests.started_threads import started_threads
-from tests.waiting import TIMEOUT, wait_for
+from tests.waiting import FOREVER, TIMEOUT, wait_for
 
 
 @pytest.fixture(scope="module")
@@ -485,17 +485,54 @@ def test_many_concurrent_clients_are_served() -> None:
         assert threads() == before
 
 
-@pytest.mark.parametrize("sent", [b"", b"GET /pri", b"GET / HTTP/1.1\r\n\r\n"])
-def test_idle_clients_are_disconnected(
+@pytest.mark.parametrize(
+    "sent",
+    [
+        b"",
+        b"GET /pri",
+        b"PATCH /config HTTP/1.1\r\nContent-Length: 9\r\n\r\n{",
+        b"GET / HTTP/1.1\r\n\r\nGET /pri",
+    ],
+)
+def test_client_without_a_complete_request_is_dropped_after_request_timeout(
     sent: bytes, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The idle limit applies to incomplete requests and to idle connections."""
-    monkeypatch.setattr(server, "IDLE_TIMEOUT", 0.2)
+    monkeypatch.setattr(server, "IDLE_TIMEOUT", FOREVER)
     with (
-        serving() as running,
+        serving(replace(PLAIN, request_timeout=0.2)) as running,
         socket.create_connection(("127.0.0.1", running.port), TIMEOUT) as client,
     ):
         client.sendall(sent)
+        with contextlib.suppress(ConnectionResetError):
+            assert read_all(client)[:12] in (b"", b"HTTP/1.1 503")
+
+
+def wait_for_request_timeout(port: int) -> None:
+    with (
+        socket.create_connection(("127.0.0.1", port), TIMEOUT) as silent,
+        contextlib.suppress(ConnectionResetError),
+    ):
+        read_all(silent)
+
+
+def test_connection_is_kept_between_requests_despite_request_timeout() -> None:
+    with (
+        serving(replace(PLAIN, request_timeout=1)) as running,
+        contextlib.closing(running.connect()) as client,
+    ):
+        for _ in range(2):
+            client.request("GET", "/primary")
+            assert read_response(client).status == 503
+            wait_for_request_timeout(running.port)
+
+
+def test_idle_client_is_disconnected(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(server, "IDLE_TIMEOUT", 0.2)
+    with (
+        serving(replace(PLAIN, request_timeout=0.2)) as running,
+        socket.create_connection(("127.0.0.1", running.port), TIMEOUT) as client,
+    ):
+        client.sendall(b"GET / HTTP/1.1\r\n\r\n")
         with contextlib.suppress(ConnectionResetError):
             assert read_all(client)[:12] in (b"", b"HTTP/1.1 503")
 
@@ -504,15 +541,14 @@ def test_client_awaiting_a_response_is_not_disconnected(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(server, "IDLE_TIMEOUT", 0.1)
-    with serving() as running, contextlib.closing(running.connect()) as client:
+    with (
+        serving(replace(PLAIN, request_timeout=1)) as running,
+        contextlib.closing(running.connect()) as client,
+    ):
         client.request("POST", "/restart")
         message = running.daemon.next_message()
         assert isinstance(message, RestartRequested)
-        with (
-            socket.create_connection(("127.0.0.1", running.port), TIMEOUT) as silent,
-            contextlib.suppress(ConnectionResetError),
-        ):
-            read_all(silent)  # Returns when the idle limit has passed.
+        wait_for_request_timeout(running.port)
         running.daemon.perform(
             RequestAnswered(request=message.request, status=200, body="done")
         )

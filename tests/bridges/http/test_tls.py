@@ -27,7 +27,7 @@ from tests.bridges.http.api_harness import (
     serving,
 )
 from tests.bridges.http.certificates import CertificateAuthority, create_ca
-from tests.waiting import TIMEOUT, wait_for
+from tests.waiting import FOREVER, TIMEOUT, wait_for
 
 
 @pytest.fixture
@@ -292,6 +292,19 @@ def test_no_client_is_dropped_during_a_certificate_change(
                 with api.tls.wrap_socket(plain, server_hostname="127.0.0.1") as client:
                     client.sendall(b"GET /primary HTTP/1.0\r\n\r\n")
                     assert client.recv(12) == b"HTTP/1.1 200"
+
+
+def test_reload_changes_the_handshake_timeout(signer: CertificateAuthority) -> None:
+    options = replace(
+        with_tls(signer), handshake_timeout=FOREVER, request_timeout=FOREVER
+    )
+    with serving_tls(signer, options) as api:
+        api.bridge.reconfigure(replace(options, handshake_timeout=0.2), CLIENT)
+        with (
+            socket.create_connection(("127.0.0.1", api.port), TIMEOUT) as silent,
+            contextlib.suppress(ConnectionResetError),
+        ):
+            assert silent.recv(1) == b""
 
 
 def test_without_a_change_the_listener_stays(signer: CertificateAuthority) -> None:
