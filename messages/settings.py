@@ -169,6 +169,7 @@ class Settings(Value):
     synchronous_mode_strict: bool = False
     synchronous_node_count: int = 1
     synchronous_cross_site: CrossSiteMode = "any"
+    manage_synchronized_standby_slots: bool = False
     takeover_after: Seconds | None = None
     """Time without heartbeats from the leader after which its synchronous standbys may
     take over. If None, they wait for the lease to expire.
@@ -265,6 +266,15 @@ class Settings(Value):
     @property
     def is_standby_cluster(self) -> bool:
         return self.standby_cluster is not None
+
+    @property
+    def manages_synchronized_slots(self) -> bool:
+        """True if `manage_synchronized_standby_slots` is on and can take effect."""
+        return (
+            self.manage_synchronized_standby_slots
+            and self.is_synchronous
+            and self.use_slots
+        )
 
     @property
     def is_synchronous(self) -> bool:

@@ -72,10 +72,12 @@ EXTERNAL_DEFAULTS: Mapping[str, Any] = {
 
 REGNAL_ONLY = "frozen_after takeover_after incident_policy journal fencing incidents nats webhooks otel pooler nats_kv"
 UNRELEASED = (
+    "manage_synchronized_standby_slots",
     "primary_race_backoff",
     "postgresql.parameters_primary",
     "postgresql.pg_hba_primary",
     "postgresql.pg_ident_primary",
+    "postgresql.pg_hosts_primary",
     "postgresql.rewind",
 )
 """Options that Patroni has only on its development branch."""

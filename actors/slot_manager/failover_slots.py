@@ -80,12 +80,13 @@ def hold_consumers_back(
     """
     if not _is_primary_on_version_17(manager) or manager.synchronizing:
         return None
-    if not any(slot.type == "logical" for slot in permanent_slots(manager)):
+    assert manager.settings is not None
+    has_logical_slots = any(slot.type == "logical" for slot in permanent_slots(manager))
+    if not has_logical_slots and not manager.settings.manages_synchronized_slots:
         return None
     names = _slots_of_successors(manager)
     if names == manager.synchronized or now < manager.synchronize_at:
         return None
-    assert manager.settings is not None
     return RuleResult(
         replace(manager, synchronizing=True),
         emitted=(

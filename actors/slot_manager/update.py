@@ -55,11 +55,13 @@ def update(
         case ConfigurationApplied(settings=settings, dynamic=dynamic):
             former = before.settings
             same = former is not None and former.slots == settings.slots
+            was_managed = former is not None and former.manages_synchronized_slots
+            is_known = same and was_managed == settings.manages_synchronized_slots
             return replace(
                 manager,
                 applied_config=dynamic,
                 copied=manager.copied if same else (),
-                synchronized=manager.synchronized if same else None,
+                synchronized=manager.synchronized if is_known else None,
             )
         case ClusterObserved() if manager.cluster is not None:
             view = manager.cluster

@@ -54,6 +54,7 @@ class RoleSettings:
     """Lines that replace the common `pg_hba` lines, or None to use the common ones."""
 
     pg_ident: tuple[str, ...] | None
+    pg_hosts: tuple[str, ...] | None = None
 
 
 class FullBackups(Protocol):
@@ -172,6 +173,12 @@ class PostgresOptions:
     pg_malloc_arena_max: str | None = None
     rewind_options: object = None
     """Extra pg_rewind options, exactly as configured."""
+
+    pg_hosts: tuple[str, ...] | None = None
+    """Lines of pg_hosts.conf (19 and later), or None if Regnal does not manage the file."""
+
+    manages_synchronized_slots: bool = False
+    """True if `manage_synchronized_standby_slots` is on and can take effect."""
 
     has_logical_slots: bool = False
     """True if permanent logical slots are configured. Standbys then send hot standby

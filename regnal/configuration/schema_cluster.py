@@ -320,6 +320,19 @@ CLUSTER: dict[str, Node] = {
             "them."
         ),
     ),
+    "manage_synchronized_standby_slots": setting(
+        "manage_synchronized_standby_slots",
+        Boolean(),
+        description=(
+            "Whether the leader keeps the slots of its streaming synchronous standbys in "
+            "`synchronized_standby_slots`, even if `slots` has no logical slot. Requires "
+            "`synchronous_mode`, `use_slots` and PostgreSQL 17."
+        ),
+        risk=(
+            "With `off`, the consumer of a failover slot that is not in `slots` can "
+            "receive changes that the next leader lacks."
+        ),
+    ),
     "synchronous_cross_site": setting(
         "synchronous_cross_site",
         Choice(get_args(CrossSiteMode)),

@@ -51,7 +51,7 @@ CONNECTION_PARAMETERS = (
 
 _TEXT = Option(Text())
 _LINES = Items(Option(Text(), fallback=NOT_TEXT), is_critical=True)
-"""Lines of pg_hba.conf or pg_ident.conf. A malformed list is fatal, because ignoring it
+"""Lines of pg_hba.conf or a similar file. A malformed list is fatal, because ignoring it
 would leave other rules in effect.
 """
 
@@ -107,6 +107,10 @@ _BY_ROLE: dict[str, Node] = {
             "pg_ident",
             replace(_LINES, description="Like `pg_hba_primary`, for `pg_ident.conf`."),
         ),
+        (
+            "pg_hosts",
+            replace(_LINES, description="Like `pg_hba_primary`, for `pg_hosts.conf`."),
+        ),
     )
     for role in ROLES
 }
@@ -150,6 +154,13 @@ _SHARED: dict[str, Node] = {
         ),
     ),
     "pg_ident": replace(_LINES, description="Like `pg_hba`, for `pg_ident.conf`."),
+    "pg_hosts": replace(
+        _LINES,
+        description=(
+            "Like `pg_hba`, for `pg_hosts.conf` and the parameter `hosts_file`. Ignored "
+            "before PostgreSQL 19."
+        ),
+    ),
     **_BY_ROLE,
     "recovery_conf": replace(
         _PARAMETERS,

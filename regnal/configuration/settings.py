@@ -80,6 +80,14 @@ def make_settings(
             "bootstrap_config": bootstrap_config,
         }
     )
+    if (
+        settings.manage_synchronized_standby_slots
+        and not settings.manages_synchronized_slots
+    ):
+        warnings.append(
+            "manage_synchronized_standby_slots has no effect without synchronous_mode "
+            "and postgresql.use_slots"
+        )
     return settings, warnings + lease_warnings + tag_warnings
 
 

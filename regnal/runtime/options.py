@@ -126,6 +126,7 @@ def postgres_options(
         parameters=postgresql.get("parameters", {}),
         pg_hba=_lines(postgresql.get("pg_hba")),
         pg_ident=_lines(postgresql.get("pg_ident")),
+        pg_hosts=_lines(postgresql.get("pg_hosts")),
         recovery_conf=without_partial_wal(recovery) if is_synchronous else recovery,
         custom_conf=postgresql.get("custom_conf"),
         pg_ctl_timeout=postgresql["pg_ctl_timeout"],
@@ -146,11 +147,15 @@ def postgres_options(
         has_logical_slots=any(
             slot.get("type") == "logical" for slot in document.get("slots", {}).values()
         ),
+        manages_synchronized_slots=document["manage_synchronized_standby_slots"]
+        and is_synchronous
+        and postgresql["use_slots"],
         by_role={
             role: RoleSettings(
                 parameters=postgresql.get(f"parameters_{role}", {}),
                 pg_hba=_lines(postgresql.get(f"pg_hba_{role}")),
                 pg_ident=_lines(postgresql.get(f"pg_ident_{role}")),
+                pg_hosts=_lines(postgresql.get(f"pg_hosts_{role}")),
             )
             for role in ROLES
         },
@@ -196,6 +201,8 @@ def rest_options(effective: HasConfiguration) -> RestOptions:
         server_tokens=section["server_tokens"],
         request_queue_size=section["request_queue_size"],
         thread_pool_size=section["thread_pool_size"],
+        handshake_timeout=section["handshake_timeout"],
+        request_timeout=section["request_timeout"],
     )
 
 

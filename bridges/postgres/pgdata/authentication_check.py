@@ -1,8 +1,8 @@
-"""Ask PostgreSQL whether it can load a pg_hba.conf or pg_ident.conf file.
+"""Ask PostgreSQL whether it can load a pg_hba.conf, pg_ident.conf or pg_hosts.conf file.
 
 The view `pg_hba_file_rules` needs a running server and shows only the installed file. This
 check needs neither. It starts a postmaster in a temporary directory that contains a copy of
-`pg_control` and no data. The postmaster loads both files, reports their errors, and exits
+`pg_control` and no data. The postmaster loads the files, reports their errors, and exits
 because there is no WAL. It does not listen on TCP and cannot accept a session.
 """
 
@@ -26,11 +26,12 @@ from regnal.messages.base import Seconds
 from regnal.messages.masking import masked_text
 from regnal.messages.secret_patterns import secret_spans
 
-FileName: TypeAlias = Literal["pg_hba.conf", "pg_ident.conf"]
+FileName: TypeAlias = Literal["pg_hba.conf", "pg_ident.conf", "pg_hosts.conf"]
 
 LOCATION_PARAMETERS: dict[FileName, str] = {
     "pg_hba.conf": "hba_file",
     "pg_ident.conf": "ident_file",
+    "pg_hosts.conf": "hosts_file",
 }
 """The server parameter that holds the location of each file."""
 
@@ -58,6 +59,12 @@ _SETTINGS = {
     "restart_after_crash": "off",
     "log_line_prefix": "",
 }
+_MISSING_FILE = "regnal-end-of-check"
+"""A file that the checked pg_hosts.conf includes last. PostgreSQL then reports all syntax
+errors, but neither runs a passphrase command nor opens the certificates, whose paths can be
+relative to the real data directory.
+"""
+
 _OAUTH = "oauth_validator_libraries"
 """The only server parameter on which the validity of a pg_hba.conf line depends."""
 
@@ -117,12 +124,15 @@ def _check(
     # `@file` and `include` are relative to the directory of the file that contains them.
     with tempfile.NamedTemporaryFile(prefix=f".{name}.", dir=installed.parent) as file:
         file.write(text.encode(errors="surrogateescape"))
+        settings = {LOCATION_PARAMETERS[name]: file.name}
+        if name == "pg_hosts.conf":
+            file.write(f"\ninclude {_MISSING_FILE}\n".encode())
+            settings |= {"ssl": "on", "ssl_sni": "on"}
         file.flush()
-        output = _run_postmaster(
-            options, binary, {LOCATION_PARAMETERS[name]: file.name}
-        )
-    is_hba_rejected = re.search(r"^FATAL:  could not load (?!library)", output, re.M)
-    if not is_hba_rejected and "startup process" not in output:
+        output = _run_postmaster(options, binary, settings)
+    is_rejected = re.search(r"^FATAL:  could not load (?!library)", output, re.M)
+    is_hba_rejected = is_rejected and name != "pg_hosts.conf"
+    if not is_rejected and "startup process" not in output:
         logger.info("Could not check %s with PostgreSQL: %s", name, output.strip())
         return None
     if name == "pg_hba.conf" and not is_hba_rejected:
@@ -131,6 +141,7 @@ def _check(
         _append_source_line(message, file.name, text).replace(file.name, str(installed))
         for message in _MESSAGE.findall(output)
         if (file.name in message or _WITHOUT_FILE_NAME.search(message))
+        and _MISSING_FILE not in message
         and "cannot match because" not in message  # a warning, such as for `ssl = off`
     )
     if _OAUTH in output and not _oauth_setting(options):
@@ -139,7 +150,7 @@ def _check(
 
 
 def _run_postmaster(
-    options: PostgresOptions, binary: Path, files: dict[str, str]
+    options: PostgresOptions, binary: Path, extra: dict[str, str]
 ) -> str:
     """Return the log of a postmaster that has no data. Raises OperationError and OSError."""
     with (
@@ -155,7 +166,7 @@ def _run_postmaster(
             shutil.copyfile(options.data_dir / copied, directory / copied)
         (directory / "pg_hba.conf").write_text(f"{REJECT_ALL}\n")
         (directory / "pg_ident.conf").touch()
-        settings = format_assignments(_SETTINGS | _oauth_setting(options) | files)
+        settings = format_assignments(_SETTINGS | _oauth_setting(options) | extra)
         (directory / "postgresql.conf").write_text(settings, errors="surrogateescape")
         return run_program(
             [binary, "-D", directory],

@@ -1,4 +1,4 @@
-"""Write pg_hba.conf and pg_ident.conf from the configured lines.
+"""Write pg_hba.conf, pg_ident.conf and pg_hosts.conf from the configured lines.
 
 Only PostgreSQL decides whether a line is valid. If it rejects one, the list is not installed
 without that line, because the line could be a `reject` rule. As in a reload of PostgreSQL
@@ -9,9 +9,10 @@ import bisect
 import logging
 import os
 from collections.abc import Iterator, Sequence
+from pathlib import Path
 
 from regnal.bridges.postgres.guc.values import as_text
-from regnal.bridges.postgres.options import PostgresOptions
+from regnal.bridges.postgres.options import PostgresOptions, RoleSettings
 from regnal.bridges.postgres.pgdata.atomic_write import (
     remove_file,
     replace_file,
@@ -23,6 +24,7 @@ from regnal.bridges.postgres.pgdata.authentication_check import (
     FileName,
     loading_errors,
 )
+from regnal.bridges.postgres.pgdata.binary_version import major_version
 from regnal.bridges.postgres.pgdata.config_paths import file_mode, read_file
 from regnal.bridges.postgres.pgdata.hba import (
     add_daemon_rules,
@@ -48,6 +50,9 @@ ROLE_COMMENT = "# Generated from postgresql.pg_hba"
 that option, such as `_replica`, is appended to it.
 """
 
+HOSTS_SINCE = 190000
+"""The first version of PostgreSQL that reads pg_hosts.conf."""
+
 logger = logging.getLogger("regnal.bridges.postgres.disk.authentication_files")
 
 
@@ -60,6 +65,7 @@ def write_authentication(
 ) -> bool:
     """Write the files for which lines are given, and return True if any file changed.
 
+    The lines of pg_hosts.conf come from `options`, because a bootstrap never replaces them.
     `before_start` means that the server is stopped and needs a pg_hba.conf that it can
     load. Raises OSError.
     """
@@ -72,21 +78,47 @@ def write_authentication(
     if pg_hba is not None and is_in_config_dir(options, "pg_hba.conf"):
         changed = _write_hba(options, pg_hba, before_start) or changed
     if pg_ident is not None and is_in_config_dir(options, "pg_ident.conf"):
-        changed = _write_ident(options, pg_ident) or changed
+        changed = _write_if_valid(options, "pg_ident.conf", pg_ident) or changed
+    pg_hosts = options.pg_hosts
+    changed = _switch_role(options, "pg_hosts.conf", pg_hosts) or changed
+    if pg_hosts is not None and _is_hosts_file_used(options):
+        changed = _write_if_valid(options, "pg_hosts.conf", pg_hosts) or changed
     return changed
+
+
+def location_parameters(
+    options: PostgresOptions, server_version: int
+) -> dict[str, Path]:
+    """Return the paths that the main file sets unless they are configured, by parameter."""
+    has_hosts = server_version >= HOSTS_SINCE and any(
+        settings.pg_hosts for settings in (options, *options.by_role.values())
+    )
+    return {
+        parameter: options.config_dir / name
+        for name, parameter in LOCATION_PARAMETERS.items()
+        if has_hosts or name != "pg_hosts.conf"
+    }
 
 
 def configuration_errors(options: PostgresOptions) -> Iterator[tuple[str, str]]:
     """Yield the option name and PostgreSQL's error for each invalid configured line."""
-    lists = [("", options.pg_hba, options.pg_ident)]
-    lists += [(f"_{role}", s.pg_hba, s.pg_ident) for role, s in options.by_role.items()]
-    for suffix, pg_hba, pg_ident in lists:
+    by_suffix: dict[str, PostgresOptions | RoleSettings] = {"": options}
+    by_suffix |= {f"_{role}": settings for role, settings in options.by_role.items()}
+    for suffix, settings in by_suffix.items():
+        pg_hba, pg_ident, pg_hosts = (
+            settings.pg_hba,
+            settings.pg_ident,
+            settings.pg_hosts,
+        )
         if pg_hba and is_in_config_dir(options, "pg_hba.conf"):
             for error in _hba_errors(options, add_daemon_rules(pg_hba, options)[0]):
                 yield f"postgresql.pg_hba{suffix}", error
         if pg_ident and is_in_config_dir(options, "pg_ident.conf"):
             for error in loading_errors(options, "pg_ident.conf", _render(pg_ident)):
                 yield f"postgresql.pg_ident{suffix}", error
+        if pg_hosts and _is_hosts_file_used(options):
+            for error in loading_errors(options, "pg_hosts.conf", _render(pg_hosts)):
+                yield f"postgresql.pg_hosts{suffix}", error
 
 
 def ignored_lists(options: PostgresOptions) -> Iterator[tuple[str, str]]:
@@ -94,7 +126,10 @@ def ignored_lists(options: PostgresOptions) -> Iterator[tuple[str, str]]:
     lists: dict[FileName, tuple[str, ...] | None] = {
         "pg_hba.conf": options.pg_hba,
         "pg_ident.conf": options.pg_ident,
+        "pg_hosts.conf": options.pg_hosts,
     }
+    if options.pg_hosts and 0 < major_version(options) < HOSTS_SINCE:
+        yield "postgresql.pg_hosts", "it requires PostgreSQL 19 or later"
     for name, lines in lists.items():
         if lines and not is_in_config_dir(options, name):
             parameter, path = LOCATION_PARAMETERS[name], options.config_dir / name
@@ -105,7 +140,7 @@ def ignored_lists(options: PostgresOptions) -> Iterator[tuple[str, str]]:
 
 
 def is_in_config_dir(options: PostgresOptions, name: FileName) -> bool:
-    """Return False if `hba_file` or `ident_file` makes PostgreSQL read another file."""
+    """Return False if a parameter such as `hba_file` makes PostgreSQL read another file."""
     # A relative path would start from the postmaster's working directory.
     default = os.path.realpath(options.config_dir / name)
     return all(
@@ -250,29 +285,41 @@ def _hba_errors(options: PostgresOptions, lines: Sequence[str]) -> tuple[str, ..
     return loading_errors(options, "pg_hba.conf", _render(lines))
 
 
-def _write_ident(options: PostgresOptions, lines: tuple[str, ...]) -> bool:
-    """Write pg_ident.conf unless PostgreSQL rejects it, and return True if it changed.
+def _is_hosts_file_used(options: PostgresOptions) -> bool:
+    return major_version(options) >= HOSTS_SINCE and is_in_config_dir(
+        options, "pg_hosts.conf"
+    )
 
-    PostgreSQL would start with an invalid file, but would then have no user maps at
-    all.
+
+def _write_if_valid(
+    options: PostgresOptions, name: FileName, lines: tuple[str, ...]
+) -> bool:
+    """Write the file unless PostgreSQL rejects it, and return True if it changed.
+
+    With an invalid pg_ident.conf, PostgreSQL would have no user maps at all. With an invalid
+    pg_hosts.conf, it would not start.
     """
     text = _render(lines)
-    is_new = text != read_file(options.config_dir / "pg_ident.conf")
-    if is_new and (errors := loading_errors(options, "pg_ident.conf", text)):
+    is_new = text != read_file(options.config_dir / name)
+    if is_new and (errors := loading_errors(options, name, text)):
         logger.error(
-            "Cannot install postgresql.pg_ident%s: %s. Correct it and reload. "
-            "Until then, the previous user maps remain in effect.",
+            "Cannot install postgresql.%s%s: %s. Correct it and reload. "
+            "Until then, the previous file remains in effect.",
+            name.removesuffix(".conf"),
             _role_suffix(options, lines),
             "; ".join(errors),
         )
         return False
-    return _write(options, "pg_ident.conf", lines)
+    return _write(options, name, lines)
 
 
 def _role_suffix(options: PostgresOptions, lines: tuple[str, ...]) -> str:
     """Return the suffix of the option that `lines` come from, such as `_replica`."""
     for role, settings in options.by_role.items():
-        if lines is settings.pg_hba or lines is settings.pg_ident:
+        if any(
+            lines is one
+            for one in (settings.pg_hba, settings.pg_ident, settings.pg_hosts)
+        ):
             return f"_{role}"
     return ""
 

@@ -108,13 +108,19 @@ def effective_parameters(
             dropped.append(name.lower())
     if synchronous_standby_names is not None:
         values["synchronous_standby_names"] = synchronous_standby_names
+    manages_slots = options.manages_synchronized_slots and server_version >= 170000
     if options.has_logical_slots:
         values["hot_standby_feedback"] = "on"
         # Since version 19, creating a logical slot enables logical decoding by itself.
         is_logical = required["wal_level"] == "logical" or server_version >= 190000
         if server_version >= 170000 and is_logical:
             values["sync_replication_slots"] = "on"
-            values["synchronized_standby_slots"] = ",".join(synchronized_slots)
+            manages_slots = True
+    if manages_slots:
+        values = dict(exclude_names(values, {"synchronized_standby_slots"}))
+        # Without `use_slots`, nothing would remove the name of a lost standby.
+        awaited = synchronized_slots if options.use_slots else ()
+        values["synchronized_standby_slots"] = ",".join(awaited)
     return EffectiveParameters(
         values=dict(sorted(values.items(), key=lambda item: item[0].lower())),
         controlled={k: v for k, v in required.items() if k not in NOT_ON_COMMAND_LINE},

@@ -1,5 +1,5 @@
-"""Apply the role-specific settings `parameters_<role>`, `pg_hba_<role>` and
-`pg_ident_<role>` (P-CFG-28).
+"""Apply the role-specific settings `parameters_<role>`, `pg_hba_<role>`,
+`pg_ident_<role>` and `pg_hosts_<role>` (P-CFG-28).
 """
 
 import logging
@@ -44,6 +44,7 @@ def options_for_role(
         parameters=_merge_parameters(options.parameters, parameters),
         pg_hba=options.pg_hba if settings.pg_hba is None else settings.pg_hba,
         pg_ident=options.pg_ident if settings.pg_ident is None else settings.pg_ident,
+        pg_hosts=options.pg_hosts if settings.pg_hosts is None else settings.pg_hosts,
     )
 
 

@@ -9,11 +9,12 @@ from pathlib import Path
 
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.clone_mark import is_partial_clone
-from regnal.bridges.postgres.pgdata.config_paths import assigned_values
+from regnal.bridges.postgres.pgdata.config_paths import assigned_values, read_file
 from regnal.bridges.postgres.pgdata.data_directory import (
     is_being_rebuilt,
     reporting_errors,
 )
+from regnal.bridges.postgres.pgdata.hosts_file import files_of_hosts
 from regnal.bridges.postgres.pgdata.kept_files import mark_kept
 from regnal.bridges.postgres.pgdata.rewind_marker import has_rewind_marker
 from regnal.bridges.postgres.pgdata.staging import CLUSTER_ENTRY
@@ -91,6 +92,13 @@ def _configured_names(options: PostgresOptions) -> Iterator[str | Path]:
     for account in (options.superuser, options.replication, options.rewind):
         for keyword in CLIENT_KEYWORDS:
             yield account.connection_parameters.get(keyword, "")
+    installed = read_file(options.config_dir / "pg_hosts.conf") or ""
+    yield from files_of_hosts(installed.splitlines())
+    for hosts in (
+        options.pg_hosts,
+        *(one.pg_hosts for one in options.by_role.values()),
+    ):
+        yield from files_of_hosts(hosts or ())
 
 
 def _is_readable(path: Path) -> bool:

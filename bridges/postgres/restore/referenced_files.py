@@ -9,12 +9,17 @@ from pathlib import Path
 from regnal.bridges.host.files import is_regular_file, path_exists
 from regnal.bridges.postgres.pgdata.conf_syntax import parse_assignments
 from regnal.bridges.postgres.pgdata.config_paths import read_file
+from regnal.bridges.postgres.pgdata.hosts_file import files_of_hosts
 from regnal.bridges.postgres.pgdata.staging import CLUSTER_ENTRY
 from regnal.bridges.postgres.pgdata.volumes import entries
 from regnal.bridges.postgres.restore.side_configuration import INCLUDE
 from regnal.bridges.postgres.server.recovery_files import AUTO_CONF
 
-ACCESS_FILES = {"hba_file": "pg_hba.conf", "ident_file": "pg_ident.conf"}
+ACCESS_FILES = {
+    "hba_file": "pg_hba.conf",
+    "ident_file": "pg_ident.conf",
+    "hosts_file": "pg_hosts.conf",
+}
 """The parameters that name the files for client authentication, with their defaults."""
 
 CREDENTIAL_PARAMETER = re.compile(
@@ -69,6 +74,8 @@ def _references(file: Path, data: Path, seen: set[Path]) -> Iterator[Path]:
             yield from _references(data / value, data, seen)
         elif CREDENTIAL_PARAMETER.fullmatch(name):
             yield from (data / word for word in (value, *value.split()))
+    if file.name == ACCESS_FILES["hosts_file"]:
+        yield from (data / name for name in files_of_hosts(text.split("\n")))
     for line in text.split("\n"):
         names = NAME_LIST.findall(line.partition("#")[0])
         if include := INCLUDE.match(line):

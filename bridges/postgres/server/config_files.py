@@ -21,9 +21,9 @@ from regnal.bridges.postgres.pgdata.atomic_write import (
     replace_file,
     save_original,
 )
-from regnal.bridges.postgres.pgdata.authentication_check import LOCATION_PARAMETERS
 from regnal.bridges.postgres.pgdata.authentication_files import (
     HEADER,
+    location_parameters,
     write_authentication,
     write_temporary_rules,
 )
@@ -180,18 +180,17 @@ def write_configuration(
         before_start=control is not None,
     )
     back_up_config_files(options)
-    _warn_of_overridden_files(options)
+    _warn_of_overridden_files(options, server_version)
     if role == "standby" and control is not None:
         raised = raise_to_primary_values(parameters.controlled, control)
         return (*(f"--{name}={value}" for name, value in raised.items()), *limit)
     return (*parameters.arguments, *limit)
 
 
-def _warn_of_overridden_files(options: PostgresOptions) -> None:
+def _warn_of_overridden_files(options: PostgresOptions, server_version: int) -> None:
     """Warn if the included file names an authentication file that the generated one overrides."""
     configured = {str(name).lower() for name in options.parameters}
-    for name, parameter in LOCATION_PARAMETERS.items():
-        used = options.config_dir / name
+    for parameter, used in location_parameters(options, server_version).items():
         for value in assigned_values(
             options.config_dir / _included_name(options), parameter
         ):
@@ -330,9 +329,9 @@ def main_text(
     """Return the content of `<base>.conf`."""
     settings = dict(configuration.parameters.values)
     configured = {name.lower() for name in settings}
-    for name, file in (("hba_file", "pg_hba.conf"), ("ident_file", "pg_ident.conf")):
+    for name, path in location_parameters(options, server_version).items():
         if name not in configured:
-            settings[name] = str(options.config_dir / file)
+            settings[name] = str(path)
     # The included file can be another member's, and its data_directory would override -D.
     # Otherwise the parameter is omitted, so that a copy of the data starts where it is.
     if options.config_dir.resolve() != options.data_dir.resolve() or is_set_by(

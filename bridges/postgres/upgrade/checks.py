@@ -120,7 +120,10 @@ def check_member(
                 problems += check_initial_databases(queries, version)
                 check_leader(options, queries, source, problems, notes)
                 slots = read_slots(queries)
-                if not options.has_logical_slots:
+                if (
+                    not options.has_logical_slots
+                    and not options.manages_synchronized_slots
+                ):
                     (awaited,) = queries.values(
                         "SELECT coalesce(current_setting('synchronized_standby_slots', true), '')"
                     )

@@ -5,7 +5,7 @@ from typing import Any
 import pytest
 
 from regnal.actors.slot_manager.state import SlotManager
-from regnal.messages.cluster import MemberView, SyncState
+from regnal.messages.cluster import ClusterObserved, MemberView, SyncState
 from regnal.messages.postgres import (
     AdvanceSlot,
     CopyLogicalSlots,
@@ -233,3 +233,49 @@ def test_former_primary_keeps_its_failover_slot_if_it_is_elected_again() -> None
 
     assert dropped("pg1") == ()
     assert dropped("pg2") == (DropSlot(name="cdc"),)
+
+
+MANAGED = {
+    "slots": (),
+    "synchronous_mode": "on",
+    "manage_synchronized_standby_slots": True,
+}
+
+
+def synchronous(*standbys: str) -> ClusterObserved:
+    state = SyncState(leader="pg1", standbys=standbys, quorum=0, revision=1)
+    return cluster_observed(*map(regnal_member, ("pg1", "pg2", "pg3")), sync=state)
+
+
+def leader_of_two_standbys(**settings: Any) -> ActorHarness[SlotManager]:
+    return start_actor(
+        SLOT_MANAGER,
+        configured(**{**MANAGED, **settings}),
+        synchronous("pg2"),
+        phase("primary"),
+        acquired(),
+        primary(slots=(streaming("pg2"), streaming("pg3")), **PG17),
+    )
+
+
+def test_managed_slots_follow_the_synchronous_standbys_without_a_logical_slot() -> None:
+    harness = leader_of_two_standbys().receive(SynchronizedSlotsSet(names=("pg2",)))
+    assert waited_for(harness.receive(synchronous("pg3"))) == [("pg2",), ("pg3",)]
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"manage_synchronized_standby_slots": False},
+        {"synchronous_mode": "off"},
+        {"use_slots": False},
+    ],
+)
+def test_slots_are_set_again_when_their_management_resumes(
+    change: dict[str, Any],
+) -> None:
+    assert waited_for(leader_of_two_standbys(**change)) == []
+    harness = leader_of_two_standbys().receive(SynchronizedSlotsSet(names=("pg2",)))
+    harness = harness.receive(configured(**{**MANAGED, **change}))
+    assert waited_for(harness) == [("pg2",)]
+    assert waited_for(harness.receive(configured(**MANAGED))) == [("pg2",), ("pg2",)]

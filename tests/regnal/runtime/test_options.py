@@ -34,6 +34,7 @@ FULL: dict[str, Any] = {
     "parameters": {"work_mem": "8MB"},
     "pg_hba": ["local all all trust"],
     "pg_ident": ["m a b"],
+    "pg_hosts": ["* a.crt a.key"],
     "recovery_conf": {"restore_command": "cp"},
     "custom_conf": "/etc/pg/custom.conf",
     "pg_ctl_timeout": 33,
@@ -93,6 +94,7 @@ def test_all_postgresql_options_are_passed_on(tmp_path: Path) -> None:
     assert options.parameters == {"work_mem": "8MB"}
     assert options.pg_hba == ("local all all trust",)
     assert options.pg_ident == ("m a b",)
+    assert options.pg_hosts == ("* a.crt a.key",)
     assert options.recovery_conf == {"restore_command": "cp"}
     assert options.custom_conf == "/etc/pg/custom.conf"
     assert options.pg_ctl_timeout == 33
@@ -172,6 +174,37 @@ def test_permanent_logical_slots_require_hot_standby_feedback(
     configuration.load()
     effective = configuration.with_dynamic(json.dumps({"slots": slots}))
     assert postgres_options(effective).has_logical_slots == logical
+
+
+@pytest.mark.parametrize(
+    ("change", "is_managed"),
+    [
+        ({}, True),
+        ({"manage_synchronized_standby_slots": None}, False),
+        ({"synchronous_mode": False}, False),
+        ({"postgresql": {"use_slots": False}}, False),
+    ],
+)
+def test_bridge_and_actors_agree_whether_synchronized_slots_are_managed(
+    change: dict[str, Any], is_managed: bool, tmp_path: Path
+) -> None:
+    configuration = source(document(), directory=tmp_path)
+    configuration.load()
+    dynamic = {"manage_synchronized_standby_slots": True, "synchronous_mode": "quorum"}
+    effective = configuration.with_dynamic(json.dumps(dynamic | change))
+    assert postgres_options(effective).manages_synchronized_slots == is_managed
+    assert effective.settings.manages_synchronized_slots == is_managed
+
+
+@pytest.mark.parametrize(
+    ("section", "expected"),
+    [({}, (2, 5)), ({"handshake_timeout": 7, "request_timeout": "2min"}, (7, 120))],
+)
+def test_rest_timeouts_default_to_those_of_patroni(
+    section: dict[str, Any], expected: tuple[int, int], tmp_path: Path
+) -> None:
+    options = rest_options(source(document(restapi=section), directory=tmp_path).load())
+    assert (options.handshake_timeout, options.request_timeout) == expected
 
 
 def test_dynamic_options_are_passed_on(tmp_path: Path) -> None:

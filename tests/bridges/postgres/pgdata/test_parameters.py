@@ -341,3 +341,26 @@ def test_changed_secret_is_not_logged(
     caplog.set_level(logging.INFO)
     log_changes({name: "old"}, {name: "new"}, parse_descriptions(""))
     assert caplog.messages == [f"Changed {name} from (hidden) to (hidden)."]
+
+
+def test_managed_synchronized_slots_replace_the_configured_value_from_17_on() -> None:
+    options = options_with(
+        parameters={"Synchronized_Standby_Slots": "users"},
+        manages_synchronized_slots=True,
+    )
+    for version, expected in ((160000, []), (170000, ["pg2"])):
+        values = effective_parameters(
+            options, version, synchronized_slots=("pg2",)
+        ).values
+        assert [
+            v for n, v in values.items() if n.lower() == "synchronized_standby_slots"
+        ] == expected
+        assert "sync_replication_slots" not in values
+
+
+def test_consumers_wait_for_no_standby_after_use_slots_is_turned_off() -> None:
+    options = options_with(
+        parameters={"wal_level": "logical"}, has_logical_slots=True, use_slots=False
+    )
+    values = effective_parameters(options, 170000, synchronized_slots=("pg2",)).values
+    assert values["synchronized_standby_slots"] == ""
