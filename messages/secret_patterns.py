@@ -105,6 +105,8 @@ _STANDALONE_PATTERNS = tuple(
         r"-----BEGIN [A-Z ]*PRIVATE KEY[A-Z ]*-----(?P<secret>.+?)(?:-----END|\Z)",
         # Text that is piped into a program, such as `gpg --passphrase-fd 0`.
         r"\b(?:echo|printf)\s+(?P<secret>(?:'[^']*'|\"[^\"]*\"|[^|;&\n'\"]){1,500}?)\s*\|(?!\|)",
+        # The passphrase command in a line of pg_hosts.conf, after the key and the CA file.
+        r'\A(?:\S+[ \t]+){2}\S*(?:\.key|\.pem)"?[ \t]+\S+[ \t]+"(?P<secret>[^\n]+)"',
         # In a malformed pg_hba.conf line, the equals sign or the quotes can be missing. The
         # secret therefore extends to the next option.
         (
@@ -128,7 +130,7 @@ _HINTS = (
     # Other separators before an option, and JSON escapes, which can hide any hint.
     *(b"'-", b"\t-", b"\n-", b"\r-", rb"\t-", rb"\n-", rb"\r-", rb"\/", rb"\u00"),
     *(b"auth", b"credential", b"signature", b"string", b"bearer", b"sas", b"cookie"),
-    *(b"alias set", b"host add", b"<("),
+    *(b"alias set", b"host add", b"<(", b".pem"),
     *(b"_command", b" command", b'"command', b"callbacks"),
     *(b"pre_promote", b"before_stop", b"post_init", b"post_bootstrap"),
 )

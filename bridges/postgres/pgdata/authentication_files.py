@@ -90,8 +90,8 @@ def location_parameters(
     options: PostgresOptions, server_version: int
 ) -> dict[str, Path]:
     """Return the paths that the main file sets unless they are configured, by parameter."""
-    has_hosts = server_version >= HOSTS_SINCE and any(
-        settings.pg_hosts for settings in (options, *options.by_role.values())
+    has_hosts = server_version >= HOSTS_SINCE and (
+        options.pg_hosts or any(one.pg_hosts for one in options.by_role.values())
     )
     return {
         parameter: options.config_dir / name

@@ -1,6 +1,7 @@
 """`postgresql.pg_hosts` selects the certificates of PostgreSQL 19 and later."""
 
 import dataclasses
+import json
 import shutil
 import socket
 import ssl
@@ -17,6 +18,7 @@ from regnal.bridges.postgres.pgdata.authentication_files import (
 from regnal.bridges.postgres.pgdata.conf_syntax import parse_assignments
 from regnal.bridges.postgres.provision.tls_files import find_tls_files
 from regnal.bridges.postgres.restore.referenced_files import referenced_entries
+from regnal.messages.masking import SecretMask
 from regnal.messages.postgres import PostgresStarted
 from tests.bridges.http.certificates import create_ca
 from tests.bridges.postgres.pgdata.test_authentication_files import stopped, write
@@ -137,3 +139,12 @@ def test_certificates_of_the_hosts_are_kept_in_a_restore(tmp_path: Path) -> None
         (tmp_path / name).touch()
     found = referenced_entries(tmp_path, tmp_path / "postgresql.conf")
     assert {entry.name for entry in found} == {"pg_hosts.conf", "db.crt", "db.key"}
+
+
+@pytest.mark.parametrize("key", ["db.key", "/etc/db.pem"])
+def test_passphrase_command_is_masked(key: str) -> None:
+    line = f'db.example db.crt {key} "" "echo hunter2" on'
+    document = json.dumps({"postgresql": {"pg_hosts": [line, VALID]}})
+    masked = SecretMask(b"salt").mask_text(document)
+    assert "hunter2" not in masked
+    assert VALID in masked
