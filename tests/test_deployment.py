@@ -143,9 +143,17 @@ def test_the_service_unit_leaves_postgresql_alone() -> None:
     # Ignore notifications from a PostgreSQL that an older Patroni started (P-PG-19).
     assert service["NotifyAccess"] == "main"
     assert service["KillMode"] == "process"
-    assert service["ExecReload"] == "/bin/kill -s HUP $MAINPID"
     assert service["TimeoutStopSec"] == "1h"  # a shutdown checkpoint may take long
     assert service["Restart"] == "on-failure"
+
+
+def test_a_reload_signals_the_daemon_and_checks_the_file_that_it_runs_with() -> None:
+    text = (ROOT / "deploy" / "systemd" / "regnal.service").read_text()
+    program, _, file = re.findall(r"^ExecStart=(.*)", text, re.MULTILINE)[0].split()
+    assert re.findall(r"^ExecReload=(.*)", text, re.MULTILINE) == [
+        "/bin/kill -s HUP $MAINPID",
+        f"{program} validate-config --ignore-listen-port {file}",
+    ]
 
 
 def test_one_killed_backend_ends_neither_the_service_nor_the_others() -> None:

@@ -14,6 +14,7 @@ from typing import NoReturn
 from regnal.bridges.dcs.interface import DCSMisconfigured
 from regnal.bridges.http.options import UnusableOptions
 from regnal.bridges.postgres.provision.saved_files import recover_saved_files
+from regnal.configuration.journald import print_error
 from regnal.configuration.log_setup import STUCK_STATUS, LogSystem, log_options
 from regnal.configuration.problems import ConfigurationError, NothingConfigured
 from regnal.configuration.source import ConfigurationSource
@@ -48,13 +49,13 @@ def run_daemon(
         UnusableOptions,
         DCSMisconfigured,
     ) as error:
-        _print_error(error)
+        print_error(f"regnal: {error}")
         if isinstance(error, NothingConfigured):
             on_missing_configuration()
     except StartupRejected as error:
         logger.critical("%s", error)
         if not logs.is_on_stderr:
-            _print_error(error)
+            print_error(f"regnal: {error}")
     finally:
         is_flushed = logs.close()
     sys.exit(status if is_flushed else STUCK_STATUS)
@@ -73,8 +74,3 @@ def _run(
     for warning in startup_warnings(effective):
         logger.warning("%s", warning)
     return Daemon(source, effective, logs, notifier).run()
-
-
-def _print_error(error: Exception) -> None:
-    sys.stderr.write(f"regnal: {error}\n")
-    sys.stderr.flush()

@@ -12,6 +12,7 @@ from regnal.bridges.dcs.interface import DCSMisconfigured
 from regnal.bridges.http.options import UnusableOptions
 from regnal.bridges.schema.addresses import HostPort
 from regnal.cli.listen_address import parse_listen_address
+from regnal.configuration.journald import print_error
 from regnal.configuration.log_setup import LogSystem, log_options
 from regnal.configuration.problems import ConfigurationError
 from regnal.configuration.source import ConfigurationSource
@@ -61,7 +62,7 @@ def observe_command(
         DCSMisconfigured,
         UnusableOptions,
     ) as error:
-        click.echo(f"regnal observe: {error}", err=True)
+        print_error(f"regnal observe: {error}")
         sys.exit(1)
     finally:
         logs.close()

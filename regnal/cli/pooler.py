@@ -13,6 +13,7 @@ import click
 
 from regnal.bridges.dcs.interface import DCSMisconfigured
 from regnal.bridges.http.options import UnusableOptions
+from regnal.configuration.journald import print_error
 from regnal.configuration.local import LocalSource
 from regnal.configuration.log_setup import LogSystem, log_options
 from regnal.configuration.problems import ConfigurationError
@@ -47,7 +48,7 @@ def pooler_command(config: Path | None) -> None:
         logs.configure(log_options(with_defaults(LOCAL_SCHEMA, document)))
         asyncio.run(_run(document))
     except (ConfigurationError, DCSMisconfigured, UnusableOptions) as error:
-        click.echo(f"regnal pooler: {error}", err=True)
+        print_error(f"regnal pooler: {error}")
         sys.exit(1)
     finally:
         logs.close()

@@ -23,6 +23,7 @@ from io import TextIOWrapper
 from pathlib import Path
 from typing import Any
 
+from regnal.configuration.journald import with_priority
 from regnal.configuration.log_format import (
     LogFormatOptions,
     internal_record,
@@ -272,6 +273,9 @@ class _LogWriter:
 class _StderrHandler(logging.StreamHandler[Any]):
     def __init__(self) -> None:
         super().__init__(sys.stderr)
+
+    def format(self, record: logging.LogRecord) -> str:
+        return with_priority(super().format(record), record.levelno)
 
     def handleError(self, record: logging.LogRecord) -> None:  # noqa: N802 - its name
         """Ignore the error, because there is nowhere else to report it."""

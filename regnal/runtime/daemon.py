@@ -265,6 +265,7 @@ class Daemon:
         configure_process()
         self._bus.listen(DecisionLogger(lambda: self._bus.facts))
         self._bus.listen(self._http.observe)
+        self._bus.listen(self._service_manager.observe)
         self._bus.on_broken_actor = self._demote_after_actor_failures
         self._bus.on_shutdown = self._process.exit_normally
         for bridge in self._bridges:

@@ -5,7 +5,10 @@ import os
 import socket
 import time
 
-from regnal.messages.base import Seconds
+from regnal.actors.step import Step
+from regnal.messages.base import Message, Seconds
+from regnal.messages.envelope import Envelope, PartName
+from regnal.messages.status import PublishStatus
 
 logger = logging.getLogger("regnal.runtime.service_manager")
 
@@ -25,6 +28,7 @@ class ServiceManager:
         self._address = address
         self._watchdog = watchdog
         self._keepalive_at = float("-inf")
+        self._status = ""
 
     def ready(self) -> None:
         self._send("READY=1")
@@ -49,7 +53,22 @@ class ServiceManager:
     def stopping(self) -> None:
         self._send("STOPPING=1")
 
-    def _send(self, text: str) -> None:
+    def observe(
+        self, part: PartName, received: Envelope[Message], step: Step[object] | None
+    ) -> None:
+        """Give `systemctl status` the role and state that the REST API shows. This is a
+        bus listener, so it never waits for the service manager.
+        """
+        for message in () if step is None else step.emitted:
+            if isinstance(message, PublishStatus):
+                snapshot = message.snapshot
+                paused = ", cluster paused" if snapshot.paused else ""
+                status = f"{snapshot.role}, {snapshot.state}{paused}"
+                if status != self._status:
+                    self._status = status
+                    self._send(f"STATUS={status}", socket.MSG_DONTWAIT)
+
+    def _send(self, text: str, flags: int = 0) -> None:
         if not self._address:
             return
         address = self._address
@@ -57,7 +76,7 @@ class ServiceManager:
             address = "\0" + address[1:]
         try:
             with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notify:
-                notify.sendto(text.encode(), address)
+                notify.sendto(text.encode(), flags, address)
         except OSError as error:
             logger.warning("Could not send %s to the service manager: %s", text, error)
 

@@ -8,12 +8,15 @@ from pathlib import Path
 
 import pytest
 
+from regnal.actors.step import Step
 from regnal.messages.base import Message
 from regnal.messages.envelope import Envelope
 from regnal.messages.settings import ReloadConfiguration
+from regnal.messages.status import PublishStatus
 from regnal.runtime.configuration_bridge import ConfigurationBridge
 from regnal.runtime.sd_notify import ServiceManager, from_environment
 from tests.actors.builders import envelope
+from tests.bridges.http.api_harness import snapshot
 from tests.regnal.configuration.builders import document, source
 
 DEADLINE = 20.0
@@ -56,6 +59,19 @@ def test_start_and_end_of_a_reload_are_notified(
     assert int(timestamp.removeprefix("MONOTONIC_USEC=")) >= before
     assert notified.recv(100) == b"READY=1"
     bridge.stop()
+
+
+def test_the_role_is_sent_when_it_changes(notified: socket.socket) -> None:
+    manager = ServiceManager(notified.getsockname())
+    for role, paused in (("replica", False), ("replica", False), ("primary", True)):
+        status = PublishStatus(
+            snapshot=snapshot(role=role, state="running", paused=paused)
+        )
+        manager.observe("http", envelope(status), Step(None, (status,)))
+    assert [notified.recv(100) for _ in range(2)] == [
+        b"STATUS=replica, running",
+        b"STATUS=primary, running, cluster paused",
+    ]
 
 
 def test_watchdog_is_pinged_only_while_actors_make_progress(
