@@ -80,7 +80,7 @@ def test_a_missing_library_names_the_extra(monkeypatch: pytest.MonkeyPatch) -> N
     bridge = BackendModule("nowhere", "raft", ("no_such_library",))
     backends = {"raft": replace(DCS_TYPES["raft"], bridge=bridge)}
     monkeypatch.setattr(open_dcs_module, "DCS_TYPES", backends)
-    with pytest.raises(DCSMisconfigured, match=r"-m pip install .*'pysyncobj>="):
+    with pytest.raises(DCSMisconfigured, match=r"-m pip install .*'pysyncobj[<>]"):
         open_section("raft", {"partner_addrs": ["127.0.0.1:1"]})
 
 
