@@ -18,7 +18,7 @@ ROLES = ("leader", "primary", "standby-leader", "replica", "standby", "any")
 _OLD_NAMES = {"master": "primary"}
 
 
-class RoleChoice(click.Choice[str]):
+class RoleChoice(click.Choice):  # type: ignore[type-arg]  # not generic in click 8.1
     """The values of `--role`. It also accepts `master`, which older scripts use."""
 
     def __init__(self) -> None:
