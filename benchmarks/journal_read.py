@@ -19,7 +19,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from regnal.journal.bundle_extract import unpack_bundle
-from regnal.journal.bundle_writer import BundleInput, BundleMetadata, write_bundle
+from regnal.journal.bundle_output import BundleInput, BundleMetadata, write_bundle
 from regnal.journal.encoding import NO_HASH, encode_line
 from regnal.journal.hlc import format_hlc, format_wall_time, parse_hlc
 from regnal.journal.options import JournalOptions

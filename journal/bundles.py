@@ -9,7 +9,7 @@ from typing import Any
 
 from regnal.isolated_imports import import_isolated
 
-_writer = import_isolated("regnal.journal.bundle_writer")
+_writer = import_isolated("regnal.journal.bundle_output")
 _reader = import_isolated("regnal.journal.reader")
 
 Content = _writer.BundleInput

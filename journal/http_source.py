@@ -2,9 +2,9 @@
 
 import sys
 from collections.abc import Callable, Iterator
-from importlib import import_module
 from pathlib import Path
 
+from regnal.isolated_imports import import_on_demand
 from regnal.journal.chain_check import Damage
 from regnal.journal.encoding import json_bytes, masked_line
 from regnal.journal.hlc import Microseconds, format_wall_time
@@ -52,7 +52,7 @@ class ServedJournal:
         `until` is invalid.
         """
         # Imported on demand to save memory; most daemons never serve a bundle.
-        bundles = import_module("regnal.journal.bundle_writer")
+        bundles = import_on_demand("regnal.journal.bundle_output")
         metadata = bundles.BundleMetadata(
             made_at=format_wall_time(self._wall()),
             made_by=self._made_by,

@@ -23,7 +23,14 @@ from regnal.renames import (
     renamed_modules,
 )
 
-UPGRADE_ADAPTERS = frozenset({"regnal.journal.bundles", "regnal.runtime.served_events"})
+UPGRADE_ADAPTERS = frozenset(
+    {
+        "regnal.journal.bundle_writer",
+        "regnal.journal.bundles",
+        "regnal.runtime.served_events",
+        "regnal.runtime.sse_source",
+    }
+)
 """Former module paths that still have a file. The file serves only a process of an earlier
 release that is running during a package upgrade. Such a process does not have this finder,
 which ignores these files.

@@ -20,6 +20,22 @@ from types import ModuleType
 ISOLATED_PACKAGE = "_installed_regnal"
 
 
+def _identify_installation() -> tuple[int, int]:
+    """Return a value that changes when a package manager or pip replaces this file."""
+    status = Path(__file__).stat()
+    return status.st_ino, status.st_ctime_ns
+
+
+_INSTALLATION_AT_START = _identify_installation()
+
+
+def import_on_demand(name: str) -> ModuleType:
+    """Import a module of this package long after the start, when it may have been replaced."""
+    if name in sys.modules or _identify_installation() == _INSTALLATION_AT_START:
+        return import_module(name)
+    return import_isolated(name)
+
+
 def import_isolated(name: str) -> ModuleType:
     """Return a private copy of the installed module `name`, such as `regnal.journal.hlc`.
 

@@ -10,6 +10,7 @@ from typing import Any, Protocol
 from regnal.bridges.http.event_stream import EventFrame, EventQuery
 from regnal.bridges.interface import Bridge
 from regnal.bridges.metric import Measurement
+from regnal.isolated_imports import import_on_demand
 from regnal.journal.hlc import wall_clock
 from regnal.journal.paths import RecordNumber
 from regnal.journal.time_args import parse_time_argument
@@ -23,7 +24,7 @@ from regnal.runtime.publisher import Publisher, PublisherStatistics
 
 _PUBLISHING = "regnal.runtime.publisher_factory"
 _TELEMETRY = "regnal.runtime.telemetry"
-_SERVING = "regnal.runtime.sse_source"
+_SERVING = "regnal.runtime.event_frames"
 
 
 def create_publishers(
@@ -91,5 +92,5 @@ class LazyEventSource:
         """Yield the events. The slow import runs in the thread that consumes this
         generator.
         """
-        module: Any = importlib.import_module(_SERVING)
+        module: Any = import_on_demand(_SERVING)
         yield from module.ServedEvents(*self._arguments).events(query, now)

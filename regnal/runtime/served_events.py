@@ -8,4 +8,4 @@ from regnal.isolated_imports import import_isolated
 
 # The caller passes its arguments by position, and its query and frame classes have the
 # same fields as the current ones.
-ServedEvents = import_isolated("regnal.runtime.sse_source").ServedEvents
+ServedEvents = import_isolated("regnal.runtime.event_frames").ServedEvents

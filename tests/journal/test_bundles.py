@@ -19,7 +19,7 @@ from regnal.journal import bundle_extract
 from regnal.journal.bundle_archive import tar_header
 from regnal.journal.bundle_extract import BundleRejected, unpack_bundle, unpack_stream
 from regnal.journal.bundle_manifest import Manifest
-from regnal.journal.bundle_writer import (
+from regnal.journal.bundle_output import (
     Bundle,
     BundleInput,
     BundleMetadata,

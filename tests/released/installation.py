@@ -20,7 +20,10 @@ RELEASE_WITHOUT_TERMS = "0ef17483"
 """The last release that writes no term record."""
 
 ADAPTED_RELEASE = "38cfe64e"
-"""The release whose running daemons need the modules in `UPGRADE_ADAPTERS`."""
+"""The oldest release whose running daemons need modules in `UPGRADE_ADAPTERS`."""
+
+WORKING_TREE = "working-tree"
+"""Stands for the next release."""
 
 LINKED_PACKAGES = ("actors", "bridges", "events", "journal", "messages", "replay")
 
@@ -31,17 +34,22 @@ def installed_release(release: str = RELEASE) -> Iterator[Path]:
 
     Skip the test if the commit is not available.
     """
+    with tempfile.TemporaryDirectory(prefix="regnal-release-", dir=SCRATCH) as name:
+        directory = Path(name)
+        directory.chmod(0o755)
+        source = ROOT if release == WORKING_TREE else _extract(release, directory)
+        _install(source, directory / "site-packages")
+        yield directory / "site-packages"
+
+
+def _extract(release: str, directory: Path) -> Path:
     command = ["git", "archive", release, "regnal", "docs", *LINKED_PACKAGES]
     try:
         archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=True)
     except (FileNotFoundError, subprocess.CalledProcessError):
         pytest.skip(f"needs Git and a clone that contains the commit {release}")
-    with tempfile.TemporaryDirectory(prefix="regnal-release-", dir=SCRATCH) as name:
-        directory = Path(name)
-        directory.chmod(0o755)
-        subprocess.run(["tar", "-x"], cwd=directory, input=archive.stdout, check=True)
-        _install(directory, directory / "site-packages")
-        yield directory / "site-packages"
+    subprocess.run(["tar", "-x"], cwd=directory, input=archive.stdout, check=True)
+    return directory
 
 
 def upgrade(site_packages: Path) -> None:

@@ -1,4 +1,4 @@
-"""A process of the last release keeps working after its files have been replaced.
+"""A process of a release, or of this version, keeps working after its files have been replaced.
 
 `tests/scenarios/test_package_upgrade.py` tests the same with a running cluster.
 """
@@ -17,7 +17,9 @@ from regnal.deprecated_imports import UPGRADE_ADAPTERS
 from regnal.renames import current_module
 from tests.released.installation import (
     ADAPTED_RELEASE,
+    RELEASE,
     ROOT,
+    WORKING_TREE,
     installed_release,
     upgrade,
 )
@@ -26,16 +28,27 @@ pytestmark = pytest.mark.heavy
 
 JOURNALS = ROOT / "tests" / "journals" / "38cfe64" / "switchover_rest.tar.gz"
 
+FORMER_IMPORTS = """
+from regnal.bridges.http.event_stream import EventQuestion as EventQuery, _pieces as _encode_frames
+from regnal.bridges.pgbouncer.keeper import Keeper as ResumeTimer
+from regnal.journal.serving import ServedJournal
+from regnal.runtime.deferred import DeferredEvents as LazyEventSource
+ResumeTimer.schedule, ResumeTimer.cancel = ResumeTimer.hold, ResumeTimer.let_go
+"""
+
+IMPORTS = """
+from regnal.bridges.http.event_stream import EventQuery, _encode_frames
+from regnal.bridges.pgbouncer.resume_timer import ResumeTimer
+from regnal.journal.http_source import ServedJournal
+from regnal.runtime.lazy_imports import LazyEventSource
+"""
+
 PROGRAM = """
 import io, json, sys, tarfile
 from pathlib import Path
 
 import regnal.cli.daemon, regnal.runtime.observer
-from regnal.bridges.http.event_stream import EventQuestion, _pieces
-from regnal.bridges.pgbouncer.keeper import Keeper
 from regnal.bridges.postgres.guc.rules import load_rules
-from regnal.journal.serving import ServedJournal
-from regnal.runtime.deferred import DeferredEvents
 
 def released_modules():
     return {name for name in sys.modules if name.partition(".")[0] == "regnal"}
@@ -45,8 +58,8 @@ print("started", flush=True)
 sys.stdin.readline()
 
 def events(*names):
-    source = DeferredEvents(journal, ("demo", journal.name), lambda: sys.maxsize, None)
-    stream = b"".join(_pieces(source.events(EventQuestion(0, None, False, names, ()))))
+    source = LazyEventSource(journal, ("demo", journal.name), lambda: sys.maxsize, None)
+    stream = b"".join(_encode_frames(source.events(EventQuery(0, None, False, names, ()))))
     lines = [line for line in stream.decode().split("\\n") if line.startswith(("id", "event"))]
     frames = list(zip(lines[::2], lines[1::2]))
     # In a handover, the current code derives the election from a later record.
@@ -59,10 +72,10 @@ def bundle(until):
     manifest = json.load(archive.extractfile("manifest.json"))
     return [manifest["until"], [one["files"] for one in manifest["journals"]]]
 
-timer = Keeper(f"host={journal}")
-timer.hold(1000, ("app",))
-timer.let_go()
-timer.end()
+timer = ResumeTimer(f"host={journal}")
+timer.schedule(1000, ("app",))
+timer.cancel()
+timer._process.stdin.close()
 
 print(json.dumps({
     "events": events(),
@@ -78,23 +91,28 @@ print(json.dumps({
 after its own imports, as a daemon waits for the first request."""
 
 
-@pytest.fixture(scope="module")
-def results(tmp_path_factory):
+@pytest.fixture(scope="module", params=[ADAPTED_RELEASE, RELEASE, WORKING_TREE])
+def results(request, tmp_path_factory):
     """The results of `PROGRAM` without an upgrade and with one."""
     directory = tmp_path_factory.mktemp("journals")
     with tarfile.open(JOURNALS) as archive:
         archive.extraction_filter = getattr(tarfile, "data_filter", None)
         archive.extractall(directory)
     journal = min(path.parent for path in directory.rglob("*.jsonl*"))
-    with installed_release(ADAPTED_RELEASE) as site_packages:
-        unchanged = run_program(site_packages, journal, lambda: None)
-        upgraded = run_program(site_packages, journal, lambda: upgrade(site_packages))
+    program = (
+        FORMER_IMPORTS if request.param == ADAPTED_RELEASE else IMPORTS
+    ) + PROGRAM
+    with installed_release(request.param) as site_packages:
+        unchanged = run_program(program, site_packages, journal, lambda: None)
+        upgraded = run_program(
+            program, site_packages, journal, lambda: upgrade(site_packages)
+        )
     return unchanged, upgraded
 
 
-def run_program(site_packages, journal, after_start):
+def run_program(program, site_packages, journal, after_start):
     with subprocess.Popen(
-        [sys.executable, "-c", PROGRAM, str(journal)],
+        [sys.executable, "-c", program, str(journal)],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         text=True,
@@ -124,9 +142,10 @@ def test_the_upgrade_does_not_change_a_result(results, name):
 
 
 def test_the_release_reads_the_current_parameter_rules(results):
-    """The rules themselves change with PostgreSQL. The release calls their class `Rule`."""
+    """The rules themselves change with PostgreSQL. 38cfe64 calls their class `Rule`."""
     _, upgraded = results
-    assert upgraded["parameter rules"] == {
+    read = json.dumps(upgraded["parameter rules"]).replace("ParameterRule(", "Rule(")
+    assert json.loads(read) == {
         name: repr(rules).replace("ParameterRule(", "Rule(")
         for name, rules in load_rules().items()
     }
@@ -139,7 +158,7 @@ def test_the_pooler_agent_can_still_start_its_resume_timer(results):
 
 def test_current_modules_are_not_mixed_with_the_released_ones(results):
     _, upgraded = results
-    assert set(upgraded["imported"]) == {*UPGRADE_ADAPTERS, "regnal.isolated_imports"}
+    assert set(upgraded["imported"]) <= {*UPGRADE_ADAPTERS, "regnal.isolated_imports"}
 
 
 @pytest.mark.parametrize("name", sorted(UPGRADE_ADAPTERS))

@@ -30,7 +30,7 @@ from regnal.cli.progress import show_progress
 from regnal.journal.appender import ChainHead
 from regnal.journal.bundle_extract import BundleRejected, unpack_bundle
 from regnal.journal.bundle_manifest import Manifest
-from regnal.journal.bundle_writer import BundleInput, BundleMetadata, write_bundle
+from regnal.journal.bundle_output import BundleInput, BundleMetadata, write_bundle
 from regnal.journal.ending import JournalEnd
 from regnal.journal.masked_copy import has_secrets, write_masked_copy
 from regnal.journal.peer_attestation import (

@@ -210,7 +210,7 @@ LOADED = [
             "nats",
             "opentelemetry",
             "regnal.events",
-            "regnal.journal.bundle_writer",
+            "regnal.journal.bundle_output",
             "regnal.replay",
         ),
         id="daemon",

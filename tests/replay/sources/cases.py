@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from regnal.journal.bundle_writer import BundleInput, BundleMetadata, write_bundle
+from regnal.journal.bundle_output import BundleInput, BundleMetadata, write_bundle
 from regnal.journal.reader import JournalRecord, scan
 from regnal.messages.cluster import StoreAnswered, StoreUnreachable
 from regnal.replay.sources.journal_set import JournalSet

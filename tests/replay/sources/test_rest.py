@@ -12,7 +12,7 @@ import pytest
 
 from regnal.bridges.http.options import BasicCredentials, ServerCertificate
 from regnal.journal.bundle_archive import tar_header
-from regnal.journal.bundle_writer import Bundle, BundleInput
+from regnal.journal.bundle_output import Bundle, BundleInput
 from regnal.journal.paths import list_segments
 from regnal.journal.reader import JournalWindow
 from regnal.journal.segment_input import segment_start_time

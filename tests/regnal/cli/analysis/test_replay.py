@@ -9,7 +9,7 @@ import pytest
 from click.testing import CliRunner, Result
 
 from regnal.cli.main import regnal
-from regnal.journal.bundle_writer import BundleInput, BundleMetadata, write_bundle
+from regnal.journal.bundle_output import BundleInput, BundleMetadata, write_bundle
 from regnal.journal.snapshot_migrations import migrate_state
 from tests.journal.corruption import contents_of, rewritten, write
 from tests.replay.recorded_cluster import record_takeover
