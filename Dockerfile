@@ -26,7 +26,8 @@ RUN apt-get update \
     && rm -rf /var/lib/apt/lists/*
 COPY . /src
 RUN python3 -m venv /opt/regnal \
-    && /opt/regnal/bin/pip install --no-cache-dir --disable-pip-version-check '/src[etcd3,zookeeper,raft,nats,otel]'
+    && /opt/regnal/bin/pip install --no-cache-dir --require-hashes --requirement /src/deploy/requirements.txt \
+    && /opt/regnal/bin/pip install --no-cache-dir --no-deps /src
 
 FROM base AS member
 # Do not create a cluster at installation. The first daemon bootstraps it from its configuration.

@@ -25,6 +25,7 @@ PG_VERSIONS ?=
 MINUTES ?= 30
 # For decisions: the commit whose decisions are recorded.
 BASE ?= HEAD
+PACKAGED_EXTRAS := etcd etcd3 consul zookeeper raft nats otel
 # The daemons run as a user who cannot write bytecode, and would compile every module at each start.
 COMPILE = $(BIN)/python -m compileall -q actors bridges events journal messages regnal replay
 PYTEST = $(BIN)/python -m pytest -n $(WORKERS)
@@ -33,7 +34,7 @@ PYTEST = $(BIN)/python -m pytest -n $(WORKERS)
 unexport PYTHONDONTWRITEBYTECODE
 
 .DEFAULT_GOAL := help
-.PHONY: help deb packages venv check docs lint lint-types lint-style format test test-features test-release soak decisions compare coverage servers conformance lists demo bench clean
+.PHONY: help deb packages venv check docs lint lint-types lint-style format test test-oldest test-features lock test-release soak decisions compare coverage servers conformance lists demo bench clean
 .PHONY: test-unit test-heavy test-servers test-extended test-slow test-faults test-fuzz test-pg-versions check-model release-servers
 
 help:  ## show this list
@@ -87,8 +88,20 @@ release-servers: venv
 test: servers  ## set up everything and run the tests that are not slow (15 minutes)
 	$(PYTEST) -m "not slow" $(ARGS)
 
+# PYTHONPATH puts these libraries before those of $(VENV), in the tests and in all that they start.
+$(VENV)-oldest/.stamp: pyproject.toml | venv
+	@echo "Installing the oldest supported libraries into $(@D) ..."
+	@rm -rf $(@D)
+	@$(BIN)/uv pip install --quiet --python $(BIN)/python --target $(@D) --compile-bytecode \
+		--resolution lowest-direct --requirement pyproject.toml --extra all
+	@touch $@
+
 # One worker for each CPU, because every test runs a cluster.
-test-features: WORKERS = $(shell nproc)
+test-oldest test-features: WORKERS = $(shell nproc)
+
+test-oldest: servers $(VENV)-oldest/.stamp  ## run failovers and the commands with the oldest supported libraries (as root)
+	PYTHONPATH=$(CURDIR)/$(VENV)-oldest $(BIN)/python -m tests.suites oldest -- -n $(WORKERS) $(ARGS)
+
 test-features: servers  ## run a cluster scenario for every feature of the manual (as root; 20 minutes)
 	$(BIN)/python -m tests.suites features -- -n $(WORKERS) $(ARGS)
 
@@ -121,6 +134,11 @@ lists: venv  ## regenerate the parts of docs/ that are derived from the code and
 
 demo: $(VENV)/.stamp-demo  ## start three members, fail over under load, and explain the failover
 	$(BIN)/regnal demo $(ARGS)
+
+lock: venv  ## update the libraries of the packages to match pyproject.toml; ARGS=--upgrade takes the newest
+	$(BIN)/uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-annotate \
+		$(addprefix --extra=,$(PACKAGED_EXTRAS)) --custom-compile-command "make lock" \
+		--output-file deploy/requirements.txt pyproject.toml $(ARGS)
 
 deb:  ## build a package of HEAD for this system in dist/
 	@tools/build-packages dist

@@ -9,11 +9,10 @@
 # All ports are bound to the loopback interface because the passwords below are public.
 name: regnal-demo
 
+# Only etcd1 and member1 build an image, because concurrent builds of one tag conflict.
 x-etcd: &etcd
-  build:
-    context: .
-    target: etcd
   image: regnal-etcd:0.3.0
+  pull_policy: never
   restart: unless-stopped
   networks: [cluster]
 
@@ -27,10 +26,10 @@ x-etcd-environment: &etcd-environment
   ETCD_INITIAL_CLUSTER_TOKEN: regnal-demo
 
 x-member: &member
-  build:
-    context: .
-    target: member
   image: regnal:0.3.0
+  pull_policy: never
+  shm_size: 256m # parallel queries need more than the default of 64 MB
+  ulimits: { memlock: 33554432, rtprio: 1 } # keep the guard in memory and scheduled
   restart: unless-stopped
   stop_grace_period: 60s # the shutdown checkpoint must reach a standby
   networks: [cluster]
@@ -48,6 +47,7 @@ x-member-environment: &member-environment
 services:
   etcd1:
     <<: *etcd
+    build: { context: ., target: etcd }
     hostname: etcd1
     environment:
       <<: *etcd-environment
@@ -78,6 +78,7 @@ services:
 
   member1:
     <<: *member
+    build: { context: ., target: member }
     hostname: member1
     environment:
       <<: *member-environment

@@ -10,13 +10,16 @@ import subprocess
 import sys
 import time
 from collections.abc import Sequence
+from importlib import metadata
 from pathlib import Path
 from typing import NamedTuple
 
 import click
 import psutil
+from packaging.version import Version
 
 from tests.features import LOST_HOST, SCENARIOS
+from tests.libraries import minimum_versions
 from tests.servers.scratch import MEMORY, has_room_in_memory
 
 POSTGRES_ROOT = Path(f"{sys.prefix}-postgresql")
@@ -24,6 +27,22 @@ CHECK_SKIPS = "--no-unexpected-skips"
 
 LOST_HOST_ON_ETCD = f"scenarios/test_failover.py::{LOST_HOST}[etcd3]"
 DAY = "contract/test_day.py::test_routine_operations_match_patroni"
+
+WITH_OLDEST_LIBRARIES = (
+    *(
+        f"scenarios/test_failover.py::{LOST_HOST}[{dcs}]"
+        for dcs in ("etcd3", "etcd", "zookeeper", "consul", "raft", "nats_kv")
+    ),
+    "regnal/cli/ctl/test_*.py",
+    "regnal/cli/test_[cdgmsv]*.py",
+    "regnal/cli/scripts/test_aws_tags.py",
+    "regnal/cli/analysis/test_trace_export.py",
+    "regnal/runtime/test_telemetry.py",
+    "bridges/dcs/etcd/test_client_units.py",
+    "bridges/nats/test_publisher.py",
+    "bridges/otlp",
+)
+"""The tests of `make test-oldest`, which together use every library."""
 
 
 class Part(NamedTuple):
@@ -184,6 +203,20 @@ def main() -> None:
 def features(arguments: tuple[str, ...]) -> None:
     """Run a scenario for every feature. ARGUMENTS after -- go to pytest."""
     sys.exit(run_pytest([*SCENARIOS, *arguments]))
+
+
+@main.command()
+@click.argument("arguments", nargs=-1)
+def oldest(arguments: tuple[str, ...]) -> None:
+    """Run failovers and the commands with the oldest libraries. ARGUMENTS after -- go to pytest."""
+    for name, minimum in minimum_versions().items():
+        if Version(found := metadata.version(name)) != minimum:
+            raise click.ClickException(
+                f"{name} {found} would be tested, but pyproject.toml allows {minimum}; "
+                "run `make test-oldest`, or declare a minimum version that exists"
+            )
+    files = (one for pattern in WITH_OLDEST_LIBRARIES for one in _expand(pattern))
+    sys.exit(run_pytest([*files, *arguments]))
 
 
 @main.command(

@@ -4,12 +4,15 @@ The copy is an overlay in a mount namespace: nothing of it remains.
 """
 
 import os
+import re
 import shutil
 import subprocess
 from pathlib import Path
 
 import pytest
+from packaging.utils import canonicalize_name
 
+from tests.libraries import locked_versions
 from tests.servers.haproxy import CONFIGURATION
 
 ROOT = Path(__file__).parent.parent
@@ -45,6 +48,8 @@ regnal generate-sample-config sample.yml
 regnalctl --help > /dev/null
 regnal manual docs/safety.md > /dev/null
 cmp haproxy.cfg /usr/share/regnal/haproxy.cfg
+grep -q ClusterHasNoPrimary /usr/share/regnal/alerts.yml
+grep -q panels /usr/share/regnal/dashboard.json
 regnal demo > demo.txt
 grep "^Rows acknowledged" demo.txt
 dpkg-deb --contents regnal_*_amd64.deb | grep -c "/man1/regnal.*1.gz" | grep -x 2
@@ -81,7 +86,9 @@ test "$(cat /var/lib/postgresql/15/main/PG_VERSION)" = 15
 @pytest.mark.timeout(1200)
 def test_the_package_is_installed_upgraded_and_removed(tmp_path: Path) -> None:
     subprocess.run([ROOT / "tools" / "build-packages", tmp_path / "dist"], check=True)
-    version = next((tmp_path / "dist").glob("regnal_*.deb")).name.split("_")[1]
+    (package,) = (tmp_path / "dist").glob("regnal_*.deb")
+    version = package.name.split("_")[1]
+    assert libraries_in(package) == locked_versions()
     copy = tmp_path / "copy"
     copy.mkdir()
     result = subprocess.run(
@@ -95,3 +102,13 @@ def test_the_package_is_installed_upgraded_and_removed(tmp_path: Path) -> None:
         check=False,
     )
     assert result.returncode == 0, result.stdout + result.stderr
+
+
+def libraries_in(package):
+    listing = subprocess.check_output(["dpkg-deb", "--contents", package], text=True)
+    found = re.findall(r"site-packages/([^/-]+)-([^/]+)\.dist-info/$", listing, re.M)
+    return {
+        canonicalize_name(name): version
+        for name, version in found
+        if not name.startswith("regnal")
+    }

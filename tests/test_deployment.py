@@ -17,9 +17,11 @@ import jsonschema
 import pytest
 import yaml
 from packaging.requirements import Requirement
+from packaging.utils import canonicalize_name
 
 from regnal.configuration.source import ConfigurationSource
 from regnal.runtime.client_options import dcs_options
+from tests.libraries import LOCK_FILE, declared, locked_versions
 from tests.servers.haproxy import CONFIGURATION, HAPROXY
 
 ROOT = Path(__file__).parent.parent
@@ -120,9 +122,51 @@ def test_image_reads_dcs_and_name_from_the_environment(
     effective = ConfigurationSource(file, environment).load()
     assert effective.settings.name == "member1"
     assert dcs_options(effective).section == dcs
-    extras = re.search(r"'/src\[(.*)\]'", (ROOT / "Dockerfile").read_text())
-    assert extras is not None
-    assert dcs in extras[1].split(",")
+    assert dcs in packaged_extras()
+
+
+def packaged_extras():
+    makefile = (ROOT / "Makefile").read_text()
+    return re.findall(r"^PACKAGED_EXTRAS := (.*)", makefile, re.MULTILINE)[0].split()
+
+
+def test_the_lock_file_satisfies_the_declared_requirements():
+    locked = locked_versions()
+    for requirement in declared(*packaged_extras()):
+        version = locked.get(canonicalize_name(requirement.name))
+        assert version, f"{requirement} is missing; run `make lock`"
+        assert version in requirement.specifier, f"{requirement}: run `make lock`"
+
+
+def test_the_lock_file_has_hashes_and_no_address():
+    text = LOCK_FILE.read_text()
+    entries = re.findall(r"^\w.*", text.replace("\\\n", ""), re.MULTILINE)
+    assert len(entries) == len(locked_versions())
+    assert [one for one in entries if "--hash=sha256:" not in one] == []
+    assert "://" not in text
+
+
+@pytest.mark.parametrize("name", ["Dockerfile", "tools/install-program"])
+def test_libraries_are_installed_from_the_lock_file(name):
+    pattern = r"--require-hashes --requirement \S+/deploy/requirements\.txt"
+    assert re.search(pattern, (ROOT / name).read_text())
+    assert "!deploy/requirements.txt" in (ROOT / ".dockerignore").read_text().split()
+
+
+def test_one_service_builds_each_local_image(compose):
+    services = compose["services"].values()
+    built = [one["image"] for one in services if "build" in one]
+    local = {one["image"] for one in services if one.get("pull_policy") == "never"}
+    assert sorted(built) == sorted(local) != []
+
+
+def test_containers_get_the_same_limits_for_the_guard_as_the_service(compose):
+    unit = (ROOT / "deploy" / "systemd" / "regnal.service").read_text()
+    (megabytes,) = re.findall(r"^LimitMEMLOCK=(\d+)M", unit, re.MULTILINE)
+    (priority,) = re.findall(r"^LimitRTPRIO=(\d+)", unit, re.MULTILINE)
+    expected = {"memlock": int(megabytes) * 2**20, "rtprio": int(priority)}
+    for name in ("member1", "member2", "member3"):
+        assert compose["services"][name]["ulimits"] == expected
 
 
 def test_ansible_generated_patroni_configuration_loads_without_warnings() -> None:

@@ -53,12 +53,16 @@ while read -r target link; do ln -s "../${target#usr/}" "%{buildroot}/$link"; do
 %files patroni-names
 /usr/bin/patroni*
 
-# Precompile the bytecode, because the daemon's user cannot write to this directory. Services are
-# not started on installation or stopped on upgrade. A new version takes effect at the next restart.
-%post
+# Precompile the bytecode, because the daemon's user cannot write to this directory. Do it last,
+# because the replaced package deletes all bytecode. Services are not started on installation or
+# stopped on upgrade. A new version takes effect at the next restart.
+%posttrans
 /usr/lib/regnal/bin/python -m compileall -q /usr/lib/regnal/lib || :
 systemctl daemon-reload >/dev/null 2>&1 || :
 
 %preun
+if [ "$1" -eq 0 ]; then
+    systemctl disable --now regnal regnal-observe regnal-pooler regnal-verify-backup.timer >/dev/null 2>&1 || :
+    systemctl stop 'regnal@*.service' regnal-verify-backup.service >/dev/null 2>&1 || :
+fi
 find /usr/lib/regnal -name __pycache__ -prune -exec rm -r {} +
-[ "$1" -gt 0 ] || systemctl disable --now regnal regnal-observe regnal-pooler regnal-verify-backup.timer >/dev/null 2>&1 || :
