@@ -139,10 +139,11 @@ def _regroup_election(state: Mapping[str, Any]) -> Mapping[str, Any]:
         if moved := {name: values[name] for name in names if name in values}:
             found[former] = {k: v for k, v in values.items() if k not in moved}
             found[present] = {**found.get(present, {}), **moved}
-    if found.get("race", {}).get("claiming_sync"):
-        # Only the shared facts had the ID of the request, and only for a claim.
-        request = found.get("claim", {}).get("request") or "unknown"
-        found["race"] = {**found["race"], "pending_claim": request}
+    if "claiming_sync" in found.get("race", {}):
+        found["race"] = race = dict(found["race"])
+        if race.pop("claiming_sync"):
+            # Only the shared facts had the ID of the request, and only for a claim.
+            race["pending_claim"] = found.get("claim", {}).get("request") or "unknown"
     return found
 
 

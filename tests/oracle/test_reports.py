@@ -116,7 +116,8 @@ def test_each_check_notices_another_truth(tmp_path):
     assert with_gaps() == {"invented outage"}
     assert with_gaps(Period(20, 25), gap) == {"missed outage"}
     assert with_gaps(Period(gap.since + 2, gap.until)) == {"too long"}
-    assert kinds(without_commits=[Period(gap.since, gap.until + 3)]) == {"too short"}
+    longer = [Period(gap.since, gap.until + 3)]
+    assert kinds(without_commits=longer, without_any_commits=longer) == {"too short"}
     assert kinds(faults=[(40, "store_down", ())]) == {"false cause"}
     assert with_failover(acknowledged=1) == {"false loss"}
     assert with_failover(successor="pg4") == {"false successor"}

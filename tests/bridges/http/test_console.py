@@ -171,7 +171,7 @@ def test_a_dcs_outage_names_the_member_that_reports_it(browser: Browser) -> None
         document = json.dumps([{**incident, "began": began, "open": False}])
         api.daemon.perform(PublishIncidents(document=document))
         open_console(browser, api)
-        assert browser.text("#incidents a") == "pg2 could not reach the DCS"
+        assert browser.text("#incidents a") == "pg2 could not use the DCS"
 
 
 def test_an_outage_after_an_unknown_period_is_a_lower_bound(browser: Browser) -> None:

@@ -76,7 +76,7 @@ def test_show_prints_a_line_for_each_record(journal: Path) -> None:
     assert len(lines) == len(records(journal, with_held=True))
     assert lines[0].split()[3:6] == ["journal", "#", "start"]
     assert "· store_unreachable" in lines[2]
-    assert lines[2].endswith("… unanswered_for=1.0"), "long values are shortened"
+    assert "x… unanswered_for=1.0" in lines[2], "long values are shortened"
     held = [line for line in lines if line.lstrip().startswith("~")]
     assert any(re.search(r"→ renew x\d ", line) for line in held)
 

@@ -198,7 +198,7 @@ def test_affected_members_record_takes_precedence(
     ("what", "text"),
     [
         ("primary_interrupted", "the primary on n1 went down"),
-        ("store_outage", "n1 could not reach the DCS"),
+        ("store_outage", "n1 could not use the DCS"),
         ("comet", "comet"),
     ],
 )
