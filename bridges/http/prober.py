@@ -190,15 +190,30 @@ class Prober:
 def is_running_at(
     api_url: str, scope: str, name: MemberName, options: ClientOptions
 ) -> bool:
-    """Return True if the daemon at `api_url` has this scope and name (P-ELEC-14).
+    """Return True if a daemon responds at `api_url`, unless it reports another scope or name
+    (P-ELEC-14).
 
-    Call this before the local REST API starts listening. It takes at most
+    Call this before the local REST API starts listening. Each of its two requests takes at most
     `NAME_CHECK_TIMEOUT` seconds.
     """
     client = MemberClient(options, must_load=False)
-    try:
-        url = endpoint_url(api_url, "patroni")
-        response = asyncio.run(client.call("GET", url, NAME_CHECK_TIMEOUT))
-        return parse_identity(response.body) == (scope, name)
-    except (MemberRequestFailed, ValueError):
+
+    def get(path: str) -> bytes | None:
+        try:
+            request = client.call(
+                "GET", endpoint_url(api_url, path), NAME_CHECK_TIMEOUT
+            )
+            return asyncio.run(request).body
+        except (MemberRequestFailed, ValueError):
+            return None
+
+    if get("liveness") is None:
         return False
+    if (status := get("patroni")) is None:
+        return True  # Patroni's status waits for its PostgreSQL, which may be stalled.
+    try:
+        found_scope, found_name = parse_identity(status)
+    except ValueError:
+        return False
+    # Patroni 3.0 reports no name.
+    return found_scope == scope and found_name in (None, name)

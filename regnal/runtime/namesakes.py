@@ -49,7 +49,8 @@ class NamesakeDetector:
         if count < OVERWRITES:
             return
         conflict = describe_name_conflict(seen, self._scope)
-        if _rank(own) < _rank(seen):
+        # Patroni never exits because of a namesake.
+        if not seen.runs_regnal or _rank(own) < _rank(seen):
             self._abort(conflict)
         elif count == OVERWRITES:
             logger.error("%s", conflict)

@@ -45,6 +45,7 @@ from tests.bridges.http.api_harness import (
 )
 from tests.bridges.http.certificates import create_ca
 from tests.bridges.http.test_tls import certificate
+from tests.servers.http_responder import http_responder
 from tests.servers.ports import free_port
 from tests.thread_limit import limit_threads
 from tests.waiting import TIMEOUT, assert_not_blocked
@@ -603,6 +604,28 @@ def test_another_program_at_the_former_address_is_no_namesake() -> None:
         assert not is_running_at(url(other), "other", "pg1", CLIENT)
     with raw_server(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok") as address:
         assert not is_running_at(address, "demo", "pg1", CLIENT)
+
+
+def test_a_daemon_that_reports_only_its_scope_is_a_namesake():
+    with http_responder(lambda _: (200, '{"patroni": {"scope": "demo"}}')) as address:
+        assert is_running_at(address, "demo", "pg1", CLIENT)
+        assert not is_running_at(address, "other", "pg1", CLIENT)
+
+
+@pytest.mark.server
+def test_a_daemon_whose_status_is_stalled_is_a_namesake():
+    checked = threading.Event()
+
+    def respond(request):
+        if request.line == "GET /patroni":
+            checked.wait()
+        return 200, ""
+
+    with http_responder(respond) as address:
+        try:
+            assert is_running_at(address, "demo", "pg1", CLIENT)
+        finally:
+            checked.set()
 
 
 def test_member_at_the_former_address_of_another_does_not_answer_for_it(api) -> None:

@@ -39,3 +39,13 @@ def test_one_of_two_daemons_with_the_same_name_exits(role_of_a, exiting) -> None
 def test_key_of_an_earlier_run_at_another_address_is_no_conflict() -> None:
     own, earlier = ("a", "replica"), ("b", "replica")
     assert not exits("a", *[earlier] * 5, own, *[earlier] * 5, own)
+
+
+def test_regnal_exits_if_its_namesake_is_patroni():
+    settings = configured().settings.model_copy(update={"api_url": "a"})
+    messages = []
+    detector = NamesakeDetector(settings, messages.append)
+    for _ in range(3):
+        detector.observe(view(member(settings.name, api_url="a", role="primary")))
+        detector.observe(view(member(settings.name, api_url="b", hlc=None)))
+    assert messages
