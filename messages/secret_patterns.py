@@ -106,7 +106,7 @@ _STANDALONE_PATTERNS = tuple(
         # Text that is piped into a program, such as `gpg --passphrase-fd 0`.
         r"\b(?:echo|printf)\s+(?P<secret>(?:'[^']*'|\"[^\"]*\"|[^|;&\n'\"]){1,500}?)\s*\|(?!\|)",
         # The passphrase command in a line of pg_hosts.conf, after the key and the CA file.
-        r'\A(?:\S+[ \t]+){2}\S*(?:\.key|\.pem)"?[ \t]+\S+[ \t]+"(?P<secret>[^\n]+)"',
+        r'\A(?:\S+,[ \t]+)*(?:\S+[ \t]+){2}\S*(?:\.key|\.pem)"?[ \t]+\S+[ \t]+"(?P<secret>[^\n]+)"',
         # In a malformed pg_hba.conf line, the equals sign or the quotes can be missing. The
         # secret therefore extends to the next option.
         (

@@ -184,10 +184,8 @@ def _check_authentication_rules(
     """Yield the authentication rules that are ignored, and PostgreSQL's errors for the
     others. The latter requires a data directory and a non-root user.
     """
-    for option, reason in ignored_lists(options):
-        yield ConfigurationProblem(
-            option, f"is ignored, because {reason}", "remove one of the two"
-        )
+    for option, reason, remedy in ignored_lists(options):
+        yield ConfigurationProblem(option, f"is ignored, because {reason}", remedy)
     if os.geteuid() != 0:
         for option, error in configuration_errors(options):
             yield ConfigurationProblem(

@@ -71,7 +71,7 @@ def write_authentication(
     """
     changed = remove_temporary_rules(options)
     if before_start:
-        for option, reason in ignored_lists(options):
+        for option, reason, _ in ignored_lists(options):
             logger.warning("%s is ignored, because %s.", option, reason)
     changed = _switch_role(options, "pg_hba.conf", pg_hba) or changed
     changed = _switch_role(options, "pg_ident.conf", pg_ident) or changed
@@ -121,21 +121,22 @@ def configuration_errors(options: PostgresOptions) -> Iterator[tuple[str, str]]:
                 yield f"postgresql.pg_hosts{suffix}", error
 
 
-def ignored_lists(options: PostgresOptions) -> Iterator[tuple[str, str]]:
-    """Yield the option name and the reason for each list that is not installed."""
+def ignored_lists(options: PostgresOptions) -> Iterator[tuple[str, str, str]]:
+    """Yield the option name, the reason and a remedy for each list that is not installed."""
     lists: dict[FileName, tuple[str, ...] | None] = {
         "pg_hba.conf": options.pg_hba,
         "pg_ident.conf": options.pg_ident,
         "pg_hosts.conf": options.pg_hosts,
     }
     if options.pg_hosts and 0 < major_version(options) < HOSTS_SINCE:
-        yield "postgresql.pg_hosts", "it requires PostgreSQL 19 or later"
+        yield "postgresql.pg_hosts", "it requires PostgreSQL 19 or later", "remove it"
     for name, lines in lists.items():
         if lines and not is_in_config_dir(options, name):
             parameter, path = LOCATION_PARAMETERS[name], options.config_dir / name
             yield (
                 f"postgresql.{name.removesuffix('.conf')}",
                 f"the parameter {parameter} is set to a path other than {path}",
+                "remove one of the two",
             )
 
 

@@ -3,7 +3,7 @@
 import re
 from collections.abc import Iterable, Iterator
 
-_FIELD = re.compile(r'(?:"[^"]*"|[^\s"])+')
+_FIELD = re.compile(r'(?:"[^"]*"|,\s*|[^\s"])+')
 
 
 def files_of_hosts(lines: Iterable[str]) -> Iterator[str]:

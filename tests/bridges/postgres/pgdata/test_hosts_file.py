@@ -16,6 +16,7 @@ from regnal.bridges.postgres.pgdata.authentication_files import (
     configuration_errors,
 )
 from regnal.bridges.postgres.pgdata.conf_syntax import parse_assignments
+from regnal.bridges.postgres.pgdata.hosts_file import files_of_hosts
 from regnal.bridges.postgres.provision.tls_files import find_tls_files
 from regnal.bridges.postgres.restore.referenced_files import referenced_entries
 from regnal.messages.masking import SecretMask
@@ -143,8 +144,13 @@ def test_certificates_of_the_hosts_are_kept_in_a_restore(tmp_path: Path) -> None
 
 @pytest.mark.parametrize("key", ["db.key", "/etc/db.pem"])
 def test_passphrase_command_is_masked(key: str) -> None:
-    line = f'db.example db.crt {key} "" "echo hunter2" on'
+    line = f'db.example, www.example db.crt {key} "" "echo hunter2" on'
     document = json.dumps({"postgresql": {"pg_hosts": [line, VALID]}})
     masked = SecretMask(b"salt").mask_text(document)
     assert "hunter2" not in masked
     assert VALID in masked
+
+
+def test_a_list_of_host_names_is_one_field():
+    line = "a.example, b.example a.crt a.key"
+    assert list(files_of_hosts([line])) == ["a.crt", "a.key"]
