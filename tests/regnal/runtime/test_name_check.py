@@ -24,7 +24,7 @@ def exits(own_url: str, *keys: tuple[str, str]) -> bool:
     messages: list[str] = []
     detector = NamesakeDetector(settings, messages.append)
     for url, role in keys:
-        detector.observe(view(member(settings.name, api_url=url, role=role)))
+        detector.observe(view(member(settings.name, api_url=url, role=role, hlc="1")))
     return bool(messages)
 
 
@@ -47,5 +47,5 @@ def test_regnal_exits_if_its_namesake_is_patroni():
     detector = NamesakeDetector(settings, messages.append)
     for _ in range(3):
         detector.observe(view(member(settings.name, api_url="a", role="primary")))
-        detector.observe(view(member(settings.name, api_url="b", hlc=None)))
+        detector.observe(view(member(settings.name, api_url="b")))
     assert messages
