@@ -563,7 +563,7 @@ def test_the_role_of_the_example_permits_what_is_needed_and_no_more(
     assert binding["subjects"] == [{"kind": "ServiceAccount", **account["metadata"]}]
     image = (ROOT / "Dockerfile").read_text()
     assert "COPY . /src" in image
-    assert "pip install --no-cache-dir --disable-pip-version-check '/src[" in image
+    assert "pip install --no-cache-dir --no-deps /src" in image
 
 
 def test_replaced_token_is_reread(api: KubernetesApi, tmp_path: Path) -> None:
