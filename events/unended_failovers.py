@@ -41,12 +41,13 @@ def _find_ending(
     leader = view.leader_member
     if leader is None or not leader.is_running or leader.role != "primary":
         return None
-    lines = (one for one in view.history or () if one.timeline >= failover.timeline)
-    first = next(lines, None)
-    if first is not None and first.leader not in (None, failover.former):
+    lines = [one for one in view.history or () if one.timeline >= failover.timeline]
+    # The timelines that a restore has passed through name no leader.
+    first = next((one for one in lines if one.leader is not None), None)
+    if first is not None and first.leader != failover.former:
         return _build_completion(memory, failover, first)
     # The history is written after the promotion, and the former leader may be promoted itself.
-    is_direct = first is not None or leader.timeline == failover.timeline
+    is_direct = bool(lines) or leader.timeline == failover.timeline
     if leader.name == failover.former and is_direct:
         return FailoverAverted(incident=failover.incident, leader=leader.name)
     return None
