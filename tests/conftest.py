@@ -12,6 +12,7 @@ from tests.examples import BRIEF, QUICK, THOROUGH
 pytest_plugins = [
     "tests.lagging",
     "tests.left_journals",
+    "tests.old_click",
     "tests.scheduling",
     "tests.skips",
 ]
