@@ -43,6 +43,7 @@ SKIPPED_SECTIONS = {
     "etcdserver: mvcc: database space exceeded": "needs etcd's current revision",
     "system ID mismatch, node belongs to a different cluster": "needs foreign data",
     "Stop and start the whole cluster": "has its own test",
+    "Switch over to a member with other collations": "runs on the candidate's host",
     "Add a member": "needs a fourth host",
     "Change a member's IP address or host name": "needs another address",
     "Move to another DCS": "needs a second DCS",
