@@ -31,6 +31,7 @@ Fault = Literal[
     "kill_daemon_and_guard",
     "wipe_store",
     "restore_store",
+    "restore_store_during_takeover",
     "kill_site",
     "cut_off_site",
 ]

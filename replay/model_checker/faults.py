@@ -5,6 +5,7 @@ from collections.abc import Callable, Collection, Iterator
 from regnal.messages.base import MemberName
 from regnal.messages.cluster import FailoverRequest, StorePosition, StoreWentBack
 from regnal.messages.daemon import ShutdownRequested
+from regnal.messages.lease import LeaderAcquired, LeaseRefused, TakeOverLeader
 from regnal.messages.postgres import PostmasterExited
 from regnal.replay.fakes.configuration import changed_settings, edit_configuration
 from regnal.replay.fakes.keys import ClusterKeys
@@ -57,6 +58,45 @@ def generate_faults(
     if "restore_store" in bounds.kinds and state.backup and not state.has_lost_keys:
         restored = _replace_keys(context, remaining, state.backup.value)
         yield Move("restore_store"), restored
+    if "restore_store_during_takeover" in bounds.kinds and not state.has_lost_keys:
+        for index in range(len(state.hosts)):
+            yield from _generate_partial_takeovers(context, remaining, index)
+
+
+def _generate_partial_takeovers(
+    context: ModelContext, state: ModelState, index: int
+) -> Iterator[Successor]:
+    """Restore a DCS between the writes of a takeover, so that only one key has changed.
+
+    A DCS without transactions writes `sync` and then the leader key. The request succeeds if
+    the second write does. Only a restore can separate them; see `bridges/dcs/kubernetes/takeover.py`.
+    """
+    host = state.hosts[index]
+    if not host.lease or not host.linked or host.lease[0].response is not None:
+        return
+    request, before = host.lease[0], state.keys
+    if not isinstance(request.command.value, TakeOverLeader):
+        return
+    after, granted = context.dcs_transitions.execute(
+        state.dcs, request.command, request.age
+    )
+    if not isinstance(granted, LeaderAcquired):
+        return
+    refused = LeaseRefused(action="take_over", holder=before.holder)
+    for name, keys, response in (
+        ("sync", after.value._replace(lock=before.lock), refused),
+        ("leader", after.value._replace(sync=before.sync), granted),
+    ):
+        transition = _replace_keys(context, state._replace(backup=state.dcs), keys)
+        first, *others = transition.hosts[index].lease
+        answered = first._replace(response=context.tokens.intern(response))
+        transition.change(index, lease=(answered, *others))
+        if response is granted:
+            transition.change(index, lease_left=int(granted.valid_until - NOW))
+        yield (
+            Move("restore_store_during_takeover", index, f"{name} is written"),
+            transition,
+        )
 
 
 def _replace_keys(

@@ -155,6 +155,12 @@ SCENARIOS: tuple[ModelScenario, ...] = (
         "silent",
     ),
     ModelScenario(
+        "takeover-restored",
+        "the DCS may be restored between the two writes of a takeover",
+        _build_bounds(**TAKEOVER, kinds=("restore_store_during_takeover",)),
+        "silent",
+    ),
+    ModelScenario(
         "takeover-unfenced",
         "like takeover-return, but only lease expiry stops the former leader",
         _build_bounds(**TAKEOVER, kinds=TAKEOVER_FAULTS, fences_in_time=False),

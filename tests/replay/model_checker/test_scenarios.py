@@ -9,11 +9,14 @@ from dataclasses import replace
 import pytest
 
 from regnal.actors.takeover import rules
+from regnal.messages.lease import TakeOverLeader
 from regnal.replay.model_checker.explore import (
     SearchLimits,
     build_initial_state,
     explore,
+    run_until,
 )
+from regnal.replay.model_checker.faults import generate_faults
 from regnal.replay.model_checker.scenarios import SCENARIOS, ModelScenario
 from regnal.replay.model_checker.successors import Model
 
@@ -100,3 +103,26 @@ def test_slow_restart_can_end_in_a_promotion():
         "release_the_lease_instead_of_recovering",
         "promote_with_the_lease",
     } <= fired
+
+
+@pytest.mark.slow
+def test_a_restore_can_separate_either_write_of_a_takeover():
+    (named,) = (one for one in SCENARIOS if one.name == "takeover-restored")
+    model = Model(named.bounds)
+    state = run_until(
+        model,
+        build_initial_state(model, named.initial_state),
+        lambda now: any(
+            isinstance(one.command.value, TakeOverLeader)
+            for host in now.hosts
+            for one in host.lease
+        ),
+    )
+    torn = [
+        after.finish().keys
+        for _, after in generate_faults(model.context, named.bounds, state)
+    ]
+    assert [(keys.holder == "alpha", keys.sync.leader == "alpha") for keys in torn] == [
+        (True, False),
+        (False, True),
+    ]
