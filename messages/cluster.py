@@ -476,6 +476,9 @@ class ClusterView(Value):
     (Regnal extension).
     """
 
+    has_expired_lease: bool = False
+    """True if the DCS still stores a lease that has expired. Most delete it instead."""
+
     position: StorePosition | None = None
     """The DCS position of this snapshot, or None if the DCS reports none or an older
     release recorded the snapshot.

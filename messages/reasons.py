@@ -203,6 +203,9 @@ SENTENCES = {
     # Reasons for which early takeover is unavailable (docs/safety.md).
     "TAKEOVER_VOTERS": "there is no synchronous standby",
     "TAKEOVER_PEER": "the synchronous standby {member} does not run Regnal",
+    "TAKEOVER_OLD_MEMBER": (
+        "{member} runs Patroni or an earlier release, and this DCS needs the current one on all members"
+    ),
     "TAKEOVER_NOFAILOVER": "the tags of all synchronous standbys forbid a failover to them",
     "TAKEOVER_LOCAL_COMMITS": (
         "synchronous_commit lets commits wait for no standby, and the standbys lack over 1 MB"

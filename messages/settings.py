@@ -114,7 +114,7 @@ PROTOCOL = 6
 a deposed leader, and heartbeats are signed with the cluster key.  From 3 on, standbys check that
 their takeover votes can reach each other.  From 4 on, a primary publishes the LSN at which its
 timeline began.  From 5 on, members keep the term record.  From 6 on, the leader keeps the roster
-of members, and members publish their risks."""
+of members, members publish their risks, and they can take over early on Kubernetes."""
 
 
 class Settings(Value):
@@ -179,6 +179,9 @@ class Settings(Value):
     """The reason why a configured `takeover_after` has no effect. None if it is
     effective or not configured.
     """
+
+    takeover_protocol: int = 0
+    """The `PROTOCOL` that every member must have before a takeover is safe on this DCS."""
 
     failsafe_mode: bool = False
     paused: bool = False

@@ -7,9 +7,9 @@ from regnal.messages.probes import ProbeTarget
 PROBE_TIMEOUT: Seconds = 2.0
 
 VANISHED_LEADER_PROBE_TIMEOUT: Seconds = 0.5
-"""Probe timeout for a former leader whose member key has also vanished.
+"""Probe timeout for a former leader whose lease has expired, so that it was fenced.
 
-Both keys share one lease, so the lease has expired and the leader was fenced. A host
+Either the DCS shows that, or the member key, which shares the lease, has vanished too. A host
 that is down does not reject connections, and waiting for the full timeout would extend
 the outage.
 """
@@ -64,4 +64,6 @@ def _is_stopping_for_switchover(state: Informed, leader: MemberName | None) -> b
 def _has_vanished(state: Informed, member: MemberName | None) -> bool:
     if state.cluster.leader is not None:
         return False
+    if state.cluster.has_expired_lease:
+        return True
     return all(present.name != member for present in state.cluster.members)

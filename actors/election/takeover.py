@@ -11,6 +11,7 @@ from regnal.actors.election.state import Election, Informed
 from regnal.actors.election.switchover import clear_failover_command
 from regnal.actors.election.term_records import term_before_promotion
 from regnal.actors.rule_list import RuleResult, logged_as
+from regnal.actors.shared.early_takeover import outdated_member
 from regnal.messages.base import Instant
 from regnal.messages.frozen import replace
 from regnal.messages.lease import TakeOverLeader
@@ -76,7 +77,7 @@ def take_over_from_a_silent_leader(
         return None
     if state.dcs_memory.lost_at is not None or state.standing == "forked":
         return None  # keys from a backup give no right to the lease (KNOW-06)
-    if state.disputant is not None:
+    if state.disputant is not None or outdated_member(cluster, settings):
         return None
     if state.lease.asking or now < state.failed.retry_at:
         return None
@@ -129,6 +130,8 @@ def take_back_an_unclaimed_lease(
     if state.leader != unclaimed.to or state.store_lost_at is not None:
         return None
     if state.paused or state.shutdown.asked or state.is_barred:
+        return None
+    if outdated_member(cluster, settings):
         return None
     if state.postgres.lacks_promotion_space:
         return None  # The other standbys would be removed from `sync`.

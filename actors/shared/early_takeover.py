@@ -4,9 +4,10 @@ expires.
 
 from typing import NamedTuple
 
-from regnal.messages.base import Bytes, Seconds
+from regnal.messages.base import Bytes, MemberName, Seconds
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.reasons import because
+from regnal.messages.settings import Settings
 
 MAX_ABANDONED_WAL: Bytes = 1 << 20
 """The WAL that a faster failover may abandon, although it can hold commits that waited for no standby."""
@@ -23,6 +24,15 @@ class EarlyTakeoverStatus(NamedTuple):
 
     is_overdue: bool = False
     """True if a takeover is due and has not happened. It may still precede lease expiry."""
+
+
+def outdated_member(
+    view: ClusterView | None, settings: Settings | None
+) -> MemberName | None:
+    """Return a member whose daemon could see or undo half of a takeover, or None."""
+    needed = settings.takeover_protocol if settings else 0
+    members = view.members if view else ()
+    return next((one.name for one in members if one.protocol < needed), None)
 
 
 def early_takeover_status(view: ClusterView) -> EarlyTakeoverStatus:

@@ -28,6 +28,7 @@ a node on the same host.
 from collections.abc import Collection
 
 from regnal.actors.rule_list import Rule, RuleResult
+from regnal.actors.shared.early_takeover import outdated_member
 from regnal.actors.shared.lease_margins import step_down_margin
 from regnal.actors.sync_standby_manager import initial_standbys, missed_heartbeats
 from regnal.actors.sync_standby_manager.heartbeat_targets import (
@@ -354,6 +355,8 @@ def _blocker(manager: SyncManager, now: Instant) -> Reason | None:
     voters, cluster, takeover = manager.voters, manager.cluster, manager.takeover
     if voters is None or cluster is None:
         return None
+    if (outdated := outdated_member(cluster, manager.settings)) is not None:
+        return because("TAKEOVER_OLD_MEMBER", member=outdated)
     if manager.is_refused:
         return because("TAKEOVER_STANDBY_NAMES")
     if not voters.names:

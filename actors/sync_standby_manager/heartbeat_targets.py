@@ -9,7 +9,7 @@ than K - q have acknowledged for that long. A guard that enforces this is called
 
 from collections.abc import Iterable
 
-from regnal.actors.shared.early_takeover import MAX_ABANDONED_WAL
+from regnal.actors.shared.early_takeover import MAX_ABANDONED_WAL, outdated_member
 from regnal.actors.sync_standby_manager.plan import Voters
 from regnal.actors.sync_standby_manager.state import SyncManager
 from regnal.messages.application_name import sender_key
@@ -37,6 +37,8 @@ def effective_takeover_after(manager: SyncManager) -> Seconds | None:
     if settings is None or settings.paused:
         return None
     if not settings.is_synchronous or not settings.guard:
+        return None
+    if outdated_member(manager.cluster, settings) is not None:
         return None
     return settings.takeover_after
 

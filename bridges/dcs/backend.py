@@ -90,7 +90,7 @@ class BackendBehavior(NamedTuple):
     """
 
     keeps_members: bool = False
-    """True if a member key persists after its daemon has exited."""
+    """True if a member key persists after its daemon has exited, and a lease after it has expired."""
 
 
 @frozen
@@ -143,9 +143,13 @@ class DCSBackend:
     behavior: BackendBehavior = field(default_factory=BackendBehavior)
 
     supports_takeover: bool = False
-    """True if `leader` and `sync` can be changed in one transaction, as
-    `takeover_after` requires.
-    """
+    """True if `leader` and `sync` can be changed atomically, as `takeover_after` requires."""
+
+    takeover_protocol: int = 0
+    """The `PROTOCOL` that every member needs for that change to be atomic."""
+
+    secret_option: str | None = None
+    """The option with the secret that signs heartbeats, if the DCS cannot keep a secret."""
 
 
 TEXT = Option(Text())

@@ -295,7 +295,7 @@ class DCS(DCSReader, Protocol):
 
 @runtime_checkable
 class TakeoverDCS(Protocol):
-    """A DCS backend that can change `leader` and `sync` in one transaction.
+    """A DCS backend that can change `leader` and `sync` atomically.
 
     `regnal.configuration.dcs_types` records which backends can.
     """
@@ -316,6 +316,11 @@ class TakeoverDCS(Protocol):
         with `write_sync`, `sync` gets a new revision even if its value is unchanged.
         """
         ...
+
+
+@runtime_checkable
+class KeySharingDCS(Protocol):
+    """A DCS backend that keeps the secret that signs heartbeats."""
 
     def share_cluster_key(self, proposed: str, deadline: Instant) -> str | None:
         """Create `cluster_key` with the value `proposed` unless it exists.

@@ -106,7 +106,7 @@ class LeaderKey(Protocol[S]):
 
 class SyncRecord(NamedTuple):
     document: JsonText
-    revision: int
+    revision: Revision
 
 
 class LeaderKeyWithSync(LeaderKey[S], Protocol[S]):

@@ -9,7 +9,7 @@ fingerprint changes.
 import logging
 import threading
 
-from regnal.bridges.dcs.interface import DCS, DCSUnavailable, TakeoverDCS
+from regnal.bridges.dcs.interface import DCS, DCSUnavailable, KeySharingDCS
 from regnal.bridges.dcs.keys import CLUSTER_KEY, fingerprint
 from regnal.bridges.heartbeat.keyring import KEY_BYTES, Keyring
 from regnal.bridges.interface import Clock
@@ -87,7 +87,7 @@ class KeySharing:
 
     def _run(self) -> None:
         dcs = self._dcs
-        while isinstance(dcs, TakeoverDCS) and not self._stopping:
+        while isinstance(dcs, KeySharingDCS) and not self._stopping:
             self._changed.clear()
             if not self._is_due():
                 self._changed.wait()
@@ -100,7 +100,7 @@ class KeySharing:
                 self._report(type(error).__name__)
             self._changed.wait(RETRY_AFTER)
 
-    def _share(self, dcs: TakeoverDCS) -> None:
+    def _share(self, dcs: KeySharingDCS) -> None:
         """Propose the local key, and adopt the key that the DCS returns. Raises
         DCSUnavailable.
         """

@@ -377,7 +377,7 @@ CLUSTER: dict[str, Node] = {
             "which synchronous standbys replace the leader without waiting for "
             "its lease to expire. If unset, they always wait. At most half of "
             "the lease. Requires `synchronous_mode` and a DCS other than `etcd` "
-            "(API v2) or `kubernetes`."
+            "(API v2)."
         ),
         risk=(
             "Losing the leader's host stops writes for about 3 s if this is 2 s "

@@ -8,6 +8,7 @@ from regnal.bridges.schema.addresses import parse_address
 from regnal.bridges.schema.types import Option, Section
 from regnal.configuration.connect_addresses import api_url, postgres_address
 from regnal.configuration.dcs_types import DCS_TYPES, selected_dcs
+from regnal.configuration.heartbeat_key import configured_key, secret_option
 from regnal.configuration.schema import DYNAMIC_SCHEMA, LOCAL_SCHEMA
 from regnal.configuration.timers import ClusterTimings, adjust_timings, lease_duration
 from regnal.configuration.tree import Document
@@ -126,7 +127,7 @@ def _derived_fields(document: Document) -> dict[str, Any]:
         for section in ("parameters", "parameters_primary")
         for name, value in postgresql.get(section, {}).items()
     }
-    database = postgresql["database"]
+    database, dcs = postgresql["database"], selected_dcs(document)
     return {
         "name": document["name"],
         "scope": document["scope"],
@@ -168,6 +169,7 @@ def _derived_fields(document: Document) -> dict[str, Any]:
             **dict.fromkeys(postgresql.get("callbacks", {}), True),
         ),
         "may_bootstrap": "bootstrap" in document,
+        "takeover_protocol": DCS_TYPES[dcs].takeover_protocol if dcs else 0,
     }
 
 
@@ -266,6 +268,8 @@ def _takeover_blocker(document: Document, lease: float) -> str | None:
             name for name, kind in DCS_TYPES.items() if kind.supports_takeover
         )
         return f"the DCS cannot replace a leader in one step; {capable} can"
+    if (path := secret_option(document)) and configured_key(document) is None:
+        return f"it needs {'.'.join(path)} or a replication password to sign the heartbeats"
     if document["fencing"]["guard"] != "on":
         return "it needs fencing.guard: on"
     if document["takeover_after"] > lease / 2:

@@ -14,7 +14,15 @@ mappings.
 """
 
 SECRETS = frozenset(
-    {"password", "keyfile_password", "key_password", "sslpassword", "token", "secret"}
+    {
+        "heartbeat_secret",
+        "password",
+        "keyfile_password",
+        "key_password",
+        "sslpassword",
+        "token",
+        "secret",
+    }
 )
 """Options whose value can also be given in a file, as in `password_file`."""
 

@@ -49,6 +49,7 @@ from regnal.bridges.postgres.executor.bridge import PostgresBridge
 from regnal.bridges.postgres.process.pid_file import find_postmaster
 from regnal.bridges.watchdog.bridge import WatchdogBridge
 from regnal.bridges.watchdog.last_reset import last_reset
+from regnal.configuration.heartbeat_key import configured_key, replication_key
 from regnal.configuration.log_setup import LogSystem, log_options
 from regnal.configuration.source import ConfigurationSource, EffectiveConfiguration
 from regnal.journal.appender import JournalIdentity
@@ -91,7 +92,6 @@ from regnal.runtime.options import (
     backup_monitoring_options,
     daemon_postgres_options,
     journal_options,
-    legacy_heartbeat_key,
     observer_journal_directories,
     postgres_options,
     rest_options,
@@ -171,7 +171,10 @@ class Daemon:
             self._bus.emitter("postgres"),
             boot_clock,
         )
-        keyring = Keyring(legacy_heartbeat_key(effective), boot_clock)
+        self._keyring = keyring = Keyring(
+            replication_key(effective.document), boot_clock
+        )
+        self._adopt_configured_key(effective)
         self._data_dir = postgres_options(effective).data_dir
         self._guard = GuardBridge(
             self._data_dir,
@@ -348,6 +351,10 @@ class Daemon:
         self._bus.stop()
         self._journal.close()
 
+    def _adopt_configured_key(self, effective: EffectiveConfiguration) -> None:
+        if (key := configured_key(effective.document)) is not None:
+            self._keyring.adopt(key)
+
     def _reconfigure(self, effective: EffectiveConfiguration) -> None:
         self._current_configuration.document = effective.document
         self._logs.configure(log_options(effective.document))
@@ -356,6 +363,7 @@ class Daemon:
         self._checks.reconfigure(certificate_uses(effective))
         is_needed = effective.settings.takeover_after is not None
         self._key_sharing.reconfigure(is_needed=is_needed)
+        self._adopt_configured_key(effective)
         self._client = client = ctl_options(effective)
         self._http.reconfigure(rest_options(effective), client)
         self._explainer.reconfigure(effective.settings.api_url, client)

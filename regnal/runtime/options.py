@@ -3,7 +3,6 @@
 Secrets reach the bridges only through these options, and never through messages.
 """
 
-import hashlib
 import pwd
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, replace
@@ -204,19 +203,6 @@ def rest_options(effective: HasConfiguration) -> RestOptions:
         handshake_timeout=section["handshake_timeout"],
         request_timeout=section["request_timeout"],
     )
-
-
-def legacy_heartbeat_key(effective: HasConfiguration) -> bytes | None:
-    """Return the key with which releases before protocol 2 sign their datagrams.
-
-    Return None without a replication password, because anyone could compute that key.
-    """
-    accounts = effective.document["postgresql"]["authentication"]
-    password = accounts.get("replication", {}).get("password")
-    if not password:
-        return None
-    secret = f"{effective.document['scope']}\n{password}"
-    return hashlib.blake2b(secret.encode(), digest_size=32).digest()
 
 
 def backup_monitoring_options(effective: HasConfiguration) -> MonitoredBackups | None:

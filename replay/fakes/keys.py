@@ -105,6 +105,7 @@ class ClusterKeys(NamedTuple):
     history: tuple[HistoryLine, ...] | None = None
     status: LeaderStatus | None = None
     failsafe: tuple[FailsafeMember, ...] | None = None
+    has_expired_lease: bool = False
 
     @property
     def holder(self) -> MemberName | None:
@@ -151,6 +152,7 @@ class ClusterKeys(NamedTuple):
             history=self.history,
             status=self.status,
             failsafe=self.failsafe,
+            has_expired_lease=self.has_expired_lease,
             position=position,
         )
 

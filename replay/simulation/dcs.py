@@ -242,17 +242,23 @@ class SimulatedDCS:
         now, (members, lock) = self._scheduler.now, (self.keys.members, self.keys.lock)
         if not self.behavior.keeps_members:
             members = tuple(key for key in members if key.ends_at > now)
+        keys = self.keys._replace(members=members)
         if lock is not None and lock.ends_at <= now:
-            lock = None
-        if (len(members), lock) != (len(self.keys.members), self.keys.lock):
-            self.change(self.keys._replace(members=members, lock=lock))
+            keys = keys._replace(
+                lock=None, has_expired_lease=self.behavior.keeps_members
+            )
+        if keys != self.keys:
+            self.change(keys)
 
     def change(self, keys: ClusterKeys) -> None:
         """Install new keys, and notify each watcher after its own random delay."""
         now = self._scheduler.now
         if self.keys.lock is not None and keys.lock is None:
             self.left_at = now
-        self.keys = keys._replace(revision=keys.revision + 1)
+        self.keys = keys._replace(
+            revision=keys.revision + 1,
+            has_expired_lease=keys.has_expired_lease and keys.lock is None,
+        )
         view = self.view()
         for member, watcher in list(self._watchers.items()):
             due = now + self._scheduler.delay(*WATCH_DELAY)

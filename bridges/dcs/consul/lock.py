@@ -154,7 +154,7 @@ class ConsulLeaderKey:
         deadline: Instant,
     ) -> Instant | None:
         held = seen.held or self._sessions.renew(ttl, deadline)
-        index = sync.revision
+        index = int(sync.revision)
         steps = (
             # The flags force a new index; see `ConsulClient.put`.
             _step(

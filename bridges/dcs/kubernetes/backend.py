@@ -5,7 +5,13 @@ from collections.abc import Mapping
 from dataclasses import replace
 from typing import Any
 
-from regnal.bridges.dcs.backend import TEXT, BackendBehavior, BackendModule, DCSBackend
+from regnal.bridges.dcs.backend import (
+    PASSWORD,
+    TEXT,
+    BackendBehavior,
+    BackendModule,
+    DCSBackend,
+)
 from regnal.bridges.schema.addresses import HostPort
 from regnal.bridges.schema.types import (
     Anything,
@@ -95,6 +101,13 @@ _OPTIONS = Section(
                 "`kubernetes` service."
             ),
         ),
+        "heartbeat_secret": replace(
+            PASSWORD,
+            description=(
+                "The secret that signs the heartbeats of an early takeover. It must be the same "
+                "on all members. Defaults to the replication password."
+            ),
+        ),
         "retriable_http_codes": Items(
             Option(Integer()),
             default=(),
@@ -122,4 +135,7 @@ KUBERNETES = DCSBackend(
     servers=_servers,
     files=("cacert",),
     namespace="default",
+    supports_takeover=True,
+    takeover_protocol=6,
+    secret_option="heartbeat_secret",  # noqa: S106 - the name of an option
 )

@@ -39,7 +39,7 @@ class LeaseObserver:
         """Record the annotations and return the lease holder, or None if the lease is
         free or has expired.
         """
-        lease = _lease_of(annotations)
+        lease = lease_of(annotations)
         with self._lock:
             now = self._clock()
             if lease != self._seen:
@@ -55,7 +55,7 @@ class LeaseObserver:
         """
         with self._lock:
             holder = parse_holder(annotations)
-            if holder is None or _lease_of(annotations) != self._seen:
+            if holder is None or lease_of(annotations) != self._seen:
                 return False
             return self._clock() >= self._changed_at + holder.ttl
 
@@ -68,7 +68,7 @@ class LeaseObserver:
             return None if holder is None else self._changed_at + holder.ttl
 
 
-def _lease_of(annotations: Mapping[str, str]) -> Mapping[str, str]:
+def lease_of(annotations: Mapping[str, str]) -> Mapping[str, str]:
     return {
         name: annotations[name] for name in LEASE_ANNOTATIONS if name in annotations
     }

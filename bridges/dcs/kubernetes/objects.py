@@ -29,6 +29,11 @@ GROUP_LABEL = "citus-group"
 STATUS_FIELDS = ("optime", "slots", "retain_slots")
 REQUEST_FIELDS = ("leader", "member", "scheduled_at")
 SYNC_FIELDS = ("leader", "sync_standby", "quorum", "term")
+TAKEOVER_FIELDS = ("takeover_after", "first_standbys")
+PERMISSION = "takeover"
+"""Annotation of the sync object: the `TAKEOVER_FIELDS`, and a digest of the other fields. Patroni
+and release 0.3.0 keep it when they write the key, and the digest then makes it void."""
+
 REPLACED_REVISION = "replaces"
 """Annotation of the sync object: the revision that the last write replaced. It is part
 of the key's revision, which therefore changes even if a write keeps the value."""
@@ -73,7 +78,7 @@ class ObjectNames:
 
     def missing_labels(self, found: Mapping[str, Any]) -> str:
         """Return the part of the selector that an object does not match."""
-        labels = (found.get("metadata") or {}).get("labels") or {}
+        labels = labels_of(found)
         return ",".join(
             f"{name}={value}"
             for name, value in self.labels.items()
@@ -90,9 +95,13 @@ def annotations_of(found: Mapping[str, Any]) -> dict[str, str]:
     return {name: value for name, value in written.items() if isinstance(value, str)}
 
 
+def labels_of(found: Mapping[str, Any]) -> Mapping[str, str]:
+    return (found.get("metadata") or {}).get("labels") or {}
+
+
 def group_of(found: Mapping[str, Any]) -> int | None:
     """Return the Citus group in an object's label, or None if there is no valid one."""
-    labels = (found.get("metadata") or {}).get("labels") or {}
+    labels = labels_of(found)
     return keys.parse_group(str(labels.get(GROUP_LABEL)))
 
 
@@ -143,6 +152,8 @@ def stored_keys(
             }
             if "term" in fields:
                 fields["term"] = parse_object(annotations["term"])
+            if part == "sync":
+                fields |= _takeover_fields(annotations)
             if fields or (part == "sync" and "quorum" in annotations):
                 found[part] = compact_json(fields)
     replaced = annotations.get(REPLACED_REVISION, "") if part == "sync" else ""
@@ -157,6 +168,12 @@ def revision_of(value: str) -> str:
     its version.
     """
     return hashlib.sha256(value.encode("utf-8", "replace")).hexdigest()[:16]
+
+
+def digest_of(annotations: Annotations) -> str:
+    """Return a digest of the annotations that are set."""
+    present = {name: text for name, text in annotations.items() if text is not None}
+    return revision_of(compact_json(sorted(present.items())))
 
 
 def status_annotations(document: JsonText) -> Annotations:
@@ -189,7 +206,19 @@ def field_annotations(part: ObjectRole, document: JsonText) -> Annotations:
 def sync_annotations(document: JsonText, replaces: Revision | None) -> Annotations:
     """Return the annotations that store `document` in place of revision `replaces`."""
     replaced = None if replaces is None else str(replaces)
-    return {**field_annotations("sync", document), REPLACED_REVISION: replaced}
+    fields = {**field_annotations("sync", document), REPLACED_REVISION: replaced}
+    parsed = parse_object(document)
+    permission = {name: parsed[name] for name in TAKEOVER_FIELDS if name in parsed}
+    bound = compact_json(permission | {"for": digest_of(fields)})
+    return {**fields, PERMISSION: bound if permission else None}
+
+
+def _takeover_fields(annotations: Mapping[str, str]) -> dict[str, object]:
+    permission = parse_object(annotations.get(PERMISSION, "{}"))
+    others = {name: annotations.get(name) for name in (*SYNC_FIELDS, REPLACED_REVISION)}
+    if permission.get("for") != digest_of(others):
+        return {}
+    return {name: permission[name] for name in TAKEOVER_FIELDS if name in permission}
 
 
 def role_labels(

@@ -12,10 +12,12 @@ from regnal.bridges.dcs.kubernetes.objects import (
     annotations_of,
     member_keys,
     name_of,
+    parse_holder,
     stored_keys,
 )
 from regnal.bridges.dcs.kubernetes.resource_versions import KnownObjects
 from regnal.bridges.dcs.kubernetes.settings import kubernetes_settings
+from regnal.bridges.dcs.kubernetes.takeover import decided_lease
 from regnal.bridges.dcs.kubernetes.watch import KubernetesWatch
 from regnal.bridges.dcs.open_params import OpenParams
 from regnal.bridges.dcs.read_timeout import ReadTimeout
@@ -92,7 +94,13 @@ class KubernetesReader:
             found.kinds["pods"].objects.values(),
             self.lease_observer,
         )
-        return keys.cluster_view(stored, found.position)
+        view = keys.cluster_view(stored, found.position)
+        leader = found.kinds[self._names.kind].objects.get(
+            self._names.name_for("leader"), {}
+        )
+        if view.leader is None and parse_holder(annotations_of(leader)) is not None:
+            return view.model_copy(update={"has_expired_lease": True})
+        return view
 
 
 def to_stored_keys(
@@ -102,15 +110,16 @@ def to_stored_keys(
     lease_observer: LeaseObserver,
 ) -> dict[str, StoredKey]:
     """Return the keys that the objects and the pods of one cluster hold, by relative path."""
+    parts = {
+        part: annotations_of(each)
+        for each in objects
+        if (part := names.part_of(name_of(each))) is not None
+    }
     stored: dict[str, StoredKey] = {}
-    for each in objects:
-        part = names.part_of(name_of(each))
-        if part is None:
-            continue
-        annotations = annotations_of(each)
+    for part, annotations in parts.items():
         stored |= stored_keys(part, annotations)
-        if part == "leader":
-            holder = lease_observer.observe(annotations)
-            if holder is not None:
-                stored[keys.LEADER] = leader_key(holder)
+    if (leader := parts.get("leader")) is not None:
+        successor = decided_lease(leader, parts.get("sync", {}))
+        if (holder := lease_observer.observe(leader | successor)) is not None:
+            stored[keys.LEADER] = leader_key(holder)
     return stored | member_keys(pods)

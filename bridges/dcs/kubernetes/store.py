@@ -6,11 +6,13 @@ renewed. The leader updates the leader object in every `loop_wait` cycle.
 """
 
 import logging
+import random
 import threading
+import time
 from collections.abc import Callable, Mapping
 
 from regnal.bridges.dcs import keys
-from regnal.bridges.dcs.base import DCSWithLock
+from regnal.bridges.dcs.base import DCSWithTakeover
 from regnal.bridges.dcs.interface import (
     DCS,
     DCSDenied,
@@ -22,6 +24,12 @@ from regnal.bridges.dcs.interface import (
 )
 from regnal.bridges.dcs.kubernetes.client import NOT_FOUND, KubernetesClient, Object
 from regnal.bridges.dcs.kubernetes.groups import GroupReader
+from regnal.bridges.dcs.kubernetes.leader_label import (
+    Labels,
+    has_leader_label,
+    remove_leader_labels,
+    without_role,
+)
 from regnal.bridges.dcs.kubernetes.lock import KubernetesLeaderKey
 from regnal.bridges.dcs.kubernetes.object_store import ObjectStore
 from regnal.bridges.dcs.kubernetes.objects import (
@@ -30,6 +38,8 @@ from regnal.bridges.dcs.kubernetes.objects import (
     ObjectRole,
     annotations_of,
     field_annotations,
+    labels_of,
+    parse_holder,
     revision_of,
     role_labels,
     status_annotations,
@@ -41,7 +51,7 @@ from regnal.bridges.dcs.kubernetes.settings import (
     KubernetesSettings,
     kubernetes_settings,
 )
-from regnal.bridges.dcs.leader_lock import LeaderLock
+from regnal.bridges.dcs.leader_lock import LeaderLockWithTakeover
 from regnal.bridges.dcs.member_warning import MemberWarningLog
 from regnal.bridges.dcs.open_params import OpenParams
 from regnal.messages.base import Instant, JsonText, MemberName, Seconds
@@ -60,6 +70,9 @@ ATTEMPTS = 20
 one object.
 """
 
+BACK_OFF: Seconds = 0.02
+"""Increase of the longest wait with each conflict on the lease."""
+
 
 def open_dcs(request: OpenParams) -> DCS:
     is_member = request.member is not None
@@ -68,7 +81,7 @@ def open_dcs(request: OpenParams) -> DCS:
     )
 
 
-class KubernetesDCS(DCSWithLock):
+class KubernetesDCS(DCSWithTakeover):
     def __init__(self, settings: KubernetesSettings, request: OpenParams) -> None:
         key_space = request.key_space
         self._settings = settings
@@ -80,7 +93,7 @@ class KubernetesDCS(DCSWithLock):
         self._groups = GroupReader(client, settings, key_space.scope, request.clock)
         self._objects = ObjectStore(client, names, request.member, lambda: reader.pods)
         key = KubernetesLeaderKey(self._objects, reader, request.clock)
-        self._lock = LeaderLock("kubernetes", key)
+        self._lock = LeaderLockWithTakeover("kubernetes", key, _back_off)
         self._clock = request.clock
         self._warning_log = MemberWarningLog(logger)
         self._not_renewing = threading.Event()
@@ -103,9 +116,11 @@ class KubernetesDCS(DCSWithLock):
         is_cached = pod is not None
         if pod is None:
             pod = self._read_pod(member, deadline)
-        labels = role_labels(self._settings, document)
-        known = (pod.get("metadata") or {}).get("labels") or {}
+        labels: Labels = role_labels(self._settings, document)
+        known = labels_of(pod)
         is_known = all(known.get(name) == text for name, text in labels.items())
+        if not is_known and has_leader_label(self._settings, labels):
+            labels = self._claim_leader_label(member, labels, deadline)
         if not is_known or annotations_of(pod).get("status") != document:
             change = {
                 "metadata": {"labels": labels, "annotations": {"status": document}}
@@ -253,6 +268,25 @@ class KubernetesDCS(DCSWithLock):
         is_lease_current = expires_at is not None and self._clock() < expires_at
         return is_lease_current and self._client.got_response
 
+    def _claim_leader_label(
+        self, member: MemberName, labels: Labels, deadline: Instant
+    ) -> Labels:
+        """Return the labels for a pod that reports itself as the primary.
+
+        A service must select only the holder of the lease. The holder therefore removes the
+        label from a lost pod, and a deposed primary does not set it again.
+        """
+        holder = parse_holder(
+            annotations_of(self._objects.get("leader", deadline).body)
+        )
+        if holder is not None and holder.name != member:
+            return {**labels, **without_role(self._settings)}
+        if holder is not None:
+            pods = self._reader.pods or self._reader.read_pods(deadline)
+            others = [pod for name, pod in pods.items() if name != member]
+            remove_leader_labels(self._client, others, deadline)
+        return labels
+
     def _read_pod(self, member: MemberName, deadline: Instant) -> Object:
         found = self._client.get("pods", member, deadline)
         if found.status == NOT_FOUND:
@@ -309,6 +343,14 @@ class KubernetesDCS(DCSWithLock):
         raise DCSUnavailable(
             f"kubernetes: the object that holds {key} changed during every attempt"
         )
+
+
+def _back_off(attempt: int) -> None:
+    """Wait for a random time, because two candidates can cancel each other's takeovers.
+
+    The first conflict is usually with an outdated copy of the object, and needs no wait.
+    """
+    time.sleep(random.uniform(0, BACK_OFF * attempt))  # noqa: S311 - not a secret
 
 
 def _is_applied(body: Object, change: Annotations) -> bool:

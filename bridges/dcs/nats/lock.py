@@ -101,7 +101,7 @@ class NatsLeaderKey:
         self._session = str(uuid.uuid4())
         written = self._bucket.write_atomically(
             Write(self._key, member, seen.revision, ttl, self._session),
-            Write(self._sync_key, sync_document, sync.revision),
+            Write(self._sync_key, sync_document, int(sync.revision)),
             deadline,
         )
         return self._acquired_at(written)

@@ -633,6 +633,11 @@ def test_the_former_leader_is_not_waited_for_in_full(
     found = {target.name: target.within for target in probe.targets}
     assert found == {"pg2": within, "pg3": None}
 
+    expired = given.cluster.model_copy(update={"has_expired_lease": True})
+    emitted = decide(replace(given, cluster=expired)).emitted
+    (probe,) = (m for m in emitted if isinstance(m, ProbePeers))
+    assert [target.within for target in probe.targets] == [0.5, None]
+
 
 @pytest.mark.parametrize(
     ("last_leader", "before", "expected_url"),

@@ -343,3 +343,17 @@ def test_first_standbys_that_come_too_late_are_not_named() -> None:
     step = decide(observed, FirstStandbysChosen(first=FIRST), at=NOW + 1)
     (claim,) = (one for one in step.emitted if isinstance(one, WriteSync))
     assert claim.first_standbys is None
+
+
+@pytest.mark.parametrize(
+    ("rule", "state"),
+    [
+        (rules.take_over_from_a_silent_leader, SUCCESSOR),
+        (rules.take_back_an_unclaimed_lease, TRANSFERRED),
+    ],
+    ids=["takeover", "take back"],
+)
+def test_no_takeover_is_attempted_while_a_member_could_tear_it(rule, state):
+    """TAKE-26: the permission may have been given before that member started."""
+    assert rule(state, NOW) is not None
+    assert rule(with_settings(state, takeover_protocol=6), NOW) is None

@@ -20,6 +20,7 @@ from regnal.messages.fencing import GuardStarted
 from regnal.messages.lease import LeaderHandedOver
 from regnal.messages.operations import Phase
 from regnal.messages.postgres import SetSynchronousStandbys, SynchronousStandbysRefused
+from regnal.messages.reasons import because
 from regnal.messages.settings import PROTOCOL
 from regnal.messages.takeover import (
     BeatsBegun,
@@ -267,6 +268,27 @@ def test_standby_that_is_not_ready_is_named_with_its_reason(
     harness = settled(settings, **fields).receive(STREAMS, at=110)
     (judged,) = harness.of(TakeoversJudged)
     assert text in str(judged.reason)
+
+
+@pytest.mark.parametrize("protocol", [0, 5, 6])
+def test_any_outdated_member_prevents_a_takeover_if_the_dcs_needs_that(protocol):
+    """TAKE-26: also one that is no synchronous standby."""
+    settings = configured(
+        synchronous_mode="quorum", takeover_after=2.0, takeover_protocol=6
+    )
+    everyone = (*members(protocol=6), member("pg4", hlc="1", protocol=protocol))
+    harness = leading(
+        "pg2",
+        "pg3",
+        sync=key("pg2", "pg3", quorum=1),
+        value=VALUE,
+        settings=settings,
+        members=everyone,
+    )
+    assert bool(harness.of(SendBeats)) == (protocol == 6)
+    reasons = [m.reason for m in harness.all_emitted if isinstance(m, TakeoversJudged)]
+    outdated = because("TAKEOVER_OLD_MEMBER", member="pg4")
+    assert reasons == ([] if protocol == 6 else [outdated])
 
 
 def test_overridden_standby_names_are_reported_as_the_obstacle() -> None:

@@ -18,6 +18,7 @@ from regnal.bridges.dcs.interface import (
     DCS,
     DCSUnavailable,
     FailoverDraft,
+    KeySharingDCS,
     LeaseResult,
     SyncDraft,
     TakeoverDCS,
@@ -828,8 +829,8 @@ def test_first_proposed_cluster_key_wins_and_is_not_in_the_view(
     member_dcs: OpenDCS,
 ) -> None:
     local, remote = member_dcs("ours"), member_dcs("theirs")
-    if not isinstance(local, TakeoverDCS) or not isinstance(remote, TakeoverDCS):
-        pytest.skip("this DCS does not support early takeover")
+    if not isinstance(local, KeySharingDCS) or not isinstance(remote, KeySharingDCS):
+        pytest.skip("this DCS does not keep the cluster key")
     first, second = "a1" * 32, "b2" * 32
     assert local.read(deadline_in(), consistent=True).cluster_key_fingerprint is None
     assert remote.share_cluster_key(first, deadline_in()) == first

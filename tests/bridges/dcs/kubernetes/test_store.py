@@ -15,17 +15,23 @@ import yaml
 from regnal.bridges.dcs.clock import boottime
 from regnal.bridges.dcs.http.resolver import HostResolver, connect_to_host
 from regnal.bridges.dcs.interface import (
-    DCS,
     DCSDenied,
     DCSMisconfigured,
     DCSUnavailable,
 )
 from regnal.bridges.dcs.kubernetes import credentials
 from regnal.bridges.dcs.kubernetes import watch as kubernetes_watch
-from regnal.bridges.interface import Clock
 from regnal.messages.cluster import LeaderStatus, SlotPosition
-from regnal.runtime.open_dcs import open_dcs, open_reader
+from regnal.runtime.open_dcs import open_reader
 from tests.bridges.dcs.background_watch import BackgroundWatch
+from tests.bridges.dcs.kubernetes.members import (
+    LABELS,
+    RUNNING,
+    TTL,
+    deadline_in,
+    metadata_of,
+    open_dcs_for,
+)
 from tests.bridges.dcs.offset_clock import OffsetClock
 from tests.servers.certificates import make_certificates
 from tests.servers.fake_kubernetes import KubernetesApi
@@ -34,43 +40,6 @@ from tests.waiting import FOREVER, TIMEOUT, wait_for
 
 ROOT = Path(__file__).parents[4]
 pytestmark = pytest.mark.server
-
-TTL = 30.0
-LABELS = {"application": "regnal"}
-RUNNING = '{"role":"%s","state":"running"}'
-
-
-def deadline_in(seconds: float = TIMEOUT) -> float:
-    return boottime() + seconds
-
-
-@pytest.fixture
-def api(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[KubernetesApi]:
-    monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
-    monkeypatch.setenv("KUBECONFIG", str(tmp_path / "kubeconfig"))
-    with KubernetesApi() as running:
-        (tmp_path / "kubeconfig").write_text(running.kubeconfig)
-        running.add_pod("pg-0", {**LABELS, "cluster-name": "demo"})
-        yield running
-
-
-def open_dcs_for(
-    member: str | None = "pg-0", clock: Clock = boottime, **options: Any
-) -> DCS:
-    return open_dcs(
-        "kubernetes",
-        {"labels": LABELS, **options},
-        namespace="default",
-        scope="demo",
-        member=member,
-        ttl=TTL,
-        clock=clock,
-    )
-
-
-def metadata_of(api: KubernetesApi, kind: str, name: str) -> dict[str, Any]:
-    found: dict[str, Any] = api.objects[kind, name]["metadata"]
-    return found
 
 
 def test_an_observer_sees_the_lock_and_writes_nothing(api: KubernetesApi) -> None:
