@@ -21,6 +21,9 @@ PAGES_BY_TEST = {
         "test_long_queries_and_stalled_bulk_loads_continue": "applications",
         "test_sessions_survive_a_restart_of_the_leaders_daemon": "applications",
     },
+    "faults/test_kubernetes.py": {
+        "test_the_service_follows_a_takeover_from_a_lost_node[labels]": "stores",
+    },
     "faults/test_verdict.py": {
         "test_a_lost_member_is_absent_until_it_is_retired": "verdict",
     },

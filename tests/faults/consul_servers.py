@@ -4,7 +4,7 @@ import json
 
 import urllib3
 
-from regnal.demo.cluster import Document
+from regnal.demo.cluster import DemoMember, Document
 from tests.faults.certificates import Certificates
 from tests.faults.dcs_servers import CLIENT_PORT, ELECTION_PORT, PEER_PORT, DCSOnHosts
 from tests.faults.network import NetworkHost
@@ -18,8 +18,8 @@ class ConsulOnHosts(DCSOnHosts):
 
     section_name = "consul"
 
-    def section(self, address: str) -> Document:
-        return {"host": f"{address}:{CLIENT_PORT}"}
+    def section(self, member: DemoMember) -> Document:
+        return {"host": f"{member.host}:{CLIENT_PORT}"}
 
     def _command(self, host: NetworkHost) -> list[str]:
         configuration = {

@@ -5,6 +5,7 @@ import random
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from typing import get_args
 
 from regnal.demo.cluster import SYNCHRONOUS_ROLES, DemoMember
 from tests.faults.disks import MemberDisks
@@ -75,7 +76,7 @@ class InjectedFault:
     expected: frozenset[str]
     """Causes that `explain` may report. Empty if no outage is expected."""
 
-    dcs_backends: tuple[DCSName, ...] = ("etcd3", "zookeeper", "raft")
+    dcs_backends: tuple[DCSName, ...] = get_args(DCSName)
     """The DCS backends on which the fault can be injected."""
 
     may_rebuild: bool = False

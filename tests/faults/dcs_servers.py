@@ -11,7 +11,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Mapping
 from pathlib import Path
 
-from regnal.demo.cluster import Document
+from regnal.demo.cluster import DemoMember, Document
 from tests.faults.network import NetworkHost
 from tests.servers.etcd import BINARY as ETCD
 from tests.servers.zookeeper import java_command
@@ -54,8 +54,8 @@ class DCSOnHosts(ABC):
     def urls(self) -> list[str]:
         return [f"{host.address}:{CLIENT_PORT}" for host in self.hosts]
 
-    def section(self, address: str) -> Document:
-        """Return the DCS section of the member whose host has this address."""
+    def section(self, member: DemoMember) -> Document:
+        """Return the DCS section of a member."""
         return {"hosts": self.urls}
 
     def start(self) -> None:
@@ -143,9 +143,9 @@ class EtcdOnHosts(DCSOnHosts):
         self._prefix = prefix
         self._delay = folder / "etcd.delay"
 
-    def section(self, address: str) -> Document:
+    def section(self, member: DemoMember) -> Document:
         account = {"username": ACCOUNT, "password": ACCOUNT} if self._prefix else {}
-        return super().section(address) | account
+        return super().section(member) | account
 
     def start(self) -> None:
         super().start()

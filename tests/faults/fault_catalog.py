@@ -249,6 +249,15 @@ def slow_dcs(context: FaultContext) -> None:
     context.lab.etcd.delay(0.9)
 
 
+def slow_api_server(context: FaultContext) -> None:
+    """Delay each direction between the API server and its etcd."""
+    context.lab.etcd.delay(0.5)
+
+
+def kill_api_server(context: FaultContext) -> None:
+    context.lab.servers.api.kill()
+
+
 def jump_clock(context: FaultContext) -> None:
     """Move the leader's clock one hour forward or back."""
     seconds = context.rng.choice((3600, -3600))
@@ -306,7 +315,8 @@ ANY_CAUSE = frozenset[str]()
 DOWN = frozenset({"dcs_down"})
 
 ETCD = ("etcd3",)
-EXTERNAL_DCS = ("etcd3", "zookeeper")
+KUBERNETES = ("kubernetes", "kubernetes-endpoints")
+EXTERNAL_DCS = ("etcd3", "zookeeper", *KUBERNETES)
 
 FAULTS: tuple[InjectedFault, ...] = (
     InjectedFault(
@@ -365,6 +375,10 @@ FAULTS: tuple[InjectedFault, ...] = (
     InjectedFault("one DCS node killed", kill_dcs(1), 12, ANY_CAUSE, EXTERNAL_DCS),
     InjectedFault("two DCS nodes killed", kill_dcs(2), 20, DOWN, EXTERNAL_DCS),
     InjectedFault("DCS slowed by 0.9 s", slow_dcs, 25, ANY_CAUSE, ETCD),
+    InjectedFault(
+        "API server slowed by 1 s", slow_api_server, 25, ANY_CAUSE, KUBERNETES
+    ),
+    InjectedFault("API server restarted", kill_api_server, 0, ANY_CAUSE, KUBERNETES),
     InjectedFault("leader's clock jumps", jump_clock, 12, ANY_CAUSE),
     InjectedFault("all clocks jump", jump_all_clocks, 12, ANY_CAUSE),
     InjectedFault("disk stuck", freeze_disk, 30, ANY_CAUSE),

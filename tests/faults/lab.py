@@ -42,6 +42,7 @@ from tests.faults.dcs_servers import (
     EtcdOnHosts,
     ZooKeeperOnHosts,
 )
+from tests.faults.kubernetes_servers import KubernetesOnHosts
 from tests.faults.network import Network, NetworkHost
 from tests.servers.members import EmbeddedRaft, ScenarioCluster
 from tests.servers.scratch import SCRATCH
@@ -52,7 +53,7 @@ SHORT_TIMINGS = Timings("short", TTL, LOOP_WAIT, RETRY_TIMEOUT)
 KEEP_VARIABLE = "REGNAL_KEEP_LABS"
 """Set this environment variable to keep logs and journals for debugging."""
 
-DCSName = Literal["etcd3", "zookeeper", "raft"]
+DCSName = Literal["etcd3", "zookeeper", "raft", "kubernetes", "kubernetes-endpoints"]
 CreateServers = Callable[[Path, list[NetworkHost]], DCSOnHosts]
 """A function of the servers' directory and hosts."""
 
@@ -232,7 +233,7 @@ def running_lab(
         def amend_all(member: DemoMember, document: Document) -> None:
             if servers is not None:
                 del document["raft"]
-                document[servers.section_name] = servers.section(member.host)
+                document[servers.section_name] = servers.section(member)
             if sites:
                 document["site"] = sites[member.name]
             if certificates is not None:
@@ -300,6 +301,11 @@ def _dcs_servers(
         return dcs(folder, hosts)
     if dcs == "zookeeper":
         return ZooKeeperOnHosts(folder, hosts)
+    if dcs.startswith("kubernetes"):
+        use_endpoints = dcs == "kubernetes-endpoints"
+        return KubernetesOnHosts(
+            folder, hosts, use_endpoints=use_endpoints, may_be_slow=may_be_slow
+        )
     return EtcdOnHosts(
         folder,
         hosts,

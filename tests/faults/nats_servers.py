@@ -4,7 +4,7 @@ import json
 
 import urllib3
 
-from regnal.demo.cluster import Document
+from regnal.demo.cluster import DemoMember, Document
 from tests.faults.dcs_servers import CLIENT_PORT, PEER_PORT, DCSOnHosts
 from tests.faults.network import NetworkHost
 from tests.servers.nats import BINARY
@@ -17,7 +17,7 @@ class NatsOnHosts(DCSOnHosts):
 
     section_name = "nats_kv"
 
-    def section(self, address: str) -> Document:
+    def section(self, member: DemoMember) -> Document:
         return {"servers": [f"nats://{url}" for url in self.urls]}
 
     def _command(self, host: NetworkHost) -> list[str]:

@@ -2,6 +2,7 @@
 
 import datetime
 import ipaddress
+from collections.abc import Sequence
 from pathlib import Path
 from typing import NamedTuple
 
@@ -24,7 +25,11 @@ namespace (`tests.servers.network`).
 
 
 def make_certificates(
-    folder: Path, with_common_name: bool = True, *, is_expired: bool = False
+    folder: Path,
+    with_common_name: bool = True,
+    *,
+    is_expired: bool = False,
+    addresses: Sequence[str] = ADDRESSES,
 ) -> Certificates:
     """Create the certificates in this existing directory."""
     ca_key = ec.generate_private_key(ec.SECP256R1())
@@ -34,7 +39,13 @@ def make_certificates(
     for name in ("server", "client"):
         key = ec.generate_private_key(ec.SECP256R1())
         signed = _certificate(
-            name, key, ca, ca_key, with_common_name, is_expired=is_expired
+            name,
+            key,
+            ca,
+            ca_key,
+            with_common_name,
+            is_expired=is_expired,
+            addresses=addresses,
         )
         (folder / f"{name}.pem").write_bytes(_pem(signed))
         (folder / f"{name}.key").write_bytes(
@@ -56,13 +67,14 @@ def _certificate(
     with_common_name: bool = True,
     *,
     is_expired: bool = False,
+    addresses: Sequence[str] = ADDRESSES,
 ) -> x509.Certificate:
     field = NameOID.COMMON_NAME if with_common_name else NameOID.ORGANIZATION_NAME
     subject = x509.Name([x509.NameAttribute(field, name)])
     now = datetime.datetime.now(datetime.UTC)
     if is_expired:
         now -= datetime.timedelta(days=2)
-    names = [x509.IPAddress(ipaddress.ip_address(address)) for address in ADDRESSES]
+    names = [x509.IPAddress(ipaddress.ip_address(address)) for address in addresses]
     signer = issuer_key or key
     return (
         x509.CertificateBuilder()

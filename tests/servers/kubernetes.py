@@ -11,7 +11,7 @@ import subprocess
 import time
 import urllib.error
 import urllib.request
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
@@ -50,16 +50,24 @@ class KubernetesCluster(ServerProcess):
     server.
     """
 
-    def __init__(self, folder: Path, address: str = "127.0.0.1") -> None:
+    def __init__(
+        self,
+        folder: Path,
+        address: str = "127.0.0.1",
+        *,
+        command_prefix: Sequence[str] = (),
+        etcd_urls: Sequence[str] = (),
+    ) -> None:
         """The API server listens on `address`, and advertises it unless it is
-        127.0.0.1.
+        127.0.0.1. With `etcd_urls`, it has no etcd of its own; call `start` and `kill` then.
         """
         assert BINARY is not None, "guard the test with needs_kubernetes"
         self._address = address
         self.port = free_port()
         self.url = f"https://{address}:{self.port}"
         self.log = folder / "kube-apiserver.log"
-        self.certificates = make_certificates(folder)
+        self.certificates = make_certificates(folder, addresses=("127.0.0.1", address))
+        self._command_prefix, self._etcd_urls = command_prefix, etcd_urls
         self._folder = folder
         self._etcd = EtcdCluster(folder, size=1)
         self._tls = ssl.create_default_context(cafile=self.certificates.ca)
@@ -90,12 +98,13 @@ class KubernetesCluster(ServerProcess):
         # The reconciler would reject a loopback address.
         reconciler = "none" if self._address == "127.0.0.1" else "lease"
         command = [
+            *self._command_prefix,
             str(BINARY),
             f"--bind-address={self._address}",
             f"--advertise-address={self._address}",
             f"--endpoint-reconciler-type={reconciler}",
             f"--secure-port={self.port}",
-            f"--etcd-servers={self._etcd.servers[0].url}",
+            f"--etcd-servers={','.join(self._etcd_urls) or self._etcd.servers[0].url}",
             f"--tls-cert-file={certificate}",
             f"--tls-private-key-file={key}",
             f"--token-auth-file={tokens}",
