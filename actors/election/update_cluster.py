@@ -61,7 +61,9 @@ def update_from_snapshot(
         failsafe=replace(
             state.failsafe, is_handed_over=_is_handed_over(state, cluster, memory)
         ),
-        takeover=_update_unclaimed_lease(state, cluster, envelope.at),
+        takeover=_drop_outdated_due(
+            _update_unclaimed_lease(state, cluster, envelope.at), cluster
+        ),
         requests=_update_requests(state, cluster, envelope),
         following=following,
         creation=replace(state.creation, seen_initialized=initialized),
@@ -133,6 +135,16 @@ def _update_race(state: Election, cluster: ClusterView, now: Instant) -> RaceSta
         may_try_at=None,
         awaits_since=race.awaits_since if leader == state.member else None,
     )
+
+
+def _drop_outdated_due(
+    takeover: TakeoverStatus, cluster: ClusterView
+) -> TakeoverStatus:
+    """Forget a due takeover with its promises, because a revision of `sync` can recur."""
+    due, sync = takeover.due, cluster.sync
+    if due is None or (sync is not None and sync.revision == due.revision):
+        return takeover
+    return replace(takeover, due=None)
 
 
 def _update_unclaimed_lease(

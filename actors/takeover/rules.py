@@ -38,6 +38,7 @@ the leader key returned.
 
 from regnal.actors.rule_list import RuleResult
 from regnal.actors.shared.candidates import excess_lag
+from regnal.actors.shared.early_takeover import outdated_member
 from regnal.actors.shared.sites import site_of
 from regnal.actors.shared.upstreams import upstream_to_follow
 from regnal.actors.takeover.local_standbys import (
@@ -383,6 +384,8 @@ def _listen_command(state: TakeoverState) -> ListenForLeader | None:
     leader = cluster.leader_name
     if leader is None or not state.can_promise:
         return _listen_without_timeout(state)
+    if _may_be_left_over(state):
+        key = None
     if leader == state.member or (settings.takeover_after is None and key is None):
         return None
     voters, needed = _voters_to_test(state)
@@ -394,6 +397,16 @@ def _listen_command(state: TakeoverState) -> ListenForLeader | None:
         voters=voters,
         needed_voters=needed,
     )
+
+
+def _may_be_left_over(state: TakeoverState) -> bool:
+    """Return True if the permission in `sync` may be older than a daemon that does not know it.
+
+    Such a leader sends no heartbeats and has no guard, so its silence means nothing.
+    """
+    leader = state.cluster.leader_member if state.cluster else None
+    is_foreign = leader is not None and not leader.runs_regnal
+    return is_foreign or outdated_member(state.cluster, state.settings) is not None
 
 
 def _can_promise_at_once(state: TakeoverState) -> bool:

@@ -357,3 +357,12 @@ def test_no_takeover_is_attempted_while_a_member_could_tear_it(rule, state):
     """TAKE-26: the permission may have been given before that member started."""
     assert rule(state, NOW) is not None
     assert rule(with_settings(state, takeover_protocol=6), NOW) is None
+
+
+def test_a_due_takeover_is_not_revived_by_a_revision_that_recurs():
+    changed = SUCCESSOR.cluster.model_copy(
+        update={"sync": SUCCESSOR.cluster.sync.model_copy(update={"revision": 4})}
+    )
+    state = decide(SUCCESSOR, ClusterObserved(view=changed)).state
+    step = decide(state, ClusterObserved(view=SUCCESSOR.cluster))
+    assert not any(isinstance(one, TakeOverLeader) for one in step.emitted)

@@ -79,7 +79,10 @@ def key(**fields: Any) -> SyncState:
 
 
 def cluster(*members: Any, leader: str = "pg1", **fields: Any) -> ClusterObserved:
-    return cluster_observed(*(members or MEMBERS), leader=leader, sync=key(**fields))
+    shown = (
+        member(one, hlc="1") if one == leader else one for one in members or MEMBERS
+    )
+    return cluster_observed(*shown, leader=leader, sync=key(**fields))
 
 
 def following(*messages: Message, **fields: Any) -> ActorHarness[TakeoverState]:
@@ -611,3 +614,23 @@ def test_path_of_the_votes_is_tested_among_members_that_can(
     assert command is not None
     assert [voter.name for voter in command.voters] == voters
     assert command.needed_voters == needed
+
+
+@pytest.mark.parametrize(
+    ("leader", "needed"),
+    [(member("pg1"), 0), (member("pg1", hlc="1", protocol=5), 6)],
+    ids=["Patroni", "an earlier release"],
+)
+def test_a_permission_that_is_left_over_under_another_daemon_starts_no_timeout(
+    leader, needed
+):
+    """TAKE-26"""
+    settings = configured(
+        "pg2", synchronous_mode="quorum", takeover_after=2.0, takeover_protocol=needed
+    )
+    harness = following().receive(settings, cluster(leader, *MEMBERS[1:]))
+    assert (harness.state.listening.after, harness.state.listening.revision) == (
+        None,
+        None,
+    )
+    assert not harness.receive(LEADER_TIMED_OUT).state.is_silent
