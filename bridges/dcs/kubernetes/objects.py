@@ -32,7 +32,7 @@ SYNC_FIELDS = ("leader", "sync_standby", "quorum", "term")
 TAKEOVER_FIELDS = ("takeover_after", "first_standbys")
 PERMISSION = "takeover"
 """Annotation of the sync object: the `TAKEOVER_FIELDS`, and a digest of the other fields. Patroni
-and release 0.3.0 keep it when they write the key, and the digest then makes it void."""
+and release 0.3.0 keep it when they write the key, and the digest then makes it void while they differ."""
 
 REPLACED_REVISION = "replaces"
 """Annotation of the sync object: the revision that the last write replaced. It is part

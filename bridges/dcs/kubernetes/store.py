@@ -24,12 +24,7 @@ from regnal.bridges.dcs.interface import (
 )
 from regnal.bridges.dcs.kubernetes.client import NOT_FOUND, KubernetesClient, Object
 from regnal.bridges.dcs.kubernetes.groups import GroupReader
-from regnal.bridges.dcs.kubernetes.leader_label import (
-    Labels,
-    has_leader_label,
-    remove_leader_labels,
-    without_role,
-)
+from regnal.bridges.dcs.kubernetes.leader_label import LeaderLabel
 from regnal.bridges.dcs.kubernetes.lock import KubernetesLeaderKey
 from regnal.bridges.dcs.kubernetes.object_store import ObjectStore
 from regnal.bridges.dcs.kubernetes.objects import (
@@ -39,7 +34,6 @@ from regnal.bridges.dcs.kubernetes.objects import (
     annotations_of,
     field_annotations,
     labels_of,
-    parse_holder,
     revision_of,
     role_labels,
     status_annotations,
@@ -94,6 +88,7 @@ class KubernetesDCS(DCSWithTakeover):
         self._objects = ObjectStore(client, names, request.member, lambda: reader.pods)
         key = KubernetesLeaderKey(self._objects, reader, request.clock)
         self._lock = LeaderLockWithTakeover("kubernetes", key, _back_off)
+        self._leader_label = LeaderLabel(client, self._objects, request.clock)
         self._clock = request.clock
         self._warning_log = MemberWarningLog(logger)
         self._not_renewing = threading.Event()
@@ -116,12 +111,14 @@ class KubernetesDCS(DCSWithTakeover):
         is_cached = pod is not None
         if pod is None:
             pod = self._read_pod(member, deadline)
-        labels: Labels = role_labels(self._settings, document)
-        known = labels_of(pod)
-        is_known = all(known.get(name) == text for name, text in labels.items())
-        if not is_known and has_leader_label(self._settings, labels):
-            labels = self._claim_leader_label(member, labels, deadline)
-        if not is_known or annotations_of(pod).get("status") != document:
+        wanted, known = role_labels(self._settings, document), labels_of(pod)
+        # A cached pod can be outdated, so a label that seems right must not be set again.
+        is_known = all(known.get(name) == text for name, text in wanted.items())
+        pods = self._reader.pods.values()
+        labels = self._leader_label.claim(
+            member, {} if is_known else wanted, wanted, pods, deadline
+        )
+        if labels or annotations_of(pod).get("status") != document:
             change = {
                 "metadata": {"labels": labels, "annotations": {"status": document}}
             }
@@ -267,25 +264,6 @@ class KubernetesDCS(DCSWithTakeover):
         expires_at = self._reader.lease_observer.expires_at()
         is_lease_current = expires_at is not None and self._clock() < expires_at
         return is_lease_current and self._client.got_response
-
-    def _claim_leader_label(
-        self, member: MemberName, labels: Labels, deadline: Instant
-    ) -> Labels:
-        """Return the labels for a pod that reports itself as the primary.
-
-        A service must select only the holder of the lease. The holder therefore removes the
-        label from a lost pod, and a deposed primary does not set it again.
-        """
-        holder = parse_holder(
-            annotations_of(self._objects.get("leader", deadline).body)
-        )
-        if holder is not None and holder.name != member:
-            return {**labels, **without_role(self._settings)}
-        if holder is not None:
-            pods = self._reader.pods or self._reader.read_pods(deadline)
-            others = [pod for name, pod in pods.items() if name != member]
-            remove_leader_labels(self._client, others, deadline)
-        return labels
 
     def _read_pod(self, member: MemberName, deadline: Instant) -> Object:
         found = self._client.get("pods", member, deadline)
