@@ -37,7 +37,8 @@ def test_the_service_follows_a_takeover_from_a_lost_node(dcs):
         assert lab.servers.routed_to() == {successor.name}
         assert journal_messages(successor, "take_over_leader")
         assert not journal_messages(successor, "acquire_leader")
-        scenario.wait_for_commits()
+        wait_until_takeover_is_possible(scenario, successor, 0)
+        assert "still runs as primary" not in scenario.ctl("list")
 
         lab.restart_host(lost)
         scenario.wait_until_healthy()

@@ -1,17 +1,18 @@
 """Stand in for the members' responses with what their keys say."""
 
-from regnal.actors.shared.stale_status import for_display
+from regnal.actors.shared.stale_status import is_stale
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.probes import PeerStatus
 from regnal.runtime.verdict.model import Responses
 
 
 def published_responses(view: ClusterView) -> Responses:
-    members = (for_display(view, one) for one in view.members)
-    return Responses(tuple(_published_status(one, view) for one in members))
+    return Responses(tuple(_published_status(one, view) for one in view.members))
 
 
 def _published_status(member: MemberView, view: ClusterView) -> PeerStatus:
+    if is_stale(view, member):
+        return PeerStatus(name=member.name, answered=False)
     position = member.position
     if member.replication_state == "streaming":
         # The keys were written at different times, which would look like lag. Regnal
