@@ -50,7 +50,7 @@ from regnal.demo.cluster import Amend, DemoMember, Document, leave_unchanged
 from regnal.demo.writer import DemoWriter
 from tests.faults.consul_servers import ConsulOnHosts
 from tests.faults.dcs_servers import EtcdOnHosts
-from tests.released.installation import installed_release
+from tests.released.installation import RELEASE_PROTOCOL, installed_release
 from tests.servers.dcs_backends import DCS_BACKENDS
 from tests.servers.members import DCSControl, EmbeddedRaft, ExternalDCS
 
@@ -193,10 +193,13 @@ class Comparison:
     def measure_dcs(self, name: str, product: Product) -> None:
         setup = f"sample on `{name}`"
         settings = dict(RECOMMENDED_SETTINGS)
-        if not DCS_TYPES[name].supports_takeover:
-            del settings[
-                "takeover_after"
-            ]  # `is_complete` would wait for it unsuccessfully.
+        dcs_type = DCS_TYPES[name]
+        is_too_old = (
+            product.name == "Release" and dcs_type.takeover_protocol > RELEASE_PROTOCOL
+        )
+        if not dcs_type.supports_takeover or is_too_old:
+            # `is_complete` would wait for it unsuccessfully.
+            del settings["takeover_after"]
         with (
             self.machine,
             self.cluster(product, name, settings) as (members, dcs),

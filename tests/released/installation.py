@@ -16,6 +16,9 @@ ROOT = Path(__file__).parents[2]
 RELEASE = "b26eee5e"
 """The last release."""
 
+RELEASE_PROTOCOL = 5
+"""Its `PROTOCOL`."""
+
 RELEASE_WITHOUT_TERMS = "0ef17483"
 """The last release that writes no term record."""
 
