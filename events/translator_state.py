@@ -456,7 +456,10 @@ def _legacy_cluster(stored: dict[str, Any]) -> dict[str, Any]:
     if stored.get("is_led") and isinstance(reign, dict):
         leader = {"name": reign.get("leader"), "revision": reign.get("revision")}
     unknown = {"api_url": None, "state": "", "role": "", "version": None}
-    return dict.fromkeys(ClusterView.model_fields) | {
+    required = (
+        name for name, field in ClusterView.model_fields.items() if field.is_required()
+    )
+    return dict.fromkeys(required) | {
         "leader": leader,
         "members": [
             {"name": name, "conn_url": url, **unknown}
