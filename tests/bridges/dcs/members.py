@@ -11,7 +11,7 @@ from regnal.bridges.dcs.bridge import DcsBridge
 from regnal.bridges.dcs.clock import boottime
 from regnal.bridges.dcs.interface import DCS, ReconfigurableDCS
 from regnal.messages.base import Command, Message
-from regnal.messages.cluster import ClusterObserved, ClusterView, StoreUnreachable
+from regnal.messages.cluster import ClusterObserved, ClusterView
 from regnal.messages.envelope import Envelope, HybridTime
 from regnal.messages.lease import AcquireLeader, LeaderAcquired
 from tests.waiting import TIMEOUT, wait_for
@@ -113,7 +113,10 @@ def assert_recovers_with(member: BridgeMember, section: dict[str, Any]) -> None:
         return isinstance(member.request(Message, command), LeaderAcquired)
 
     wait_for("the lock", acquires_lock)
-    member.emitter.wait_for_message(StoreUnreachable, lambda one: one.is_denied)
+    # The watch may already have reported the outage, and only the request's outcome has the denial.
+    member.emitter.wait_for_message(
+        Message, lambda one: getattr(one, "is_denied", False)
+    )
 
 
 def deadline_in(seconds: float = TIMEOUT) -> float:

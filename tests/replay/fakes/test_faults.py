@@ -5,7 +5,12 @@ from typing import get_args
 from regnal.replay.model_checker.bounds import Fault
 from regnal.replay.simulation.faults import KINDS
 
-MODEL_ONLY_FAULTS = {"late_order", "late_stream", "lose_beats"}
+MODEL_ONLY_FAULTS = {
+    "late_order",
+    "late_stream",
+    "lose_beats",
+    "restore_store_during_takeover",
+}
 """Faults of a single message in flight; the simulator has slow, lossy networks instead.
 """
 
