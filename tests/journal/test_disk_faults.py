@@ -30,7 +30,9 @@ def all_messages_are_written(member: WritingMember, directory: Path) -> bool:
 
 
 def lost_in(directory: Path) -> int:
-    return sum(r.fields["lost"] for r in records(directory) if r.kind == "gap")
+    return sum(
+        r.fields["lost"] for r in records(directory, is_live=True) if r.kind == "gap"
+    )
 
 
 def test_full_disk_does_not_block_and_buffered_records_are_kept(

@@ -112,7 +112,7 @@ def test_concurrent_requests_log_no_warning(
     with ThreadPoolExecutor(10) as threads:
         for _ in range(10):
             threads.submit(dcs.connect, deadline_in())
-        wait_for("all requests to arrive", lambda: len(agent.requests) == 10)
+        wait_for("all requests to arrive", lambda: len(agent.requests) >= 10)
         agent.resume()
     assert caplog.text == ""
 
