@@ -46,15 +46,18 @@ class LeaderLabel:
     def claim(
         self,
         member: MemberName,
-        change: Labels,
+        known: Labels,
         wanted: Labels,
         pods: Iterable[Object],
         deadline: Instant,
     ) -> Labels:
-        """Return the part of `change` that `member` may apply to its pod to get the labels `wanted`.
+        """Return the change that `member` may make to get from the labels `known` to `wanted`.
 
         If it holds the lease, first remove the leader's label from the other members' pods.
         """
+        # A cached pod can be outdated, so a label that seems right must not be set again.
+        is_known = all(known.get(name) == text for name, text in wanted.items())
+        change = {} if is_known else wanted
         former = [
             pod
             for pod in pods
@@ -65,9 +68,11 @@ class LeaderLabel:
         holder = parse_holder(
             annotations_of(self._objects.get("leader", deadline).body)
         )
-        if holder is not None and holder.name != member:
+        if holder is None:
+            return change
+        if holder.name != member:
             return {**change, **self._removal}
-        for pod in former if holder is not None else ():
+        for pod in former:
             self._try_to_remove(pod, min(deadline, self._clock() + REMOVAL_TIMEOUT))
         return change
 

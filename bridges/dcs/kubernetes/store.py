@@ -111,12 +111,9 @@ class KubernetesDCS(DCSWithTakeover):
         is_cached = pod is not None
         if pod is None:
             pod = self._read_pod(member, deadline)
-        wanted, known = role_labels(self._settings, document), labels_of(pod)
-        # A cached pod can be outdated, so a label that seems right must not be set again.
-        is_known = all(known.get(name) == text for name, text in wanted.items())
-        pods = self._reader.pods.values()
+        wanted, pods = role_labels(self._settings, document), self._reader.pods.values()
         labels = self._leader_label.claim(
-            member, {} if is_known else wanted, wanted, pods, deadline
+            member, labels_of(pod), wanted, pods, deadline
         )
         if labels or annotations_of(pod).get("status") != document:
             change = {
