@@ -281,10 +281,10 @@ def verify_lease_release(state: SimulationState, name: MemberName) -> None:
     """Check that a leader no longer accepts writes when it releases or transfers the
     lease (invariant 1).
 
-    A primary that already ran beside its successor is counted under that limit instead. It
+    A primary that a pause left running beside its successor is counted under that limit. It
     releases the lease in a pause without stopping, and the request can arrive after the pause.
     """
-    if name in state.unfenced and "unfenced_primary" in state.limits.met:
+    if name in state.left_by_pause and "unfenced_primary" in state.limits.met:
         return
     if not state.is_paused and not state.settings_of(name).paused:
         accepts_writes = state.postgres[name].accepts_writes
