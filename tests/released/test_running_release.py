@@ -92,17 +92,20 @@ after its own imports, as a daemon waits for the first request."""
 
 
 @pytest.fixture(scope="module", params=[ADAPTED_RELEASE, RELEASE, WORKING_TREE])
-def results(request, tmp_path_factory):
+def release(request):
+    return request.param
+
+
+@pytest.fixture(scope="module")
+def results(release, tmp_path_factory):
     """The results of `PROGRAM` without an upgrade and with one."""
     directory = tmp_path_factory.mktemp("journals")
     with tarfile.open(JOURNALS) as archive:
         archive.extraction_filter = getattr(tarfile, "data_filter", None)
         archive.extractall(directory)
     journal = min(path.parent for path in directory.rglob("*.jsonl*"))
-    program = (
-        FORMER_IMPORTS if request.param == ADAPTED_RELEASE else IMPORTS
-    ) + PROGRAM
-    with installed_release(request.param) as site_packages:
+    program = (FORMER_IMPORTS if release == ADAPTED_RELEASE else IMPORTS) + PROGRAM
+    with installed_release(release) as site_packages:
         unchanged = run_program(program, site_packages, journal, lambda: None)
         upgraded = run_program(
             program, site_packages, journal, lambda: upgrade(site_packages)
@@ -156,9 +159,18 @@ def test_the_pooler_agent_can_still_start_its_resume_timer(results):
     assert upgraded["resume timer"] == 0
 
 
-def test_current_modules_are_not_mixed_with_the_released_ones(results):
+def test_current_modules_are_not_mixed_with_the_released_ones(release, results):
     _, upgraded = results
-    assert set(upgraded["imported"]) <= {*UPGRADE_ADAPTERS, "regnal.isolated_imports"}
+    expected = {
+        ADAPTED_RELEASE: [
+            "isolated_imports",
+            "journal.bundles",
+            "runtime.served_events",
+        ],
+        RELEASE: ["isolated_imports", "journal.bundle_writer", "runtime.sse_source"],
+        WORKING_TREE: [],
+    }
+    assert upgraded["imported"] == [f"regnal.{name}" for name in expected[release]]
 
 
 @pytest.mark.parametrize("name", sorted(UPGRADE_ADAPTERS))
