@@ -200,7 +200,7 @@ def _completion_event(
         return FailoverAverted(incident=change.incident, leader=leader)
     if leader != reporter.member or promotion is None:
         return None
-    if promotion.at < change.began_at:
+    if promotion.at < change.began_at or _was_superseded(memory, change):
         return None
     # After the undo of an upgrade, the new leader does not continue the former one's WAL.
     cluster = memory.facts.cluster
@@ -225,3 +225,13 @@ def _completion_event(
     if change.suspicion is not None:
         facts["symptom"] = change.suspicion.first_symptom
     return FailoverCompleted.model_validate({**facts, "change": change.change})
+
+
+def _was_superseded(memory: TranslatorState, change: TrackedLeaderChange) -> bool:
+    """Return True if the key has since passed to another member, so that a promotion of the
+    successor belongs to a later change.
+    """
+    return any(
+        one.began_at > change.began_at and one.leader not in (None, change.leader)
+        for one in memory.changes
+    )

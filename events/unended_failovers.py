@@ -3,6 +3,7 @@
 A member reports a completion only if it saw the term end and succeeded it directly. Its daemon
 may instead have been down, or the leader key may first have passed to a member that was never
 promoted. The members that reported the start then derive the ending from the `history` key.
+That key lacks a promotion by hand, which the promoted member therefore reports itself.
 """
 
 from datetime import datetime
@@ -24,7 +25,9 @@ def ending_events(
     remaining, drafts = [], []
     present = {member.name for member in view.members}
     for failover in memory.unended:
-        event = _find_ending(memory, failover, view)
+        event = _find_ending(memory, failover, view) or _find_promotion_by_hand(
+            memory, failover, view, reporter
+        )
         if event is None:
             witnesses = tuple(name for name in failover.witnesses if name in present)
             remaining.append(failover.model_copy(update={"witnesses": witnesses}))
@@ -51,6 +54,35 @@ def _find_ending(
     if leader.name == failover.former and is_direct:
         return FailoverAverted(incident=failover.incident, leader=leader.name)
     return None
+
+
+def _find_promotion_by_hand(
+    memory: TranslatorState,
+    failover: UnendedFailover,
+    view: ClusterView,
+    reporter: Reporter,
+) -> Event | None:
+    """Return the completion if this member leads on a timeline that its daemon did not start."""
+    own, change = view.leader_member, memory.find_change(failover.incident)
+    if own is None or change is None or memory.facts.phase != "primary":
+        return None
+    if not own.name == change.leader == reporter.member or own.name == failover.former:
+        return None
+    timeline, lsn, promotion = own.timeline or 0, own.timeline_start, memory.promotion
+    if timeline <= failover.timeline or lsn is None:
+        return None
+    if promotion is not None and promotion.timeline >= timeline:
+        return None
+    return FailoverCompleted(
+        incident=failover.incident,
+        former=failover.former,
+        leader=own.name,
+        conn_url=memory.conn_url_of(own.name),
+        timeline=timeline,
+        lsn=lsn,
+        promoted_after_seconds=0.0,
+        change="manual",
+    )
 
 
 def _build_completion(

@@ -517,6 +517,24 @@ def test_the_outage_of_a_switchover_starts_when_the_leader_stops(
     assert released.data["outage_seconds"] == (outage and outage + 1)
 
 
+def test_a_later_promotion_does_not_complete_a_switchover_that_failed() -> None:
+    """The hook of pg2 refuses, pg3 takes over, and then hands over to pg2."""
+    changes: list[Message] = []
+    for number, (former, leader) in enumerate(
+        [("pg1", "pg2"), ("pg2", "pg3"), ("pg3", "pg2")]
+    ):
+        name = {"incident": f"reign-{10 + number}"}
+        began = {"member": former, "began_at": 100.1 + number / 10}
+        changes += (
+            opened("notice").model_copy(update=name | began),
+            NOTED.model_copy(update=name | {"leader": leader, "change": "planned"}),
+        )
+    events = translate_all(*changes, PROMOTED)
+    assert [one.id for one in events if "completed" in one.id] == [
+        "switchover.completed/reign-12"
+    ]
+
+
 def test_a_switchover_or_the_loss_of_another_upstream_is_no_suspicion() -> None:
     for request in (REQUEST, REQUEST.model_copy(update={"leader": None})):
         requested = snapshot("pg1", 10, "a", failover=request)

@@ -1,6 +1,14 @@
 """A failover that its successor does not end is ended from the history."""
 
-from regnal.events.translator_state import TranslatorState, UnendedFailover
+import pytest
+
+from regnal.actors.facts import Facts
+from regnal.events.translator_state import (
+    ObservedPromotion,
+    TrackedLeaderChange,
+    TranslatorState,
+    UnendedFailover,
+)
 from regnal.events.unended_failovers import ending_events
 from regnal.messages.cluster import HistoryLine
 from regnal.messages.identity import MemberIdentity
@@ -29,3 +37,36 @@ def test_timelines_of_a_restore_do_not_hide_the_successor():
         90,
     )
     assert memory.unended == ()
+
+
+@pytest.mark.parametrize(
+    ("reporter", "promotion", "endings"),
+    [
+        ("pg1", None, [("pg1", 2, 100, "manual")]),
+        ("pg2", None, []),
+        ("pg1", ObservedPromotion(timeline=2, lsn=100, at=5.0), []),
+    ],
+    ids=["by hand", "another member", "by the daemon"],
+)
+def test_a_member_reports_its_promotion_by_hand(reporter, promotion, endings):
+    names = {"incident": "reign-9", "former": "pg3"}
+    memory = TranslatorState(
+        facts=Facts(member=reporter, phase="primary"),
+        unended=(
+            UnendedFailover(
+                **names, began="2027-01-01T00:00:00+00:00", timeline=1, witnesses=()
+            ),
+        ),
+        changes=(TrackedLeaderChange(**names, began_at=1.0, position=0, leader="pg1"),),
+        promotion=promotion,
+    )
+    promoted = member("pg1", role="primary", timeline=2, timeline_start=100)
+
+    _, drafts = ending_events(
+        memory, view(promoted, leader="pg1"), MemberIdentity("demo", reporter)
+    )
+
+    events = [one.event for one in drafts]
+    assert [
+        (one.leader, one.timeline, one.lsn, one.change) for one in events
+    ] == endings
