@@ -219,7 +219,11 @@ def _handle_restore(
     """Make the restore the subject of the trace on its host, which becomes the leader."""
     if opened.member != tracker.reporter.member:
         return []
-    spans = tracker.record_symptom(envelope, "restore", is_fresh=False)
+    terms, spans = tracker.memory.reigns, []
+    if terms.key is not None and not terms.is_led:
+        # The trace of the change of leader that began this term may still be open.
+        spans = tracker.split_from(str(terms.key.revision))
+    spans += tracker.record_symptom(envelope, "restore", is_fresh=False)
     segment = tracker.segment
     segment.incident = opened.incident
     if not opened.includes and not segment.ordinal:

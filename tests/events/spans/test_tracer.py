@@ -508,6 +508,28 @@ def test_backend_crashes_seconds_apart_have_separate_traces() -> None:
     ]
 
 
+def test_restore_just_after_a_failover_has_its_own_trace() -> None:
+    traced = replica()
+    run_failover(traced)
+    traced.emit(led_by(None), after=2.0, by="dcs")
+    traced.emit(
+        IncidentOpened(
+            incident="restore-0a1b2c3d",
+            what="cluster_restored",
+            includes=(),
+            weight="notice",
+            member="pg2",
+            began="2026-11-23T07:31:00Z",
+            began_at=traced.now,
+            text="root restored the cluster",
+        )
+    )
+    traced.emit(led_by("pg2", 90), after=0.5, by="dcs")
+    traced.advance(6.0)
+    assert traced.span("failover").trace == trace_id("demo", "reign-10")
+    assert traced.span("restore").trace == trace_id("demo", "restore-0a1b2c3d")
+
+
 def test_dcs_outage_span_lasts_until_dcs_responds() -> None:
     traced = leader()
     traced.emit(StoreUnreachable(error="timed out", unanswered_for=1.0))
