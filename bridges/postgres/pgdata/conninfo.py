@@ -119,6 +119,18 @@ def connect_parameters(
     )
 
 
+def commit_settings(options: PostgresOptions, *, may_write: bool) -> str:
+    """Return the options with which a local session, even its login, waits for no standby.
+
+    A session that does not write keeps the server's `synchronous_commit`, so that it can read
+    it. A login trigger could still write, and wait for a standby that needs the daemon first.
+    """
+    if may_write:
+        return "-c synchronous_commit=local"
+    has_login_triggers = major_version(options) >= LOGIN_TRIGGERS_SINCE
+    return "-c event_triggers=off" if has_login_triggers else ""
+
+
 def replication_parameters(
     options: PostgresOptions, *, libpq_version: int
 ) -> Parameters:

@@ -13,7 +13,7 @@ from types import MappingProxyType
 from typing import Literal, TypeAlias
 
 from regnal.bridges.postgres.options import PostgresOptions
-from regnal.bridges.postgres.pgdata.conninfo import connect_parameters
+from regnal.bridges.postgres.pgdata.conninfo import commit_settings, connect_parameters
 from regnal.bridges.postgres.pgdata.replication_fence import read_promise
 from regnal.bridges.postgres.process.run import CancelToken
 from regnal.bridges.postgres.server.connections import (
@@ -312,15 +312,14 @@ class LocalServer:
         enabled.
 
         If the server rejects the login and `may_repair` is set, repair pg_hba.conf and
-        retry. A session that `may_write` does not wait for standbys; any other keeps the server's
-        `synchronous_commit`. Raises SessionFailed and Cancelled.
+        retry. `commit_settings` explains `may_write`. Raises SessionFailed and Cancelled.
         """
-        commits = " -c synchronous_commit=local" if may_write else ""
+        commits = commit_settings(self.options, may_write=may_write)
         parameters = connect_parameters(
             self.options,
             libpq_version=libpq_version(),
             settings=f"-c statement_timeout={statement_timeout * 1000:.0f}"
-            f"{commits} -c datestyle=ISO"
+            f" {commits} -c datestyle=ISO"
             # A standby rejects every statement of a serializable transaction.
             r" -c default_transaction_isolation=read\ committed"
             # Keep the daemon's queries out of pg_stat_statements (P-PG-04).
