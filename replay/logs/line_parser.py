@@ -145,7 +145,7 @@ def parse_line(text: str) -> ParsedLine | None:
     if text.startswith('  File "'):
         return ParsedLine(text, "", text.lstrip())
     if text[:1] in " >`│" or text[-1] in " `│" or "\x1b" in text or "**" in text:
-        text = DECORATION.sub("", text[:MAX_SEARCH_LENGTH].replace("\xa0", " "))
+        text = DECORATION.sub("", text[:MAX_SEARCH_LENGTH])
     if " | " in text[:MAX_TIMESTAMP_END]:  # A table that was copied from a web page.
         text = SPACES.sub(
             " ", html.unescape(text[:MAX_SEARCH_LENGTH]).replace("\xa0", " ")

@@ -43,6 +43,8 @@ UNREAD_FORMATS = {
 }
 """The description and the remedy of common formats that are not read, by their first bytes."""
 
+NO_BREAK_SPACES = "\u00a0\u2007\u202f"
+
 TAR_MAGIC_OFFSET = 257
 CONTROL_BYTE = re.compile(rb"[\x01-\x08\x0e-\x1a\x1c-\x1f]")
 
@@ -131,7 +133,7 @@ def _begins_like_log(path: Path) -> bool:
         head = _read_head(path) or b""
     except OSError:
         return False
-    lines = head.decode(_detect_encoding(head), "replace").splitlines()
+    lines = _normalize(head.decode(_detect_encoding(head), "replace")).splitlines()
     return any(parse_timestamp(line[:200], 2000) for line in lines[:100])
 
 
@@ -238,7 +240,7 @@ def _read_lines(
         progress(f"reading {name}", done, size if size and done <= size else None)
         if decoder is None:
             decoder = codecs.getincrementaldecoder(_detect_encoding(chunk))("replace")
-        text = (rest + decoder.decode(chunk)).replace("\0", "").replace("\r\n", "\n")
+        text = _normalize(rest + decoder.decode(chunk))
         # A client can put a CR into a statement, so it ends lines only if no LF does.
         lines = text.split("\r" if text.count("\r") > 1 >= text.count("\n") else "\n")
         rest = lines.pop()
@@ -248,6 +250,13 @@ def _read_lines(
             rest = rest[MAX_LINE_LENGTH:]
     if rest:
         yield rest.rstrip("\n")
+
+
+def _normalize(text: str) -> str:
+    """Undo what crashes, Windows and copying from a web page do to a log."""
+    for space in NO_BREAK_SPACES:
+        text = text.replace(space, " ")
+    return text.replace("\0", "").replace("\r\n", "\n")
 
 
 def _this_year() -> int:

@@ -39,6 +39,12 @@ SHAPES = {
     ),
     "joined without times": (" ".join([CHECKPOINT, *CRASH]), "backend_crashed"),
     "indented with tabs": ("".join(f"\t{one}\n" for one in DEMOTION), CUT_OFF),
+    "no-break spaces": ("\n".join(DEMOTION).replace(" ", "\u00a0"), CUT_OFF),
+    "narrow no-break spaces": ("\n".join(DEMOTION).replace(" ", "\u202f"), CUT_OFF),
+    "a no-break space in a pair": (
+        "\n".join([CHECKPOINT, *CRASH]).replace("  ", "\u00a0 "),
+        "backend_crashed",
+    ),
     "quoted in prose": (
         f"It only said '{OFFLINE.capitalize()}'.".replace("dcs", "DCS"),
         CUT_OFF,
