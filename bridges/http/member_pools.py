@@ -39,6 +39,14 @@ class NoMemberResponse(Exception):
     """The member sent no response, or an incomplete one. The message gives the cause."""
 
 
+class ConnectionClosed(NoMemberResponse):
+    """The member closed the connection, as a TLS server does after a plain request."""
+
+
+class TlsNotSupported(NoMemberResponse):
+    """The member answered a TLS handshake in plain text."""
+
+
 class CertificateRejected(NoMemberResponse):
     """The member's certificate could not be verified."""
 
@@ -84,13 +92,7 @@ class MemberPools:
                 ),
             )
         except (urllib3.exceptions.HTTPError, OSError, ValueError) as error:
-            if isinstance(cause := error.__context__, ssl.SSLCertVerificationError):
-                if cause.verify_code == X509_V_ERR_CERT_HAS_EXPIRED:
-                    raise CertificateExpired(
-                        "its certificate, or that of the issuer, has expired"
-                    ) from error
-                raise CertificateRejected(describe_error(error)) from error
-            raise NoMemberResponse(describe_error(error)) from error
+            raise _classify(error) from error
 
     def close(self) -> None:
         """Close the idle connections."""
@@ -118,6 +120,22 @@ def read_some(response: urllib3.BaseHTTPResponse, size: int) -> bytes:
         return response.read(size)
     except (urllib3.exceptions.HTTPError, OSError) as error:
         raise NoMemberResponse(describe_error(error)) from error
+
+
+def _classify(error: Exception) -> NoMemberResponse:
+    match error.__context__:
+        case ssl.SSLCertVerificationError(verify_code=code):
+            if code == X509_V_ERR_CERT_HAS_EXPIRED:
+                return CertificateExpired(
+                    "its certificate, or that of the issuer, has expired"
+                )
+            return CertificateRejected(describe_error(error))
+        case ssl.SSLError(reason="WRONG_VERSION_NUMBER"):
+            return TlsNotSupported("it does not use TLS on this port")
+        case ConnectionResetError():  # includes http.client.RemoteDisconnected
+            return ConnectionClosed(describe_error(error))
+        case _:
+            return NoMemberResponse(describe_error(error))
 
 
 def describe_error(error: Exception) -> str:

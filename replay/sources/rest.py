@@ -20,8 +20,10 @@ from regnal.bridges.http.member_pools import (
     ACCESS_REMEDIES,
     CertificateRejected,
     CertificateUnusable,
+    ConnectionClosed,
     MemberPools,
     NoMemberResponse,
+    TlsNotSupported,
     read_some,
 )
 from regnal.bridges.http.options import BasicCredentials, ClientOptions
@@ -201,8 +203,7 @@ def list_members(
         own = _get_member_name(_get_json(pools, f"{base}/patroni"))
         cluster = _get_json(pools, f"{base}/cluster")
     except (NoMemberResponse, CertificateUnusable) as error:
-        remedy = "; specify another member, or the journal directories"
-        text = _describe_failure(base, error, remedy)
+        text = _describe_failure(base, error, f"; {_choose_remedy(base, error)}")
         collected.add_problem("member_unreachable", base, text)
         yield DownloadTarget(None, base, is_reachable=False)
         return
@@ -213,6 +214,18 @@ def list_members(
         if name is not None and name != own:
             url = _get_text(member, "api_url") or ""
             yield DownloadTarget.from_url(name, url)._replace(group=group)
+
+
+def _choose_remedy(base: str, error: Exception) -> str:
+    """Return the advice for a user whose URL got no response."""
+    if isinstance(error, TlsNotSupported):
+        return "specify http://"
+    if isinstance(error, ConnectionClosed) and base.startswith("http:"):
+        return (
+            "if the member uses TLS, specify https://, and its configuration file for "
+            "the certificates"
+        )
+    return "specify another member, or the journal directories"
 
 
 def _describe_failure(subject: str, error: Exception, remedy: str = "") -> str:

@@ -236,6 +236,8 @@ def test_certificates_are_verified(tmp_path: Path) -> None:
             assert has_problem(
                 case, ["could not connect", "certificate verify failed", "ctl.cacert"]
             )
+        with open_journals([url.replace("https:", "http:")]) as case:
+            assert has_problem(case, ["if the member uses TLS, specify https://"])
         trusting = replace(CLIENT, cacert=ca.certificate)
         for client in (trusting, replace(CLIENT, insecure=True)):
             with open_journals([url], client=client) as case:
@@ -243,6 +245,13 @@ def test_certificates_are_verified(tmp_path: Path) -> None:
         broken = replace(CLIENT, cacert=tmp_path / "none.pem")
         with open_journals([url], client=broken) as case:
             assert has_problem(case, ["certificates of the ctl section cannot be used"])
+
+
+def test_https_to_a_member_without_tls_names_the_remedy() -> None:
+    with cluster(ALL) as running:
+        url = url_of(running["pg1"]).replace("http:", "https:")
+        with open_journals([url]) as case:
+            assert has_problem(case, ["does not use TLS on this port; specify http://"])
 
 
 @pytest.mark.parametrize("status", [404, 503])
