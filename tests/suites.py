@@ -85,6 +85,7 @@ PARTS = (
         "durations, one test at a time",
         "scenarios/test_poolers_and_takeovers.py faults/test_takeovers.py "
         "applications/test_recipes.py::test_sessions_survive_a_stall_of_one_second "
+        "applications/test_recipes.py::test_readers_survive_a_restart_of_the_standbys_daemons "
         "replay/logs/test_large_logs.py",
         options=("-n0",),
     ),

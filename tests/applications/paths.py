@@ -18,7 +18,7 @@ from tests.applications.host import ApplicationHost
 from tests.faults.consul_servers import ConsulOnHosts
 from tests.faults.dcs_servers import DCSOnHosts
 from tests.faults.lab import Lab, running_lab
-from tests.servers.members import may_take_over
+from tests.servers.members import wait_until_takeover_is_possible
 from tests.servers.variations import Variation
 
 CONSUL_DNS = "libpq with Consul DNS"
@@ -48,10 +48,7 @@ class Applications:
     """By path."""
 
     def wait_for_early_takeover(self) -> None:
-        leader = self.lab.scenario.leader()
-        self.lab.scenario.wait(
-            "standbys that may take over", lambda: may_take_over(leader)
-        )
+        wait_until_takeover_is_possible(self.lab.scenario, self.lab.scenario.leader())
 
     def lose_leader(self) -> tuple[DemoMember, float]:
         """Cut the leader's power. Return it, and the time just before."""

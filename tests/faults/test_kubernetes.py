@@ -9,10 +9,9 @@ from tests.faults.rounds import running
 from tests.faults.test_rounds import run_rounds
 from tests.scenarios.test_takeover import (
     let_standbys_take_over,
-    wait_until_takeover_is_possible,
 )
 from tests.servers.kubernetes import needs_kubernetes
-from tests.servers.members import journal_messages
+from tests.servers.members import journal_messages, wait_until_takeover_is_possible
 
 pytestmark = [pytest.mark.server, pytest.mark.slow, needs_namespaces, needs_kubernetes]
 
@@ -28,7 +27,7 @@ def test_the_service_follows_a_takeover_from_a_lost_node(dcs):
     ) as lab:
         scenario = lab.scenario
         lost = scenario.leader()
-        wait_until_takeover_is_possible(scenario, lost, 0)
+        wait_until_takeover_is_possible(scenario, lost)
         assert lab.servers.routed_to() == {lost.name}
 
         lab.lose_host(lost)
@@ -37,7 +36,7 @@ def test_the_service_follows_a_takeover_from_a_lost_node(dcs):
         assert lab.servers.routed_to() == {successor.name}
         assert journal_messages(successor, "take_over_leader")
         assert not journal_messages(successor, "acquire_leader")
-        wait_until_takeover_is_possible(scenario, successor, 0)
+        wait_until_takeover_is_possible(scenario, successor)
         assert "still runs as primary" not in scenario.ctl("list")
 
         lab.restart_host(lost)

@@ -9,10 +9,15 @@ from tests.faults.lab import DCS_LATENCY, running_lab
 from tests.faults.network import needs_namespaces
 from tests.scenarios.test_takeover import (
     let_standbys_take_over,
-    wait_until_takeover_is_possible,
 )
 from tests.servers.etcd import needs_etcd
-from tests.servers.members import backends, journal_messages, last_record, records
+from tests.servers.members import (
+    backends,
+    journal_messages,
+    last_record,
+    records,
+    wait_until_takeover_is_possible,
+)
 
 pytestmark = [pytest.mark.server, pytest.mark.slow, needs_namespaces, needs_etcd]
 
@@ -25,7 +30,7 @@ def test_first_commits_do_not_wait_for_the_writes_of_other_keys() -> None:
         modify=let_standbys_take_over, synchronous=True, may_be_slow=True
     ) as lab:
         scenario = lab.scenario
-        wait_until_takeover_is_possible(scenario, scenario.leader(), 0)
+        wait_until_takeover_is_possible(scenario, scenario.leader())
         successor, first_standby = scenario.replicas()
         start = last_record(successor)
         lab.etcd.delay(DCS_LATENCY / 2)

@@ -11,10 +11,13 @@ from tests.faults.test_rounds import run_rounds
 from tests.scenarios.test_takeover import (
     assert_only_leads,
     let_standbys_take_over,
-    wait_until_takeover_is_possible,
 )
 from tests.servers.etcd import needs_etcd
-from tests.servers.members import last_record, synchronous_standbys
+from tests.servers.members import (
+    last_record,
+    synchronous_standbys,
+    wait_until_takeover_is_possible,
+)
 
 pytestmark = [
     pytest.mark.server,
@@ -40,7 +43,7 @@ def test_isolated_former_leader_does_not_act_on_stale_state() -> None:
     with running_lab(modify=let_standbys_take_over, synchronous=True) as lab:
         scenario, etcd = lab.scenario, lab.etcd
         former = scenario.leader()
-        wait_until_takeover_is_possible(scenario, former, 0)
+        wait_until_takeover_is_possible(scenario, former)
         lab.cut_from_dcs(former)
         lab.cut_from_members(former)
         successor = scenario.wait_for_another_leader(former)

@@ -48,17 +48,22 @@ def compare_lists(found, journals, listed):
         if one.weight != "outage" or one.outage is None:
             continue
         if {*recorded, *merged}.isdisjoint(one.recorded_as):
-            if not has_daemon_ended_in_crash_recovery(found, one):
+            if not is_known_to_be_unrecorded(found, one):
                 yield f"not recorded: {one.sentence}"
         elif traced.isdisjoint(one.recorded_as) and one.name not in selected:
             yield f"no trace of {one.recorded_as}: {one.sentence}"
 
 
-def has_daemon_ended_in_crash_recovery(found, listed):
-    """A daemon records a backend crash as an incident only at the end of the recovery."""
+def is_known_to_be_unrecorded(found, listed):
+    """Return True for the gaps in docs/testing.md, in which the daemon ended during the outage.
+
+    It records a backend crash only at the end of the recovery, and an upgrade only if that is
+    abandoned.
+    """
     outage = found.find(listed.name).outage
     run = found.evidence.run_at(outage.member, outage.before.until)
-    return listed.cause == "backend_crashed" and run.last < (outage.ended or 0)
+    has_ended = run.last < (outage.ended or 0)
+    return has_ended and listed.cause in ("backend_crashed", "upgrade_interrupted")
 
 
 def select(found, name):

@@ -10,7 +10,6 @@ from regnal.demo.cluster import DemoMember
 from tests.scenarios.journals import assert_explained, investigate
 from tests.scenarios.test_takeover import (
     let_standbys_take_over,
-    wait_until_takeover_is_possible,
 )
 from tests.servers.etcd import EtcdCluster, needs_etcd
 from tests.servers.members import (
@@ -21,6 +20,7 @@ from tests.servers.members import (
     last_record,
     postmaster_pid,
     running_cluster,
+    wait_until_takeover_is_possible,
 )
 
 pytestmark = [pytest.mark.server, pytest.mark.slow, needs_etcd]
@@ -72,7 +72,7 @@ def test_failover_replaces_a_long_crash_recovery(
     cluster: ScenarioCluster, crash, cause: str, reason: str
 ) -> None:
     former = cluster.leader()
-    wait_until_takeover_is_possible(cluster, former, 0)
+    wait_until_takeover_is_possible(cluster, former)
     crash(cluster, former)
     successor = cluster.wait_for_another_leader(former)
     cluster.wait_for_commits()
@@ -108,7 +108,7 @@ def test_settings_that_allow_local_commits_are_observed(cluster):
 def test_local_commits_that_no_standby_has_survive_a_crash(cluster):
     """TAKE-25."""
     leader = cluster.leader()
-    wait_until_takeover_is_possible(cluster, leader, 0)
+    wait_until_takeover_is_possible(cluster, leader)
     cluster.writer.stop()
     for sender in backends(leader, "walsender"):
         sender.suspend()

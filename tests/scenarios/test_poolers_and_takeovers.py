@@ -87,7 +87,7 @@ def test_clients_resume_within_ten_seconds(
     cluster.wait("its registration", lambda: registered(cluster) != [])
     cluster.wait(
         "standbys that may take over",
-        lambda: may_take_over(former) and not phase_reached(),
+        lambda: may_take_over(cluster, former) and not phase_reached(),
     )
     arguments = (
         "switchover",

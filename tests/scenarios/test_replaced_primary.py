@@ -100,7 +100,10 @@ def test_successor_is_not_rewound_to_a_former_leader_that_has_the_key(dcs):
         write_leader_keys(cluster, former)
 
         cluster.cluster.start(successor)
-        cluster.wait("its member key", lambda: successor.name in cluster.ctl("list"))
+        cluster.wait(
+            "its member key",
+            lambda: successor.name in cluster.ctl("list", "-f", "json"),
+        )
         cluster.ctl("resume")
         cluster.wait("a standby", lambda: cluster.is_in_recovery(successor))
         wait_for_three_cycles(cluster, successor, f"leader key names {former.name}")

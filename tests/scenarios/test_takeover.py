@@ -30,6 +30,7 @@ from tests.servers.members import (
     postmaster_pid,
     records,
     synchronous_standbys,
+    wait_until_takeover_is_possible,
 )
 
 pytestmark = [pytest.mark.server, needs_etcd]
@@ -55,16 +56,6 @@ def modify() -> Amend:
     return let_standbys_take_over
 
 
-def wait_until_takeover_is_possible(
-    cluster: ScenarioCluster, leader: DemoMember, since: int
-) -> None:
-    def may_be() -> bool:
-        judged = journal_messages(leader, "takeovers_judged", since)
-        return bool(judged) and judged[-1]["data"].get("reason") is None
-
-    cluster.wait("standbys that may take over", may_be)
-
-
 def open_etcd(member):
     """Connect to etcd as `member` does, for use in a `with` statement."""
     document = yaml.safe_load(member.configuration.read_text())
@@ -76,7 +67,7 @@ def test_lost_leader_is_replaced_before_its_lease_expires(
     cluster: ScenarioCluster,
 ) -> None:
     victim = cluster.leader()
-    wait_until_takeover_is_possible(cluster, victim, 0)
+    wait_until_takeover_is_possible(cluster, victim)
     start_records = {member.name: last_record(member) for member in cluster.members}
     cluster.cluster.kill(victim)
     successor = cluster.wait_for_another_leader(victim)
@@ -93,7 +84,7 @@ def test_leader_that_exits_after_a_crash_does_not_keep_the_lease(
     cluster: ScenarioCluster,
 ) -> None:
     former = cluster.leader()
-    wait_until_takeover_is_possible(cluster, former, 0)
+    wait_until_takeover_is_possible(cluster, former)
     start_record = last_record(former)
     # The suspended postmaster can neither shut down cleanly nor be restarted too early.
     postmaster = postmaster_pid(former)
@@ -117,7 +108,7 @@ def test_cluster_key_is_restored_in_the_dcs_and_appears_nowhere_else(
     cluster: ScenarioCluster,
 ) -> None:
     leader = cluster.leader()
-    wait_until_takeover_is_possible(cluster, leader, 0)
+    wait_until_takeover_is_possible(cluster, leader)
     with open_etcd(leader) as dcs:
         assert isinstance(dcs, Etcd3DCS)
         before = dcs.read(deadline_in(), consistent=True).cluster_key_fingerprint
@@ -142,7 +133,7 @@ def test_standbys_do_not_return_to_a_primary_that_outlives_its_guard(
     cluster: ScenarioCluster,
 ) -> None:
     former = cluster.leader()
-    wait_until_takeover_is_possible(cluster, former, 0)
+    wait_until_takeover_is_possible(cluster, former)
     logged = {member: len(member.log.read_text()) for member in cluster.replicas()}
     # Stopped first, because the daemon would replace its guard.
     cluster.cluster.signal_daemon(former, signal.SIGSTOP)
@@ -181,12 +172,11 @@ def test_a_leader_whose_daemon_was_killed_returns_and_leads_again(
 ) -> None:
     """The guard's instructions from the first term must not end the second."""
     former = cluster.leader()
-    wait_until_takeover_is_possible(cluster, former, 0)
+    wait_until_takeover_is_possible(cluster, former)
     cluster.cluster.kill_daemon(former)
     successor = cluster.wait_for_another_leader(former)
     cluster.cluster.start(former)
     cluster.wait_until_healthy()
-    start_record = last_record(former)
     cluster.ctl(
         "switchover",
         "demo",
@@ -197,7 +187,7 @@ def test_a_leader_whose_daemon_was_killed_returns_and_leads_again(
     cluster.wait_until_healthy()
     assert cluster.leader() is former
     postmaster = postmaster_pid(former)
-    wait_until_takeover_is_possible(cluster, former, start_record)
+    wait_until_takeover_is_possible(cluster, former)
     cluster.wait_for_commits(200)
     assert cluster.leader() is former
     assert postmaster_pid(former) == postmaster
@@ -210,7 +200,7 @@ def test_the_guard_of_an_earlier_daemon_does_not_end_a_primary_that_starts_again
 ) -> None:
     """TAKE-07: the daemon exits after disabling takeover, before notifying its guard."""
     leader = cluster.leader()
-    wait_until_takeover_is_possible(cluster, leader, 0)
+    wait_until_takeover_is_possible(cluster, leader)
     cluster.cluster.kill_daemon(leader)
     forbid_the_takeover(leader)
     former = postmaster_pid(leader)
@@ -222,7 +212,7 @@ def test_the_guard_of_an_earlier_daemon_does_not_end_a_primary_that_starts_again
         lambda: bool(journal_messages(leader, "postgres_started", start_record)),
     )
     cluster.wait_until_healthy()
-    wait_until_takeover_is_possible(cluster, leader, start_record)
+    wait_until_takeover_is_possible(cluster, leader)
     assert len(journal_messages(leader, "start_postgres", start_record)) == 1
     assert cluster.leader() is leader
     assert cluster.writer.missing_rows() == []
@@ -244,12 +234,12 @@ def test_a_second_promotion_by_the_same_lease_names_no_standbys_of_the_first(
     suspended.
     """
     former, (leader, _) = cluster.leader(), cluster.replicas()
-    wait_until_takeover_is_possible(cluster, former, 0)
+    wait_until_takeover_is_possible(cluster, former)
     start_record = last_record(leader)
     names = (f"--leader={former.name}", f"--candidate={leader.name}")
     cluster.ctl("switchover", "demo", *names, "--force")
     cluster.wait_until_healthy()
-    wait_until_takeover_is_possible(cluster, leader, start_record)
+    wait_until_takeover_is_possible(cluster, leader)
     (first,) = first_standbys_named(leader, start_record)
     start_record = last_record(leader)
     cluster.dcs.stop(cluster)
@@ -312,7 +302,7 @@ def test_suspended_former_leader_does_not_act_on_stale_state(
     standby.
     """
     former = cluster.leader()
-    wait_until_takeover_is_possible(cluster, former, 0)
+    wait_until_takeover_is_possible(cluster, former)
     suspend_member(former)
     successor = cluster.wait_for_another_leader(former)
     (standby,) = set(cluster.members) - {former, successor}

@@ -16,7 +16,6 @@ from tests.bridges.dcs.members import deadline_in
 from tests.scenarios.test_takeover import (
     let_standbys_take_over,
     open_etcd,
-    wait_until_takeover_is_possible,
 )
 from tests.servers.etcd import EtcdCluster, needs_etcd
 from tests.servers.members import (
@@ -28,6 +27,7 @@ from tests.servers.members import (
     running_cluster,
     stop_sending,
     synchronous_standbys,
+    wait_until_takeover_is_possible,
 )
 from tests.servers.tcp_proxy import TcpProxy
 
@@ -59,7 +59,7 @@ def proxied(
         dcs = ExternalDCS("etcd3", section, etcd.servers)
         with running_cluster(dcs, modify, synchronous=True) as cluster:
             cluster.wait("two voters", lambda: len(synchronous_standbys(cluster)) == 2)
-            wait_until_takeover_is_possible(cluster, cluster.leader(), 0)
+            wait_until_takeover_is_possible(cluster, cluster.leader())
             yield cluster
             # After a failure, the writer may still wait for a suspended WAL sender.
             cluster.resume_all()
@@ -183,9 +183,8 @@ def test_list_reports_no_takeover_while_a_synchronous_standby_is_delayed(
             in " ".join(proxied.ctl("list").split())
         ),
     )
-    before = last_record(proxied.leader())
     set_delay("0")
-    wait_until_takeover_is_possible(proxied, proxied.leader(), before)
+    wait_until_takeover_is_possible(proxied, proxied.leader())
     assert proxied.writer.missing_rows() == []
 
 
@@ -209,8 +208,7 @@ def test_list_names_the_query_that_prevents_a_takeover(proxied):
         proxied.wait(
             "the list", lambda: reason in " ".join(proxied.ctl("list").split())
         )
-        before = last_record(leader)
-    wait_until_takeover_is_possible(proxied, leader, before)
+    wait_until_takeover_is_possible(proxied, leader)
 
 
 def test_shorter_timeout_does_not_fence_a_healthy_primary(proxied):

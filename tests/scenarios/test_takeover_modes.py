@@ -6,10 +6,14 @@ from typing import NamedTuple
 import pytest
 
 from regnal.demo.cluster import Amend, DemoMember, Document
-from tests.scenarios.test_takeover import wait_until_takeover_is_possible
 from tests.servers.consul import needs_consul
 from tests.servers.etcd import needs_etcd
-from tests.servers.members import ScenarioCluster, journal_messages, last_record
+from tests.servers.members import (
+    ScenarioCluster,
+    journal_messages,
+    last_record,
+    wait_until_takeover_is_possible,
+)
 from tests.servers.nats import needs_nats
 from tests.servers.zookeeper import needs_zookeeper
 
@@ -69,10 +73,9 @@ def test_a_lost_leader_is_replaced_and_no_row_is_lost(
     cluster: ScenarioCluster, environment: TakeoverSetup
 ) -> None:
     """Covers requirements TAKE-01 to TAKE-04."""
-    start_records = dict.fromkeys((member.name for member in cluster.members), 0)
     for number in range(ROUNDS):
         victim = cluster.leader()
-        wait_until_takeover_is_possible(cluster, victim, start_records[victim.name])
+        wait_until_takeover_is_possible(cluster, victim)
         start_records = {member.name: last_record(member) for member in cluster.members}
         before = time.monotonic()
         cluster.cluster.kill(victim)

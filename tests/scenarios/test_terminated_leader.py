@@ -9,7 +9,6 @@ from regnal.configuration.tree import Document
 from regnal.demo.cluster import Amend, DemoMember
 from tests.scenarios.test_takeover import (
     let_standbys_take_over,
-    wait_until_takeover_is_possible,
 )
 from tests.servers.etcd import needs_etcd
 from tests.servers.members import (
@@ -18,6 +17,7 @@ from tests.servers.members import (
     last_record,
     postmaster_pid,
     synchronous_standbys,
+    wait_until_takeover_is_possible,
 )
 
 pytestmark = [pytest.mark.server, pytest.mark.slow, needs_etcd]
@@ -51,7 +51,7 @@ def test_synchronous_standby_does_not_wait_for_a_terminated_leader(
     """SYNC-20: it is promoted while the former leader's member key still exists."""
     leader = cluster.leader()
     cluster.wait("two voters", lambda: len(synchronous_standbys(cluster)) == 2)
-    wait_until_takeover_is_possible(cluster, leader, 0)
+    wait_until_takeover_is_possible(cluster, leader)
     start_records = {member.name: last_record(member) for member in cluster.members}
     postmaster = psutil.Process(postmaster_pid(leader))
     for process in (postmaster, *postmaster.children()):

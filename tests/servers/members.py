@@ -12,6 +12,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import warnings
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -114,6 +115,9 @@ class ScenarioCluster:
 
     keep_files: bool = False
     """Set after a failure, to keep the logs and journals."""
+
+    report_limit: str | None = None
+    """The limit in docs/explain.md that the test meets. Wrong reports are then only listed."""
 
     @property
     def members(self) -> tuple[DemoMember, ...]:
@@ -271,10 +275,41 @@ def journal_messages(
     ]
 
 
-def may_take_over(leader: DemoMember) -> bool:
-    """Return True if the leader reports that early takeover is possible."""
-    judged = journal_messages(leader, "takeovers_judged")
-    return bool(judged) and judged[-1]["data"] == {"after": 2.0, "reason": None}
+def last_view(member: DemoMember) -> Document | None:
+    """Return the DCS keys as the member last recorded them, or None if it has not yet."""
+    found = [one for one in records(member) if b'"cluster_observed"' in one.line]
+    messages = (one.fields for one in reversed(found) if one.kind == "message")
+    views = (
+        one["data"]["view"] for one in messages if one["type"] == "cluster_observed"
+    )
+    return next(views, None)
+
+
+def may_take_over(scenario: ScenarioCluster, leader: DemoMember) -> bool:
+    """Return True if the leader permits an early takeover, and its standbys know it.
+
+    The leader's `takeovers_judged` does not show that. It can stem from an earlier term, and
+    it stands while the permission is revoked to add a standby. In quorum mode, every
+    running standby must therefore be listed already.
+    """
+    sync = (last_view(leader) or {}).get("sync")
+    if not sync or sync["leader"] != leader.name or sync["takeover_after"] is None:
+        return False
+    others = [one for one in scenario.members if one is not leader]
+    listed = [one for one in others if one.name in sync["standbys"]]
+    mode = scenario.cluster.get(leader, "config").get("synchronous_mode")
+    running = [one for one in others if scenario.cluster.is_running(one)]
+    if mode is None or (mode == "quorum" and not set(running) <= set(listed)):
+        return False
+    return all((last_view(one) or {}).get("sync") == sync for one in listed)
+
+
+def wait_until_takeover_is_possible(
+    scenario: ScenarioCluster, leader: DemoMember
+) -> None:
+    scenario.wait(
+        "standbys that may take over", lambda: may_take_over(scenario, leader)
+    )
 
 
 def remove_from_dcs(member: DemoMember, *options: str) -> None:
@@ -363,6 +398,11 @@ def running_cluster(
         findings = (
             [] if variations else list(check_reports(cluster.members, running.writer))
         )
+        if findings and running.report_limit:
+            warnings.warn(
+                f"known limit {running.report_limit}: {findings}", stacklevel=1
+            )
+            return
         running.keep_files |= bool(findings)
         assert not findings, "\n".join([f"In {directory}:", *findings])
 
