@@ -123,9 +123,8 @@ coverage: servers  ## measure the coverage of the tests that `make test` runs
 	$(BIN)/coverage run -m pytest -m "not slow" $(ARGS)
 	$(BIN)/coverage report
 
-conformance: servers  ## run the DCS conformance tests and regenerate their table in tests/reference/dcs.md
-	$(BIN)/python -m pytest tests/bridges/dcs/test_conformance.py --junitxml=$(VENV)/conformance.xml $(ARGS)
-	$(BIN)/python tools/write-conformance $(VENV)/conformance.xml
+conformance: servers  ## run the same tests of keys, leases and watches on every DCS
+	$(BIN)/python -m pytest tests/bridges/dcs/test_conformance.py -rs $(ARGS)
 
 lists: venv  ## regenerate the parts of docs/ that are derived from the code and the tests
 	$(BIN)/python tools/write-lists

@@ -59,6 +59,11 @@ nav:
       - Causes of incidents: causes.md
       - REST, metrics and Python: api.md
       - Interfaces and compatibility: contracts.md
+      - The wire contract: wire-contract.md
       - Comparison with Patroni: compare.md
-  - Internals:
+      - Changelog: changelog.md
+  - For contributors:
       - Architecture: architecture.md
+      - Implementation notes: internals.md
+      - Notes on each DCS: dcs-notes.md
+      - Test methods: testing.md

@@ -64,7 +64,7 @@ LOG_TEXT_ATTRIBUTE = "result"
 def logged_as(text: str) -> Callable[[F], F]:
     """Set the text that is logged when the rule fires, in place of the rule's name.
 
-    Monitoring tools match these texts (tests/reference/wire-contract.md 10). The placeholders are
+    Monitoring tools match these texts (docs/contracts.md#log-lines-that-monitoring-matches). The placeholders are
     `{me}`, `{leader}`, `{kind}` (of leader), `{reason}` (given by the rule) and
     `{action}` (the PostgreSQL operation in progress).
     """

@@ -80,7 +80,7 @@ class MemberView(Value):
     conn_url: str | None
     api_url: str | None
     state: str
-    """One of the states of tests/reference/wire-contract.md 1.1, such as `running`."""
+    """One of the states of docs/wire-contract.md 1.1, such as `running`."""
 
     role: str
     """One of `primary`, `replica`, `standby_leader`, `demoted`, `uninitialized` and

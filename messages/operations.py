@@ -233,7 +233,7 @@ class PhaseChanged(Decision):
     phase: Phase
     previous: Phase
     state: str
-    """The published state of tests/reference/wire-contract.md 1.1."""
+    """The published state of docs/wire-contract.md 1.1."""
 
     intent: str | None
     """The `kind` of the intent in progress, or None if there is none."""

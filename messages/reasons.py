@@ -379,8 +379,10 @@ SENTENCES = {
     "runs the daemon its owner",
     "DIRECTORY_IS_MOUNTED": "{directory} is a mount point inside a directory that must be "
     "emptied; unmount it, or replace it with a symbolic link",
-    "DIRECTORY_OF_OTHER_CLUSTER": "{directory} belongs to {owner}; give this member its own "
-    "directory (see tablespace-mapping and waldir in postgresql.basebackup)",
+    "DIRECTORY_OF_OTHER_CLUSTER": "{directory} belongs to {owner}; if that is this member's "
+    "former data, move the directory aside too (docs/operate.md#move-a-data-directory-aside); "
+    "otherwise give this member its own (see tablespace-mapping and waldir in "
+    "postgresql.basebackup)",
     "BACKUP_HAS_OTHER_TABLESPACE": "the newest backup has a tablespace in {directory}, which "
     "the source does not list; take a new backup",
     "DIRECTORY_MISSING": "{directory} is missing or empty; check that its volume is mounted",
@@ -430,8 +432,8 @@ SENTENCES = {
     "CONNECTION_FAILED": "cannot connect to PostgreSQL: {error}",
     "DATA_DIRECTORY_INVALID": "{directory} is neither empty nor a valid data directory; reinitialize this member",
     "COPY_TARGET_FULL": (
-        "{directory} must be empty for a clone, but is not; move away what it has of "
-        "another cluster, or delete that if it is not needed"
+        "{directory} must be empty for a clone, but is not; if no server uses its files, "
+        "move them aside (docs/operate.md#move-a-data-directory-aside)"
     ),
     "DATA_DIRECTORY_GONE": "the data directory no longer exists",
     "DATA_DIRECTORY_IN_USE": "PostgreSQL (pid {pid}) is running in {directory}",
@@ -440,8 +442,8 @@ SENTENCES = {
     "ACCOUNT_FAILED": "the account {name} could not be created: {error}",
     "SYSTEM_IDENTIFIER_MISMATCH": (
         "the data directory belongs to cluster {local}, but this cluster is {cluster}; "
-        "correct scope or the DCS address, or move the directory away so that the "
-        "member is cloned again"
+        "correct scope or the DCS address, or move the directory aside so that the "
+        "member is cloned again (docs/operate.md#move-a-data-directory-aside)"
     ),
     "HISTORY_NOT_VERIFIED": "not connecting to {upstream} until the local WAL is known to belong "
     "to its history: {why}",

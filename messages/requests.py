@@ -226,6 +226,6 @@ class ScheduledRestartChanged(Decision):
 
     kind: Literal["scheduled_restart_changed"] = "scheduled_restart_changed"
     document: JsonText | None
-    """The `scheduled_restart` object (tests/reference/wire-contract.md, 2.1), or None if no restart is
+    """The `scheduled_restart` object (docs/wire-contract.md, 2.1), or None if no restart is
     scheduled.
     """

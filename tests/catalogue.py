@@ -1,6 +1,6 @@
-"""Map requirements to tests: `python -m tests.catalogue` writes tests/reference/shown.md.
+"""Map requirements to tests: `python -m tests.catalogue` writes tests/requirements/coverage.md.
 
-A test covers the requirements in tests/reference/behaviours.md that its name, docstring, parameters
+A test covers the requirements in tests/requirements/requirements.md that its name, docstring, parameters
 or comments cite. A requirement cited only outside a test is attributed to the file.
 """
 
@@ -10,8 +10,8 @@ from collections import defaultdict
 from pathlib import Path
 
 TESTS = Path(__file__).parent
-DOCS = TESTS / "reference"
-PAGE = DOCS / "shown.md"
+DOCS = TESTS / "requirements"
+PAGE = DOCS / "coverage.md"
 ROW = re.compile(
     r"^\| ((?:P-)?[A-Z0-9]+(?:-[A-Z0-9]+)?-\d{2}) \|.*?\*\*(.+?)\*\*", re.M
 )
@@ -19,7 +19,7 @@ RANGE = re.compile(r"((?:P-)?[A-Z0-9]+(?:-[A-Z0-9]+)?)-(\d{2}) to (?:\1-)?(\d{2}
 HEAD = """\
 # Test coverage of requirements
 
-This page lists each requirement in [behaviours.md](behaviours.md), one test that cites it, and the
+This page lists each requirement in [requirements.md](requirements.md), one test that cites it, and the
 number of other tests that do. A test on real servers (●) is listed if there is one. To find all
 tests of a requirement, run `git grep CFG-12 tests`, for example.
 
@@ -32,7 +32,7 @@ no test yet. `make lists` generates this page.
 
 
 def read_requirements() -> dict[str, str]:
-    return dict(ROW.findall((DOCS / "behaviours.md").read_text(encoding="utf-8")))
+    return dict(ROW.findall((DOCS / "requirements.md").read_text(encoding="utf-8")))
 
 
 def cited_requirements(text: str, known: dict[str, str]) -> set[str]:

@@ -41,7 +41,7 @@ PAGES_BY_TEST = {
     },
     "scenarios/test_package_upgrade.py": {
         "test_a_cluster_stays_available_during_an_upgrade_in_place[last]": (
-            "install contracts explain"
+            "install contracts wire-contract explain"
         ),
     },
     "scenarios/test_upgrade.py": {
@@ -119,5 +119,6 @@ NO_FEATURE = {
     "index.md": "lists the other pages",
     "concepts.md": "defines terms",
     "compare.md": "reports measurements",
+    "changelog.md": "lists changes",
 }
-"""The pages outside the section Internals that need no scenario, with the reason."""
+"""The pages outside the contributors' section that need no scenario, with the reason."""

@@ -48,8 +48,8 @@ can be set and how invalid values are handled.
   that the variable for `log.level` is `PATRONI_LOG_LEVEL`. An empty variable is treated as unset.
 - In a variable, a list is YAML or separated by commas, and a mapping is a YAML flow mapping whose braces
   are optional. `log.format` is a list unless it contains `%(`.
-- These options are specific to Regnal, and Patroni 4.1.5 ignores them: {ours}.
-- Patroni 4.1.5 also ignores {unreleased}.
+- These options are specific to Regnal, and Patroni ignores them: {ours}.
+- These come from Patroni's development branch, and the validator of Patroni 4.1.6 does not know them: {unreleased}.
 """
 
 _RAFT, _JOURNAL, _TAGS = RaftTimings(), JournalOptions(), Tags()

@@ -11,7 +11,7 @@ import yaml
 
 ROOT = Path(__file__).parent.parent
 PAGES = (*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").glob("*.md")))
-REFERENCE_PAGES = sorted((ROOT / "tests" / "reference").glob("*.md"))
+REFERENCE_PAGES = sorted((ROOT / "tests" / "requirements").glob("*.md"))
 
 _PART = re.compile(
     r"^( *)```(?P<language>\w*)\n(?P<text>.*?)^\1```$|^#+ (?P<heading>[^\n]+)$",

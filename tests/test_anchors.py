@@ -8,6 +8,7 @@ from pathlib import Path
 import pytest
 
 from tests.pages import PAGES, REFERENCE_PAGES, ROOT
+from tests.released.installation import installed_release
 
 SOURCES = ("actors", "bridges", "deploy", "events", "examples", "journal", "messages")
 SOURCES = (*SOURCES, "regnal/cli", "regnal/configuration", "regnal/runtime", "replay")
@@ -59,4 +60,14 @@ def test_pages_that_the_sources_name_are_there() -> None:
         if not (ROOT / "docs" / name).exists()
         or (anchor and anchor not in anchors(ROOT / "docs" / name))
     ]
+    assert lost == []
+
+
+def test_every_heading_of_the_last_release_keeps_its_address() -> None:
+    with installed_release() as site_packages:
+        lost = [
+            f"{page.name}#{anchor}"
+            for page in sorted((site_packages / "regnal" / "docs").glob("*.md"))
+            for anchor in sorted(anchors(page) - anchors(ROOT / "docs" / page.name))
+        ]
     assert lost == []

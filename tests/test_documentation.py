@@ -1,4 +1,4 @@
-"""Check the manual's links, configuration examples, length and requirement IDs."""
+"""Check the manual's links, configuration examples and requirement IDs."""
 
 import re
 from pathlib import Path
@@ -100,5 +100,7 @@ def test_requirement_coverage_page_is_up_to_date() -> None:
 
 
 def behaviours() -> tuple[str, ...]:
-    text = (ROOT / "tests" / "reference" / "behaviours.md").read_text(encoding="utf-8")
+    text = (ROOT / "tests" / "requirements" / "requirements.md").read_text(
+        encoding="utf-8"
+    )
     return tuple(f"{area}-{number}" for area, number in ROW.findall(text))

@@ -42,6 +42,7 @@ SYSTEM_PROGRAMS = frozenset(
         "ln",
         "mkdir",
         "mv",
+        "openssl",
         "patronictl",
         "pg_basebackup",
         "pg_ctl",
@@ -104,7 +105,7 @@ def test_documented_command_exists(command: tuple[str, ...]) -> None:
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.name)
 def test_the_commands_that_a_page_mentions_exist(page: Path) -> None:
     """Arguments may be omitted or be placeholders. The changelog combines commands."""
-    for text in inline_commands(page) if page.name != "CHANGELOG.md" else ():
+    for text in inline_commands(page) if page.name != "changelog.md" else ():
         for command in commands(text):
             with contextlib.suppress(click.BadParameter):
                 check_command(command)

@@ -1,10 +1,10 @@
-"""Every row of tests/reference/irreversible-actions.md names a test that exists."""
+"""Every row of tests/requirements/irreversible-actions.md names a test that exists."""
 
 import re
 
 from tests.pages import ROOT
 
-PAGE = ROOT / "tests" / "reference" / "irreversible-actions.md"
+PAGE = ROOT / "tests" / "requirements" / "irreversible-actions.md"
 LINK = re.compile(r"\[(test_\w+)\]\(([^)]+)\)")
 
 

@@ -32,9 +32,15 @@ ANSWERS = {
     "ERROR: failed to update leader lock": "troubleshoot.html#failed-to-update",
     "etcdserver: mvcc: database space exceeded": "troubleshoot.html#etcdserver-mvcc",
     "regnal.service: start operation timed out.": "troubleshoot.html#systemd-start",
+    "FATAL: requested timeline 3 is not a child of this server's history": (
+        "troubleshoot.html#diverged-from"
+    ),
+    "WARNING: Loop time exceeded, rescheduling immediately.": (
+        "troubleshoot.html#the-daemon-did-not-run"
+    ),
     "daemon cannot log in": "troubleshoot.html#password-authentication-failed",
     "existing data directory": "configuration.html#convert-an-existing",
-    "edit-config -p max_connections": "configuration.html#change-max_connections",
+    "edit-config -p max_connections": "configuration.html#change-a-postgresql-parameter",
     "How do I add a node?": "operate.html#add-a-member",
     "restart order of members": "operate.html#restart-all-members",
     "promote standby cluster": "two-sites.html#promote-a-standby-cluster",

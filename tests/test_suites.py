@@ -29,7 +29,7 @@ def test_every_feature_of_the_manual_has_a_scenario():
         page
         for section in navigation
         for title, entries in section.items()
-        if title != "Internals"
+        if title != "For contributors"
         for entry in entries
         for page in entry.values()
     }

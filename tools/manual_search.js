@@ -17,7 +17,8 @@ var SYNONYMS = new Map([
   ["basebackup", "pg_basebackup"], ["hba", "pg_hba"], ["huge", "large"], ["big", "large"],
 ]);
 var ARTICLES = new Set(["a", "an", "the"]);
-var REFERENCE_PAGES = /^(architecture|causes|compare|contracts|options)\./;
+var REFERENCE_PAGES =
+  /^(architecture|causes|changelog|compare|contracts|dcs-notes|internals|options|testing|wire-contract)\./;
 
 // A section that has all the pairs of a query gains this multiple of its score.
 var HEADING_BONUS = 3;
@@ -37,7 +38,8 @@ function wordPairs(text) {
 
 function phraseBonus(ref, pairs) {
   if (!pairsBySection.has(ref)) {
-    pairsBySection.set(ref, [documents[ref].title, documents[ref].text].map(wordPairs));
+    const {title, keywords = "", text} = documents[ref];
+    pairsBySection.set(ref, [`${title} ${keywords}`, text].map(wordPairs));
   }
   const [heading, text] = pairsBySection.get(ref);
   let bonus = 0;
@@ -52,7 +54,7 @@ function weight(ref, pairs) {
   return (1 + phraseBonus(ref, pairs)) * (REFERENCE_PAGES.test(ref) ? REFERENCE_WEIGHT : 1);
 }
 
-// Sections rank higher the more of the words they have, above all in their heading.
+// Sections rank higher the more of the words they have, above all in their heading or keywords.
 function searchWords(query) {
   const words = lunr.tokenizer(query).map(lunr.trimmer).filter(lunr.stopWordFilter);
   const hits = new Map();
@@ -61,7 +63,8 @@ function searchWords(query) {
     for (const {ref, score, matchData} of index.query(q => q.term(terms))) {
       const hit = hits.get(ref) || {score: 0, matches: 0};
       hit.score += score;
-      hit.matches += Object.values(matchData.metadata).some(field => field.title) ? 2 : 1;
+      const fields = Object.values(matchData.metadata);
+      hit.matches += fields.some(field => field.title || field.keywords) ? 2 : 1;
       hits.set(ref, hit);
     }
   }

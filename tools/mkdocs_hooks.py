@@ -6,9 +6,11 @@ text, and the link is redirected to the copy. A link to a missing file is left u
 so that MkDocs reports it.
 """
 
+import json
 import re
 from pathlib import Path
 
+import yaml
 from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.exceptions import PluginError
 from mkdocs.structure.files import File, Files
@@ -16,6 +18,7 @@ from mkdocs.structure.files import File, Files
 from regnal.cli.manual import MOVED_PAGES
 
 ROOT = Path(__file__).resolve().parent.parent
+FORMER_REFERENCE = ROOT / "tests" / "reference"
 INLINE_CODE = re.compile(r"`[^`\n]+`")
 OUTSIDE_LINK = re.compile(r"\]\(\.\./([^)#\s]+)(?:#[^)\s]*)?\)")
 REDIRECT = (
@@ -23,7 +26,11 @@ REDIRECT = (
     '<script>location.replace("{0}.html" + location.hash)</script>'
     'This page is now part of <a href="{0}.html">{0}</a>.'
 )
-LUNR_SEARCH = "index.search(query)"
+WORKER_CHANGES = {
+    "index.search(query)": "searchWords(query)",
+    "this.field('title');": "this.field('title'); this.field('keywords');",
+}
+KEYWORDS = ROOT / "tools" / "manual_keywords.yml"
 SEARCH_SCRIPT = ROOT / "tools" / "manual_search.js"
 
 
@@ -35,8 +42,12 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
         for path in OUTSIDE_LINK.findall(page.content_string)
         if (ROOT / path).is_file()
     }
+    # Earlier releases linked to these files, which are now symbolic links.
+    linked |= {f"tests/reference/{one.name}" for one in FORMER_REFERENCE.iterdir()}
     for path in sorted(linked):
         files.append(File.generated(config, _copy(path), abs_src_path=str(ROOT / path)))
+    changelog = str(ROOT / "docs" / "changelog.md")
+    files.append(File.generated(config, _copy("CHANGELOG.md"), abs_src_path=changelog))
     for old, new in MOVED_PAGES.items():
         files.append(
             File.generated(config, f"{old}.html", content=REDIRECT.format(new))
@@ -57,16 +68,30 @@ def on_page_markdown(markdown: str, files: Files, **_: object) -> str:
 
 
 def on_post_build(config: MkDocsConfig) -> None:
-    """Replace Lunr's query syntax and ranking with those of manual_search.js."""
+    """Index the keywords, and replace Lunr's syntax and ranking with manual_search.js."""
+    _add_keywords(Path(config.site_dir, "search", "search_index.json"))
     ranking = SEARCH_SCRIPT.read_text(encoding="utf-8")
     worker = Path(config.site_dir, "search", "worker.js")
     script = worker.read_text(encoding="utf-8")
     if ranking in script:  # A build with --dirty keeps the file.
         return
-    if LUNR_SEARCH not in script:
-        raise PluginError(f"{worker} no longer calls {LUNR_SEARCH}")
-    script = script.replace(LUNR_SEARCH, "searchWords(query)")
+    for old, new in WORKER_CHANGES.items():
+        if old not in script:
+            raise PluginError(f"{worker} no longer calls {old}")
+        script = script.replace(old, new)
     worker.write_text(script + ranking, encoding="utf-8")
+
+
+def _add_keywords(index_file: Path) -> None:
+    index = json.loads(index_file.read_text(encoding="utf-8"))
+    sections = {section["location"]: section for section in index["docs"]}
+    for page, keywords in yaml.safe_load(KEYWORDS.read_text(encoding="utf-8")).items():
+        for anchor, words in keywords.items():
+            location = f"{page.removesuffix('.md')}.html#{anchor}"
+            if location not in sections:
+                raise PluginError(f"{KEYWORDS}: {page} has no heading #{anchor}")
+            sections[location]["keywords"] = words
+    index_file.write_text(json.dumps(index), encoding="utf-8")
 
 
 def _copy(path: str) -> str:

@@ -1,4 +1,4 @@
-"""Build the `history` key after a promotion (ELEC-23, ELEC-24, tests/reference/wire-contract.md 2.4)."""
+"""Build the `history` key after a promotion (ELEC-23, ELEC-24, docs/wire-contract.md 2.4)."""
 
 from regnal.messages.base import MemberName, Timeline, WallTime
 from regnal.messages.cluster import HistoryLine

@@ -1,4 +1,4 @@
-"""Build the value of this member's key in the DCS (tests/reference/wire-contract.md 2.1)."""
+"""Build the value of this member's key in the DCS (docs/wire-contract.md 2.1)."""
 
 import json
 from typing import Any

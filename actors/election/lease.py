@@ -16,7 +16,7 @@ from regnal.messages.probes import AskFailsafe, ProbeTarget
 from regnal.messages.reasons import because
 
 FAILSAFE_TIMEOUT = 2.0
-"""Seconds that members have to respond to a failsafe request (tests/reference/wire-contract.md 4.11)."""
+"""Seconds that members have to respond to a failsafe request (docs/wire-contract.md 4.11)."""
 
 
 @logged_as("demoting self because I do not have the lock and I was a leader")

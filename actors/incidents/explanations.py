@@ -253,7 +253,7 @@ def publish_incident_list(
 
 
 def incidents_document(state: Incidents, now: Instant) -> JsonText:
-    """Return the incidents as JSON, newest first (tests/reference/wire-contract.md 4.12)."""
+    """Return the incidents as JSON, newest first (docs/wire-contract.md 4.12)."""
     return json.dumps(
         [
             _incident_entry(state, incident, now)

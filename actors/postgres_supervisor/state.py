@@ -67,7 +67,7 @@ class Supervisor(Facts):
     """The current phase. It becomes a shared fact only when `PhaseChanged` is emitted."""
 
     state: str = "stopped"
-    """The published state (tests/reference/wire-contract.md 1.1)."""
+    """The published state (docs/wire-contract.md 1.1)."""
 
     intent: Intent | None = None
     """The intent being executed, or None."""

@@ -1,7 +1,7 @@
 """Build the bodies of `GET /cluster`, `/history`, `/failsafe` and `/config`.
 
 They are built from the snapshot that the DCS watch keeps current, so a request never
-reads or waits for the DCS (tests/reference/wire-contract.md 4.4, DCS-11, REST-29).
+reads or waits for the DCS (docs/wire-contract.md 4.4, DCS-11, REST-29).
 """
 
 import json

@@ -1,4 +1,4 @@
-"""Handle requests to change the dynamic configuration or to reload (tests/reference/wire-contract.md
+"""Handle requests to change the dynamic configuration or to reload (docs/wire-contract.md
 4.6).
 """
 

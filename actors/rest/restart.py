@@ -1,4 +1,4 @@
-"""Handle immediate and scheduled restart requests (tests/reference/wire-contract.md 4.8, SCHED-03 to
+"""Handle immediate and scheduled restart requests (docs/wire-contract.md 4.8, SCHED-03 to
 06).
 """
 
@@ -161,7 +161,7 @@ def _schedule(
 
 
 def published_schedule(scheduled: ScheduledRestart) -> JsonText:
-    """Return the scheduled restart in the format of the member key (tests/reference/wire-contract.md
+    """Return the scheduled restart in the format of the member key (docs/wire-contract.md
     2.1).
     """
     content = scheduled_document(scheduled)

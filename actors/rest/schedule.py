@@ -1,4 +1,4 @@
-"""Parse the time of a scheduled restart or switchover (tests/reference/wire-contract.md 4.10)."""
+"""Parse the time of a scheduled restart or switchover (docs/wire-contract.md 4.10)."""
 
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from importlib import import_module

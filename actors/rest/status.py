@@ -1,4 +1,4 @@
-"""The status document and the metrics (tests/reference/wire-contract.md 4.3 and 4.5)."""
+"""The status document and the metrics (docs/wire-contract.md 4.3 and 4.5)."""
 
 import json
 from dataclasses import fields

@@ -1,4 +1,4 @@
-"""Handle switchover and failover requests (tests/reference/wire-contract.md 4.7).
+"""Handle switchover and failover requests (docs/wire-contract.md 4.7).
 
 A request has three stages: probe the candidates, write the `failover` key, and wait for
 a new leader.

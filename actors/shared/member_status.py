@@ -1,6 +1,6 @@
 """The state and role that this member publishes to other members and clients.
 
-The values of `role` and `state` are those of tests/reference/wire-contract.md, section 1.
+The values of `role` and `state` are those of docs/wire-contract.md, section 1.
 `member_status_update.py` updates the status, and `member_problems.py` derives its problems.
 """
 

@@ -1,4 +1,4 @@
-"""Derive replication slot names from member names (tests/reference/wire-contract.md 1.3)."""
+"""Derive replication slot names from member names (docs/wire-contract.md 1.3)."""
 
 import string
 

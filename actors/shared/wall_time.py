@@ -9,7 +9,7 @@ _MICRO = 1_000_000
 
 
 def format_iso_time(wall_us: int) -> WallTime:
-    """Return ISO 8601 with a time zone, as used in the `history` key (tests/reference/wire-contract.md
+    """Return ISO 8601 with a time zone, as used in the `history` key (docs/wire-contract.md
     2.4).
     """
     return _to_datetime(wall_us).isoformat(timespec="microseconds")

@@ -1,4 +1,4 @@
-"""Build the `status` key, with the leader's LSN and slot positions (tests/reference/wire-contract.md
+"""Build the `status` key, with the leader's LSN and slot positions (docs/wire-contract.md
 2.5).
 """
 

@@ -1,7 +1,7 @@
 """The paths of a cluster's keys and the formats of their values.
 
 These pure functions convert between DCS values and the models in
-`regnal.messages.cluster`. The layout and formats are specified in tests/reference/wire-contract.md,
+`regnal.messages.cluster`. The layout and formats are specified in docs/wire-contract.md,
 section 2.
 """
 

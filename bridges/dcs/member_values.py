@@ -1,6 +1,6 @@
 """Parse the value of a member key into a `MemberView`.
 
-The fields are listed in tests/reference/wire-contract.md, section 2.1.
+The fields are listed in docs/wire-contract.md, section 2.1.
 """
 
 from functools import lru_cache

@@ -1,7 +1,7 @@
 """Authorize protected REST requests by allowlist, client certificate, browser origin
 and basic authentication.
 
-The checks run in this order (tests/reference/wire-contract.md, section 4.1), and the first that fails
+The checks run in this order (docs/wire-contract.md, section 4.1), and the first that fails
 determines the response.
 """
 

@@ -1,4 +1,4 @@
-"""The health checks that load balancers call (tests/reference/wire-contract.md, section 4.2).
+"""The health checks that load balancers call (docs/wire-contract.md, section 4.2).
 
 Start with CHECKS, which maps each path to the condition under which it returns 200. A
 check never blocks or performs I/O. It is a pure function of the latest status snapshot,

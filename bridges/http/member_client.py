@@ -218,7 +218,7 @@ def client_context(options: ClientOptions) -> ssl.SSLContext:
 
     As in Patroni, the server certificate is not verified, because members often use
     self-signed certificates. If a client certificate is configured, the chain is
-    verified but the host name is not (tests/reference/wire-contract.md, section 4.11).
+    verified but the host name is not (docs/wire-contract.md, section 4.11).
     """
     context = create_client_context()
     context.check_hostname = False

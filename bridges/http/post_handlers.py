@@ -1,4 +1,4 @@
-"""Convert unsafe (state-changing) requests to messages (tests/reference/wire-contract.md, sections 4.6
+"""Convert unsafe (state-changing) requests to messages (docs/wire-contract.md, sections 4.6
 to 4.9).
 
 Only the structure of a request is validated here. The `rest` actor interprets it and

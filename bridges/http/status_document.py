@@ -19,7 +19,7 @@ def parse_identity(body: bytes) -> tuple[str | None, str | None]:
 
 
 def parse_status(name: MemberName, body: bytes) -> PeerStatus:
-    """Parse the body of `GET /patroni` (tests/reference/wire-contract.md, section 4.3).
+    """Parse the body of `GET /patroni` (docs/wire-contract.md, section 4.3).
 
     Raise ValueError if it is not a JSON object, or if it is the status of another member, which
     has taken over the address.

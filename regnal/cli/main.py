@@ -132,7 +132,7 @@ def regnal(context: click.Context) -> None:
 
 
 def main() -> None:
-    """Run the command line. Section 9.2 of tests/reference/wire-contract.md lists the exit statuses."""
+    """Run the command line. Section 9.2 of docs/wire-contract.md lists the exit statuses."""
     program = Path(sys.argv[0]).name
     if program in PATRONI_PROGRAMS:
         _run_as_patroni_program(program)

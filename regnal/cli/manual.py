@@ -1,5 +1,6 @@
 """`regnal manual`: print a page of the installed manual, or write the man pages."""
 
+import re
 import sys
 from importlib.resources import files
 from pathlib import Path
@@ -10,17 +11,19 @@ from regnal.cli.ctl.commands import ctl
 from regnal.cli.lazy_group import suggest_command
 from regnal.cli.main import regnal
 from regnal.cli.man_pages import render_man_page
+from regnal.cli.wide_tables import unfold_wide_tables
 
 MOVED_PAGES = {
     "backup-tools": "backups",
-    "behaviours": "architecture",
+    "behaviours": "testing",
     "benchmarks": "compare",
     "configuration-reference": "configuration",
+    "dcs": "dcs-notes",
     "disaster-recovery": "restore",
     "event-reference": "events",
     "explain-reference": "explain",
     "fencing": "safety",
-    "flows": "architecture",
+    "flows": "internals",
     "house-style": "architecture",
     "irreversible-actions": "safety",
     "journal": "explain",
@@ -28,15 +31,18 @@ MOVED_PAGES = {
     "operations-reference": "operate",
     "operators": "install",
     "python-api": "api",
-    "shown": "architecture",
+    "shown": "testing",
     "store-promises": "stores",
     "stored-names": "contracts",
     "takeover": "safety",
     "traces": "events",
-    "trials": "architecture",
+    "trials": "testing",
     "upgrade-reference": "upgrade",
 }
 """The pages of earlier releases, and the pages that replace them."""
+
+FORMER_ANCHOR = re.compile(r'^(?:<a id="[\w-]+"></a>\n+)+', re.MULTILINE)
+"""Pattern for the lines that keep old links working in a browser."""
 
 
 @click.command(
@@ -66,15 +72,15 @@ def manual_command(page: str | None, man_directory: Path | None) -> None:
             title = path.read_text(encoding="utf-8").partition("\n")[0]
             click.echo(f"  {name:<26}{title.removeprefix('# ')}")
         return
-    name = Path(page.partition("#")[0]).name.removesuffix(".md")
+    name = Path(page.partition("#")[0]).name.removesuffix(".md").lower()
     name = MOVED_PAGES.get(name, name)
     if name not in pages:
         close = suggest_command(name, pages)
         remedy = f"did you mean {close!r}?" if close else "`regnal manual` lists them"
         raise click.ClickException(f"the manual has no page {name!r}; {remedy}")
-    text = pages[name].read_text(encoding="utf-8")
+    text = FORMER_ANCHOR.sub("", pages[name].read_text(encoding="utf-8"))
     if sys.stdout.isatty():
-        click.echo_via_pager(text)
+        click.echo_via_pager(unfold_wide_tables(text))
     else:
         click.echo(text, nl=False)
 

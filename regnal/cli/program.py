@@ -13,7 +13,7 @@ from pathlib import Path
 
 
 def main() -> None:
-    """Run the program. Section 9.2 of tests/reference/wire-contract.md lists the exit statuses."""
+    """Run the program. Section 9.2 of docs/wire-contract.md lists the exit statuses."""
     config = sole_configuration_argument(sys.argv)
     if config is not None:
         _run_daemon(config)

@@ -27,7 +27,7 @@ from regnal.messages.settings import (
 
 PATRONI_VERSION = "4.1.6"
 """The Patroni version that Regnal advertises, because Patroni members enable features
-based on it (tests/reference/wire-contract.md 11).
+based on it (docs/wire-contract.md 11).
 """
 
 

@@ -4,7 +4,7 @@ expect.
 Each message defines its own text (`Message.log_lines`), as does each election rule
 (`logged_as`). This module decides when to log and which logger to use.
 
-One line is logged for each `loop_wait` cycle (tests/reference/wire-contract.md, section 10) and for
+One line is logged for each `loop_wait` cycle (docs/wire-contract.md, section 10) and for
 each election decision. A decision has a `rule` field with the rule's name, as used in
 the journal and in `regnal explain`. In plain text, that field ends the line (`...
 rule=promote_with_the_lease`), so that it does not disturb the patterns that monitoring

@@ -13,7 +13,7 @@ from typing import Any
 from regnal.messages.base import MemberName
 
 ServedIncident = Mapping[str, Any]
-"""An incident as returned by `GET /incidents` (section 4.12 of tests/reference/wire-contract.md)."""
+"""An incident as returned by `GET /incidents` (section 4.12 of docs/wire-contract.md)."""
 
 
 INCIDENT_DESCRIPTIONS = {

@@ -185,7 +185,7 @@ class ObserverStatusSource:
         }
 
     def _incidents(self) -> list[dict[str, Any]]:
-        """Return the incidents in the format of tests/reference/wire-contract.md 4.12, as far as an
+        """Return the incidents in the format of docs/wire-contract.md 4.12, as far as an
         observer can provide it.
         """
         return [

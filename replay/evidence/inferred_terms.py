@@ -416,7 +416,7 @@ def find_stopping_time(evidence: Evidence, term: LeadershipTerm) -> Timestamp | 
 
 
 SHUTDOWN_STATES = ("stopping", "stopped")
-"""Published member states during a clean shutdown of PostgreSQL (tests/reference/wire-contract.md
+"""Published member states during a clean shutdown of PostgreSQL (docs/wire-contract.md
 1.1).
 """
 

@@ -83,7 +83,7 @@ def test_an_adopted_primary_is_started_once_it_holds_the_lease() -> None:
 
 
 def test_a_new_cluster_is_reported_when_it_has_a_leader() -> None:
-    """tests/reference/wire-contract.md 8.1: not during bootstrap."""
+    """docs/contracts.md#callbacks: not during bootstrap."""
     harness = start_actor(
         CALLBACKS,
         SETTINGS,

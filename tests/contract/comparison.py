@@ -29,7 +29,7 @@ REGNAL_ONLY_FIELDS = (
     "sync_revision",
     "term",
 )
-"""Fields that only Regnal members exchange (tests/reference/wire-contract.md 4.3)."""
+"""Fields that only Regnal members exchange (docs/wire-contract.md 4.3)."""
 
 VOLATILE_FIELDS = ("port", "lag", "receive_lag", "replay_lag")
 """Numeric fields whose values vary."""

@@ -40,7 +40,7 @@ INTENDED_DIFFERENCES = re.compile(
     r"|promotion of the standby cluster: called: "
     r"|loss of the leader: called: Regnal \[\], Patroni \['a2 on_reload replica'\]"
 )
-"""Prefixes of the differences that tests/reference/wire-contract.md 4.14 documents."""
+"""Prefixes of the differences that docs/wire-contract.md 4.14 documents."""
 
 VOLATILE_LINES = re.compile(
     r"TIME cluster is unlocked| Switchover scheduled| +(from|to): "

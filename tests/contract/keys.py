@@ -32,7 +32,7 @@ REGNAL_ONLY_FIELDS = {
     "risks",
     "local_commits",
 }
-"""Additional fields that Regnal members publish (tests/reference/wire-contract.md 2.1, 2.3 and 2.5)."""
+"""Additional fields that Regnal members publish (docs/wire-contract.md 2.1, 2.3 and 2.5)."""
 
 
 def etcd_v2(dcs: EtcdCluster) -> KeyReader:
@@ -111,9 +111,7 @@ def documents(keys: Mapping[str, str]) -> dict[str, Any]:
     found = {
         key: _document(text)
         for key, text in keys.items()
-        if not key.startswith(
-            "leader-"
-        )  # on ZooKeeper, tests/reference/wire-contract.md 3.4
+        if not key.startswith("leader-")  # on ZooKeeper, docs/wire-contract.md 3.4
         and not key.endswith("/annotations/term")
     }
     if "sync" in found and not found["sync"].get("leader"):

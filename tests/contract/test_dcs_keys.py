@@ -1,6 +1,6 @@
 """The DCS keys, as confd, vip-manager and Patroni members read them.
 
-DCS-01, P-DCS, OPS-06: tests/reference/wire-contract.md 2.
+DCS-01, P-DCS, OPS-06: docs/wire-contract.md 2.
 """
 
 import pytest

@@ -1,4 +1,4 @@
-"""Intended differences from Patroni (tests/reference/wire-contract.md 4.13 and 12,
+"""Intended differences from Patroni (docs/wire-contract.md 4.13 and 12,
 docs/configuration.md).
 """
 

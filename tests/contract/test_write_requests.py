@@ -1,6 +1,6 @@
 """Administrative REST requests: both products reject the same ones in the same way.
 
-REST-17 to REST-23, REST-39, SCHED-01, SCHED-04. tests/reference/wire-contract.md 4.13 lists the
+REST-17 to REST-23, REST-39, SCHED-01, SCHED-04. docs/wire-contract.md 4.13 lists the
 intended differences.
 """
 

@@ -30,7 +30,13 @@ SUBSTITUTIONS = {
 """The test file that replaces each placeholder or path in the manual."""
 
 TOOLS = frozenset({"explain", "journal", "replay", "testcase", "trace"})
-SKIPPED_SOURCES = ("http://", "nats://", "simulated", "counterexample/three")
+SKIPPED_SOURCES = (
+    "http://",
+    "https://",
+    "nats://",
+    "simulated",
+    "counterexample/three",
+)
 """Sources that need a running cluster or a simulation; such commands are skipped."""
 
 DOCUMENTED_COMMANDS = tuple(

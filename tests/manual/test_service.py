@@ -77,7 +77,7 @@ def test_daemons_of_the_last_release_keep_working_while_the_package_is_upgraded(
 
 
 def test_the_restart_after_an_upgrade_keeps_postgresql_running(group, client):
-    heading = "Upgrade Regnal: update the daemon to a new version"
+    heading = "Upgrade Regnal"
     pause, restart, resume = blocks_under("operate.md", heading)[1].splitlines()
     first = leader(group)
     before = {member: member.run(PROCESSES).split() for member in members(group)}

@@ -41,11 +41,11 @@ SKIPPED_SECTIONS = {
     "Save data that exists on only one member": "needs a member that has such rows",
     "waiting for leader to bootstrap": "removes the cluster",
     "etcdserver: mvcc: database space exceeded": "needs etcd's current revision",
-    "system ID mismatch, node belongs to a different cluster": "needs foreign data",
+    "Move a data directory aside": "has its own test, in test_volumes.py",
     "Stop and start the whole cluster": "has its own test",
     "Switch over to a member with other collations": "runs on the candidate's host",
     "Add a member": "needs a fourth host",
-    "Change a member's IP address or host name": "needs another address",
+    "Change a member's address": "needs another address",
     "Move to another DCS": "needs a second DCS",
     "Replace a host": "needs a lost host and its etcd member ID",
 }
@@ -147,6 +147,15 @@ def test_a_switchover_and_the_loss_of_a_host_are_survived_and_explained(
     lost.switch_on()
     assert f"host of {lost.name} was lost" in report, report
     wait_until_complete(group)
+
+
+def test_journals_and_traces_are_exported_over_tls(group: MachineGroup) -> None:
+    (bundle,) = blocks_under("explain.md", "Sharing an incident")
+    (traces,) = blocks_under("events.md", "Traces")
+    machine = any_member(group)
+    output = machine.run(f"cd /tmp\n{group.localize(bundle)}")
+    assert all(f"{one.name}: " in output for one in members(group)), output
+    assert "bootstrap" in machine.run(group.localize(traces.splitlines()[0]))
 
 
 def test_client_without_certificate_is_rejected(group: MachineGroup) -> None:

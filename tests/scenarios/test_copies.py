@@ -92,6 +92,7 @@ def test_member_from_a_drill_keeps_its_data_and_stays_out(
         drill(cluster, returning, other_etcd.hosts)
         cluster.sql(leader, "CREATE TABLE kept AS SELECT 1 AS id")
         if is_leader_lost:
+            cluster.report_limit = "Drills"
             [(lsn,)] = cluster.sql(leader, "SELECT pg_current_wal_lsn() - '0/0'")
             cluster.wait(
                 "the leader's publication of that WAL",

@@ -12,7 +12,13 @@ import pytest
 import urllib3
 import yaml
 
-from regnal.demo.cluster import DemoCluster, DemoMember, Document, member_pids
+from regnal.demo.cluster import (
+    DemoCluster,
+    DemoMember,
+    Document,
+    leave_unchanged,
+    member_pids,
+)
 from tests.released.installation import (
     ADAPTED_RELEASE,
     RELEASE,
@@ -74,12 +80,18 @@ def test_a_cluster_stays_available_during_an_upgrade_in_place(
 
 
 @pytest.mark.parametrize("synchronous", [False, True])
-def test_members_are_upgraded_and_downgraded_one_at_a_time(tmp_path, synchronous):
-    """A switchover under the release leaves the term record out of date."""
+@pytest.mark.parametrize(
+    "release", [RELEASE, RELEASE_WITHOUT_TERMS], ids=["last", "without terms"]
+)
+def test_members_are_upgraded_and_downgraded_one_at_a_time(
+    tmp_path, release, synchronous
+):
+    """A switchover under a release without terms leaves the term record out of date."""
+    modify = send_heartbeats if synchronous and release == RELEASE else leave_unchanged
     upgraded = set()
     with (
         DCS_BACKENDS["etcd3"](tmp_path) as dcs,
-        installed_release(RELEASE_WITHOUT_TERMS) as site_packages,
+        installed_release(release) as site_packages,
     ):
 
         class RollingPair(pair_from(site_packages)):
@@ -88,7 +100,9 @@ def test_members_are_upgraded_and_downgraded_one_at_a_time(tmp_path, synchronous
                     return DemoCluster.daemon_command(self, member)
                 return super().daemon_command(member)
 
-        with running_cluster(dcs, synchronous=synchronous, kind=RollingPair) as cluster:
+        with running_cluster(
+            dcs, modify, synchronous=synchronous, kind=RollingPair
+        ) as cluster:
             for _ in ("upgrade", "downgrade", "upgrade"):
                 for member in (*cluster.replicas(), cluster.leader()):
                     cluster.cluster.stop_daemon(member)

@@ -264,7 +264,7 @@ def test_another_host_can_undo_the_restore_of_a_lost_host(
     )
     cluster.cluster.kill(lost)
     cluster.wait(
-        "its key to expire", lambda: f"| {lost.name} " not in cluster.ctl("list", SCOPE)
+        "its key to expire", lambda: lost.name not in cluster.ctl("list", "-f", "json")
     )
     run_restore(other, "--undo")
     cluster.cluster.start(lost)

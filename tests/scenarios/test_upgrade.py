@@ -116,7 +116,8 @@ def test_standby_that_missed_the_upgrade_is_cloned(tmp_path):
         scenario.cluster.stop_daemon(absent)
         start = last_record(absent)
         scenario.wait(
-            "its key to expire", lambda: absent.name not in scenario.ctl("list")
+            "its key to expire",
+            lambda: absent.name not in scenario.ctl("list", "-f", "json"),
         )
         assert "cannot be undone" in site.upgrade()
         scenario.cluster.start(absent)

@@ -17,7 +17,7 @@ SERVICES = (
     "_etcd-server-ssl",
     "_etcd-server",
 )
-"""Service names, queried in this order until one has records (tests/reference/wire-contract.md,
+"""Service names, queried in this order until one has records (docs/wire-contract.md,
 section 3.1).
 """
 

@@ -1,6 +1,6 @@
 """Convert between a cluster's keys and the names and annotations of Kubernetes objects.
 
-These functions are pure. The layout is specified in tests/reference/wire-contract.md, section 3.5.
+These functions are pure. The layout is specified in docs/wire-contract.md, section 3.5.
 """
 
 import hashlib

@@ -3,7 +3,7 @@ changes.
 
 `<base>.conf` is generated. It starts by including `<base>.base.conf`, which is the
 original file, so plain pg_ctl starts the server with the same settings
-(tests/reference/wire-contract.md 9.4). Files whose content is unchanged are not rewritten.
+(docs/wire-contract.md 9.4). Files whose content is unchanged are not rewritten.
 """
 
 import logging

@@ -2,7 +2,7 @@
 pg-backup-api.
 
 `recover` is a method for creating replicas and bootstrapping clusters. `config-switch`
-is an `on_role_change` callback. Section 8.6 of tests/reference/wire-contract.md specifies the options
+is an `on_role_change` callback. docs/contracts.md#helper-programs specifies the options
 and exit statuses.
 """
 

@@ -121,7 +121,7 @@ def shown(harness: ActorHarness[DcsWatcher]) -> dict[str, Any]:
 
 
 def test_member_key_of_primary_has_expected_fields() -> None:
-    """Covers requirement P-NAMES-01; tests/reference/wire-contract.md 2.1, 13."""
+    """Covers requirement P-NAMES-01; docs/wire-contract.md 2.1, 13."""
     harness = LEADER.receive(HEARTBEAT, primary(write_lsn=83886408, timeline=3))
     assert shown(harness) == {
         "conn_url": "postgres://pg1:5432/postgres",
@@ -328,7 +328,7 @@ def test_a_demotion_that_is_refused_leaves_a_primary() -> None:
 
 
 def test_the_roles_of_a_new_member() -> None:
-    """Covers tests/reference/wire-contract.md 1.2."""
+    """Covers docs/wire-contract.md 1.2."""
     empty = standby(
         process="absent", data_directory="empty", in_recovery=None, receiver=None
     )
@@ -580,7 +580,7 @@ def test_history_overwritten_by_former_leader_is_restored() -> None:
 
 
 def test_timeline_one_has_no_history() -> None:
-    """Covers tests/reference/wire-contract.md 2.4."""
+    """Covers docs/wire-contract.md 2.4."""
     stored = (HistoryLine(timeline=4, lsn=100, reason="an earlier cluster"),)
     harness = LEADER.receive(cluster_observed("pg1", history=stored))
     assert harness.of(WriteHistory)[0].lines == ()

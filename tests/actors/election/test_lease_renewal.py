@@ -81,14 +81,14 @@ def renewals(given: Election, at: Instant = NOW) -> list[RenewLeader]:
 
 
 def test_cycle_polls_postgres_and_schedules_next_cycle() -> None:
-    """Covers tests/reference/internals.md, flow 1."""
+    """Covers docs/internals.md, flow 1."""
     emitted = decide(replace(STANDBY, heartbeat_at=NOW)).emitted
     assert timers(emitted)["heartbeat"] == NOW + 10
     assert any(isinstance(m, ObservePostgres) for m in emitted)
 
 
 def test_cycles_do_not_drift() -> None:
-    """tests/reference/internals.md, flow 1: the next cycle is scheduled from the planned start of this one,
+    """docs/internals.md, flow 1: the next cycle is scheduled from the planned start of this one,
     not from its actual start.
     """
     emitted = decide(replace(STANDBY, heartbeat_at=NOW - 0.4)).emitted
@@ -145,7 +145,7 @@ def test_leader_renews_in_every_cycle() -> None:
     ],
 )
 def test_nothing_is_renewed(given: Election) -> None:
-    """tests/reference/internals.md, flow 2: the lease is renewed only if the latest decision is to keep it."""
+    """docs/internals.md, flow 2: the lease is renewed only if the latest decision is to keep it."""
     assert renewals(given) == []
 
 
@@ -158,7 +158,7 @@ def test_the_lease_is_renewed_in_pause() -> None:
 
 
 def test_lease_is_renewed_as_soon_as_dcs_recovers() -> None:
-    """Covers tests/reference/internals.md, flow 6."""
+    """Covers docs/internals.md, flow 6."""
     given = replace(LEADER, store_lost_at=NOW - 3)
     step = decide(given, StoreAnswered())
     assert any(isinstance(m, RenewLeader) for m in step.emitted)
@@ -166,7 +166,7 @@ def test_lease_is_renewed_as_soon_as_dcs_recovers() -> None:
 
 
 def test_a_late_response_does_not_shorten_the_lease() -> None:
-    """Covers tests/reference/internals.md, flow 2."""
+    """Covers docs/internals.md, flow 2."""
     result = decide(
         replace(LEADER, lease=replace(LEADER.lease, asking="renew")), renewed(NOW + 20)
     ).state

@@ -696,7 +696,7 @@ def test_members_listed_only_in_failsafe_key_are_probed() -> None:
 
 
 def test_nothing_is_acquired_on_suspicion() -> None:
-    """tests/reference/internals.md, flow 3: members probe early but decide only when the key is gone."""
+    """docs/internals.md, flow 3: members probe early but decide only when the key is gone."""
     result = decide(STANDBY, ReplicationEnded(received_lsn=900))
     assert [type(m) for m in result.emitted if isinstance(m, ProbePeers)] == [
         ProbePeers
@@ -720,7 +720,7 @@ def test_the_loser_of_the_race_follows_the_winner() -> None:
 
 
 def test_lower_ranked_candidate_waits_longer() -> None:
-    """tests/reference/internals.md, flow 3: staggered attempts avoid concurrent requests to the DCS."""
+    """docs/internals.md, flow 3: staggered attempts avoid concurrent requests to the DCS."""
     waits = []
     for peers in ((peer("pg0"),), (peer("pg0"), peer("pg00", position=950))):
         result = decide(race_against(*peers)).state

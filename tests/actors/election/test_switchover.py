@@ -527,7 +527,7 @@ def test_rule_does_not_fire(case: RuleCase) -> None:
 
 
 def test_a_switchover_from_request_to_hand_over() -> None:
-    """ELEC-25, P-ELEC-02, tests/reference/internals.md, flow 4: the leader probes the members, stops
+    """ELEC-25, P-ELEC-02, docs/internals.md, flow 4: the leader probes the members, stops
     PostgreSQL cleanly, reads its final LSN and transfers the leader key.
     """
     result = decide(with_request(with_cluster(LEADER, *REGNAL), leader="pg1")).state
@@ -624,7 +624,7 @@ def test_unconfirmed_lease_transfer_is_treated_as_possibly_done() -> None:
 
 
 def test_transfer_completes_when_new_leader_takes_key() -> None:
-    """tests/reference/internals.md, flow 4: the transfer is complete once the new leader has bound the key
+    """docs/internals.md, flow 4: the transfer is complete once the new leader has bound the key
     to its own session.
     """
     given = replace(TRANSFERRED, lease=replace(TRANSFERRED.lease, own_session="s1"))
@@ -641,7 +641,7 @@ def test_transfer_completes_when_new_leader_takes_key() -> None:
 
 
 def test_withdrawn_lease_transfer_opens_leader_race() -> None:
-    """tests/reference/internals.md, flow 4: the leader key is then gone, although this member's DCS snapshot
+    """docs/internals.md, flow 4: the leader key is then gone, although this member's DCS snapshot
     still shows it.
     """
     result = decide(

@@ -1,4 +1,4 @@
-"""`GET /cluster`, `/history`, `/failsafe` and `/config` (tests/reference/wire-contract.md 4.4)."""
+"""`GET /cluster`, `/history`, `/failsafe` and `/config` (docs/wire-contract.md 4.4)."""
 
 import json
 from typing import Any

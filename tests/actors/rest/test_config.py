@@ -1,4 +1,4 @@
-"""The dynamic configuration by request (tests/reference/wire-contract.md 4.6)."""
+"""The dynamic configuration by request (docs/wire-contract.md 4.6)."""
 
 import json
 from typing import Any

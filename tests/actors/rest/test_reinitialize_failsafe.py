@@ -1,4 +1,4 @@
-"""Requests to one member: reinitialise, failsafe (tests/reference/wire-contract.md 4.9)."""
+"""Requests to one member: reinitialise, failsafe (docs/wire-contract.md 4.9)."""
 
 import json
 

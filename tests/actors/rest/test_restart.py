@@ -1,4 +1,4 @@
-"""Restarts by request, at once and later (tests/reference/wire-contract.md 4.8)."""
+"""Restarts by request, at once and later (docs/wire-contract.md 4.8)."""
 
 import json
 from typing import Any

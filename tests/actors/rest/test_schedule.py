@@ -1,4 +1,4 @@
-"""Parsing of the timestamps of scheduled actions (tests/reference/wire-contract.md 4.10)."""
+"""Parsing of the timestamps of scheduled actions (docs/wire-contract.md 4.10)."""
 
 from contextlib import suppress
 from datetime import UTC, datetime

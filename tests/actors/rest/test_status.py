@@ -1,4 +1,4 @@
-"""The member status in the REST API, and when it is published (tests/reference/wire-contract.md 4.3)."""
+"""The member status in the REST API, and when it is published (docs/wire-contract.md 4.3)."""
 
 import json
 from typing import Any
@@ -398,7 +398,7 @@ def test_the_role_stays_primary_until_it_has_stopped() -> None:
 
 
 def test_a_promotion_is_shown_in_the_same_step() -> None:
-    """tests/reference/internals.md, flow 3: a load balancer must not wait for the next poll of PostgreSQL."""
+    """docs/internals.md, flow 3: a load balancer must not wait for the next poll of PostgreSQL."""
     harness = replica(acquired(130.0, "pg2"), phase("promoting", "standby")).receive()
     assert document(harness)["role"] == "promoted"
     assert not snapshot(harness).accepts_writes

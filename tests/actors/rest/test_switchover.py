@@ -1,4 +1,4 @@
-"""Switchover and failover by request (tests/reference/wire-contract.md 4.7)."""
+"""Switchover and failover by request (docs/wire-contract.md 4.7)."""
 
 from typing import Any
 

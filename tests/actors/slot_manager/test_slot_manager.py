@@ -61,7 +61,7 @@ def test_the_leader_has_a_slot_for_each_member_but_itself() -> None:
 
 
 def test_a_new_member_has_its_slot_as_soon_as_it_has_a_key() -> None:
-    """tests/reference/internals.md, flow 7: before its WAL receiver asks for it."""
+    """docs/internals.md, flow 7: before its WAL receiver asks for it."""
     harness = leader("pg2", held=[slot("pg2")])
     assert created(harness) == []
     assert harness.receive(cluster_observed("pg1", "pg2", "pg3")).emitted == (

@@ -1,4 +1,4 @@
-"""Tests for the health checks: every row of the table in tests/reference/wire-contract.md 4.2."""
+"""Tests for the health checks: every row of the table in docs/wire-contract.md 4.2."""
 
 from typing import Any
 

@@ -274,7 +274,7 @@ def test_first_name_lookup_starts_no_thread() -> None:
 def test_status_documents_are_parsed(
     document: dict[str, Any], fields: dict[str, Any]
 ) -> None:
-    """tests/reference/wire-contract.md 4.3: documents of Regnal, Patroni and older versions."""
+    """docs/wire-contract.md 4.3: documents of Regnal, Patroni and older versions."""
     status = parse_status("pg2", json.dumps(document).encode())
     assert status.answered
     assert {name: status.model_dump()[name] for name in fields} == fields
@@ -351,7 +351,7 @@ def test_probe_without_targets_gives_an_empty_result(api: RunningApi) -> None:
 
 
 def test_members_are_probed_in_parallel(api: RunningApi) -> None:
-    """tests/reference/wire-contract.md 4.11: the server responds only after all requests have arrived."""
+    """docs/wire-contract.md 4.11: the server responds only after all requests have arrived."""
     barrier = threading.Barrier(5)
     with raw_server(b"HTTP/1.0 200 OK\r\n\r\n{}", barrier.wait) as present:
         message = probe(api, *[present] * 5, timeout=TIMEOUT / 2)
@@ -361,7 +361,7 @@ def test_members_are_probed_in_parallel(api: RunningApi) -> None:
 def test_unresponsive_member_delays_the_probe_only_until_the_timeout(
     api: RunningApi,
 ) -> None:
-    """tests/reference/wire-contract.md 4.11: a probe that times out is not retried."""
+    """docs/wire-contract.md 4.11: a probe that times out is not retried."""
     with serving() as other, socket.create_server(("127.0.0.1", 0)) as silent:
         other.publish(primary())
         unresponsive_url = f"http://127.0.0.1:{silent.getsockname()[1]}/patroni"
@@ -480,13 +480,13 @@ def test_failsafe_votes_are_collected(api: RunningApi, caplog) -> None:
 def test_failsafe_vote_needs_the_right_status_and_body(
     api: RunningApi, reply: bytes
 ) -> None:
-    """Covers tests/reference/wire-contract.md 4.9."""
+    """Covers docs/wire-contract.md 4.9."""
     with raw_server(reply) as present:
         assert not request_failsafe(api, present).votes[0].accepted
 
 
 def test_a_connection_that_failed_is_tried_once_more(api: RunningApi) -> None:
-    """tests/reference/wire-contract.md 4.11: one retry within the same timeout."""
+    """docs/wire-contract.md 4.11: one retry within the same timeout."""
     tries: queue.Queue[int] = queue.Queue()
     with socket.create_server(("127.0.0.1", 0)) as listener:
 
@@ -509,7 +509,7 @@ def test_a_connection_that_failed_is_tried_once_more(api: RunningApi) -> None:
 
 
 def test_credentials_are_sent_with_unsafe_requests() -> None:
-    """tests/reference/wire-contract.md 4.11: read-only requests do not need them."""
+    """docs/wire-contract.md 4.11: read-only requests do not need them."""
     secret = BasicCredentials(username="ä", password="b:c")
     with (
         serving(
@@ -522,7 +522,7 @@ def test_credentials_are_sent_with_unsafe_requests() -> None:
 
 
 def test_certificates_of_members_are_not_verified(tmp_path: Path) -> None:
-    """tests/reference/wire-contract.md 4.11: probes behave as if the `insecure` option were set."""
+    """docs/wire-contract.md 4.11: probes behave as if the `insecure` option were set."""
     certfile, keyfile = create_ca(tmp_path).issue("pg2")
     secure = replace(PLAIN, tls=certificate(certfile, keyfile))
     with serving(secure) as other, serving() as api:
@@ -549,7 +549,7 @@ def as_newer_pythons_do(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.mark.usefixtures("as_newer_pythons_do")
 def test_chain_is_verified_if_a_client_certificate_is_set(tmp_path: Path) -> None:
-    """tests/reference/wire-contract.md 4.11, OPS-11: the chain is verified, but the host name is not."""
+    """docs/wire-contract.md 4.11, OPS-11: the chain is verified, but the host name is not."""
     signer, other_ca = create_ca(tmp_path), create_ca(tmp_path, "stranger")
     certfile, keyfile = signer.issue("member")
     client_options = replace(

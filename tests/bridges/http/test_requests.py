@@ -171,7 +171,7 @@ def test_request_fields_are_normalized(
 
 
 def test_sigterm_request_is_acknowledged_and_ignored(api: RunningApi) -> None:
-    """P-REST-22, tests/reference/wire-contract.md 4.9: the daemon keeps running."""
+    """P-REST-22, docs/wire-contract.md 4.9: the daemon keeps running."""
     response = api.request("POST", "/sigterm")
     assert (response.status, response.text) == (202, "shutdown scheduled")
     assert api.status("/patroni") == 200
@@ -295,7 +295,7 @@ def test_invalid_request_is_rejected_and_journaled(
 
 @pytest.mark.parametrize("path", ["/config", "/switchover"])
 def test_a_body_must_have_a_length(api: RunningApi, path: str) -> None:
-    """tests/reference/wire-contract.md 4.1: a request body without Content-Length gets status 411."""
+    """docs/wire-contract.md 4.1: a request body without Content-Length gets status 411."""
     method = "PATCH" if path == "/config" else "POST"
     for headers, body in (("", ""), ("Transfer-Encoding: chunked\r\n", "0\r\n\r\n")):
         reply = api.raw(
@@ -433,7 +433,7 @@ def test_every_unsafe_method_is_protected(method: str) -> None:
 
 
 def test_access_is_checked_before_the_body() -> None:
-    """tests/reference/wire-contract.md 4.1: an unauthenticated client gets no validation errors."""
+    """docs/wire-contract.md 4.1: an unauthenticated client gets no validation errors."""
     with serving(WITH_PASSWORD) as running:
         assert running.request("PATCH", "/config", b"{").status == 401
 
@@ -507,7 +507,7 @@ def test_allowlist_can_include_cluster_members(
 
 
 def test_allowlist_is_checked_before_the_password() -> None:
-    """Covers tests/reference/wire-contract.md 4.1."""
+    """Covers docs/wire-contract.md 4.1."""
     with serving(replace(WITH_PASSWORD, allowlist=("10.0.0.1",))) as running:
         assert running.request("POST", "/reload").status == 403
 

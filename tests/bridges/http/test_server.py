@@ -99,7 +99,7 @@ def test_read_request_involves_neither_postgres_nor_the_actors() -> None:
 
 
 def test_an_unknown_path_is_a_check_that_fails(api: RunningApi) -> None:
-    """Covers tests/reference/wire-contract.md 4.1."""
+    """Covers docs/wire-contract.md 4.1."""
     api.publish(primary())
     reply = api.request("GET", "/no/such/thing")
     assert reply.status == 503
@@ -301,7 +301,7 @@ def test_reads_do_not_wait_for_the_daemon(api: RunningApi) -> None:
 
 
 def test_connections_are_kept_alive(api: RunningApi) -> None:
-    """Covers tests/reference/wire-contract.md 4.1."""
+    """Covers docs/wire-contract.md 4.1."""
     api.publish(primary())
     with contextlib.closing(api.connect()) as connection:
         for _ in range(3):
@@ -321,7 +321,7 @@ def test_connections_are_kept_alive(api: RunningApi) -> None:
 def test_connection_is_closed_for_clients_without_keep_alive(
     api: RunningApi, request_: bytes
 ) -> None:
-    """tests/reference/wire-contract.md 4.1: clients must not be required to use keep-alive."""
+    """docs/wire-contract.md 4.1: clients must not be required to use keep-alive."""
     api.publish(primary())
     reply = api.raw(request_)
     assert reply.startswith(b"HTTP/1.1 200 OK\r\n")
@@ -386,7 +386,7 @@ def test_absolute_url_is_accepted(api: RunningApi) -> None:
 def test_malformed_request_gets_one_error_response(
     api: RunningApi, sent: bytes, status: bytes, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Covers tests/reference/wire-contract.md 4.1, REST-43."""
+    """Covers docs/wire-contract.md 4.1, REST-43."""
     with socket.create_connection(("127.0.0.1", api.port), TIMEOUT) as client:
         with contextlib.suppress(OSError):
             client.sendall(sent)

@@ -42,7 +42,7 @@ ROOT = Path(__file__).parents[3]
 def test_the_daemons_old_command_line_still_works(
     arguments: list[str], command: list[str]
 ) -> None:
-    """Covers tests/reference/wire-contract.md 9.1."""
+    """Covers docs/wire-contract.md 9.1."""
     assert normalize_arguments(arguments) == command
 
 
@@ -82,7 +82,7 @@ def test_all_commands_are_listed() -> None:
     ],
 )
 def test_the_version_is_printed(program: str, text: str) -> None:
-    """CFG-20, OPS-13, tests/reference/wire-contract.md 9.1, 11: when invoked as patroni, it prints a
+    """CFG-20, OPS-13, docs/wire-contract.md 9.1, 11: when invoked as patroni, it prints a
     version that scripts written for Patroni can parse.
     """
     arguments = normalize_arguments(["--version"])
@@ -129,7 +129,7 @@ def test_help_starts_with_first_steps() -> None:
 
 
 def test_patroni_names_package_provides_all_patroni_program_names() -> None:
-    """tests/reference/wire-contract.md 9.1: only deploy/patroni-names provides them, not the main
+    """docs/wire-contract.md 9.1: only deploy/patroni-names provides them, not the main
     package.
     """
     names = ROOT / "deploy" / "patroni-names"

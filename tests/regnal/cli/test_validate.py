@@ -171,7 +171,7 @@ def test_without_a_file_the_variables_are_checked() -> None:
 
 
 def test_usage_error_exits_with_status_2() -> None:
-    """Covers tests/reference/wire-contract.md 9.2."""
+    """Covers docs/contracts.md#exit-codes-of-the-daemon."""
     assert regnal("validate-config", "--nonsense").returncode == 2
 
 

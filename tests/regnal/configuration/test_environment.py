@@ -1,4 +1,4 @@
-"""All configuration environment variables (CFG-03, CFG-04; tests/reference/wire-contract.md 7)."""
+"""All configuration environment variables (CFG-03, CFG-04; docs/wire-contract.md 7)."""
 
 from typing import Any
 
@@ -144,7 +144,7 @@ RAFT_LEADER_FALLBACK_TIMEOUT CITUS_GROUP CITUS_DATABASE
 
 
 def test_no_variable_of_the_contract_is_missing() -> None:
-    """Covers tests/reference/wire-contract.md 7 and 12."""
+    """Covers docs/wire-contract.md 7 and 12."""
     missing = [n for n in EXPECTED.split() if f"PATRONI_{n}" not in VARIABLES]
     assert missing == []
 

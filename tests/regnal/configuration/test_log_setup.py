@@ -361,7 +361,7 @@ def fill(pipe: int) -> None:
 def test_blocked_writer_does_not_block_logging_calls(
     log: LogSystem, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """LOG-04: records are dropped and counted; status 5 at the end (tests/reference/wire-contract.md
+    """LOG-04: records are dropped and counted; status 5 at the end (docs/wire-contract.md
     9.2).
     """
     read_end, write_end = os.pipe()

@@ -642,7 +642,7 @@ def test_the_examples_load_without_a_warning(name: str) -> None:
 
 
 def test_the_dynamic_configuration_of_the_contract_loads(tmp_path: Path) -> None:
-    """Covers tests/reference/wire-contract.md 13."""
+    """Covers docs/wire-contract.md 13."""
     dynamic = {
         "ttl": 30,
         "loop_wait": 10,

@@ -280,7 +280,7 @@ def test_reload_rereads_files_but_not_the_environment(tmp_path: Path) -> None:
 def test_options_that_need_a_restart_are_unchanged_by_reload(
     sections: dict[str, Any], named: str, tmp_path: Path
 ) -> None:
-    """CFG-12, tests/reference/wire-contract.md 6.1: a warning reports that a restart is needed."""
+    """CFG-12, docs/wire-contract.md 6.1: a warning reports that a restart is needed."""
     configuration = source(document(), directory=tmp_path)
     before = configuration.load()
     changed = document(**sections, tags={"clonefrom": True})

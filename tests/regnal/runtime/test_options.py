@@ -169,7 +169,7 @@ def test_listen_addresses_are_converted_to_postgresql_syntax(
 def test_permanent_logical_slots_require_hot_standby_feedback(
     slots: dict[str, Any], logical: bool, tmp_path: Path
 ) -> None:
-    """Covers tests/reference/wire-contract.md 6.5."""
+    """Covers docs/wire-contract.md 6.5."""
     configuration = source(document(), directory=tmp_path)
     configuration.load()
     effective = configuration.with_dynamic(json.dumps({"slots": slots}))

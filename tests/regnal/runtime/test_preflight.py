@@ -326,7 +326,7 @@ def test_validation_detects_foreign_files_in_the_data_directory(
 def test_a_taken_port_is_named(
     section: str, base: dict[str, Any], tmp_path: Path
 ) -> None:
-    """CFG-19: the daemon exits with status 1 (tests/reference/wire-contract.md 9.2)."""
+    """CFG-19: the daemon exits with status 1 (docs/contracts.md#exit-codes-of-the-daemon)."""
     with listening() as port:
         listen = {"listen": f"127.0.0.1:{port}"}
         (problem,) = problems_at_startup(base, tmp_path, **{section: listen})
@@ -385,7 +385,7 @@ def test_validation_rejects_loopback_and_wildcard_connect_addresses(
 def test_validation_rejects_redundant_tags(
     tags: dict[str, Any], base: dict[str, Any], tmp_path: Path
 ) -> None:
-    """tests/reference/wire-contract.md 6.10: the daemon itself tolerates them (P-CFG-30)."""
+    """docs/wire-contract.md 6.10: the daemon itself tolerates them (P-CFG-30)."""
     effective = effective_of(base, tmp_path, tags=tags)
     problems = validation_problems(effective, with_ports=False)
     assert f"tags.{next(iter(tags))}" in [problem.path for problem in problems]

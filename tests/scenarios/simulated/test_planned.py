@@ -74,7 +74,7 @@ def test_a_pre_promote_that_outlasts_ttl_promotes_only_with_the_lease(
 
 @pytest.mark.slow
 def test_switchover_to_unresponsive_candidate_is_canceled() -> None:
-    """tests/reference/internals.md, flow 4: without confirmation the key is reacquired and the request is
+    """docs/internals.md, flow 4: without confirmation the key is reacquired and the request is
     discarded.
     """
     world = running()

@@ -488,7 +488,7 @@ def test_failed_service_registration_does_not_block_the_member_key(
     [("Demo_1.a b", "demo-1-a-b"), ("ünï", "u0252nu0239"), ("x" * 300, "x" * 230)],
 )
 def test_service_name_is_a_valid_dns_label(scope: str, name: str) -> None:
-    """Covers tests/reference/wire-contract.md 1.3."""
+    """Covers docs/wire-contract.md 1.3."""
     assert service_name(scope) == name
 
 

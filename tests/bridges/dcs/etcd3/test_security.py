@@ -1,11 +1,13 @@
 """etcd with authentication, and over TLS with certificates on both sides."""
 
 import shutil
+import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
 import pytest
+from click.testing import CliRunner
 
 from regnal.bridges.dcs.clock import boottime
 from regnal.bridges.dcs.etcd3 import transport
@@ -15,9 +17,12 @@ from regnal.bridges.dcs.interface import (
     DCSUnavailable,
     ReconfigurableDCS,
 )
+from regnal.cli.certificates import certificates_command
 from regnal.runtime.open_dcs import open_dcs, open_reader
 from tests.bridges.dcs.background_watch import BackgroundWatch
 from tests.bridges.dcs.members import BridgeMember, assert_recovers_with
+from tests.pages import blocks_under
+from tests.regnal.cli.test_certificates import UnpackedArchive
 from tests.servers.certificates import Certificates, make_certificates
 from tests.servers.etcd import EtcdCluster, needs_etcd
 from tests.waiting import TIMEOUT
@@ -311,6 +316,15 @@ def test_rejected_login_is_not_repeated_at_once(guarded, scope, monkeypatch) -> 
     assert sum(url.endswith("/authenticate") for url in urls) == 1
 
 
+def enable_authentication(dcs) -> None:
+    for path, request in (
+        ("/auth/user/add", ROOT._asdict()),
+        ("/auth/user/grant", {"user": "root", "role": "root"}),
+        ("/auth/enable", {}),
+    ):
+        dcs._client.call(path, request, deadline_in())
+
+
 def test_member_with_a_certificate_logs_in_once_authentication_is_enabled(
     tmp_path: Path, scope: str
 ) -> None:
@@ -322,11 +336,27 @@ def test_member_with_a_certificate_logs_in_once_authentication_is_enabled(
         tls = {"cacert": str(certificates.ca), "cert": cert, "key": key}
         dcs = open_client(cluster, scope, ROOT, protocol="https", **tls)
         assert dcs.acquire_leader("ours", TTL, deadline_in()).granted
-        for path, request in (
-            ("/auth/user/add", ROOT._asdict()),
-            ("/auth/user/grant", {"user": "root", "role": "root"}),
-            ("/auth/enable", {}),
-        ):
-            dcs._client.call(path, request, deadline_in())
+        enable_authentication(dcs)
+        assert dcs.renew_leader("ours", TTL, deadline_in()).granted
+        dcs.close()
+
+
+def test_certificate_that_the_manual_creates_works_with_accounts(
+    tmp_path: Path, scope: str
+) -> None:
+    directory = tmp_path / "certificates"
+    arguments = ["--directory", str(directory), "pg1=127.0.0.1"]
+    assert CliRunner().invoke(certificates_command, arguments).exit_code == 0
+    script = blocks_under("stores.md", "Enable etcd authentication")[0]
+    script = script.replace("/root/certificates", str(directory))
+    subprocess.run(["sh", "-ec", script], check=True, capture_output=True)
+    archive = UnpackedArchive(directory, "pg1").path
+    ca, server = directory / "authority.crt", archive / "tls" / "etcd.pem"
+    tls = {"cacert": ca, "cert": "etcd-client.crt", "key": "etcd-client.key"}
+    tls = {name: str(directory / file) for name, file in tls.items()}
+    with EtcdCluster(tmp_path, size=1, tls=(ca, server, server)) as cluster:
+        dcs = open_client(cluster, scope, ROOT, protocol="https", **tls)
+        assert dcs.acquire_leader("ours", TTL, deadline_in()).granted
+        enable_authentication(dcs)
         assert dcs.renew_leader("ours", TTL, deadline_in()).granted
         dcs.close()

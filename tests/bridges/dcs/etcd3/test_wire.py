@@ -1,4 +1,4 @@
-"""Tests for the exact keys and values stored in etcd (tests/reference/wire-contract.md 2 and 3.2)."""
+"""Tests for the exact keys and values stored in etcd (docs/wire-contract.md 2 and 3.2)."""
 
 import base64
 from typing import Any

@@ -188,7 +188,7 @@ def test_null_subsets_in_endpoints_are_accepted(api: KubernetesApi) -> None:
 
 
 def test_lock_is_written_in_the_format_of_patroni(api: KubernetesApi) -> None:
-    """Covers tests/reference/wire-contract.md 3.5."""
+    """Covers docs/wire-contract.md 3.5."""
     dcs = open_dcs_for()
     dcs.acquire_leader("pg-0", TTL, deadline_in())
     first = dict(metadata_of(api, "configmaps", "demo-leader")["annotations"])

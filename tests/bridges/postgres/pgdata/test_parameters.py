@@ -44,7 +44,7 @@ def value_of(name: str, value: Any, version: int = 150000) -> str | None:
 
 
 def test_controlled_parameters_have_defaults_and_go_onto_the_command_line() -> None:
-    """Covers requirement CFG-24, tests/reference/wire-contract.md 6.5."""
+    """Covers requirement CFG-24, docs/wire-contract.md 6.5."""
     found = effective({})
     assert set(found.arguments) == {
         "--listen_addresses=127.0.0.1",
@@ -220,7 +220,7 @@ def test_parameter_descriptions_of_the_binary_take_precedence(
 
 
 def test_synchronous_standby_names_is_managed_only_in_synchronous_mode() -> None:
-    """Covers tests/reference/wire-contract.md 6.5."""
+    """Covers docs/wire-contract.md 6.5."""
     name = "synchronous_standby_names"
     options = options_with(parameters={name: "users"})
     assert effective_parameters(options, 150000).values[name] == "users"
@@ -231,7 +231,7 @@ def test_synchronous_standby_names_is_managed_only_in_synchronous_mode() -> None
 
 
 def test_feedback_is_sent_where_logical_slots_need_it() -> None:
-    """Covers tests/reference/wire-contract.md 6.5."""
+    """Covers docs/wire-contract.md 6.5."""
     options = options_with(
         parameters={"hot_standby_feedback": False}, has_logical_slots=True
     )

@@ -164,7 +164,7 @@ def test_no_password_reaches_the_servers_log(
 def test_lines_of_bootstrap_pg_hba_are_added_to_the_file_of_initdb(
     new_cluster: NewCluster,
 ) -> None:
-    """BOOT-02, tests/reference/wire-contract.md 6.6: this applies only if postgresql.pg_hba is not
+    """BOOT-02, docs/wire-contract.md 6.6: this applies only if postgresql.pg_hba is not
     set.
     """
     line = "host all guest 192.0.2.1/32 reject"
@@ -189,7 +189,7 @@ def test_postgresql_pg_hba_overrides_bootstrap_pg_hba(new_cluster: NewCluster) -
 
 
 def test_option_that_would_break_initdb_is_rejected(new_cluster: NewCluster) -> None:
-    """P-CFG-23, tests/reference/wire-contract.md 6.4: in every notation."""
+    """P-CFG-23, docs/wire-contract.md 6.4: in every notation."""
     member = new_cluster({"initdb": {"pgdata": "/tmp/elsewhere"}})
 
     outcome = member.do(CREATE, OperationFailed)
@@ -202,7 +202,7 @@ def test_option_that_would_break_initdb_is_rejected(new_cluster: NewCluster) -> 
 def test_the_hook_gets_a_connection_string_without_a_password(
     new_cluster: NewCluster, sandbox: Path
 ) -> None:
-    """BOOT-13, BOOT-14, tests/reference/wire-contract.md 8.5: the hook can connect with that string."""
+    """BOOT-13, BOOT-14, docs/contracts.md#post_bootstrap: the hook can connect with that string."""
     hook = write_script(
         sandbox,
         "hook",

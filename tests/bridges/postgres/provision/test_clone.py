@@ -292,7 +292,7 @@ def test_base_backup_error_is_reported_on_a_host_with_another_language(
 def test_custom_method_receives_source_and_destination(
     primary: MemberHarness, new_replica: NewReplica, sandbox: Path
 ) -> None:
-    """REPL-02, REPL-08, tests/reference/wire-contract.md 8.3: the password is passed through
+    """REPL-02, REPL-08, docs/contracts.md#replica-creation-create_replica_methods: the password is passed through
     PGPASSFILE.
     """
     method = copying_method(sandbox, primary)

@@ -45,6 +45,7 @@ from tests.bridges.postgres.recorder import (
     upstream_of,
 )
 from tests.bridges.postgres.servers import BIN_DIR, options_for, sql
+from tests.pages import blocks_under
 from tests.servers.postgres import needs_every_program
 
 pytestmark = [pytest.mark.server, needs_every_program]
@@ -468,3 +469,30 @@ def test_clone_that_lacks_a_linked_database_is_rejected(
     failed = second.do(ClonePostgres(source=upstream_of(first)), OperationFailed)
     assert "has skipped ./base/1 on" in str(failed.reason)
     assert not (second.options.data_dir / "PG_VERSION").exists()
+
+
+def test_member_is_cloned_after_its_data_was_moved_aside_as_the_manual_says(
+    primary: MemberHarness, sandbox: Path
+) -> None:
+    wal = sandbox / "wal" / "main"
+    methods = {"basebackup": {"waldir": str(wal)}}
+    options = options_for(sandbox, "pg2", replica_methods=methods)
+    data, command = options.data_dir, ClonePostgres(source=upstream_of(primary))
+
+    def follow_the_manual(step: int) -> None:
+        script = blocks_under("operate.md", "Move a data directory aside")[step]
+        script = script.replace("/wal/main", str(wal))
+        script = script.replace("/var/lib/postgresql/15/main", str(data))
+        subprocess.run(["sh", "-ec", script], check=True)
+
+    with contextlib.closing(MemberHarness(options)) as member:
+        member.do(command, PostgresCloned)
+        saved = sorted(one.name for one in wal.iterdir())
+        follow_the_manual(0)
+        refusal = member.do(command, OperationFailed).reason
+        assert "docs/operate.md#move-a-data-directory-aside" in str(refusal)
+        follow_the_manual(1)
+        member.do(command, PostgresCloned)
+
+    assert (data / "pg_wal").resolve() == wal
+    assert sorted(one.name for one in Path(f"{data}.other/pg_wal").iterdir()) == saved

@@ -59,7 +59,7 @@ def test_without_names_there_is_nothing_to_do() -> None:
 def test_legacy_bootstrap_users_are_created_with_their_options(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """tests/reference/wire-contract.md 6.6: roles that the daemon creates itself are skipped."""
+    """docs/wire-contract.md 6.6: roles that the daemon creates itself are skipped."""
     users = {
         "app": {"password": "p", "options": ["createdb"]},
         "group": {"options": ["NOLOGIN"]},

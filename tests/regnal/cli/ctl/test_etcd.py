@@ -119,7 +119,7 @@ def test_scaffolded_cluster_persists(etcd: EtcdCluster, tmp_path: Path) -> None:
 
 
 def test_dcs_url_and_patronictl_symlink_work(etcd: EtcdCluster, tmp_path: Path) -> None:
-    """CTL-01, P-CTL-06; tests/reference/wire-contract.md 9.1: a symlink named patronictl also works."""
+    """CTL-01, P-CTL-06; docs/wire-contract.md 9.1: a symlink named patronictl also works."""
     put(etcd, "plain", "linked")
     url = f"etcd3://{etcd.hosts[0]}/service"
 
