@@ -14,6 +14,7 @@ from regnal.messages.postgres import PostgresStarted, PostgresStopped
 from regnal.messages.risks import RisksChecked
 from tests.bridges.postgres.recorder import START_PRIMARY, STOP_FAST, MemberHarness
 from tests.bridges.postgres.servers import connect, sql
+from tests.servers.postgres import needs_postgres
 
 pytestmark = pytest.mark.server
 
@@ -54,6 +55,7 @@ def leave_transaction_ids(member: MemberHarness, count: int) -> None:
     member.do(START_PRIMARY, PostgresStarted)
 
 
+@needs_postgres(13, "the tested build of version 12 has no ICU")
 def test_collation_counts_while_an_index_uses_it(primary, checks):
     sql(primary.options, "CREATE DATABASE app")
     run_in(primary, "app", OLD_COLLATION, "CREATE TABLE t (a text COLLATE old)")
