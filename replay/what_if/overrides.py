@@ -68,7 +68,7 @@ def parse_override(text: str) -> ConfigOverride:
             ConfigurationProblem(
                 f"--set {text}",
                 "is not OPTION=VALUE",
-                "use the form --set ttl=15, or for one member "
+                "use the form --set ttl=60, or for one member "
                 "--set pg2:tags.nofailover=true",
             )
         )
