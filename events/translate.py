@@ -131,7 +131,7 @@ def translate(
     """Return the updated state and the events for one message. `time` is the timestamp
     for those events.
     """
-    memory, drafts = _draft_events(memory, envelope, reporter)
+    memory, drafts = _draft_events(memory, envelope, reporter, time)
     facts = update_facts_from_journal(memory.facts, envelope.message, envelope.at)
     if facts is not memory.facts:
         memory = memory.model_copy(update={"facts": facts})
@@ -156,7 +156,7 @@ def _trace(
 
 
 def _draft_events(
-    memory: TranslatorState, envelope: Envelope[Message], reporter: Reporter
+    memory: TranslatorState, envelope: Envelope[Message], reporter: Reporter, time: str
 ) -> tuple[TranslatorState, list[EventDraft]]:
     message = envelope.message
     match message:
@@ -167,7 +167,7 @@ def _draft_events(
             memory, steps = upgrade_events(check_suspicion(memory, view, now), view)
             memory, elected = apply_snapshot(memory, view, now)
             memory, suspected = hang_events(memory, envelope, view, reporter)
-            memory, endings = ending_events(memory, view, reporter)
+            memory, endings = ending_events(memory, view, reporter, time)
             return memory, [*recovered, *steps, *elected, *suspected, *endings]
         case dcs_changes.LeaderElected(member=member, previous=previous):
             return elected_events(memory, member, previous)

@@ -3,7 +3,7 @@
 A member reports a completion only if it saw the term end and succeeded it directly. Its daemon
 may instead have been down, or the leader key may first have passed to a member that was never
 promoted. The members that reported the start then derive the ending from the `history` key.
-That key lacks a promotion by hand, which the promoted member therefore reports itself.
+If that key lacks the promotion, as after one by hand, they use the new leader's member key.
 """
 
 from datetime import datetime
@@ -11,13 +11,13 @@ from datetime import datetime
 from regnal.events.base import Event
 from regnal.events.cloudevents import EventDraft, Reporter
 from regnal.events.leadership import FailoverAverted, FailoverCompleted
-from regnal.events.translator_state import TranslatorState, UnendedFailover
+from regnal.events.translator_state import TranslatorState, UnendedFailover, is_paused
 from regnal.messages.base import Seconds, WallTime
-from regnal.messages.cluster import ClusterView, HistoryLine
+from regnal.messages.cluster import ClusterView, HistoryLine, MemberView
 
 
 def ending_events(
-    memory: TranslatorState, view: ClusterView, reporter: Reporter
+    memory: TranslatorState, view: ClusterView, reporter: Reporter, now: WallTime
 ) -> tuple[TranslatorState, list[EventDraft]]:
     """Return the updated state and the endings that this snapshot shows."""
     if not memory.unended:
@@ -25,9 +25,7 @@ def ending_events(
     remaining, drafts = [], []
     present = {member.name for member in view.members}
     for failover in memory.unended:
-        event = _find_ending(memory, failover, view) or _find_promotion_by_hand(
-            memory, failover, view, reporter
-        )
+        event = _find_ending(memory, failover, view, reporter, now)
         if event is None:
             witnesses = tuple(name for name in failover.witnesses if name in present)
             remaining.append(failover.model_copy(update={"witnesses": witnesses}))
@@ -39,7 +37,11 @@ def ending_events(
 
 
 def _find_ending(
-    memory: TranslatorState, failover: UnendedFailover, view: ClusterView
+    memory: TranslatorState,
+    failover: UnendedFailover,
+    view: ClusterView,
+    reporter: Reporter,
+    now: WallTime,
 ) -> Event | None:
     leader = view.leader_member
     if leader is None or not leader.is_running or leader.role != "primary":
@@ -47,8 +49,13 @@ def _find_ending(
     lines = [one for one in view.history or () if one.timeline >= failover.timeline]
     # The timelines that a restore has passed through name no leader.
     first = next((one for one in lines if one.leader is not None), None)
+    change = memory.find_change(failover.incident)
+    is_manual = change is not None and change.change == "manual"
+    if first is None and not _has_promoted(memory, leader, reporter):
+        first = _build_missing_line(failover, leader, now)
+        is_manual |= is_paused(view.config)  # no election is held in a pause
     if first is not None and first.leader != failover.former:
-        return _build_completion(memory, failover, first)
+        return _build_completion(memory, failover, first, is_manual=is_manual)
     # The history is written after the promotion, and the former leader may be promoted itself.
     is_direct = bool(lines) or leader.timeline == failover.timeline
     if leader.name == failover.former and is_direct:
@@ -56,43 +63,40 @@ def _find_ending(
     return None
 
 
-def _find_promotion_by_hand(
-    memory: TranslatorState,
-    failover: UnendedFailover,
-    view: ClusterView,
-    reporter: Reporter,
-) -> Event | None:
-    """Return the completion if this member leads on a timeline that its daemon did not start."""
-    own, change = view.leader_member, memory.find_change(failover.incident)
-    if own is None or change is None or memory.facts.phase != "primary":
-        return None
-    if not own.name == change.leader == reporter.member or own.name == failover.former:
-        return None
-    timeline, lsn, promotion = own.timeline or 0, own.timeline_start, memory.promotion
+def _has_promoted(
+    memory: TranslatorState, leader: MemberView, reporter: Reporter
+) -> bool:
+    """Return True if this daemon is promoting the leader or has done so, and will write the history."""
+    if leader.name != reporter.member:
+        return False
+    promotion = memory.promotion
+    is_recorded = promotion is not None and promotion.timeline == leader.timeline
+    return is_recorded or memory.facts.phase != "primary"
+
+
+def _build_missing_line(
+    failover: UnendedFailover, leader: MemberView, now: WallTime
+) -> HistoryLine | None:
+    """Return the line for the leader's promotion, dated by its first observation."""
+    timeline, lsn = leader.timeline or 0, leader.timeline_start
     if timeline <= failover.timeline or lsn is None:
         return None
-    if promotion is not None and promotion.timeline >= timeline:
-        return None
-    return FailoverCompleted(
-        incident=failover.incident,
-        former=failover.former,
-        leader=own.name,
-        conn_url=memory.conn_url_of(own.name),
-        timeline=timeline,
-        lsn=lsn,
-        promoted_after_seconds=0.0,
-        change="manual",
+    return HistoryLine(
+        timeline=timeline - 1, lsn=lsn, reason="", at=now, leader=leader.name
     )
 
 
 def _build_completion(
-    memory: TranslatorState, failover: UnendedFailover, line: HistoryLine
+    memory: TranslatorState,
+    failover: UnendedFailover,
+    line: HistoryLine,
+    *,
+    is_manual: bool,
 ) -> Event | None:
     assert line.leader is not None
     seconds = _seconds_between(failover.began, line.at)
     if seconds is None:
         return None
-    change = memory.find_change(failover.incident)
     return FailoverCompleted(
         incident=failover.incident,
         former=failover.former,
@@ -101,7 +105,7 @@ def _build_completion(
         timeline=line.timeline + 1,
         lsn=line.lsn,
         promoted_after_seconds=seconds,
-        change="manual" if change and change.change == "manual" else "automatic",
+        change="manual" if is_manual else "automatic",
     )
 
 

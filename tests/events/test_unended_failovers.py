@@ -27,7 +27,10 @@ def test_timelines_of_a_restore_do_not_hide_the_successor():
     cluster = view(member("pg1", role="primary"), leader="pg1", history=history)
 
     memory, (ending,) = ending_events(
-        TranslatorState(unended=(started,)), cluster, MemberIdentity("demo", "pg3")
+        TranslatorState(unended=(started,)),
+        cluster,
+        MemberIdentity("demo", "pg3"),
+        promoted,
     )
 
     event = ending.event
@@ -40,33 +43,34 @@ def test_timelines_of_a_restore_do_not_hide_the_successor():
 
 
 @pytest.mark.parametrize(
-    ("reporter", "promotion", "endings"),
+    ("reporter", "witnesses", "promotion", "endings"),
     [
-        ("pg1", None, [("pg1", 2, 100, "manual")]),
-        ("pg2", None, []),
-        ("pg1", ObservedPromotion(timeline=2, lsn=100, at=5.0), []),
+        ("pg1", ("pg1",), None, [("pg1", 2, 100, 40)]),
+        ("pg2", ("pg1",), None, []),
+        ("pg2", (), None, [("pg1", 2, 100, 40)]),
+        ("pg1", ("pg1",), ObservedPromotion(timeline=2, lsn=100, at=5.0), []),
     ],
-    ids=["by hand", "another member", "by the daemon"],
+    ids=["successor", "other member", "absent successor", "promoted by the daemon"],
 )
-def test_a_member_reports_its_promotion_by_hand(reporter, promotion, endings):
+def test_promotion_that_the_history_lacks(reporter, witnesses, promotion, endings):
     names = {"incident": "reign-9", "former": "pg3"}
+    began, now = "2027-01-01T00:00:00+00:00", "2027-01-01T00:00:40.000000Z"
     memory = TranslatorState(
         facts=Facts(member=reporter, phase="primary"),
         unended=(
-            UnendedFailover(
-                **names, began="2027-01-01T00:00:00+00:00", timeline=1, witnesses=()
-            ),
+            UnendedFailover(**names, began=began, timeline=1, witnesses=witnesses),
         ),
         changes=(TrackedLeaderChange(**names, began_at=1.0, position=0, leader="pg1"),),
         promotion=promotion,
     )
     promoted = member("pg1", role="primary", timeline=2, timeline_start=100)
+    cluster = view(promoted, leader="pg1", config='{"pause": true}')
 
-    _, drafts = ending_events(
-        memory, view(promoted, leader="pg1"), MemberIdentity("demo", reporter)
-    )
+    _, drafts = ending_events(memory, cluster, MemberIdentity("demo", reporter), now)
 
     events = [one.event for one in drafts]
     assert [
-        (one.leader, one.timeline, one.lsn, one.change) for one in events
+        (one.leader, one.timeline, one.lsn, one.promoted_after_seconds)
+        for one in events
     ] == endings
+    assert all(one.change == "manual" for one in events)

@@ -5,6 +5,8 @@ from the reports. They therefore agree if each ID selects the right report. The 
 complete a change of leader measure the outage themselves.
 """
 
+from collections import defaultdict
+
 from regnal.events.cloudevents import Reporter
 from regnal.journal.public_events import EventReader
 from regnal.journal.reader import JournalRecord, scan
@@ -79,6 +81,7 @@ def compare_events(found, journals, was_dcs_down, holds=(), tolerance=TOLERANCE)
     """
     events = list(list_leader_changes(journals))
     yield from find_unended_failovers(found, events)
+    yield from find_conflicting_endings(events)
     for event in (one for one in events if one.id.startswith(COMPLETIONS)):
         seconds = event.data["outage_seconds"]
         incident = select(found, event.data["incident"])
@@ -127,6 +130,16 @@ def find_unended_failovers(found, events):
         after = incident and incident.outage and incident.outage.after
         if after and after.until - after.since > ENDING_DELAY:
             yield f"no event ends failover.started/{name}"
+
+
+def find_conflicting_endings(events):
+    endings = defaultdict(set)
+    for one in events:
+        if not one.id.startswith(STARTED):
+            endings[one.data["incident"]].add(one.data["leader"])
+    for name, leaders in endings.items():
+        if len(leaders) > 1:
+            yield f"the events that end {name} name the leaders {sorted(leaders)}"
 
 
 def measure_unseen_restarts(found, outage):
