@@ -28,8 +28,9 @@ LIMITS: Mapping[str, str] = {
     "lost_candidates": "the members that `sync` allows lost their data",
     "omitted_member": "after data loss in the DCS, `sync` omitted the member with the most WAL",
     "disputed_term": "too few members showed that the DCS had been restored",
+    "missed_upgrades": "a standby returned with data that the current upgrade's record does not name",
 }
-"""The name and description of each limit. docs/safety.md gives the conditions and remedies."""
+"""The name and description of each limit. The manual gives the conditions and remedies."""
 
 NOTICE_TIME: Seconds = 5.0
 """Time that a running daemon gets to reach the DCS or another member."""

@@ -261,6 +261,9 @@ def _describe_unhealthy(cluster: SimulatedCluster) -> str:
         return f"the upgrade is {record.step}, but {leader} runs the other version"
     for name, member in cluster.members.items():
         if member.exited is not None and member.daemon is None:
+            if cluster.upgrades.has_missed_upgrades(name):
+                cluster.limits.met.add("missed_upgrades")
+                continue
             return f"the daemon of {name} exited: {member.exited}"
         server = cluster.postgres[name]
         if name == leader or cluster.upgrades.is_held_back(name):

@@ -41,11 +41,19 @@ class UpgradeHistory:
         """The time at which the upgraded data first accepted writes."""
 
         self._emptied: set[MemberName] = set()
+        self._recorded: set[str | None] = set()
+        """The system identifiers that any record has named."""
 
     def is_obsolete(self, name: MemberName) -> bool:
         """Return True if the member's data may not accept writes."""
         system = self._servers[name].system_identifier
         return self.record is not None and system not in self._writable
+
+    def has_missed_upgrades(self, name: MemberName) -> bool:
+        """Return True if only an earlier upgrade's record names the member's data."""
+        record, system = self.record, self._servers[name].system_identifier
+        current = (record.old_system, record.new_system) if record else ()
+        return system in self._recorded and system not in current
 
     def is_held_back(self, name: MemberName) -> bool:
         record = self.record
@@ -122,6 +130,7 @@ class UpgradeHistory:
             self._writable.add(self._last_written)
         elif stored is not None and stored != known:
             self.record = stored
+            self._recorded |= {stored.old_system, stored.new_system}
             is_undoing = stored.step == "undoing"
             self._awaits_undo |= is_undoing
             self._writable = {stored.new_system if is_undoing else stored.system}
