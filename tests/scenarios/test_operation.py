@@ -90,7 +90,7 @@ def test_no_promotion_after_pause_while_an_unmanaged_primary_runs(
     cluster.cluster.kill_daemon(leader)
     cluster.wait(
         "the leader's key to end",
-        lambda: leader.name not in cluster.ctl("list", "-f", "json"),
+        lambda: not cluster.has_member_key(leader),
         TTL + 15,
     )
     cluster.ctl("resume")

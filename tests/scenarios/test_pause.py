@@ -25,8 +25,7 @@ def test_replaced_primary_does_not_lead_during_a_pause(dcs):
         cluster.sql(successor, "CREATE TABLE kept AS SELECT 1 AS id")
         # Its member key can outlast its lease, and it cannot confirm the pause.
         cluster.wait(
-            "the expiry of the member key",
-            lambda: former.name not in cluster.ctl("list", "--format", "json"),
+            "the expiry of the member key", lambda: not cluster.has_member_key(former)
         )
         cluster.ctl("pause", "--wait")
         os.kill(postmaster_pid(successor), signal.SIGINT)

@@ -263,9 +263,7 @@ def test_another_host_can_undo_the_restore_of_a_lost_host(
         in refused.communicate()[0]
     )
     cluster.cluster.kill(lost)
-    cluster.wait(
-        "its key to expire", lambda: lost.name not in cluster.ctl("list", "-f", "json")
-    )
+    cluster.wait("its key to expire", lambda: not cluster.has_member_key(lost))
     run_restore(other, "--undo")
     cluster.cluster.start(lost)
     cluster.wait_until_healthy()

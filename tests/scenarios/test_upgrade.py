@@ -115,10 +115,7 @@ def test_standby_that_missed_the_upgrade_is_cloned(tmp_path):
         absent = scenario.replicas()[-1]
         scenario.cluster.stop_daemon(absent)
         start = last_record(absent)
-        scenario.wait(
-            "its key to expire",
-            lambda: absent.name not in scenario.ctl("list", "-f", "json"),
-        )
+        scenario.wait("its key to expire", lambda: not scenario.has_member_key(absent))
         assert "cannot be undone" in site.upgrade()
         scenario.cluster.start(absent)
         scenario.wait_until_healthy()

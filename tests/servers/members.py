@@ -5,6 +5,7 @@ DCS, and queries to single servers.
 """
 
 import contextlib
+import json
 import os
 import shutil
 import signal
@@ -163,6 +164,10 @@ class ScenarioCluster:
         result = self.cluster.ctl(*arguments)
         assert result.returncode == 0, (arguments, result.stdout, result.stderr)
         return result.stdout
+
+    def has_member_key(self, member: DemoMember) -> bool:
+        rows = json.loads(self.ctl("list", "-f", "json"))
+        return any(row["Member"] == member.name for row in rows)
 
     def sql(self, member: DemoMember, statement: str) -> list[tuple[Any, ...]]:
         """Run a statement on the member's server, whatever its role. Raises
