@@ -112,7 +112,7 @@ def documents(keys: Mapping[str, str]) -> dict[str, Any]:
         key: _document(text)
         for key, text in keys.items()
         if not key.startswith("leader-")  # on ZooKeeper, docs/wire-contract.md 3.4
-        and not key.endswith("/annotations/term")
+        and not key.endswith(("/annotations/term", "/annotations/roster"))
     }
     if "sync" in found and not found["sync"].get("leader"):
         del found["sync"]  # empty, except for the term record
