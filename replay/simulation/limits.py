@@ -126,13 +126,14 @@ class LimitWatch:
             self.end_run("second_cluster")
 
     def check_claim(self, name: MemberName, term: Term) -> None:
-        """Raise LimitReached if a member claims without the acknowledged commits, and nothing could
-        have shown it that.
+        """Raise LimitReached if a member claims without the acknowledged commits or beside another
+        primary, and nothing could have shown it that.
         """
         cluster = self._cluster
-        if cluster.has_all_acknowledged(name):
+        lacks_commits = not cluster.has_all_acknowledged(name)
+        if not lacks_commits and cluster.primaries <= {name}:
             return
-        if self.reverted and cluster.settings_of(name).is_synchronous:
+        if lacks_commits and self.reverted and cluster.settings_of(name).is_synchronous:
             sync = cluster.dcs.keys.sync
             if sync is not None and any(map(sync.allows, self.reverted)):
                 self.end_run("older_disk")
