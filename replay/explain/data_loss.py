@@ -129,6 +129,12 @@ def _find_diverged_members(context: OutageContext) -> Iterator[DivergenceChecked
         context.outage.after,
     )
     assert after is not None
+    promotion = evidence.last(
+        before.since - RELATED_WINDOW,
+        before.until,
+        PostgresPromoted,
+        member=context.member,
+    )
     for member in evidence.members:
         checks = evidence.between(
             before.until, after.until, DivergenceChecked, member=member
@@ -138,6 +144,8 @@ def _find_diverged_members(context: OutageContext) -> Iterator[DivergenceChecked
             continue
         if evidence.first(after.since + RELATED_WINDOW, check.timestamp, LeaderElected):
             continue  # It was compared with a later leader.
+        if promotion and check.content.local_timeline < promotion.content.timeline:
+            continue  # Its WAL is that of an earlier leader.
         # Between two runs of its daemon, a member can have been anywhere, as in a drill.
         run = evidence.run_at(member, check.timestamp)
         since = max(before.since, run.started if run else check.timestamp)
