@@ -14,7 +14,7 @@ from regnal.messages.postgres import PostgresStarted, PostgresStopped
 from regnal.messages.risks import RisksChecked
 from tests.bridges.postgres.recorder import START_PRIMARY, STOP_FAST, MemberHarness
 from tests.bridges.postgres.servers import connect, sql
-from tests.servers.postgres import needs_postgres
+from tests.servers.postgres import needs_every_program
 
 pytestmark = pytest.mark.server
 
@@ -55,8 +55,11 @@ def leave_transaction_ids(member: MemberHarness, count: int) -> None:
     member.do(START_PRIMARY, PostgresStarted)
 
 
-@needs_postgres(13, "the tested build of version 12 has no ICU")
 def test_collation_counts_while_an_index_uses_it(primary, checks):
+    if not sql(
+        primary.options, "SELECT 1 FROM pg_collation WHERE collname = 'de-x-icu'"
+    ):
+        pytest.skip("this build of PostgreSQL has no ICU")
     sql(primary.options, "CREATE DATABASE app")
     run_in(primary, "app", OLD_COLLATION, "CREATE TABLE t (a text COLLATE old)")
     assert find_risks(checks) == {}
@@ -122,6 +125,7 @@ def test_files_that_the_next_start_or_an_extension_needs_are_missed(primary, che
     }
 
 
+@needs_every_program
 def test_wraparound_is_announced_and_then_reported_exactly(new_member):
     member = new_member.make()
     member.bridge.reconfigure(member.with_parameters(max_prepared_transactions="1"))
