@@ -1,6 +1,7 @@
 """Recognize the states that no verdict from the keys can know. The verdict has no say in this."""
 
 from itertools import combinations
+from math import inf
 
 from regnal.messages.base import MemberName
 from regnal.messages.postgres import PromotePostgres
@@ -24,6 +25,14 @@ def find_exemption(world: World, trial: Trial, leader: MemberName) -> str | None
         for one in standbys
     ):
         return "the key of a lost standby has not expired yet"
+    if world.settings_of(leader).failsafe_mode and not world.can_reach(
+        leader, DCS_ENDPOINT
+    ):
+        return "the key of a leader in failsafe mode has not expired yet"
+    status = world.dcs.keys.status
+    known = {one.name for one in (status.roster if status else ())}
+    if world.dcs.lost_at > -inf and (set(world.servers) & set(world.members)) - known:
+        return "the DCS has lost the record of an absent member that runs one of its servers"
     sync = world.dcs.keys.sync
     voters = filter(sync.lists, standbys) if sync else ()
     if not all(world.can_reach(*pair) for pair in combinations(voters, 2)):
