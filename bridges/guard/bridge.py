@@ -23,10 +23,9 @@ from regnal.bridges.guard.connection import (
 )
 from regnal.bridges.guard.fence_log import FenceLog
 from regnal.bridges.guard.heartbeat_status import (
-    LATE_FRACTION,
-    OVERDUE_FRACTION,
     STOP_FRACTION,
     evaluate_acknowledgments,
+    time_until_poll,
 )
 from regnal.bridges.heartbeat.addresses import MemberAddresses, Sender
 from regnal.bridges.heartbeat.keyring import Keyring
@@ -402,11 +401,8 @@ class GuardBridge:
                 command.after / guard_process.HEARTBEATS_PER_TIMEOUT,
                 self._fast_poll_interval,
             )
-            # Wake exactly when acknowledgments become late or overdue, because there is
-            # little time to react.
             age = self._clock() - self._acknowledged_at
-            limits = (command.after * LATE_FRACTION, command.after * OVERDUE_FRACTION)
-            return min([timeout, *(limit - age for limit in limits if limit > age)])
+            return time_until_poll(command.after, age, timeout)
         return None
 
     def _replace(self, lost: GuardConnection | None) -> None:

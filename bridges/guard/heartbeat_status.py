@@ -13,12 +13,13 @@ fraction of the timeout after which standbys may take over:
 
 from typing import NamedTuple
 
-from regnal.messages.base import Instant
+from regnal.messages.base import Instant, Seconds
 from regnal.messages.takeover import SendBeats, StandbysHeard
 
 LATE_FRACTION = 3 / 8
 OVERDUE_FRACTION = 1 / 2
 STOP_FRACTION = 3 / 4
+OVERDUE_POLL_FRACTION = 1 / 100
 
 
 class AcknowledgmentStatus(NamedTuple):
@@ -55,3 +56,15 @@ def evaluate_acknowledgments(
         write_until=None,
         is_late=is_late and command.binding,
     )
+
+
+def time_until_poll(after: Seconds, age: Seconds, interval: Seconds) -> Seconds:
+    """Return when to query the guard again, if the acknowledged heartbeat has this `age`.
+
+    There is little time to react, so this is exactly when it becomes late or overdue. From
+    then on, one acknowledgment can still avert the stop, but only if it is seen in time.
+    """
+    if after * OVERDUE_FRACTION <= age < after * STOP_FRACTION:
+        return min(interval, after * OVERDUE_POLL_FRACTION)
+    limits = (after * LATE_FRACTION, after * OVERDUE_FRACTION)
+    return min([interval, *(limit - age for limit in limits if limit > age)])

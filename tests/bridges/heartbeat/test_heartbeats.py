@@ -24,6 +24,7 @@ from regnal.bridges.guard.guard_process import (
 from regnal.bridges.guard.heartbeat_status import (
     AcknowledgmentStatus,
     evaluate_acknowledgments,
+    time_until_poll,
 )
 from regnal.bridges.heartbeat.addresses import HeartbeatAddress
 from regnal.bridges.heartbeat.bridge import HeartbeatBridge
@@ -165,6 +166,14 @@ def test_acknowledgments_are_late_before_they_are_too_few(
 
 
 BridgeFactory = Callable[[EmittedMessages], HeartbeatBridge]
+
+
+@pytest.mark.parametrize("arrives_at", [1.001, 1.249, 1.251, 1.45])
+def test_overdue_acknowledgment_is_seen_before_the_primary_stops(arrives_at):
+    age = 0.0
+    while age < arrives_at:
+        age += time_until_poll(2.0, age, interval=0.25)
+    assert age < 1.5
 
 
 @pytest.fixture
