@@ -1,20 +1,20 @@
-# Results of the release that recorded each journal. The current version must do at least as well.
+# What must be read from each journal.
 #
-#   journals  number of steps and snapshots compared during replay, up to a `from` in changed.yaml
-#   causes    by bundle, the cause that `regnal explain` reported
+#   journals  number of recorded steps and snapshots
+#   causes    by bundle, the cause that `regnal explain` of its release reported
 journals:
-  0.1.0-demo/pg1: {steps: 58, states: 9}
-  0.1.0-demo/pg2: {steps: 300, states: 9}
+  0.1.0-demo/pg1: {steps: 252, states: 18}
+  0.1.0-demo/pg2: {steps: 332, states: 9}
   0.1.0-demo/pg3: {steps: 257, states: 9}
   0.1.0-fencing/pg1: {steps: 362, states: 10}
   0.1.0-fencing/pg2: {steps: 268, states: 20}
-  0.1.0-fencing/pg3: {steps: 353, states: 10}
+  0.1.0-fencing/pg3: {steps: 354, states: 10}
   db97242/daemon_frozen_and_thawed/0001: {steps: 198, states: 10}
   db97242/daemon_frozen_and_thawed/0002: {steps: 261, states: 10}
   db97242/daemon_frozen_and_thawed/0003: {steps: 229, states: 10}
-  db97242/disk_full_data/0001: {steps: 179, states: 10}
-  db97242/disk_full_data/0002: {steps: 128, states: 10}
-  db97242/disk_full_data/0003: {steps: 181, states: 10}
+  db97242/disk_full_data/0001: {steps: 208, states: 10}
+  db97242/disk_full_data/0002: {steps: 255, states: 10}
+  db97242/disk_full_data/0003: {steps: 193, states: 10}
   db97242/host_lost_and_back/0001: {steps: 233, states: 10}
   db97242/host_lost_and_back/0002: {steps: 152, states: 20}
   db97242/host_lost_and_back/0003: {steps: 194, states: 10}
@@ -84,6 +84,21 @@ journals:
   b26eee5/switchover_rest/0001: {steps: 205, states: 12}
   b26eee5/switchover_rest/0002: {steps: 220, states: 12}
   b26eee5/switchover_rest/0003: {steps: 170, states: 12}
+  ecd82c45/daemon_killed/0001: {steps: 111, states: 12}
+  ecd82c45/daemon_killed/0003: {steps: 162, states: 12}
+  ecd82c45/daemon_killed/0002: {steps: 246, states: 12}
+  ecd82c45/leader_dcs_blackhole/0001: {steps: 196, states: 12}
+  ecd82c45/leader_dcs_blackhole/0003: {steps: 203, states: 12}
+  ecd82c45/leader_dcs_blackhole/0002: {steps: 258, states: 12}
+  ecd82c45/oom_postmaster/0001: {steps: 147, states: 12}
+  ecd82c45/oom_postmaster/0003: {steps: 197, states: 12}
+  ecd82c45/oom_postmaster/0002: {steps: 149, states: 12}
+  ecd82c45/scheduled_switchover_rest/0001: {steps: 195, states: 12}
+  ecd82c45/scheduled_switchover_rest/0003: {steps: 246, states: 12}
+  ecd82c45/scheduled_switchover_rest/0002: {steps: 214, states: 12}
+  ecd82c45/simulated_recovery_skipped/0001: {steps: 443, states: 12}
+  ecd82c45/simulated_recovery_skipped/0003: {steps: 458, states: 12}
+  ecd82c45/simulated_recovery_skipped/0002: {steps: 348, states: 12}
 causes:
   db97242/daemon_frozen_and_thawed: daemon_frozen
   db97242/disk_full_data: disk_full
@@ -110,3 +125,8 @@ causes:
   b26eee5/postmaster_sigkill_failover: postgres_killed
   b26eee5/pre_promote_refuses: pre_promote_refused
   b26eee5/switchover_rest: switchover
+  ecd82c45/daemon_killed: daemon_killed
+  ecd82c45/leader_dcs_blackhole: leader_cut_off_from_dcs
+  ecd82c45/oom_postmaster: postgres_oom_killed
+  ecd82c45/scheduled_switchover_rest: scheduled_switchover
+  ecd82c45/simulated_recovery_skipped: backend_crashed

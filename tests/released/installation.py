@@ -13,10 +13,10 @@ from regnal.demo.binaries import unprivileged_user
 from tests.servers.scratch import SCRATCH
 
 ROOT = Path(__file__).parents[2]
-RELEASE = "b26eee5e"
+RELEASE = "ecd82c45"
 """The last release."""
 
-RELEASE_PROTOCOL = 5
+RELEASE_PROTOCOL = 6
 """Its `PROTOCOL`."""
 
 RELEASE_WITHOUT_TERMS = "0ef17483"

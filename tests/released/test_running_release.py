@@ -167,7 +167,7 @@ def test_current_modules_are_not_mixed_with_the_released_ones(release, results):
             "journal.bundles",
             "runtime.served_events",
         ],
-        RELEASE: ["isolated_imports", "journal.bundle_writer", "runtime.sse_source"],
+        RELEASE: [],
         WORKING_TREE: [],
     }
     assert upgraded["imported"] == [f"regnal.{name}" for name in expected[release]]
