@@ -28,6 +28,7 @@ bootstrap:
       use_slots: true
       parameters:
         max_connections: 100
+        max_slot_wal_keep_size: 10GB
   initdb:
     - encoding: UTF8
     - data-checksums

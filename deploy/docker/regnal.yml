@@ -18,6 +18,9 @@ bootstrap:
     postgresql:
       use_pg_rewind: true
       use_slots: true
+      parameters:
+        # The WAL retained for a member or consumer that is down. Set it as high as the disk allows.
+        max_slot_wal_keep_size: 10GB
   initdb:
     - encoding: UTF8
     - data-checksums

@@ -31,6 +31,10 @@ LAG_LIMIT_COMMENT = """\
 _HEADER = f"""\
 # Sample configuration. Replace every {PLACEHOLDER}. docs/options.md describes all options,
 # and `regnal validate-config FILE` checks the result.
+#
+# max_slot_wal_keep_size limits the WAL that a replication slot retains. A member that falls
+# further behind needs the archive or a new copy, and a logical consumer must be resynchronized.
+# Set it as high as the disk allows. Remove it for PostgreSQL 12 and older, which lack it.
 {LAG_LIMIT_COMMENT}"""
 _DEFAULT_DCS = "etcd3"
 """The DCS section of the sample, unless an environment variable selects another DCS."""
@@ -104,7 +108,11 @@ def sample_document(host: str) -> dict[str, Any]:
                 "loop_wait": 10,
                 "retry_timeout": 10,
                 **RECOMMENDED_SETTINGS,
-                "postgresql": {"use_pg_rewind": True, "use_slots": True},
+                "postgresql": {
+                    "use_pg_rewind": True,
+                    "use_slots": True,
+                    "parameters": {"max_slot_wal_keep_size": "10GB"},
+                },
             },
             "initdb": [{"encoding": "UTF8"}, "data-checksums"],
         },

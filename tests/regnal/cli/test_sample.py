@@ -62,6 +62,11 @@ def test_sample_enables_takeover_if_the_dcs_supports_it() -> None:
     assert "takeover_after" not in dcs
 
 
+def test_sample_limits_the_wal_that_slots_retain() -> None:
+    postgresql = sample({})["bootstrap"]["dcs"]["postgresql"]
+    assert postgresql["parameters"]["max_slot_wal_keep_size"] == "10GB"
+
+
 def test_a_file_that_cannot_be_written_is_named(tmp_path: Path) -> None:
     result = CliRunner().invoke(generate_sample_config_command, [str(tmp_path)])
     assert result.exit_code == 1

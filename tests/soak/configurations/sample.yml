@@ -17,4 +17,7 @@ bootstrap:
     maximum_lag_on_failover: 1000000000000000
     synchronous_mode: quorum
     takeover_after: 2
-    postgresql: {use_pg_rewind: true, use_slots: true}
+    postgresql:
+      use_pg_rewind: true
+      use_slots: true
+      parameters: {max_slot_wal_keep_size: 10GB}
