@@ -7,6 +7,7 @@ would otherwise lose it (P-RWD-07). WAL that a rewind needs is fetched from the 
 
 import contextlib
 import logging
+import os
 import re
 import time
 from collections.abc import Callable
@@ -297,8 +298,15 @@ def _archive_ready(
 ) -> None:
     """Archive the ready files in pg_wal, or else in `kept`, until one fails."""
     wal = wal_directory(options.data_dir)
+    # PostgreSQL promises a %p relative to the data directory, and commands rely on that. The
+    # kernel resolves `..` from the target of a link.
+    path = (
+        wal.name
+        if kept is None
+        else os.path.relpath(kept.resolve(), options.data_dir.resolve())
+    )
     for marker in ready_markers(kept or wal):
-        values = {"p": f"{kept or wal.name}/{marker.stem}", "f": marker.stem}
+        values = {"p": f"{path}/{marker.stem}", "f": marker.stem}
         run = partial(
             _run,
             options,

@@ -10,6 +10,7 @@ from regnal.bridges.postgres.pgdata.unarchived_wal import (
     ready_markers,
 )
 from regnal.bridges.postgres.process.run import CancelToken
+from regnal.bridges.postgres.server.archiving import archive_kept_files
 from regnal.messages.availability import OperationDelayed
 from regnal.messages.postgres import (
     CheckpointDone,
@@ -90,6 +91,30 @@ def test_former_primary_rejoins_while_the_archive_is_silent_and_archives_its_wal
     primary.wait_until(lambda: not kept.exists())
     for name, content in unarchived.items():
         assert (archive / name).read_bytes() == content
+
+
+@pytest.mark.server
+@pytest.mark.parametrize("is_link", [False, True])
+def test_path_of_a_kept_file_is_relative_to_the_data_directory(
+    new_member: MemberFactory, sandbox: Path, is_link: bool
+) -> None:
+    options = new_member.make().options
+    data, name = options.data_dir, "00000002.history"
+    if is_link:
+        (sandbox / "volume" / "deeper").mkdir(parents=True)
+        data.symlink_to(data.rename(sandbox / "volume" / "deeper" / "real"))
+    (archive := sandbox / "archive").mkdir()
+    archive.chmod(0o777)
+    with (data / "postgresql.conf").open("a") as file:
+        command = f"test -f %p && cp {data}/%p {archive}/%f"
+        file.write(f"archive_mode = on\narchive_command = '{command}'\n")
+    (data / "pg_wal" / name).write_text("history")
+    (data / "pg_wal" / "archive_status" / f"{name}.ready").touch()
+
+    with CancelToken() as cancel:
+        archive_kept_files(options, keep_ready_files(data, cancel), cancel)
+
+    assert (archive / name).read_text() == "history"
 
 
 def test_kept_file_is_not_replaced_by_another_with_its_name(tmp_path: Path) -> None:
