@@ -9,6 +9,8 @@ which always serves the upstream's own history, whichever file holds it.
 
 import itertools
 import time
+from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 from typing import Literal
 
@@ -19,7 +21,12 @@ from regnal.bridges.postgres.pgdata.wal import (
     wal_directory,
 )
 from regnal.bridges.postgres.provision.local_wal_end import LocalWalEnd
-from regnal.bridges.postgres.provision.wal_gaps import fill_gaps
+from regnal.bridges.postgres.provision.wal_gaps import (
+    fill_gaps,
+    has_conflict,
+    is_page_at,
+    page_size,
+)
 from regnal.bridges.postgres.provision.xl_prev_check import (
     NEXT_RECORD_BYTES,
     links_to_local_record,
@@ -57,8 +64,8 @@ class RecordComparison:
     """The result of comparing the records of two timelines with the same ID."""
 
     outcome: Literal["same", "different", "gone", "silent"]
-    """The result. `gone` means that the needed WAL has been removed on either side, so
-    a retry cannot help. `silent` means that the upstream did not send it this time.
+    """The result. `gone` means that the needed WAL has been removed on either side or is
+    damaged, so a retry cannot help. `silent` means that the upstream did not send it this time.
     """
 
     explanation: str
@@ -103,20 +110,21 @@ def _compare_available_wal(
         return RecordComparison(
             "gone", "the last part of the local WAL has been removed"
         )
+    fetch = partial(
+        _fetch_counterpart, operation, upstream, local_end.timeline, timeout=timeout
+    )
     try:
         try:
-            upstream_wal = _fetch_counterpart(
-                operation, upstream, local_end.timeline, end, local_wal, timeout
-            )
+            upstream_wal = fetch(end, local_wal)
         except StatementFailed as error:
             if error.sqlstate != UNDEFINED_FILE:
                 raise
             # The upstream may have removed the earlier segment, so retry with only the
             # last one.
             local_wal = trim_to_last_segment(local_wal, end, segment_size(wal) or end)
-            upstream_wal = _fetch_counterpart(
-                operation, upstream, local_end.timeline, end, local_wal, timeout
-            )
+            upstream_wal = fetch(end, local_wal)
+        compared = _ComparedWal(local_wal, upstream_wal, end, fetch)
+        return _judge(operation, local_end, compared, timeout)
     except SessionFailed as error:
         return _unanswered(error)
     except StatementFailed as error:
@@ -125,26 +133,51 @@ def _compare_available_wal(
         return RecordComparison(
             "gone", f"the upstream has no WAL records to compare: {error}"
         )
-    start = end - len(local_wal)
+
+
+@frozen
+class _ComparedWal:
+    """The WAL of both servers that precedes `end`."""
+
+    local: bytes
+    upstream: bytes
+    end: LSN
+    fetch: Callable[[LSN, bytes], bytes]
+    """`_fetch_counterpart`, for more of the upstream's WAL."""
+
+    @property
+    def start(self) -> LSN:
+        return self.end - len(self.local)
+
+
+def _judge(
+    operation: OperationContext,
+    local_end: LocalWalEnd,
+    compared: _ComparedWal,
+    timeout: Seconds,
+) -> RecordComparison:
+    """Raises SessionFailed, StatementFailed and Cancelled."""
+    start, end = compared.start, compared.end
     # WAL that a standby has not replayed may have just come from this upstream, and
     # proves nothing.
     was_sent = local_end.replayed is not None and local_end.replayed <= start
-    if was_sent or not any(local_wal[LONG_PAGE_HEADER:]):
+    if was_sent or not any(compared.local[LONG_PAGE_HEADER:]):
         return RecordComparison(
             "gone", "the upstream no longer has the WAL before the local WAL end"
         )
     subject = f"the WAL records before {format_lsn(end)}"
-    filled = fill_gaps(operation.options, local_wal, upstream_wal, end)
+    filled = fill_gaps(operation.options, compared.local, compared.upstream, end)
     if filled is None:
         return RecordComparison("gone", f"{subject} have not been fetched yet")
-    difference = first_difference(filled, upstream_wal)
+    difference = first_difference(filled, compared.upstream)
     if difference is None:
         return RecordComparison("same", f"{subject} are the same")
-    if start + difference >= local_end.complete_until:
+    complete_until = local_end.complete_until
+    if start + difference >= complete_until:
         # Bytes after the last complete record, such as a partial record or the remains
         # of a recycled segment, belong to no history.
         found = summarize_local_wal(
-            operation, local_end.timeline, local_end.complete_until, timeout
+            operation, local_end.timeline, complete_until, timeout
         )
         if found is None or found.end is None:
             return RecordComparison(
@@ -154,7 +187,41 @@ def _compare_available_wal(
             return RecordComparison(
                 "same", f"{subject} are the same, up to the last complete local record"
             )
-    return RecordComparison("different", f"{subject} differ from the upstream's")
+        complete_until = found.end
+    span = start + difference, min(end, complete_until)
+    if _has_other_records(operation, local_end.timeline, compared, span):
+        return RecordComparison("different", f"{subject} differ from the upstream's")
+    return RecordComparison(
+        "gone", f"the upstream's WAL at {format_lsn(span[0])} is zeroed or unreadable"
+    )
+
+
+def _has_other_records(
+    operation: OperationContext,
+    timeline: Timeline,
+    compared: _ComparedWal,
+    span: tuple[LSN, LSN],
+) -> bool:
+    """Return True if the upstream has written other records, and not merely a gap. `span`
+    leads from the first difference to the end of the complete local records.
+
+    Another history also has a gap after a WAL switch. Its last records are then earlier in the
+    same segment. Raises SessionFailed, StatementFailed and Cancelled.
+    """
+    (difference, limit), page = span, page_size(operation.options)
+    length = limit - compared.start
+    local, upstream = compared.local[:length], compared.upstream[:length]
+    if has_conflict(local, upstream, compared.start, page):
+        return True
+    wal = wal_directory(operation.options.data_dir)
+    size = segment_size(wal) or page
+    start = difference - difference % size
+    try:
+        with (wal / segment_name(timeline, start, size)).open("rb") as file:
+            local = file.read(min(difference + page, limit) - start)
+    except FileNotFoundError:  # a running server has just removed it
+        return False
+    return has_conflict(local, compared.fetch(start + len(local), local), start, page)
 
 
 def _unanswered(error: Exception) -> RecordComparison:
@@ -173,12 +240,14 @@ def _check_next_record(
     replayed record. Return `comparison` unless that shows a difference.
     """
     wal, end = wal_directory(operation.options.data_dir), replayed + NEXT_RECORD_BYTES
+    start = replayed - replayed % page_size(operation.options)
     try:
-        following = fetch_wal(
-            operation, upstream, timeline, end, NEXT_RECORD_BYTES, timeout
-        )
+        page = fetch_wal(operation, upstream, timeline, end, end - start, timeout)
     except (SessionFailed, StatementFailed):
         return comparison
+    if not is_page_at(page, 0, start):
+        return comparison
+    following = page[-NEXT_RECORD_BYTES:]
     if links_to_local_record(wal, timeline, replayed, following) is False:
         explanation = (
             f"the upstream's record at {format_lsn(replayed)} "

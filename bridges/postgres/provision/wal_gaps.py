@@ -1,16 +1,19 @@
-"""Disregard the WAL that a rewound or restored data directory has yet to fetch.
+"""Disregard the gaps in two servers' WAL when it is compared.
 
 pg_rewind copies the source's WAL files while they are being written, and only afterward
 sets the minimum recovery point to the source's current LSN. Until recovery has reached
 that point, the local files can have zeros or recycled pages before it. Those bytes belong
 to no history, so they are no evidence of a divergence. pg_control does not reliably show
 this state, so gaps are recognized by their content.
+
+The upstream's files have such gaps if they were damaged, or deleted and created again. Its WAL
+sender validates nothing.
 """
 
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.control_data import read_fields
 from regnal.bridges.postgres.pgdata.wal_records import PAGE
-from regnal.messages.base import LSN
+from regnal.messages.base import LSN, Bytes
 
 DEFAULT_PAGE_SIZE = 8192
 
@@ -23,11 +26,38 @@ def fill_gaps(
     """
     if local_wal == other_wal:
         return local_wal
-    size = int(read_fields(options).get("WAL block size", DEFAULT_PAGE_SIZE))
+    size = page_size(options)
     start = end - len(local_wal)
     filled, has_page = bytearray(other_wal), False
     for offset in range(-start % size, len(local_wal) - PAGE.size + 1, size):
-        if PAGE.unpack_from(local_wal, offset)[1] == start + offset:
+        if is_page_at(local_wal, offset, start + offset):
             written = local_wal[offset : offset + size].rstrip(b"\0")
             filled[offset : offset + len(written)], has_page = written, True
     return bytes(filled) if has_page else None
+
+
+def has_conflict(local_wal: bytes, other_wal: bytes, start: LSN, size: Bytes) -> bool:
+    """Return True if both have written a byte differently. Both begin at `start`, and have
+    pages of `size` bytes.
+
+    A zero may be a gap, so it does not count. Different records still conflict, because they
+    have different checksums.
+    """
+    for offset in range(-start % size, len(local_wal) - PAGE.size + 1, size):
+        pages = local_wal[offset : offset + size], other_wal[offset : offset + size]
+        if (
+            pages[0] != pages[1]
+            and all(is_page_at(page, 0, start + offset) for page in pages)
+            and any(a and b and a != b for a, b in zip(*pages, strict=True))
+        ):
+            return True
+    return False
+
+
+def is_page_at(wal: bytes, offset: int, lsn: LSN) -> bool:
+    """Return True if `wal` has the header of the page at `lsn` at this offset."""
+    return bool(PAGE.unpack_from(wal, offset)[1] == lsn)
+
+
+def page_size(options: PostgresOptions) -> Bytes:
+    return int(read_fields(options).get("WAL block size", DEFAULT_PAGE_SIZE))

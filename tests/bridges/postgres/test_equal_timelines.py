@@ -138,6 +138,21 @@ def test_divergence_is_found_after_the_upstream_moves_to_a_newer_timeline(
 
 
 @pytest.mark.slow
+def test_divergence_is_found_where_the_upstream_has_only_the_padding_of_a_wal_switch(
+    diverged_pair: tuple[MemberHarness, MemberHarness],
+) -> None:
+    upstream, member = diverged_pair
+    member.do(STOP_FAST, PostgresStopped)
+    upstream.do(START_PRIMARY, PostgresStarted)
+    sql(upstream.options, "SELECT pg_switch_wal()", "INSERT INTO t VALUES (1)")
+
+    checked = member.do(check_command(upstream), DivergenceChecked)
+
+    assert checked.verdict == "diverged"
+    assert "differ from the upstream's" in checked.explanation
+
+
+@pytest.mark.slow
 def test_no_rewind_to_a_fork_that_follows_the_real_divergence(
     diverged_pair: tuple[MemberHarness, MemberHarness],
 ) -> None:

@@ -1,6 +1,7 @@
-"""A rewound member has not diverged because it still lacks some of the source's WAL."""
+"""WAL that is missing on either side is no evidence of a divergence."""
 
 import dataclasses
+import random
 import shutil
 from pathlib import Path
 
@@ -9,8 +10,10 @@ import pytest
 from regnal.messages.postgres import (
     CheckpointDone,
     DivergenceChecked,
+    FollowUpstream,
     PostgresRewound,
     PostgresStarted,
+    UpstreamFollowed,
 )
 from tests.bridges.postgres.provision.test_divergence import (
     CHECKPOINT,
@@ -71,3 +74,34 @@ def test_wal_that_the_source_wrote_during_a_rewind_is_no_divergence(
     member.do(start_standby(source), PostgresStarted)
     member.observe_until(is_streaming, "streamed")
     assert "different history" not in caplog.text
+
+
+def test_damaged_wal_on_the_upstream_is_no_divergence(
+    pair: tuple[MemberHarness, MemberHarness],
+) -> None:
+    """A segment that is deleted under a running primary is created again, full of zeros."""
+    primary, standby = pair
+    sql(primary.options, "CREATE TABLE t AS SELECT generate_series(1, 5000) AS a")
+    ((name, end, lsn),) = sql(
+        primary.options,
+        "SELECT file_name, file_offset, (lsn - '0/0')::bigint"
+        " FROM pg_current_wal_lsn() AS lsn, pg_walfile_name_offset(lsn)",
+    )
+    standby.observe_until(lambda status: status.replayed_lsn >= lsn, "replayed")
+    standby.do(FollowUpstream(upstream=None, timeout=60.0), UpstreamFollowed)
+    sql(primary.options, "INSERT INTO t SELECT generate_series(1, 500)")
+    file = primary.options.data_dir / "pg_wal" / name
+    intact, page = file.read_bytes(), (end // 8192 - 2) * 8192
+    damages = {
+        "a zeroed segment": (0, bytes(len(intact))),
+        "a zeroed page": (page, bytes(8192)),
+        "a zeroed sector": (page + 1024, bytes(512)),
+        "recycled pages": (8192, intact[:-8192]),
+        "garbage": (0, random.Random(1).randbytes(end + 8192)),
+    }
+
+    for damage, (offset, content) in damages.items():
+        file.write_bytes(intact[:offset] + content + intact[offset + len(content) :])
+        checked = standby.do(check_command(primary), DivergenceChecked)
+        assert checked.verdict == "can_follow", (damage, checked.explanation)
+        assert "are the same" not in checked.explanation, damage
