@@ -340,6 +340,7 @@ class BenchmarkCluster(Servers):
                     "ttl": DEFAULT_TIMINGS.ttl,
                     "loop_wait": DEFAULT_TIMINGS.loop_wait,
                     "retry_timeout": DEFAULT_TIMINGS.retry_timeout,
+                    "synchronous_mode": False,
                     **self._dynamic,
                     "postgresql": {
                         "use_pg_rewind": True,

@@ -4,6 +4,7 @@
 configuration. docs/options.md describes the options.
 """
 
+import json
 from typing import ClassVar, Literal
 
 from regnal.messages.base import (
@@ -217,7 +218,12 @@ class Settings(Value):
     """True if the configuration has a `bootstrap` section."""
 
     bootstrap_config: JsonText = "{}"
-    """`bootstrap.dcs`: the first dynamic configuration of a new cluster."""
+    """`bootstrap.dcs`: the dynamic configuration of an existing cluster that has none."""
+
+    new_cluster_mode: Literal["on", "quorum"] | None = None
+    """The `synchronous_mode` of a cluster that this member creates, or None if the local
+    configuration decides how commits wait.
+    """
 
     watchdog_mode: Literal["off", "automatic", "required"] = "automatic"
     watchdog_device: str = "/dev/watchdog"
@@ -256,6 +262,15 @@ class Settings(Value):
         immediate failover, so the default applies in that case (ELEC-11).
         """
         return self.primary_start_timeout or DEFAULT_START_TIMEOUT
+
+    @property
+    def new_cluster_config(self) -> JsonText:
+        """Return the first dynamic configuration of a cluster that this member creates."""
+        if self.new_cluster_mode is None:
+            return self.bootstrap_config
+        mode = True if self.new_cluster_mode == "on" else self.new_cluster_mode
+        initial = json.loads(self.bootstrap_config)
+        return json.dumps({**initial, "synchronous_mode": mode})
 
     @property
     def identity(self) -> MemberIdentity:

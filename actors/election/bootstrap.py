@@ -1,6 +1,7 @@
 """Rules that bootstrap a new cluster or clone a new member."""
 
 import json
+from collections.abc import Iterator
 
 from regnal.actors.election.actions import acquire_lease
 from regnal.actors.election.race import REEVALUATION_INTERVAL, stay_out
@@ -12,7 +13,7 @@ from regnal.actors.shared.upstreams import (
     remote_upstream,
     upstream_to_follow,
 )
-from regnal.messages.base import Instant
+from regnal.messages.base import Command, Instant
 from regnal.messages.daemon import ExitDaemon
 from regnal.messages.dcs_commands import (
     CancelInitialize,
@@ -26,7 +27,7 @@ from regnal.messages.operations import (
     CloneMember,
 )
 from regnal.messages.reasons import because
-from regnal.messages.settings import Settings
+from regnal.messages.settings import ApplyDynamicConfiguration, Settings
 
 
 def is_creating_cluster(state: Informed) -> bool:
@@ -179,7 +180,7 @@ def record_the_end_of_the_bootstrap(
         return RuleResult(state) if creation.initialize == "created" else None
     try:
         document = {
-            **json.loads(cluster.config or settings.bootstrap_config),
+            **json.loads(cluster.config or settings.new_cluster_config),
             BOOTSTRAP_END_KEY: creation.unrecorded_end.model_dump(mode="json"),
         }
     except (ValueError, TypeError, RecursionError):
@@ -206,19 +207,25 @@ def confirm_the_new_cluster(
     if identifier is None or state.busy is not None or not state.is_running:
         return None
     deadline = now + state.settings.retry_timeout
-    config = WriteConfig(
-        document=state.settings.bootstrap_config,
-        if_revision="absent",
-        deadline=deadline,
-    )
     creation = replace(state.creation, initialize="confirming")
     facts = {"system_identifier": identifier}
     return acquire_lease(replace(state, creation=creation), now, facts).preceded_by(
         ConfirmInitialize(system_identifier=identifier, deadline=deadline),
-        # If the DCS was wiped, the DCS watcher restores the last known configuration
-        # instead (CFG-17).
-        *(() if creation.seen_initialized else (config,)),
+        *_first_configuration(state, deadline),
     )
+
+
+def _first_configuration(state: Informed, deadline: Instant) -> Iterator[Command]:
+    if state.creation.seen_initialized:
+        # The DCS was wiped, and the DCS watcher restores the last known configuration
+        # (CFG-17).
+        return
+    document = state.settings.new_cluster_config
+    yield WriteConfig(document=document, if_revision="absent", deadline=deadline)
+    if state.cluster.config is None and state.settings.new_cluster_mode is not None:
+        # This saves a copy. Without one, a leader whose write has failed would treat the
+        # cluster as an existing one, and write a configuration without the mode.
+        yield ApplyDynamicConfiguration(document=document)
 
 
 @logged_as("initializing the cluster from the existing data directory")

@@ -7,7 +7,7 @@ them all.
 
 from collections.abc import Callable, Mapping
 from dataclasses import field
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 from urllib.parse import urlsplit
 
 from regnal.bridges.schema.addresses import HostPort, parse_address
@@ -147,6 +147,9 @@ class DCSBackend:
 
     takeover_protocol: int = 0
     """The `PROTOCOL` that every member needs for that change to be atomic."""
+
+    new_cluster_mode: Literal["on", "quorum"] = "quorum"
+    """The `synchronous_mode` of a new cluster whose file chooses none."""
 
     secret_option: str | None = None
     """The option with the secret that signs heartbeats, if the DCS cannot keep a secret."""

@@ -19,11 +19,13 @@ from pathlib import Path
 from regnal.configuration.dynamic import check_dynamic
 from regnal.configuration.dynamic_cache_file import (
     FILE_NAME,
+    is_initialized,
     read_cache_file,
     write_cache_file,
 )
 from regnal.configuration.local import LocalConfiguration, LocalSource
 from regnal.configuration.merge import merge
+from regnal.configuration.new_cluster import choose_new_cluster_mode
 from regnal.configuration.problems import ConfigurationError
 from regnal.configuration.restart_only import keep_restart_only_options
 from regnal.configuration.settings import make_settings, with_recovery_policy
@@ -93,6 +95,8 @@ class ConfigurationSource:
         self._dynamic: str | None = None
         self._saved: str | None = None
         self._is_confirmed = False
+        self._is_new = False
+        """True if the daemon started without data, and may create a cluster."""
 
     def load(self) -> EffectiveConfiguration:
         """Read the local sources and the saved copy of the dynamic configuration.
@@ -100,15 +104,16 @@ class ConfigurationSource:
         An unusable copy is ignored with a warning, because the DCS is authoritative.
         """
         local = self._local_source.read()
+        self._is_new = local.may_bootstrap and not is_initialized(_data_dir(local))
         copy, warnings = _read_dynamic_copy(_data_dir(local))
         try:
-            effective = _build_effective(local, copy)
+            effective = _build_effective(local, copy, is_new=self._is_new)
         except ConfigurationError as error:
             if copy is None:
                 raise
             warnings = (f"{_data_dir(local) / FILE_NAME} is ignored: {error}",)
             copy = None
-            effective = _build_effective(local, None)
+            effective = _build_effective(local, None, is_new=self._is_new)
         self._local = local
         self._dynamic = self._saved = copy
         return replace(effective, warnings=(*warnings, *effective.warnings))
@@ -137,7 +142,7 @@ class ConfigurationSource:
             self._local.document, local.document
         )
         local = replace(local, document=document, warnings=(*local.warnings, *warnings))
-        effective = _build_effective(local, self._dynamic)
+        effective = _build_effective(local, self._dynamic, is_new=self._is_new)
         self._local = local
         self.save_dynamic_copy()  # the data directory may exist by now
         return replace(effective, is_confirmed=self._is_confirmed)
@@ -147,7 +152,7 @@ class ConfigurationSource:
         without applying it.
         """
         assert self._local is not None, "load() comes first"
-        return _build_effective(self._local, document)
+        return _build_effective(self._local, document, is_new=self._is_new)
 
     def with_dynamic(self, document: str) -> EffectiveConfiguration:
         """Apply the DCS's dynamic configuration, and save a copy in the data directory."""
@@ -184,19 +189,23 @@ def _read_dynamic_copy(data_dir: Path) -> tuple[str | None, tuple[str, ...]]:
 
 
 def _build_effective(
-    local: LocalConfiguration, dynamic: str | None
+    local: LocalConfiguration, dynamic: str | None, *, is_new: bool
 ) -> EffectiveConfiguration:
     """Merge the local and the dynamic configuration. Raise ConfigurationError if the
     latter cannot be parsed.
     """
     document, warnings, are_slot_options_known = _dynamic_document(local, dynamic)
+    mode = choose_new_cluster_mode(local.document) if local.may_bootstrap else None
+    if dynamic is None and is_new and mode is not None:
+        document = {**document, "synchronous_mode": mode}
     merged = merge(document, local.document)
     settings, corrections = make_settings(
         merged, local.bootstrap_config, local.raw_tags
     )
     settings = with_recovery_policy(settings, document)
-    if not local.may_bootstrap:
-        settings = settings.model_copy(update={"may_bootstrap": False})
+    settings = settings.model_copy(
+        update={"may_bootstrap": local.may_bootstrap, "new_cluster_mode": mode}
+    )
     return EffectiveConfiguration(
         document=merged,
         settings=settings,

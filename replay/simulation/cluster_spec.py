@@ -24,6 +24,7 @@ NOT_SIMULATED = {
     "slots",
     "ignore_slots",
     "bootstrap_config",
+    "new_cluster_mode",
     "may_bootstrap",
     "paused",
     "callbacks",

@@ -299,6 +299,7 @@ class ProductCluster:
                     "ttl": 20,
                     "loop_wait": 2,
                     "retry_timeout": 5,
+                    "synchronous_mode": False,
                     "postgresql": {
                         "use_pg_rewind": True,
                         "parameters": {"max_connections": 40, "shared_buffers": "16MB"},

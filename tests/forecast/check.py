@@ -1,5 +1,6 @@
 """Record the verdict, lose the leader's host, and compare."""
 
+import json
 from collections import Counter
 from math import inf
 from typing import NamedTuple
@@ -99,4 +100,8 @@ def _judge(world: World, leader: MemberName) -> Verdict:
     """Return the verdict from the keys alone, as `list` and the metrics compute it."""
     layout = DCSLayout(hosts=world.servers, ensemble=world.servers)
     observed = Observations(EPOCH_US / 1e6 + world.now, layout)
-    return judge_cluster(world.dcs.view(), world.settings_of(leader), observed)
+    settings = world.settings_of(leader)
+    # The simulator gives the members their settings without storing them in the DCS.
+    config = json.dumps({"synchronous_mode": settings.synchronous_mode})
+    view = world.dcs.view().model_copy(update={"config": config})
+    return judge_cluster(view, settings, observed)

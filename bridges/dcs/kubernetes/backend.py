@@ -137,5 +137,6 @@ KUBERNETES = DCSBackend(
     namespace="default",
     supports_takeover=True,
     takeover_protocol=6,
+    new_cluster_mode="on",  # operators parse the option as a Boolean
     secret_option="heartbeat_secret",  # noqa: S106 - the name of an option
 )

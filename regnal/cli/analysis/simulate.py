@@ -137,7 +137,7 @@ def _parse_faults(
     "--config",
     type=click.Path(exists=True, path_type=Path),
     metavar="FILE",
-    help="The daemon's configuration. Without it, the default settings are used.",
+    help="The daemon's configuration. Without it, a new cluster's defaults are used.",
 )
 @click.option(
     "--hours",

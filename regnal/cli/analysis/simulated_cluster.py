@@ -8,6 +8,7 @@ from pathlib import Path
 
 import click
 
+from regnal.bridges.dcs.etcd.backend import ETCD3
 from regnal.configuration.problems import ConfigurationError
 from regnal.configuration.source import ConfigurationSource
 from regnal.messages.base import MemberName
@@ -26,7 +27,8 @@ def build_simulated_cluster(
     configuration cannot be used.
     """
     if config is None:
-        cluster = ClusterSpec(_member_names("pg1", members), {"watchdog_mode": "off"})
+        defaults = {"watchdog_mode": "off", "synchronous_mode": ETCD3.new_cluster_mode}
+        cluster = ClusterSpec(_member_names("pg1", members), defaults)
         return cluster.spread_over(ZONES), ()
     try:
         effective = ConfigurationSource(config, dict(os.environ)).load()

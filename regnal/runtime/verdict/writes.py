@@ -1,9 +1,13 @@
 """Derive a cluster's write availability from its DCS keys."""
 
 from collections.abc import Iterator
+from functools import lru_cache
 from typing import Literal
 
 from regnal.actors.shared.upstreams import configured_upstream
+from regnal.configuration.dynamic import check_dynamic
+from regnal.configuration.problems import ConfigurationError
+from regnal.messages.base import JsonText
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.settings import Settings
 from regnal.runtime.verdict.model import CLUSTER, Finding, Responses
@@ -73,6 +77,27 @@ def write_findings(
         yield Finding("NO_SOURCE", "critical", name, text, "see its PostgreSQL log")
     if settings.is_synchronous:
         yield from _synchronous_findings(view, settings)
+    elif not settings.is_standby_cluster and _lacks_mode(view.config):
+        group = f" --group {settings.citus.group}" if settings.citus else ""
+        yield Finding(
+            "SYNCHRONOUS_MODE_UNSET",
+            "warning",
+            CLUSTER,
+            "synchronous_mode is not set, so a failover can lose acknowledged commits",
+            f"regnalctl edit-config{group} -s synchronous_mode=true (or quorum), or "
+            "-s synchronous_mode=false to accept that loss",
+        )
+
+
+@lru_cache(maxsize=256)
+def _lacks_mode(config: JsonText | None) -> bool:
+    """Return True if the configuration is known and does not set `synchronous_mode`."""
+    if config is None:
+        return False
+    try:
+        return "synchronous_mode" not in check_dynamic(config).document
+    except ConfigurationError:
+        return False
 
 
 def _synchronous_findings(view: ClusterView, settings: Settings) -> Iterator[Finding]:

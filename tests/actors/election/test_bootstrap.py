@@ -4,6 +4,7 @@ BOOT-01, BOOT-19, BOOT-22 to BOOT-27, BOOT-33, BOOT-34, REPL-01, REPL-06, P-ELEC
 P-ELEC-21, PAUSE-05, PAUSE-06, RWD-16, SBY-05.
 """
 
+import json
 from dataclasses import replace
 
 import pytest
@@ -32,7 +33,11 @@ from regnal.messages.operations import (
 )
 from regnal.messages.postgres import BootstrapEnd, DatabaseInitialised, Upstream
 from regnal.messages.reasons import because
-from regnal.messages.settings import ReplicaMethod, StandbyCluster
+from regnal.messages.settings import (
+    ApplyDynamicConfiguration,
+    ReplicaMethod,
+    StandbyCluster,
+)
 from tests.actors.builders import (
     SYSTEM,
     configured,
@@ -615,6 +620,23 @@ def test_a_new_cluster_publishes_its_identifier_and_takes_the_lease() -> None:
     assert confirmed.system_identifier == SYSTEM
     (written,) = (m for m in step.emitted if isinstance(m, WriteConfig))
     assert written.if_revision == "absent"
+
+
+@pytest.mark.parametrize("given", [CREATED, RESTORED], ids=["initdb", "custom method"])
+def test_a_new_cluster_gets_its_synchronous_mode(given: Election) -> None:
+    step = decide(with_settings(given, new_cluster_mode="quorum"))
+    (written,) = (m for m in step.emitted if isinstance(m, WriteConfig))
+    assert json.loads(written.document)["synchronous_mode"] == "quorum"
+
+
+def test_mode_of_a_new_cluster_is_saved_unless_the_dcs_has_a_configuration() -> None:
+    """The DCS watcher repeats a failed write from the saved copy."""
+    new = with_settings(CREATED, new_cluster_mode="on")
+    applied = ApplyDynamicConfiguration(document='{"synchronous_mode": true}')
+    assert applied in decide(new).emitted
+    assert applied not in decide(with_cluster(new, leader=None, config="{}")).emitted
+    wiped = replace(new, creation=replace(new.creation, seen_initialized=True))
+    assert applied not in decide(wiped).emitted
 
 
 @pytest.mark.parametrize(

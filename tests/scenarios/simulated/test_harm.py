@@ -16,7 +16,7 @@ from tests.pages import ROOT
 pytestmark = pytest.mark.heavy
 
 SAMPLE = ROOT / "tests/soak/configurations/sample.yml"
-ASYNCHRONOUS = ROOT / "examples/regnal0.yml"
+ASYNCHRONOUS = ROOT / "tests/soak/configurations/asynchronous.yml"
 FAILSAFE = ROOT / "tests/soak/configurations/failsafe.yml"
 
 

@@ -52,7 +52,9 @@ def cluster_findings(
     source: ConfigurationSource, cluster: ClusterView, **dynamic: object
 ) -> list[tuple[str, str]]:
     limit = {"parameters": {"max_slot_wal_keep_size": "10GB"}}
-    merged = source.merged_with(json.dumps({"postgresql": limit, **dynamic}))
+    config = json.dumps({"postgresql": limit, "synchronous_mode": False, **dynamic})
+    merged = source.merged_with(config)
+    cluster = cluster.model_copy(update={"config": config})
     return [(one.severity, one.subject) for one in findings_of(cluster, merged)]
 
 

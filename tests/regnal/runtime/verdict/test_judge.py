@@ -7,6 +7,7 @@ import pytest
 from regnal.bridges.metric import render_prometheus
 from regnal.cli.doctor.cluster import check_verdict
 from regnal.messages.cluster import KnownMember, LeaderStatus, MemberRisk
+from regnal.runtime.console.cluster_settings import cluster_settings
 from regnal.runtime.verdict.judge import judge_cluster
 from regnal.runtime.verdict.model import DCSLayout, Observations
 from tests.actors.builders import settings
@@ -21,6 +22,7 @@ from tests.regnal.runtime.console.clusters import (
 )
 
 HOSTS = ("10.0.0.1", "10.0.0.2", "10.0.0.3")
+ASYNCHRONOUS = {"synchronous_mode": False}
 SAMPLE = {"synchronous_mode": "quorum", "takeover_after": 2.0}
 
 
@@ -167,7 +169,7 @@ def test_the_leaders_metric_says_why_no_takeover_is_possible(
 def test_only_regnalctl_lists_an_absent_member(tmp_path):
     """Operators parse the output of `patronictl`, and programs that of the other formats."""
     replica = {"xlog_location": 83886408, "replication_state": "streaming"}
-    dcs = dcs_with({"n1": None, "n2": None}, n2=replica)
+    dcs = dcs_with({"n1": None, "n2": None}, config=ASYNCHRONOUS, n2=replica)
     ctl = Ctl(tmp_path, dcs)
     before = ctl("list", program="patronictl").stdout, ctl("list", "-f", "json").stdout
     assert ctl("list").stdout == before[0]
@@ -185,7 +187,9 @@ def test_only_regnalctl_lists_an_absent_member(tmp_path):
 
 def test_the_key_of_a_patroni_replica_proves_no_lag():
     view = cluster_view(
-        leader(), standby("pg2", lag=1 << 24, hlc=None, api_url=url(2), conn_url=None)
+        leader(),
+        standby("pg2", lag=1 << 24, hlc=None, api_url=url(2), conn_url=None),
+        config=json.dumps(ASYNCHRONOUS),
     )
     verdict = judge_cluster(view, settings(), Observations(0))
     assert verdict.level == "safe"
@@ -213,3 +217,21 @@ def test_an_ineligible_standby_is_not_said_to_have_a_tag():
     view = cluster_view(leader(), standby("pg2", no_failover="an incident is open"))
     first, *_ = judged(FixedCluster(view)).findings
     assert first.remedy == "resolve one of these: pg2: an incident is open"
+
+
+@pytest.mark.parametrize(
+    ("config", "is_reported"),
+    [
+        ({}, True),
+        ({"synchronous_mode": None}, True),
+        ({"synchronous_mode": False}, False),
+        ({"synchronous_mode": "quorum"}, False),
+        ({"standby_cluster": {"host": "remote"}}, False),
+    ],
+)
+def test_a_cluster_is_at_risk_until_someone_chooses_a_mode(config, is_reported):
+    view = cluster(2, 3).view.model_copy(update={"config": json.dumps(config)})
+    chosen = cluster_settings("demo", view.config)
+    verdict = judge_cluster(view, chosen, Observations(0))
+    found = [one.code for one in verdict.findings if one.severity != "note"]
+    assert found == (["SYNCHRONOUS_MODE_UNSET"] if is_reported else [])
