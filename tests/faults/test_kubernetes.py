@@ -30,8 +30,9 @@ def test_the_service_follows_a_takeover_from_a_lost_node(dcs):
         wait_until_takeover_is_possible(scenario, lost)
         assert lab.servers.routed_to() == {lost.name}
 
-        lab.lose_host(lost)
-        successor = scenario.wait_for_another_leader(lost)
+        with lab.servers.api.controller_manager():
+            lab.lose_host(lost)
+            successor = scenario.wait_for_another_leader(lost)
         scenario.wait("the service", lambda: successor.name in lab.servers.routed_to())
         assert lab.servers.routed_to() == {successor.name}
         assert journal_messages(successor, "take_over_leader")

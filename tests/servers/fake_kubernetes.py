@@ -203,7 +203,7 @@ class KubernetesApi:
             name = body["metadata"]["name"]
             if (kind, name) in self.objects:
                 raise KubernetesRejection(409, f'{kind} "{name}" already exists')
-            return 201, self._store(kind, body)
+            return 201, body if "dryRun" in fields else self._store(kind, body)
         if method == "DELETE" and not name:
             for found, each in list(self.objects):
                 is_selected = _matches(

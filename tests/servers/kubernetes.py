@@ -1,4 +1,4 @@
-"""A real Kubernetes API server on the loopback interface, backed by etcd.
+"""A real Kubernetes API server on the loopback interface, backed by etcd, and its controller manager.
 
 Pods exist as a StatefulSet would create them, but nothing runs them. Regnal uses the
 service account of deploy/kubernetes/account.yml, with exactly its permissions.
@@ -11,7 +11,7 @@ import subprocess
 import time
 import urllib.error
 import urllib.request
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 from types import TracebackType
 from typing import Any, Self
@@ -26,12 +26,13 @@ from tests.servers.kubeconfig import CONTEXT, kubeconfig
 from tests.servers.ports import free_port
 from tests.servers.processes import ServerProcess
 from tests.servers.programs import find_program
-from tests.waiting import TIMEOUT
+from tests.waiting import TIMEOUT, wait_for
 
 BINARY = find_program("kube-apiserver")
+CONTROLLER_MANAGER = find_program("kube-controller-manager")
 
 needs_kubernetes = pytest.mark.skipif(
-    BINARY is None or ETCD is None, reason="no kube-apiserver is installed"
+    None in (BINARY, CONTROLLER_MANAGER, ETCD), reason="no kube-apiserver is installed"
 )
 
 MANIFEST = Path(__file__).parents[2] / "deploy/kubernetes/account.yml"
@@ -131,6 +132,40 @@ class KubernetesCluster(ServerProcess):
                 assert self.process.poll() is None, words
                 assert time.monotonic() < end, f"the API server is not ready: {words}"
                 time.sleep(0.1)
+
+    @contextlib.contextmanager
+    def controller_manager(self) -> Iterator[None]:
+        """Run the controllers of Endpoints, and wait until they have deleted one without a Service.
+
+        They look for such objects in all namespaces, but only when they start.
+        """
+        path = "/api/v1/namespaces/default/endpoints"
+        self.request_as_admin("POST", path, {"metadata": {"name": "leftover"}})
+        access = self._folder / "controller-manager.kubeconfig"
+        access.write_text(kubeconfig(self.url, ADMINISTRATOR, self.certificates.ca))
+        command = [
+            *self._command_prefix,
+            str(CONTROLLER_MANAGER),
+            f"--kubeconfig={access}",
+            "--controllers=endpoints-controller,endpointslice-mirroring-controller",
+            "--leader-elect=false",
+            "--secure-port=0",
+        ]
+
+        def is_deleted() -> bool:
+            found = self.request_as_admin("GET", path)["items"]
+            return all(one["metadata"]["name"] != "leftover" for one in found)
+
+        manager = ServerProcess()
+        with (self._folder / "kube-controller-manager.log").open("ab") as log:
+            manager.process = subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=log, stderr=log
+            )
+        try:
+            wait_for("the deletion of the leftover Endpoints", is_deleted)
+            yield
+        finally:
+            manager.kill()
 
     def account(
         self, namespace: str, *, use_endpoints: bool = False

@@ -18,6 +18,7 @@ from regnal.bridges.dcs.kubernetes.objects import (
     address_of,
     version_of,
 )
+from regnal.bridges.dcs.kubernetes.protection import PROTECTION, headless_service
 from regnal.messages.base import Instant, MemberName
 
 logger = logging.getLogger("regnal.bridges.dcs.kubernetes.keeper")
@@ -87,6 +88,8 @@ class ObjectStore:
         With Endpoints, `is_leader` sets the leader address to this pod (True), clears
         it (False) or leaves it unchanged (None).
         """
+        if self._settings.use_endpoints and part != "leader":
+            annotations = {**annotations, **PROTECTION}
         metadata: dict[str, Any] = {
             "labels": dict(self._names.labels),
             "annotations": dict(annotations),
@@ -141,13 +144,8 @@ class ObjectStore:
         return [{"addresses": [self._address], "ports": ports}]
 
     def _create_headless_service(self, name: str, deadline: Instant) -> None:
-        """Create a headless service, because Kubernetes removes Endpoints that have no
-        service.
-        """
-        service = {
-            "metadata": {"name": name, "labels": dict(self._names.labels)},
-            "spec": {"clusterIP": "None"},
-        }
+        """Create the headless service with which Patroni protects the config object."""
+        service = headless_service(name, self._names)
         try:
             self._client.create("services", service, deadline)
         except DCSDenied as error:

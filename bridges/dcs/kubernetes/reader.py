@@ -50,6 +50,9 @@ class KubernetesReader:
         self.pods: Mapping[str, Object] = {}
         """The pods as last reported by the watch. Empty if the watch is not running."""
 
+        self.objects: Mapping[str, Object] = {}
+        """The same for the objects that hold the cluster's keys."""
+
         self._leader_object: Object | None = None
         """The leader object as last reported by the watch, or None after it was taken."""
 
@@ -71,8 +74,8 @@ class KubernetesReader:
         def report_change(found: KnownObjects) -> None:
             nonlocal last
             self.pods = found.kinds["pods"].objects
-            objects = found.kinds[self._names.kind].objects
-            self._leader_object = objects.get(self._names.name_for("leader"))
+            self.objects = found.kinds[self._names.kind].objects
+            self._leader_object = self.objects.get(self._names.name_for("leader"))
             view = self._to_view(found)
             if not view.has_same_content(last):
                 last = view
@@ -81,7 +84,7 @@ class KubernetesReader:
         try:
             self._watch.run(report_change)
         finally:
-            self.pods, self._leader_object = {}, None
+            self.pods, self.objects, self._leader_object = {}, {}, None
 
     def close(self) -> None:
         self._watch.close()

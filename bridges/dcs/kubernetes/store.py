@@ -40,6 +40,7 @@ from regnal.bridges.dcs.kubernetes.objects import (
     stored_keys,
     sync_annotations,
 )
+from regnal.bridges.dcs.kubernetes.protection import EndpointsProtection
 from regnal.bridges.dcs.kubernetes.reader import KubernetesReader
 from regnal.bridges.dcs.kubernetes.settings import (
     KubernetesSettings,
@@ -89,6 +90,7 @@ class KubernetesDCS(DCSWithTakeover):
         key = KubernetesLeaderKey(self._objects, reader, request.clock)
         self._lock = LeaderLockWithTakeover("kubernetes", key, _back_off)
         self._leader_label = LeaderLabel(client, self._objects, request.clock)
+        self._protection = EndpointsProtection(client, names, request.clock)
         self._clock = request.clock
         self._warning_log = MemberWarningLog(logger)
         self._not_renewing = threading.Event()
@@ -122,6 +124,8 @@ class KubernetesDCS(DCSWithTakeover):
             self._client.patch("pods", member, change, deadline)
             is_cached = False
         self._client.discover_servers(deadline)
+        if self._settings.use_endpoints:
+            self._protection.update(self._reader.objects, deadline)
         warning = None
         if missing := self._names.missing_labels(pod):
             # They are not restored, because they also decide which controller owns a pod.

@@ -21,6 +21,7 @@ from regnal.bridges.dcs.interface import (
 )
 from regnal.bridges.dcs.kubernetes import credentials
 from regnal.bridges.dcs.kubernetes import watch as kubernetes_watch
+from regnal.bridges.dcs.kubernetes.protection import SPARED
 from regnal.messages.cluster import LeaderStatus, SlotPosition
 from regnal.runtime.open_dcs import open_reader
 from tests.bridges.dcs.background_watch import BackgroundWatch
@@ -389,6 +390,24 @@ def test_lock_survives_a_transient_permission_error(api: KubernetesApi) -> None:
         next(once, None) if method == "PATCH" else None
     )
     assert dcs.renew_leader("pg-0", TTL, deadline_in()).granted
+
+
+def test_leader_object_stays_routable_if_its_service_is_unknown(
+    api: KubernetesApi, caplog: pytest.LogCaptureFixture
+) -> None:
+    """Covers requirement DCS-K8S-13."""
+    dcs = open_dcs_for(use_endpoints=True, pod_ip="10.0.0.7")
+    api.injected_status = lambda method, path: (
+        403 if path.endswith("/services") else None
+    )
+    with BackgroundWatch(dcs) as watching:
+        assert dcs.acquire_leader("pg-0", TTL, deadline_in()).granted
+        watching.until(lambda view: view.leader_name == "pg-0")
+        for _ in range(2):
+            assert dcs.touch_member("pg-0", "{}", TTL, deadline_in()).written
+    assert SPARED not in metadata_of(api, "endpoints", "demo")["annotations"]
+    assert caplog.text.count("Could not protect endpoints/demo,") == 1
+    assert api.requests.count("POST /api/v1/namespaces/default/services") == 1
 
 
 def test_cluster_is_removed_even_if_its_service_cannot_be_deleted(
