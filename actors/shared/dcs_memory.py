@@ -2,7 +2,7 @@
 
 from regnal.actors.shared.authority import Standing
 from regnal.messages.base import Instant
-from regnal.messages.cluster import ClusterView, Revision
+from regnal.messages.cluster import ClusterView, Revision, SyncState
 from regnal.messages.frozen import frozen
 from regnal.messages.term_record import Term
 
@@ -52,6 +52,9 @@ class DCSMemory:
 
     deleted_term: Term | None = None
     """The last term record, from the deletion of the `sync` key until the next claim."""
+
+    deleted_sync: SyncState | None = None
+    """The last `sync` key while the DCS has none, if it restricted the candidates."""
 
     @property
     def term(self) -> Term | None:

@@ -4,7 +4,8 @@ A DCS can come back empty or be restored from a backup. Its keys are then stale:
 may name a leader that has been replaced, or standbys that are no longer synchronous.
 Each member therefore remembers the last snapshot that it accepted, including the term record.
 That record shows whether a later snapshot has lost anything. If so, the remembered keys fill
-the gaps until a leader has claimed a term and rewritten them.
+the gaps until a leader has claimed a term and rewritten them. The same applies to the `sync` key
+if it alone is deleted.
 """
 
 from regnal.actors.foreign.data_loss import is_outdated, newer_sync
@@ -24,6 +25,7 @@ from regnal.messages.cluster import (
     LeaderView,
     MemberView,
     StoreWentBack,
+    SyncState,
 )
 from regnal.messages.dcs_cache import ClusterRecalled
 from regnal.messages.frozen import replace
@@ -85,6 +87,7 @@ def _leave_branch(memory: DCSMemory) -> DCSMemory:
         memory,
         past=None,
         deleted_term=None,
+        deleted_sync=None,
         standing="current",
         is_disputed=False,
         has_other_wal=False,
@@ -101,11 +104,16 @@ def update_memory(
 ) -> DCSMemory:
     """Return the memory updated with a new DCS snapshot."""
     if memory.has_no_data:
-        memory = replace(memory, past=None, deleted_term=None)
+        memory = replace(memory, past=None, deleted_term=None, deleted_sync=None)
     past = memory.past
     is_on_another_branch = _is_on_another_branch(memory, cluster)
     revision = cluster.sync.revision if cluster.sync else None
-    memory = replace(memory, sync_revision=revision, is_disputed=False)
+    memory = replace(
+        memory,
+        sync_revision=revision,
+        is_disputed=False,
+        deleted_sync=_find_deleted_sync(memory, cluster, is_synchronous=is_synchronous),
+    )
     if is_on_another_branch:
         return _note_fork(memory)
     if past is None or _has_other_data(past, cluster):
@@ -134,6 +142,39 @@ def update_memory(
         case "foreign" if is_outdated(memory, cluster, is_synchronous=is_synchronous):
             return _note_loss(memory, cluster, now)
     return _accept_snapshot(memory, cluster)
+
+
+def _find_deleted_sync(
+    memory: DCSMemory, cluster: ClusterView, *, is_synchronous: bool
+) -> SyncState | None:
+    """Return the last `sync` key if the snapshot lacks it, and it still describes the commits.
+
+    It no longer does once a leader has worked in asynchronous mode.
+    """
+    past = memory.past
+    if past is None or cluster.sync is not None or _has_other_data(past, cluster):
+        return None
+    last = memory.deleted_sync or (past.sync if cluster.is_initialized else None)
+    if last is None or last.leader is None:
+        return None
+    return last if is_synchronous or cluster.leader is None else None
+
+
+def with_deleted_sync(memory: DCSMemory, cluster: ClusterView) -> ClusterView:
+    """Return the snapshot with the members that a deleted `sync` key allowed to lead.
+
+    The copy only restricts an election. It proves no term, and permits no early takeover.
+    """
+    deleted = memory.deleted_sync
+    if deleted is None or cluster.sync is not None:
+        return cluster
+    sync = SyncState(
+        leader=deleted.leader,
+        standbys=deleted.standbys,
+        quorum=deleted.quorum,
+        revision=deleted.revision,
+    )
+    return cluster.model_copy(update={"sync": sync})
 
 
 def _is_on_another_branch(memory: DCSMemory, cluster: ClusterView) -> bool:
@@ -210,6 +251,7 @@ def _accept_snapshot(memory: DCSMemory, cluster: ClusterView) -> DCSMemory:
         memory,
         past=past,
         deleted_term=own if own and awaits_claim(own, past or cluster) else None,
+        deleted_sync=memory.deleted_sync if past else None,
         standing=compare_records(None, past or cluster),
         is_seen=memory.is_seen or past is not None,
         has_other_wal=False,
@@ -278,7 +320,7 @@ def snapshot_to_save(memory: DCSMemory) -> ClusterView | None:
     past = memory.past
     if past is None or not memory.is_seen or memory.lost_at is not None:
         return None
-    if memory.deleted_term is not None:
+    if memory.deleted_term is not None or memory.deleted_sync is not None:
         return None
     leader = past.leader and LeaderView(name=past.leader.name, revision=0)
     return ClusterView(

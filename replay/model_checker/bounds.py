@@ -29,6 +29,7 @@ Fault = Literal[
     "cut_off",
     "lose_beats",
     "kill_daemon_and_guard",
+    "delete_sync_key",
     "wipe_store",
     "restore_store",
     "restore_store_during_takeover",

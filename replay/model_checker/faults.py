@@ -53,6 +53,10 @@ def generate_faults(
         transition = PendingTransition(context, remaining)
         transition.change_keys(lock=None)
         yield Move("delete_leader_key"), transition
+    if "delete_sync_key" in bounds.kinds and state.keys.sync is not None:
+        transition = PendingTransition(context, remaining)
+        transition.change_keys(sync=None)
+        yield Move("delete_sync_key"), transition
     if "wipe_store" in bounds.kinds and not state.has_lost_keys:
         yield Move("wipe_store"), _replace_keys(context, remaining, ClusterKeys())
     if "restore_store" in bounds.kinds and state.backup and not state.has_lost_keys:

@@ -88,6 +88,9 @@ class SimulatedDCS:
         knowledge until it is rewritten (KNOW-06).
         """
 
+        self.deleted_sync: SyncState | None = None
+        """The `sync` key as it was when it was last deleted alone."""
+
         self.stuck_for: set[MemberName] = set()
         """Members connected to a DCS server that is blocked on disk I/O.
 
@@ -170,6 +173,13 @@ class SimulatedDCS:
         self.disturbed_at = self._scheduler.now
         self.change(self.keys._replace(lock=None))
 
+    def delete_sync_key(self) -> None:
+        """Delete the `sync` key, as kube-controller-manager or an administrator might."""
+        self.disturbed_at = self._scheduler.now
+        self.deleted_sync = self.keys.sync or self.deleted_sync
+        self._note_lost_term()
+        self.change(self.keys._replace(sync=None))
+
     def watch(self, member: MemberName, watcher: Watcher) -> None:
         self._watchers[member] = watcher
 
@@ -194,6 +204,10 @@ class SimulatedDCS:
 
     def _note_loss(self) -> None:
         self.lost_at = self.disturbed_at = self._scheduler.now
+        self.deleted_sync = None
+        self._note_lost_term()
+
+    def _note_lost_term(self) -> None:
         known, term = self._lost_term, self.keys.term
         if term is not None and (known is None or term.descends_from(known)):
             self._lost_term = term

@@ -506,6 +506,12 @@ def _delete_leader_key(
     cluster.dcs.delete_leader_key()
 
 
+def _delete_sync_key(
+    cluster: FaultTarget, names: tuple[str, ...], amount: float
+) -> None:
+    cluster.dcs.delete_sync_key()
+
+
 def _set_clock(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
     cluster.clocks_differ = True
     cluster.hosts[names[0]].wall_step_us += int(amount * 1e6)
@@ -656,6 +662,7 @@ INJECTORS: Mapping[FaultKind, InjectFault] = {
     "restore_store": _restore_dcs,
     "end_session": _end_session,
     "delete_leader_key": _delete_leader_key,
+    "delete_sync_key": _delete_sync_key,
     "set_clock": _set_clock,
     "switchover": _switchover,
     "failover": _failover,

@@ -227,6 +227,9 @@ KINDS: dict[FaultKind, FaultSpec] = {
     "delete_leader_key": FaultSpec(
         "operators", "the leader key is deleted manually", targets=0, lasts=False
     ),
+    "delete_sync_key": FaultSpec(
+        "store", "the `sync` key is deleted", targets=0, lasts=False
+    ),
     "set_clock": FaultSpec(
         "clocks", "the wall clock is stepped", lasts=False, amount="seconds"
     ),

@@ -140,10 +140,13 @@ class LimitWatch:
         if not cluster.dcs.has_forgotten(term):
             return
         since = cluster.now - NOTICE_TIME
+        found, endpoints = cluster.dcs.keys.term, [DCS_ENDPOINT, name]
+        if cluster.dcs.keys.sync is None and cluster.dcs.deleted_sync is not None:
+            found, endpoints = term, [name]  # no member writes a deleted key back
         if not any(
             self._has_reached(other, endpoint, since)
-            for other in self.find_later_records(cluster.dcs.keys.term)
-            for endpoint in (DCS_ENDPOINT, name)
+            for other in self.find_later_records(found)
+            for endpoint in endpoints
         ):
             self.end_run("revived_term")
 

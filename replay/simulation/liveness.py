@@ -312,7 +312,7 @@ def _may_lead(
         )
     if not cluster.has_all_acknowledged(name):
         return False
-    sync = cluster.dcs.keys.sync
+    sync = cluster.dcs.keys.sync or cluster.dcs.deleted_sync
     if sync and sync.leader in healthy and cluster.hosts[sync.leader].has_failing_hook:
         sync = cluster.sync_of_last_primary
     if sync is None or sync.leader is None:

@@ -42,6 +42,7 @@ TRUE_CAUSES = {
     "restore_store": {"dcs_down", "dcs_restored"},
     "end_session": {"lease_ended_early", "dcs_key_deleted"},
     "delete_leader_key": {"dcs_key_deleted"},
+    "delete_sync_key": {"dcs_key_deleted"},
     "set_clock": {"clock_jumped"},
     "switchover": {"switchover"},
     "failover": {"manual_failover"},
