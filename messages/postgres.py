@@ -256,6 +256,11 @@ class PostgresStatus(Value):
     checked.
     """
 
+    wal_disk: DiskSpace | None = None
+    """The space on the WAL volume. None if the server has no logical slot, or if it could
+    not be measured.
+    """
+
     lacks_promotion_space: bool = False
     """True if the WAL volume is known to have no space for the segment that a promotion
     creates. It is not measured on a primary that accepts connections.
@@ -332,6 +337,8 @@ class PostgresObserved(Observation):
             "status.slots.*.confirmed_flush_lsn",
             "status.slots.*.restart_lsn",
             "status.waiting_commits",
+            "status.wal_disk.free",
+            "status.wal_disk.free_files",
             "status.write_lsn",
         }
     )
@@ -951,6 +958,20 @@ class DropSlot(Command):
 
     kind: Literal["drop_slot"] = "drop_slot"
     name: str
+    reason: Reason | None = None
+    """Why an undeclared logical slot cannot stay. None for any other slot."""
+
+    then_checkpoint: bool = False
+    """True if the slot's WAL must be removed at once, which only a checkpoint does."""
+
+    def log_lines(self) -> Iterable[LogLine]:
+        if self.reason is not None:
+            yield LogLine(
+                "warning",
+                f"Dropping logical slot {self.name}, which is not in `slots`: "
+                f"{self.reason}. Its consumer may miss changes; verify its data or "
+                "resynchronize it",
+            )
 
 
 class AdvanceSlot(Command):

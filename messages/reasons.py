@@ -546,7 +546,14 @@ SENTENCES = {
     "NO_BOOTSTRAP_SECTION": "this member has no bootstrap section",
     "IO_ERROR": "{path}: {error}",
     # Logical slots that a failover would lose.
-    "SLOT_NOT_PERMANENT": "no other member has it; add it to `slots` in the configuration",
+    "SLOT_NOT_PERMANENT": (
+        "no other member has it; add it to `slots` in the configuration, or drop it if it is unused"
+    ),
+    "SLOT_REMOVED": "it was removed from `slots`, and is dropped when its consumer disconnects",
+    "SLOT_COPIES_TABLE": (
+        "a subscription copies a table through it; wait for the copy to end, or drop the slot "
+        "if that subscription no longer exists"
+    ),
     "SLOT_NOT_AT_THE_LEADER": "the leader has no such slot",
     "SLOT_IS_ANOTHER": "the leader's slot is {found}, but {configured} is configured",
     "SLOT_NAME_TAKEN": "a different local slot ({found}) has the same name; drop that slot",
@@ -571,6 +578,10 @@ SENTENCES = {
     "SLOT_TO_BE_COPIED": "it has not been copied yet",
     "SLOT_NOT_STREAMED": "this member or one of its upstreams receives WAL only from the archive",
     "SLOT_NOT_SYNCHRONISED": "PostgreSQL has not synchronized it yet, and will once its consumer has advanced",
+    # Reasons to drop an undeclared logical slot.
+    "SLOT_INVALIDATED": "PostgreSQL has invalidated it",
+    "SLOT_FILLS_DISK": "it retains {retained} MB of WAL, and {directory} has only {free} MB left",
+    "SLOT_LEFT_ON_STANDBY": "it belongs to a primary, and this member is a standby",
     # Citus.
     "CITUS_SETUP_FAILED": "could not set up Citus in the database {database}: {error}",
     "CITUS_UNREADABLE": "could not read the metadata of Citus: {error}",

@@ -189,7 +189,9 @@ class UpgradeCheck(Value):
     """The leader's replication slots, except temporary ones."""
 
     drops_unknown_slots: bool = False
-    """The member's `postgresql.use_slots`."""
+    """True if the daemon drops undeclared logical slots, as releases up to 0.4.0
+    do.
+    """
 
     commits: CommitState | None = None
     """What happens to a commit now, or None unless a primary runs the requested version."""

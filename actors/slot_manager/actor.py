@@ -36,6 +36,7 @@ from regnal.actors.slot_manager.logical_sync import (
     copy_logical_slots,
 )
 from regnal.actors.slot_manager.state import VERSION_17, DesiredSlot, SlotManager
+from regnal.actors.slot_manager.undeclared import plan_drops, record_configured_slots
 from regnal.actors.slot_manager.update import update
 from regnal.actors.slot_manager.warnings import (
     tell_what_does_not_fit,
@@ -84,6 +85,7 @@ def handle(
 ) -> Step[SlotManager]:
     """Update the state from one message and fire every rule that applies."""
     updated = update(before, manager, envelope.message, envelope.at)
+    updated = record_configured_slots(updated)
     if updated.is_ready:
         updated = replace(updated, wishes=compute_desired_slots(updated, envelope.at))
     step = all_that_apply(RULES, updated, envelope.at)
@@ -139,7 +141,7 @@ def drop_broken_slots(manager: SlotManager, now: Instant) -> OptionalResult:
         and matches_definition(slot, desired)
         and (_is_broken(slot, desired) or blocks_synchronization(manager, slot))
     ]
-    dropped = _drop(manager, broken, now)
+    dropped = _drop(manager, [DropSlot(name=slot.name) for slot in broken], now)
     if dropped is None or not manager.is_leader:
         return dropped
     lost = tuple(
@@ -153,8 +155,10 @@ def drop_broken_slots(manager: SlotManager, now: Instant) -> OptionalResult:
 def drop_unknown_slots(manager: SlotManager, now: Instant) -> OptionalResult:
     """Drop slots that are neither for a member, nor permanent, nor ignored (SLOT-11).
 
-    This requires the current configuration. An outdated copy, or one that was kept
-    because the new one is invalid, might lack the entry that protects a slot.
+    An undeclared logical slot stays, unless it cannot serve its consumer or is
+    about to fill the disk. The rule requires the current configuration. An outdated copy,
+    or one that was kept because the new one is invalid, might lack the entry that
+    protects a slot.
     """
     if not _may_drop(manager) or not manager.has_current_config:
         return None
@@ -166,7 +170,7 @@ def drop_unknown_slots(manager: SlotManager, now: Instant) -> OptionalResult:
         and not slot.active
         and not _is_unmanaged(manager, slot)
     ]
-    return _drop(manager, unknown, now)
+    return _drop(manager, plan_drops(manager, unknown), now)
 
 
 def advance_unused_slots(manager: SlotManager, now: Instant) -> OptionalResult:
@@ -269,16 +273,15 @@ def _is_unmanaged(manager: SlotManager, slot: SlotView) -> bool:
 
 
 def _drop(
-    manager: SlotManager, slots: Iterable[SlotView], now: Instant
+    manager: SlotManager, drops: Iterable[DropSlot], now: Instant
 ) -> OptionalResult:
-    names = [
-        slot.name for slot in slots if manager.may_request("dropped", slot.name, now)
-    ]
-    if not names:
+    due = tuple(one for one in drops if manager.may_request("dropped", one.name, now))
+    if not due:
         return None
+    names = [one.name for one in due]
     return RuleResult(
         manager.with_pending("dropped", *names),
-        emitted=tuple(DropSlot(name=name) for name in names),
+        emitted=due,
         facts={"slots": tuple(s for s in manager.slots if s.name in names)},
     )
 

@@ -1,5 +1,7 @@
 """Report how a failover affects the consumers of logical slots, before and after it."""
 
+import re
+
 from regnal.actors.rule_list import RuleResult
 from regnal.actors.slot_manager.desired import (
     depends_on_archive,
@@ -11,13 +13,17 @@ from regnal.actors.slot_manager.logical_sync import is_leader_or_elected, why_no
 from regnal.actors.slot_manager.state import SlotManager
 from regnal.messages.base import Instant
 from regnal.messages.frozen import replace
-from regnal.messages.reasons import because
+from regnal.messages.postgres import SlotView
+from regnal.messages.reasons import Reason, because
 from regnal.messages.slots import (
     InheritedSlot,
     LogicalSlotsInherited,
     LogicalSlotsJudged,
     SlotReadiness,
 )
+
+TABLE_SYNC_SLOT = re.compile(r"pg_\d+_sync_\d+_\d+")
+"""The name of the slot through which a subscription copies one table."""
 
 
 def tell_what_a_failover_would_lose(
@@ -95,7 +101,7 @@ def _evaluate_leader_slots(manager: SlotManager) -> tuple[SlotReadiness, ...]:
     settings = manager.settings
     permanent = {slot.name for slot in permanent_slots(manager)}
     return tuple(
-        SlotReadiness(name=slot.name, reason=because("SLOT_NOT_PERMANENT"))
+        SlotReadiness(name=slot.name, reason=_why_not_permanent(manager, slot))
         for slot in manager.slots
         if slot.type == "logical"
         and slot.name not in permanent
@@ -103,3 +109,11 @@ def _evaluate_leader_slots(manager: SlotManager) -> tuple[SlotReadiness, ...]:
         and not is_ignored(slot, settings)
         and not is_used_by_citus(manager, slot)
     )
+
+
+def _why_not_permanent(manager: SlotManager, slot: SlotView) -> Reason:
+    if slot.name in manager.declared:
+        return because("SLOT_REMOVED")
+    if TABLE_SYNC_SLOT.fullmatch(slot.name):
+        return because("SLOT_COPIES_TABLE")
+    return because("SLOT_NOT_PERMANENT")

@@ -30,10 +30,11 @@ def leader_status(manager: SlotManager, now: Instant) -> LeaderStatus | None:
         return LeaderStatus(optime=status.position, roster=roster)
     members = _member_slots(manager, now) if manager.retains_slots else ()
     permanent = tuple(slot.name for slot in permanent_slots(manager))
+    published = {*members, *permanent, *manager.declared}
     positions: dict[str, LSN] = {}
     for slot in status.slots:
         position = position_of(slot)
-        if slot.name in (*members, *permanent) and position is not None:
+        if slot.name in published and position is not None:
             positions[slot.name] = position
     if manager.retains_slots:
         positions[slot_name(manager.member)] = status.position

@@ -124,6 +124,18 @@ class SlotManager(Facts):
     applied_config: JsonText | None = None
     """The dynamic configuration that `settings` was built from; None if there was none."""
 
+    declared: tuple[str, ...] = ()
+    """Slots that `slots` lists, or is known to have listed while they existed.
+
+    The leader publishes their positions in the `status` key until they are dropped.
+    """
+
+    primary_slots: tuple[str, ...] = ()
+    """Logical slots that existed here on a primary, or are copies of a primary's slots."""
+
+    stopped_as_primary: bool = False
+    """True if PostgreSQL last ran as a primary, and its slots have not been seen since."""
+
     asked: tuple[SlotOperation, ...] = ()
     """Slot operations whose result is pending."""
 

@@ -13,6 +13,10 @@ from regnal.actors.slot_manager.state import (
     SlotCooldown,
     SlotManager,
 )
+from regnal.actors.slot_manager.undeclared import (
+    record_existing_slots,
+    record_published_slots,
+)
 from regnal.messages.base import Instant, Message, Seconds
 from regnal.messages.cluster import (
     ClusterObserved,
@@ -117,7 +121,7 @@ def update(
 
 
 def _apply_status(manager: SlotManager, status: PostgresStatus) -> SlotManager:
-    observed = replace(manager, is_observed=True)
+    observed = replace(record_existing_slots(manager, status), is_observed=True)
     if not status.is_accepting:
         return observed
     healthy = {slot.name for slot in status.slots if slot.wal_status != "lost"}
@@ -133,7 +137,7 @@ def _apply_snapshot(
 ) -> SlotManager:
     status_changed = before.cluster is None or before.cluster.status != view.status
     updated = replace(
-        manager,
+        record_published_slots(manager, view, is_status_new=status_changed),
         known_members=with_vanished_members(manager.known_members, view),
         written=view.status if status_changed else manager.written,
         positions=(),
@@ -228,7 +232,15 @@ def _apply_slot_change(
     if change != "dropped":
         return updated
     remaining = tuple(slot for slot in manager.slots if slot.name != name)
-    return replace(updated, slots=remaining)
+    # A consumer may create its own slot under this name at once.
+    return replace(
+        updated,
+        slots=remaining,
+        declared=tuple(other for other in manager.declared if other != name),
+        primary_slots=tuple(other for other in manager.primary_slots if other != name),
+        status_due=manager.status_due
+        or (manager.has_lease and name in manager.declared),
+    )
 
 
 def _cycle_interval(manager: SlotManager) -> Seconds:

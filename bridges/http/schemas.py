@@ -391,7 +391,9 @@ _RESPONSES: Mapping[str, Schema] = {
             "The leader's synchronized_standby_slots, unless the daemon manages it.",
         ),
         slots=array(typed("object", "A replication slot of the leader.")),
-        drops_unknown_slots=typed("boolean", "The member's postgresql.use_slots."),
+        drops_unknown_slots=typed(
+            "boolean", "Whether the daemon drops undeclared logical slots."
+        ),
         commits=typed(
             "string",
             "On a primary of the requested version: blocked, synchronous, asynchronous or unreplicated.",

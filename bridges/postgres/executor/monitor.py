@@ -367,6 +367,9 @@ class Monitor:
             "data_directory": self._running_data_state(),
             "full_disk": self._full_disk(),
         }
+        if any(slot.type == "logical" for slot in status.slots):
+            wal = wal_directory(self._server.options.data_dir)
+            changes["wal_disk"] = next(measure_free_space([wal]), None)
         if result.is_archiver_idle and not status.unarchived:
             file = find_overdue_wal_file(self._server.options)
             changes["unarchived"] = file or ""

@@ -125,6 +125,8 @@ def may_take_long(command: SqlCommand) -> bool:
             return slot_type == "logical"
         case AdvanceSlot(database=database):
             return database is not None
+        case DropSlot(then_checkpoint=then_checkpoint):
+            return then_checkpoint
         case CompareLogicalSlots():
             return True  # the leader might not respond
         case _:
@@ -192,6 +194,9 @@ class _Worker:
                     return (create_slot(request, command),)
             case CreateSlot():
                 return (create_slot(self._request(), command),)
+            case DropSlot(then_checkpoint=True):
+                with self._own_session(None) as request:
+                    return (drop_slot(request, command),)
             case DropSlot():
                 return (drop_slot(self._request(), command),)
             case AdvanceSlot(database=None):

@@ -1,9 +1,13 @@
 """Create, drop, alter and advance replication slots."""
 
+import contextlib
+
 from regnal.bridges.postgres.process.run import CancelToken
+from regnal.bridges.postgres.server.checkpoint import write_checkpoint
 from regnal.bridges.postgres.server.connections import (
     PostgresSession,
     Row,
+    SessionFailed,
     StatementFailed,
 )
 from regnal.messages.base import Seconds, format_lsn
@@ -88,6 +92,10 @@ def drop_slot(request: SlotRequest, command: DropSlot) -> SlotChanged | SlotRefu
                 change="dropped",
                 error=f"it is active for process {remaining[0][0]}",
             )
+    if command.then_checkpoint:
+        # The slot is gone in any case, and the next checkpoint has the same effect.
+        with contextlib.suppress(StatementFailed, SessionFailed):
+            write_checkpoint(request.session, LOGICAL_TIMEOUT, request.cancel)
     return SlotChanged(name=command.name, change="dropped")
 
 

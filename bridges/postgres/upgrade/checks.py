@@ -162,7 +162,6 @@ def check_member(
         own_standby_names=names,
         own_standby_slots=awaited,
         slots=slots,
-        drops_unknown_slots=options.use_slots,
         commits=commits,
     )
 

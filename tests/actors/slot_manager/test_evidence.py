@@ -54,9 +54,7 @@ def test_no_slot_is_dropped_until_the_stored_configuration_is_applied(
     stored: str | None,
 ) -> None:
     """Covers requirement SLOT-11."""
-    harness = leading_with(stored).receive(
-        primary(slots=(slot("cdc", type="logical"),))
-    )
+    harness = leading_with(stored).receive(primary(slots=(slot("cdc"),)))
     assert dropped(harness) == []
     assert dropped(
         harness.receive(cluster_observed("pg1", config=NEW), applied(NEW))

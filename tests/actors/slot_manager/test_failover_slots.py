@@ -232,7 +232,7 @@ def test_former_primary_keeps_its_failover_slot_if_it_is_elected_again() -> None
         ).of(DropSlot)
 
     assert dropped("pg1") == ()
-    assert dropped("pg2") == (DropSlot(name="cdc"),)
+    assert [drop.name for drop in dropped("pg2")] == ["cdc"]
 
 
 MANAGED = {

@@ -282,7 +282,7 @@ def test_unknown_slots_are_dropped_active_ones_never() -> None:
     harness = leader(
         held=[slot("x"), slot("y", active=True), slot("l", type="logical")]
     )
-    assert sorted(dropped(harness)) == ["l", "x"]
+    assert dropped(harness) == ["x"]
     harness = harness.receive(
         SlotRefused(name="x", change="dropped", error="slot is active")
     )
@@ -300,7 +300,9 @@ def test_unknown_slots_are_dropped_active_ones_never() -> None:
 )
 def test_ignored_slots_stay(matcher: SlotMatcher) -> None:
     """Covers requirement SLOT-10."""
-    logical_slot = slot("x", type="logical", database="app", plugin="wal2json")
+    logical_slot = slot(
+        "x", type="logical", database="app", plugin="wal2json", wal_status="lost"
+    )
     assert dropped(leader(held=[logical_slot], ignore_slots=(matcher,))) == []
     other = matcher.model_copy(update={"plugin": "test_decoding"})
     assert dropped(leader(held=[logical_slot], ignore_slots=(other,))) == ["x"]

@@ -18,8 +18,8 @@ from regnal.messages.upgrade import UpgradeCheck
 def slots_that_would_be_dropped(
     view: ClusterView, check: UpgradeCheck
 ) -> Iterator[str]:
-    """Yield a problem for each logical slot that pg_upgrade would keep, and that the daemon
-    would then drop before its consumer has reconnected (SLOT-11).
+    """Yield a problem for each logical slot that pg_upgrade would keep, and that a daemon
+    of release 0.4.0 or earlier would then drop before its consumer has reconnected (SLOT-11).
     """
     if (check.version or 0) < SLOTS_SURVIVE_SINCE or not check.drops_unknown_slots:
         return
