@@ -148,7 +148,10 @@ _BOOTSTRAP = Section(
             Option(Anything()),
             from_mapping=True,
             is_critical=True,
-            description="Additional arguments for `initdb`.",
+            description=(
+                "Additional arguments for `initdb`. Data checksums are enabled unless the "
+                "list has `no-data-checksums`, which works with every PostgreSQL version."
+            ),
         ),
         "pg_hba": Items(
             Option(Text()),

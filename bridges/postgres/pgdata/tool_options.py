@@ -51,6 +51,8 @@ class ToolOption:
     value: str | None
     """The option's value, or None for a flag."""
 
+    is_enabled: bool = True
+
     @property
     def argument(self) -> str:
         return f"--{self.name}" if self.value is None else f"--{self.name}={self.value}"
@@ -58,7 +60,12 @@ class ToolOption:
 
 def read_tool_options(section: object) -> tuple[ToolOption, ...]:
     """Parse a configuration section into options. Raises InvalidOptions."""
-    return tuple(option for option in _read(section) if option is not None)
+    return tuple(option for option in _read(section) if option.is_enabled)
+
+
+def read_disabled_options(section: object) -> tuple[ToolOption, ...]:
+    """Return the flags that the section sets to false. Raises InvalidOptions."""
+    return tuple(option for option in _read(section) if not option.is_enabled)
 
 
 def is_one_of(option: ToolOption, forbidden: Iterable[str]) -> bool:
@@ -92,7 +99,7 @@ def is_true(value: object) -> bool:
     return parse_boolean(str(value)) is True
 
 
-def _read(section: object) -> Iterator[ToolOption | None]:
+def _read(section: object) -> Iterator[ToolOption]:
     match section:
         case None:
             return
@@ -118,12 +125,12 @@ def _from_text(text: str) -> ToolOption:
     return ToolOption(name.strip(), value if equals else None)
 
 
-def _from_pair(name: str, value: object) -> ToolOption | None:
+def _from_pair(name: str, value: object) -> ToolOption:
     name = name.strip().lstrip("-")
     if value is None or value is True:
         return ToolOption(name, None)
     if value is False:
-        return None
+        return ToolOption(name, None, is_enabled=False)
     if isinstance(value, Mapping | list | tuple):
         raise InvalidOptions(f"has an invalid value for {name}")
     return ToolOption(name, str(value))

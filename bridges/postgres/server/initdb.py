@@ -11,6 +11,7 @@ from typing import Any
 
 from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.options import PostgresOptions
+from regnal.bridges.postgres.pgdata.binary_version import binary_version
 from regnal.bridges.postgres.pgdata.clone_mark import method_environment
 from regnal.bridges.postgres.pgdata.data_directory import examine
 from regnal.bridges.postgres.pgdata.tool_options import (
@@ -19,6 +20,7 @@ from regnal.bridges.postgres.pgdata.tool_options import (
     as_argument,
     is_one_of,
     is_true,
+    read_disabled_options,
     read_tool_options,
 )
 from regnal.bridges.postgres.process.output_log import OutputLog
@@ -43,6 +45,10 @@ RESERVED_KEYS = frozenset(
     }
 )
 """Keys of a custom method's section that are not passed to its command as arguments."""
+
+CHECKSUMS, NO_CHECKSUMS = "data-checksums", "no-data-checksums"
+NO_CHECKSUMS_SINCE = 180000
+"""First version whose initdb accepts `NO_CHECKSUMS`. In earlier ones, it is the default."""
 
 
 @frozen
@@ -89,6 +95,8 @@ def custom_method(options: PostgresOptions) -> CustomMethod | None:
 def run_initdb(options: PostgresOptions, cancel: CancelToken) -> None:
     """Create the data directory with initdb. Raises OperationError and Cancelled."""
     arguments = initdb_arguments(options)
+    if binary_version(options) < NO_CHECKSUMS_SINCE:
+        arguments = tuple(one for one in arguments if one != f"--{NO_CHECKSUMS}")
     with _password_file(options.superuser.password) as password_argument:
         result = run_program(
             [
@@ -111,7 +119,7 @@ def run_initdb(options: PostgresOptions, cancel: CancelToken) -> None:
 def initdb_arguments(options: PostgresOptions) -> tuple[str, ...]:
     """Return the configured initdb options, followed by the superuser name.
 
-    Raises OperationError for invalid or forbidden options.
+    Checksums are enabled unless the options decide otherwise. Raises OperationError for invalid or forbidden options.
     """
     try:
         configured = read_tool_options(options.bootstrap.get("initdb"))
@@ -129,8 +137,16 @@ def initdb_arguments(options: PostgresOptions) -> tuple[str, ...]:
                 )
             )
     username = options.superuser.username
+    disabled = read_disabled_options(options.bootstrap.get("initdb"))
+    if any(is_one_of(one, (CHECKSUMS, NO_CHECKSUMS)) for one in configured):
+        checksums: tuple[str, ...] = ()
+    elif any(one.name == CHECKSUMS for one in disabled):
+        checksums = (f"--{NO_CHECKSUMS}",)
+    else:
+        checksums = (f"--{CHECKSUMS}",)
     return (
         *(option.argument for option in configured),
+        *checksums,
         *((f"--username={username}",) if username else ()),
     )
 

@@ -188,6 +188,23 @@ def test_postgresql_pg_hba_overrides_bootstrap_pg_hba(new_cluster: NewCluster) -
     assert "scram-sha-256" in text
 
 
+@pytest.mark.parametrize(
+    ("chosen", "expected"),
+    [([], "on"), (["no-data-checksums"], "off"), ([{"data-checksums": False}], "off")],
+)
+@pytest.mark.parametrize("is_mount_point", [False, True])
+def test_new_database_has_checksums_unless_the_file_decides_otherwise(
+    new_cluster: NewCluster, chosen: list[Any], expected: str, is_mount_point: bool
+) -> None:
+    member = new_cluster({"initdb": ["no-sync", *chosen]})
+    if is_mount_point:
+        (member.options.data_dir / "lost+found" / "#12").mkdir(parents=True)
+
+    member.do(CREATE, DatabaseInitialised)
+
+    assert show_settings(member, "data_checksums") == [expected]
+
+
 def test_option_that_would_break_initdb_is_rejected(new_cluster: NewCluster) -> None:
     """P-CFG-23, docs/wire-contract.md 6.4: in every notation."""
     member = new_cluster({"initdb": {"pgdata": "/tmp/elsewhere"}})
