@@ -11,7 +11,8 @@ MAX_NAMES = 5
 CURRENT_SETTINGS_QUERY = """
 SELECT name, setting FROM pg_settings
  WHERE name IN ('ssl', 'ssl_cert_file', 'dynamic_library_path', 'shared_buffers', 'block_size',
-                'huge_pages', 'huge_page_size', 'shared_memory_size_in_huge_pages')
+                'huge_pages', 'huge_page_size', 'shared_memory_size_in_huge_pages',
+                'fsync', 'synchronous_commit', 'synchronous_standby_names')
     OR name ~ '_preload_libraries$'"""
 
 FILE_SETTINGS_QUERY = """

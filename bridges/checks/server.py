@@ -5,6 +5,7 @@ from contextlib import contextmanager, suppress
 
 from regnal.bridges.checks import collations, libraries
 from regnal.bridges.checks.certificates import CertificateUse
+from regnal.bridges.checks.durability import check_durability
 from regnal.bridges.checks.huge_pages import check_huge_pages
 from regnal.bridges.checks.queries import Queries, read_next_settings
 from regnal.bridges.checks.transaction_ids import TransactionIds, check_transaction_ids
@@ -45,7 +46,7 @@ class ServerChecks:
         self._cancel = cancel
         self.transaction_ids = TransactionIds()
         self._settings: dict[str, str] = {}
-        self._start_risks: tuple[MemberRisk, ...] = ()
+        self._setting_risks: tuple[MemberRisk, ...] = ()
         self._default_collations: frozenset[collations.Mismatch] = frozenset()
         self._databases: dict[str, _Database] = {}
         """The results by database, beginning with the one that was visited longest ago."""
@@ -57,7 +58,7 @@ class ServerChecks:
             *self.transaction_ids.risks,
             *collations.describe_risk(self._collations),
             *libraries.describe_missing_extensions(set[str]().union(*missing)),
-            *self._start_risks,
+            *self._setting_risks,
         )
 
     @property
@@ -101,9 +102,12 @@ class ServerChecks:
                 queries, settings, self._server.options.data_dir
             )
             names = list(_database_names(queries))
-        self._start_risks = (
+        self._setting_risks = (
             *libraries.check_preloaded(settings, path),
             *check_huge_pages(settings),
+            *check_durability(
+                settings, is_synchronous=self._server.options.synchronous_mode
+            ),
         )
         known = {name: one for name, one in self._databases.items() if name in names}
         self._databases = known

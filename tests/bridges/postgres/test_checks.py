@@ -162,3 +162,22 @@ def test_reload_starts_a_round_whose_result_is_reported(primary):
         )
     finally:
         bridge.stop()
+
+
+@pytest.mark.parametrize(
+    ("settings", "codes"),
+    [
+        (("fsync = off",), ["FSYNC_OFF"]),
+        (("synchronous_commit = remote_write",), []),
+        (
+            ("synchronous_commit = remote_write", "synchronous_standby_names = pg2"),
+            ["REMOTE_WRITE"],
+        ),
+    ],
+)
+def test_weak_durability_is_read_from_the_server(primary, checks, settings, codes):
+    for setting in settings:
+        sql(primary.options, f"ALTER SYSTEM SET {setting}")
+    primary.do(STOP_FAST, PostgresStopped)
+    primary.do(START_PRIMARY, PostgresStarted)
+    assert list(find_risks(checks)) == codes

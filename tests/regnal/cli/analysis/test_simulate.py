@@ -170,7 +170,8 @@ def test_members_missing_from_the_failsafe_key_wait_and_record_why(config, tmp_p
     lost.
     """
     dynamic = (
-        "bootstrap: {dcs: {failsafe_mode: true, postgresql: {use_pg_rewind: true}}}"
+        "bootstrap: {dcs: {synchronous_mode: false, failsafe_mode: true,"
+        " postgresql: {use_pg_rewind: true}}}"
     )
     config.write_text(re.sub("bootstrap.*", dynamic, CONFIG).replace("pg07", "pg1"))
     faults = (
