@@ -131,6 +131,11 @@ def rank_candidates(
         )
         for peer in peers
     ]
+    if not any(c.may_lead for c in evaluated):
+        evaluated = [
+            _as_last_resort(c, peer, cluster, settings)
+            for c, peer in zip(evaluated, peers, strict=True)
+        ]
     if settings.is_synchronous and cluster.leader is None and not allow_asynchronous:
         evaluated = [
             _checked_against_voters(c, evaluated, cluster, settings) for c in evaluated
@@ -175,6 +180,24 @@ def impairment(peer: PeerStatus, cluster: ClusterView) -> Impairment:
     if peer.is_impaired:
         return Impairment(1, "CANDIDATE_REFUSES_CLIENTS")
     return Impairment(0, "BEST")
+
+
+def _as_last_resort(
+    candidate: ElectionCandidate,
+    peer: PeerStatus,
+    cluster: ClusterView,
+    settings: Settings,
+) -> ElectionCandidate:
+    """Evaluate the last leader without the `history` key, which it may have had no time to correct.
+
+    Its WAL contradicts that key if an administrator has started it from an older backup.
+    """
+    is_holder = cluster.term is not None and cluster.term.holder == peer.name
+    if not is_holder or candidate.verdict.code != "CANDIDATE_DIVERGED":
+        return candidate
+    without_history = cluster.model_copy(update={"history": None})
+    verdict = _verdict(peer, without_history, settings, None, False)
+    return replace(candidate, verdict=verdict)
 
 
 def _checked_against_voters(
