@@ -174,7 +174,8 @@ def write_the_term_back(watcher: DcsWatcher, now: Instant) -> OptionalResult:
     """Restore the `config` and `sync` keys after the DCS has lost writes (KNOW-06).
 
     The record comes first, so that only members with the latest one write their configuration.
-    They apply no other until a second write of the record has announced it.
+    They apply no other until a second write of the record has announced it. A member that only
+    continues its own term may have run under another DCS, and leaves the configuration alone.
     The record permits no early takeover, because nothing shows that its holder is still fenced.
 
     While the leader key names another member, that one may be the primary of a cluster that has
@@ -191,7 +192,8 @@ def write_the_term_back(watcher: DcsWatcher, now: Instant) -> OptionalResult:
     assert past.term is not None
     deadline = now + settings.retry_timeout
     command: WriteConfig | WriteSync
-    lacks_config = watcher.config is not None and watcher.config != view.config
+    is_proven = not watcher.dcs_memory.is_disputed
+    lacks_config = is_proven and watcher.config not in (None, view.config)
     if lacks_config and view.term is not None and view.term.descends_from(past.term):
         assert watcher.config is not None
         revision = "absent" if view.config is None else view.config_revision

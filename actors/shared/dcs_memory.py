@@ -42,7 +42,9 @@ class DCSMemory:
     """How the term record in the last snapshot relates to the one in `past`."""
 
     is_disputed: bool = False
-    """True if the standing is `forked` only because too little shows that the DCS has gone back."""
+    """True if too little shows that the DCS has gone back. The standing is then `forked`, unless
+    the member continues its own term.
+    """
 
     has_other_wal: bool = False
     """True if the standing is `forked`, and a comparison has found WAL that the leader lacks."""

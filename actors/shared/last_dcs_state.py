@@ -133,9 +133,10 @@ def update_memory(
             return _note_fork(memory)
         case "rolled_back":
             verdict = weigh_rollback(past, cluster, member, is_seen=memory.is_seen)
-            if verdict == "restored":
+            memory = replace(memory, is_disputed=verdict in ("continued", "disputed"))
+            if verdict in ("restored", "continued"):
                 return _note_loss(memory, cluster, now)
-            return _note_fork(replace(memory, is_disputed=verdict == "disputed"))
+            return _note_fork(memory)
         case "current" if _awaits_repair(past, cluster):
             past = past.model_copy(update={"sync": cluster.sync})
             return _note_loss(replace(memory, past=past), cluster, now)

@@ -9,10 +9,12 @@ from typing import Literal
 
 from regnal.actors.shared.slot_names import slot_name
 from regnal.messages.base import MemberName
-from regnal.messages.cluster import ClusterView
+from regnal.messages.cluster import ClusterView, LeaderStatus
 
-RollbackVerdict = Literal["restored", "disputed", "copy"]
-"""- `restored`: This DCS has lost writes. The member writes its record back.
+RollbackVerdict = Literal["restored", "continued", "disputed", "copy"]
+"""- `restored`: This DCS has lost writes. The member writes its record and configuration back.
+- `continued`: Too little shows that, but both records name the same term of this member, so no other
+  has led in either. It writes only its record back.
 - `copy`: The member has run under another DCS. It stays out.
 - `disputed`: Either is possible. The member stays out, and no other becomes the leader without an
   administrator. A primary that is still running settles the dispute (`election/term.py`).
@@ -30,11 +32,14 @@ def weigh_rollback(
         return "restored"
     witnesses = _find_witnesses(stored, cluster) | {member}
     has_majority = _is_majority(witnesses, cluster)
-    balance = is_seen + has_majority - _has_other_wal(stored, cluster)
-    if balance < 0:
-        return "copy"
+    balance = is_seen + has_majority
+    balance -= _has_other_wal(stored, cluster) + _has_resumed(witnesses, cluster)
     is_opposed = not has_majority and _has_other_members(witnesses, cluster)
-    return "disputed" if balance == 0 or is_opposed else "restored"
+    if balance > 0 and not is_opposed:
+        return "restored"
+    if found.holder == member and stored.term and stored.term.id == found.id:
+        return "continued"
+    return "copy" if balance < 0 else "disputed"
 
 
 def _find_witnesses(stored: ClusterView, cluster: ClusterView) -> set[MemberName]:
@@ -57,16 +62,31 @@ def _has_other_members(witnesses: set[MemberName], cluster: ClusterView) -> bool
     return any(one.name not in witnesses for one in cluster.members)
 
 
-def _is_majority(witnesses: set[MemberName], cluster: ClusterView) -> bool:
+def _has_resumed(witnesses: set[MemberName], cluster: ClusterView) -> bool:
+    """Return True if the leader in the DCS stopped cleanly, and most members are back and know of no
+    later term. That leader decides a tie.
+    """
+    assert cluster.term is not None
+    holder = cluster.term.holder
+    if cluster.status is None or cluster.status.left_by != holder:
+        return False
+    others = {one.name for one in cluster.members} - witnesses
+    return _is_majority(others, cluster, wins_tie=holder in others)
+
+
+def _is_majority(
+    group: set[MemberName], cluster: ClusterView, *, wins_tie: bool = False
+) -> bool:
     """Return True if these are most of the members that the DCS names."""
     assert cluster.sync is not None
     assert cluster.term is not None
+    status = cluster.status or LeaderStatus(optime=0)
     names = (cluster.term.holder, *cluster.sync.standbys)
-    names += tuple(member.name for member in cluster.members)
-    # The leader also names absent and asynchronous members, though only by their slots.
-    slots = cluster.status.retain_slots if cluster.status else ()
-    known = {*map(slot_name, names), *slots}
-    return 2 * len(known & set(map(slot_name, witnesses))) > len(known)
+    names += tuple(one.name for one in cluster.members)
+    names += tuple(one.name for one in status.roster)
+    # A leader without a roster names absent and asynchronous members only by their slots.
+    known = {*map(slot_name, names), *status.retain_slots}
+    return 2 * len(known & set(map(slot_name, group))) + wins_tie > len(known)
 
 
 def _has_other_wal(stored: ClusterView, cluster: ClusterView) -> bool:

@@ -27,6 +27,7 @@ restart its PostgreSQL, and the election may wait another `ttl` for its WAL.
 """
 
 from collections.abc import Collection
+from math import inf
 from typing import Protocol
 
 from regnal.actors.shared.authority import Authority
@@ -228,8 +229,16 @@ def _is_term_disputed(cluster: LivenessState) -> bool:
     if found is None or found.recovered:
         return False
     later = cluster.limits.find_later_records(found)
-    is_reported = bool(cluster.dcs.view().disputants)
-    return is_reported and 2 * len(later) <= len(cluster.members)
+    view = cluster.dcs.view()
+    if not view.disputants or 2 * len(later) > len(cluster.members):
+        return False
+    holder, saved = found.holder, cluster.postgres[found.holder].saved_view
+    if holder in view.disputants and saved and saved.term and saved.term.id == found.id:
+        return False  # it may continue its term
+    back = {one.name for one in view.members}.difference(later)
+    has_stopped = view.status is not None and view.status.left_by == holder
+    has_resumed = 2 * len(back) + (holder in back) > len(cluster.members)
+    return not (has_stopped and has_resumed and cluster.dcs.lost_at == -inf)
 
 
 def find_omitted_member(

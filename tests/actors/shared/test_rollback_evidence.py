@@ -3,7 +3,13 @@
 import pytest
 
 from regnal.actors.shared.rollback_evidence import weigh_rollback
-from regnal.messages.cluster import ClusterView, HistoryLine, LeaderStatus, SyncState
+from regnal.messages.cluster import (
+    ClusterView,
+    HistoryLine,
+    KnownMember,
+    LeaderStatus,
+    SyncState,
+)
 from regnal.replay.fakes.keys import ClusterKeys
 from tests.actors.builders import member, successor_of, term
 
@@ -15,10 +21,20 @@ def view(*members, **keys) -> ClusterView:
     return ClusterKeys(**keys).view().model_copy(update={"members": members})
 
 
-def verdict(*others, known=("pg3",), stale=(), published=FORK, me="pg3", is_seen=True):
+def verdict(
+    *others,
+    known=("pg3",),
+    stale=(),
+    published=FORK,
+    me="pg3",
+    is_seen=True,
+    roster=(),
+    left_by=None,
+    later=None,
+):
     """Return the verdict of a member that has led `known`, beside keys `stale` from a copy."""
     fork = HistoryLine(timeline=FOUND.timeline, lsn=FORK, reason="")
-    later = successor_of(FOUND, me)
+    later = later or successor_of(FOUND, me)
     stored = view(
         *(member(name, timeline=later.timeline) for name in known),
         *(member(name, timeline=FOUND.timeline) for name in stale),
@@ -26,7 +42,11 @@ def verdict(*others, known=("pg3",), stale=(), published=FORK, me="pg3", is_seen
         sync=SyncState(leader=None, standbys=(), quorum=0, revision=4, term=later),
     )
     sync = SyncState(leader=None, standbys=(), quorum=0, revision=3, term=FOUND)
-    status = LeaderStatus(optime=published)
+    status = LeaderStatus(
+        optime=published,
+        left_by=left_by,
+        roster=tuple(KnownMember(name=name) for name in roster),
+    )
     cluster = view(*others, member(me), sync=sync, status=status)
     return weigh_rollback(stored, cluster, me, is_seen=is_seen)
 
@@ -62,3 +82,35 @@ def test_majority_overrules_a_member_that_missed_the_later_term():
 @pytest.mark.parametrize("others", [(), (member("pg2"),)])
 def test_other_wal_leaves_the_term_disputed(others):
     assert verdict(*others, published=FORK + 1) == "disputed"
+
+
+FOUR = ("pg1", "pg2", "pg3", "pg4")
+
+
+def test_absent_members_of_the_roster_count_against_a_majority():
+    drill = {"known": ("pg3", "pg4"), "is_seen": False}
+    assert verdict(member("pg4"), **drill) == "restored"
+    assert verdict(member("pg4"), **drill, roster=FOUR) == "disputed"
+
+
+@pytest.mark.parametrize(
+    ("back", "left_by", "is_seen", "expected"),
+    [
+        (("pg1", "pg2"), "pg1", False, "copy"),
+        (("pg2", "pg4"), "pg1", False, "disputed"),
+        (("pg1",), "pg1", False, "disputed"),
+        (("pg1", "pg2"), None, False, "disputed"),
+        (("pg1", "pg2"), "pg1", True, "disputed"),
+    ],
+)
+def test_cleanly_stopped_cluster_outranks_a_drill_once_most_members_are_back(
+    back, left_by, is_seen, expected
+):
+    found = verdict(*map(member, back), roster=FOUR, left_by=left_by, is_seen=is_seen)
+    assert found == expected
+
+
+def test_only_the_holder_continues_a_term_that_both_records_name():
+    same = {"later": FOUND.model_copy(update={"sequence": 9}), "is_seen": False}
+    assert verdict(member("pg2"), **same, me="pg1", known=("pg1",)) == "continued"
+    assert verdict(member("pg2"), **same) == "disputed"
