@@ -159,6 +159,11 @@ SENTENCES = {
         "the DCS has lost the cluster's keys, and {members} may have newer data; start "
         "them, or fail over to {member} manually"
     ),
+    "SYNC_KEY_DELETED": (
+        "the sync key is missing from the DCS, and its last known value shows that {member} "
+        "may lack acknowledged commits; start or reconnect one of {members}, or accept "
+        "the loss with a manual failover"
+    ),
     "SYNC_MAY_BE_OUTDATED": (
         "the DCS may have lost the latest list of synchronous standbys, and {members} "
         "may have newer data; if no leader is elected, stop any member that was promoted "

@@ -119,7 +119,8 @@ def wait_for_members_that_sync_may_omit(
     made while the member was down. A DCS that was restored to the state of that copy shows
     this member no loss. Another member reveals it by reporting the loss, a later `sync`
     key, or a timeline that `history` does not know. Any member may then have been
-    synchronous last. A manual failover overrides the wait (KNOW-04, KNOW-06).
+    synchronous last. If only `sync` was deleted, the members' term records show whose copy is
+    the latest. A manual failover overrides the wait (KNOW-04, KNOW-06, KNOW-13).
     """
     if (
         not state.is_synchronous
@@ -146,7 +147,10 @@ def _may_be_ahead(state: Informed, peer: PeerStatus) -> bool:
     own = local_peer_status(state)
     own_timeline = own.timeline or 0
     timeline = peer.timeline or own_timeline
-    if state.dcs_memory.lost_at is None and state.rollback_witness is None:
+    if state.dcs_memory.deleted_sync and state.dcs_memory.lost_at is None:
+        if state.stored_term and peer.term:
+            return peer.term.is_later_than(state.stored_term)
+    elif state.dcs_memory.lost_at is None and state.rollback_witness is None:
         if state.standing != "foreign" and peer.term is not None:
             return False  # a later timeline was started outside the cluster
         is_later = timeline > max(own_timeline, state.cluster.timeline)

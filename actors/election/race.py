@@ -141,11 +141,22 @@ def stay_out_of_a_race_that_we_must_not_win(
     own = own_candidate(candidates, state)
     if own is None or own.may_lead or own.verdict.code == "CANDIDATE_NOT_ASKED_FOR":
         return None
+    reason = _with_deleted_key(state, own.verdict)
     if state.race.may_try_at is not None and now < state.race.may_try_at:
-        return RuleResult(state, facts={"reason": own.verdict})
-    return stay_out(
-        state, now + _rank_delay(candidates, state), own.verdict, candidates
-    )
+        return RuleResult(state, facts={"reason": reason})
+    return stay_out(state, now + _rank_delay(candidates, state), reason, candidates)
+
+
+def _with_deleted_key(state: Informed, verdict: Reason) -> Reason:
+    """Return the verdict, or name the members of a deleted `sync` key if it rests on that key."""
+    deleted = state.dcs_memory.deleted_sync
+    if deleted is None or verdict.code not in (
+        "CANDIDATE_NOT_SYNCHRONOUS",
+        "TOO_FEW_VOTERS",
+    ):
+        return verdict
+    others = sorted({str(deleted.leader), *deleted.standbys} - {state.member})
+    return because("SYNC_KEY_DELETED", member=state.member, members=", ".join(others))
 
 
 def stay_out(

@@ -64,7 +64,8 @@ def primary_claim(state: Informed, now: Instant) -> WriteSync:
         )
     else:
         term = _new_term(state, now, state.own_timeline)
-    is_trusted = state.dcs_memory.lost_at is None and state.standing != "forked"
+    is_lost = state.dcs_memory.lost_at is not None or state.dcs_memory.deleted_sync
+    is_trusted = not is_lost and state.standing != "forked"
     kept = sync if sync and is_trusted and sync.leader == state.member else None
     return WriteSync(
         leader=_leader_to_name(state),
