@@ -9,12 +9,18 @@ another program, such as a cleaner of /tmp, has damaged it.
 import logging
 import time
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 
 from regnal.bridges.interface import Emitter
 from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.pgdata.timeline_history import find_upgrade, read_history
+from regnal.bridges.postgres.pgdata.wal import (
+    RECORD_HEADER,
+    segment_size,
+    wal_directory,
+)
 from regnal.bridges.postgres.provision.record_comparison import UNDEFINED_FILE
+from regnal.bridges.postgres.provision.wal_gaps import is_page_at
 from regnal.bridges.postgres.replication.apply_config import followed_upstream
 from regnal.bridges.postgres.replication.remote_connections import (
     connect_for_replication,
@@ -152,7 +158,7 @@ class UpstreamLoginCheck(PeriodicCheck):
             )
         with closing(remote):
             return self._find_other_system(remote, name) or self._find_missing_wal(
-                remote, name
+                remote, upstream
             )
 
     def _find_other_system(
@@ -194,10 +200,10 @@ class UpstreamLoginCheck(PeriodicCheck):
         )
 
     def _find_missing_wal(
-        self, remote: PostgresSession, name: str
+        self, remote: PostgresSession, upstream: Upstream
     ) -> UpstreamLoginChecked | None:
-        """Return a report if the upstream has removed the WAL at which this standby is stuck."""
-        status = self._last_status()
+        """Return a report if the upstream has lost the WAL at which this standby is stuck."""
+        status, name = self._last_status(), upstream.member or upstream.host
         previous, self._position = self._position, status.position
         if status.position != previous:
             return None  # The standby may be catching up from the archive.
@@ -216,6 +222,42 @@ class UpstreamLoginCheck(PeriodicCheck):
                     error=server_message(str(failure)),
                     code="UPSTREAM_LACKS_WAL",
                 )
+            return None
+        lsn = self._find_damage(upstream, status.replayed_lsn or 0, timeline)
+        if lsn is None:
+            return None
+        return UpstreamLoginChecked(
+            upstream=name,
+            error=f"its pg_wal is zeroed or damaged at {format_lsn(lsn)}",
+            code="UPSTREAM_LACKS_WAL",
+        )
+
+    def _find_damage(
+        self, upstream: Upstream, replayed: LSN, timeline: str
+    ) -> LSN | None:
+        """Return an LSN at which the upstream sends no valid WAL, as after a segment was deleted
+        and created again, or None. `timeline` is the clause that selects it.
+
+        The standby needs its next record, and the first page of that record's segment.
+        """
+        options = self._server.options
+
+        def read_header(lsn: LSN) -> bytes:
+            remote = connect_for_replication(options, upstream, cancel=self._cancel)
+            return remote.receive_wal(
+                f"START_REPLICATION PHYSICAL {format_lsn(lsn)}{timeline}",
+                RECORD_HEADER,
+                timeout=WAL_TIMEOUT,
+                cancel=self._cancel,
+            )
+
+        with suppress(SessionFailed, StatementFailed, OSError):
+            if size := segment_size(wal_directory(options.data_dir)):
+                start = replayed - replayed % size
+                if not is_page_at(read_header(start), 0, start):
+                    return start
+                if not any(read_header(replayed)):
+                    return replayed
         return None
 
     def _report(self, refusal: UpstreamLoginChecked | None) -> None:

@@ -74,6 +74,33 @@ def test_removed_wal_and_an_unreachable_upstream_are_reported(
     wait_for_report(standby, "UPSTREAM_UNREACHABLE")
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "zeroed", [slice(0, 8192), slice(8192, None)], ids=["header", "records"]
+)
+def test_zeroed_wal_on_the_upstream_is_reported(
+    pair: tuple[MemberHarness, MemberHarness], zeroed: slice
+) -> None:
+    primary, standby = pair
+    ((lsn,),) = sql(
+        primary.options,
+        "CREATE TABLE u AS SELECT generate_series(1, 5000)",
+        "SELECT (pg_current_wal_lsn() - '0/0')::bigint",
+    )
+    standby.observe_until(lambda status: status.replayed_lsn >= lsn, "replayed")
+    standby.do(STOP_FAST, PostgresStopped)
+    sql(primary.options, "CREATE TABLE t AS SELECT generate_series(1, 5000)")
+    ((current,),) = sql(primary.options, "SELECT pg_walfile_name(pg_current_wal_lsn())")
+    segment = primary.options.data_dir / "pg_wal" / current
+    content = bytearray(segment.read_bytes())
+    content[zeroed] = bytes(len(content[zeroed]))
+    segment.write_bytes(content)
+
+    standby.do(start_standby(primary), PostgresStarted)
+
+    wait_for_report(standby, "UPSTREAM_LACKS_WAL")
+
+
 def wait_for_report(standby: MemberHarness, code: str) -> None:
     standby.emitter.wait_for(
         UpstreamLoginChecked, lambda entry: entry.message.code == code, code
