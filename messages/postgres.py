@@ -25,6 +25,7 @@ from regnal.messages.base import (
 )
 from regnal.messages.citus import NotifyCoordinator
 from regnal.messages.cluster import HistoryLine
+from regnal.messages.diverged_wal import DivergedWal
 from regnal.messages.host import DiskSpace
 from regnal.messages.reasons import Reason
 
@@ -584,6 +585,9 @@ class RewindPostgres(Command):
     bootstrap_end: BootstrapEnd | None = None
     """If given, data with commits that this bootstrap did not recover are not rewound."""
 
+    diverged_wal: DivergedWal | None = None
+    """If given, the rewind begins only when this WAL is kept."""
+
 
 class RecoverCrashed(Command):
     """Run crash recovery in single-user mode, so that a crashed primary's data
@@ -613,7 +617,7 @@ class ClonePostgres(Command):
 
 
 class CheckClone(Command):
-    """Verify, without changing anything, that `ClonePostgres` with the same `source` and
+    """Verify, without changing the data, that `ClonePostgres` with the same `source` and
     `remote` can work once the data directory has been removed."""
 
     kind: Literal["check_clone"] = "check_clone"
@@ -630,6 +634,9 @@ class CheckClone(Command):
 
     is_fork_recorded: bool = True
     """False if the WAL may differ before the fork that the timeline histories name."""
+
+    diverged_wal: DivergedWal | None = None
+    """If given, the check passes only when this WAL is kept."""
 
 
 class RemoveDataDirectory(Command):
@@ -777,6 +784,14 @@ class DivergenceChecked(Outcome):
     """Size of the WAL from `switch_lsn` to the last record of a transaction that the
     upstream lacks. None in the same cases as `lost_commits`.
     """
+
+    diverged_wal: DivergedWal | None = None
+    """With `diverged`: what a rewind or a rebuild would discard. None in journals that did not
+    record it.
+    """
+
+    kept_wal_directory: str | None = None
+    """Where that WAL is kept before it is discarded. None if it has no commit."""
 
     recovery_is_due: bool = False
     """With `unknown`: True if the end of the local WAL can be determined only after

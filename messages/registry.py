@@ -85,6 +85,7 @@ from regnal.messages.dcs_commands import (
     WriteStatus,
     WriteSync,
 )
+from regnal.messages.diverged_wal import DivergedWalKept
 from regnal.messages.fencing import (
     ActivateWatchdog,
     ArmGuard,
@@ -437,6 +438,7 @@ _MESSAGE_CLASSES: tuple[type[Message], ...] = (
     OperationFailed,
     OperationCancelled,
     OperationProgressed,
+    DivergedWalKept,
     CustomBootstrapProgressed,
     SetSynchronousStandbys,
     SynchronousStandbysSet,
