@@ -106,6 +106,9 @@ _MOVED_FIELDS: tuple[tuple[str, str, tuple[str, ...]], ...] = (
 _REMOVED_FIELDS = frozenset({"watchdog_failed"})
 """Election fields of 0.1.0 that the watchdog actor now owns."""
 
+_CRASH_FAILOVER_FIELDS = ("recovery_skipped_at", "has_skipped_recovery")
+"""Fields of 0.4.0 for the failover after a crash. The election's `failure` was one too."""
+
 _SYNCHRONOUS_SETTINGS = {
     **dict.fromkeys(("name", "scope", "conn_url", "api_url", "version"), ""),
     "synchronous_mode": "on",
@@ -123,8 +126,8 @@ def migrate_state(actor: PartName, state: Mapping[str, Any]) -> Mapping[str, Any
 
 
 def _regroup(actor: PartName, state: Mapping[str, Any]) -> Mapping[str, Any]:
-    """Move the fields that now belong to another substate."""
-    found = dict(state)
+    """Move the fields that now belong to another substate, and drop the removed ones."""
+    found = {k: v for k, v in state.items() if k not in _CRASH_FAILOVER_FIELDS}
     if "memory" in found and actor in ("election", "rest", "cluster_keeper"):
         found["dcs_memory"] = found.pop("memory")
     if moved := {name: found.pop(name) for name in _PROVISIONAL if name in found}:
@@ -133,7 +136,7 @@ def _regroup(actor: PartName, state: Mapping[str, Any]) -> Mapping[str, Any]:
 
 
 def _regroup_election(state: Mapping[str, Any]) -> Mapping[str, Any]:
-    found = dict(state)
+    found = {name: value for name, value in state.items() if name != "failure"}
     for former, present, names in _MOVED_FIELDS:
         values = found.get(former, {})
         if moved := {name: values[name] for name in names if name in values}:

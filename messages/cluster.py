@@ -137,7 +137,7 @@ class MemberView(Value):
     """
 
     local_commits: bool = False
-    """True if a setting of this primary lets commits wait for no standby (Regnal extension)."""
+    """True if this primary's `synchronous_commit` waits for no standby (Regnal extension)."""
 
     risks: tuple[MemberRisk, ...] = ()
     """The results of the member's periodic checks (Regnal extension)."""
@@ -193,9 +193,7 @@ class MemberView(Value):
     """
 
     skipped_recovery: bool = False
-    """True if the member's crashed primary has chosen a failover instead of its recovery, and has
-    not run since (Regnal extension).
-    """
+    """Never set. Journals and saved DCS snapshots up to 0.4.0 can contain it."""
 
     disputes: str | None = None
     """The revision of `sync` if this member has stored a later term record than that key has, and

@@ -230,8 +230,8 @@ class PostgresStatus(Value):
     """The effective value of the setting, or None if unknown."""
 
     allows_local_commits: bool = False
-    """True if this is a primary on which `synchronous_commit` is `off` or `local` for the server,
-    a role or a database, or on which that is unknown. False in journals that did not record it.
+    """True if this is a primary whose own `synchronous_commit` is `off` or `local`. False in
+    journals that did not record it.
     """
 
     pending_restart: bool = False

@@ -215,6 +215,11 @@ SENTENCES = {
     "TAKEOVER_LOCAL_COMMITS": (
         "synchronous_commit lets commits wait for no standby, and the standbys lack over 1 MB"
     ),
+    "TAKEOVER_STANDBYS_BEHIND": "every synchronous standby lacks over 1 MB of the leader's WAL",
+    "TAKEOVER_WAL_MISSING": (
+        "this standby lacks {megabytes:.1f} MB of the leader's WAL, which can contain commits "
+        "that waited for no standby; the failover waits for the lease to expire"
+    ),
     "TAKEOVER_STANDBY_NAMES": "synchronous_standby_names could not be set",
     "TAKEOVER_STANDBY_PROBLEM": "the synchronous standby {member} is not ready: {problem}",
     "TAKEOVER_REPLAY_STALLED": "the synchronous standby {member} does not replay its WAL",

@@ -156,7 +156,7 @@ class Settings(Value):
     max_timelines_history: int = 0
     primary_start_timeout: Seconds = DEFAULT_START_TIMEOUT
     may_skip_recovery: bool = False
-    """True if a crashed primary is replaced whenever that is faster than its recovery."""
+    """Never set. Journals up to 0.4.0 can contain it."""
 
     frozen_after: Seconds = 20
     """Time for which the leader's PostgreSQL may be unusable before a failover starts.

@@ -35,6 +35,9 @@ Since version 14, the startup process reports that replay has paused, which show
 it has reread its settings.
 """
 
+POSITION_INTERVAL: Seconds = 0.5
+"""Interval at which the leader announces its WAL position to the standbys that may take over."""
+
 MIN_BACKLOG: Bytes = 32 << 20
 """The least WAL that awaits replay on a standby which is too far behind to take over."""
 
@@ -146,7 +149,10 @@ class TakeoversJudged(Decision):
 
 
 class RecoverySkipped(Decision):
-    """The crashed primary is replaced, because that is expected to be faster than its recovery."""
+    """A release up to 0.4.0 replaced a crashed primary instead of waiting for its recovery.
+
+    No actor emits this message. It explains the failover in a stored journal.
+    """
 
     kind: Literal["recovery_skipped"] = "recovery_skipped"
     report_template: ClassVar[str] = "chose a failover, because {reason}"
@@ -246,6 +252,9 @@ class LeaderFellSilent(Observation):
     last_beat_at: Instant | None
     """Time of the last heartbeat, or None if none has arrived since listening started."""
 
+    leader_lsn: LSN | None = None
+    """The last WAL position that the leader has announced, or None if there is none."""
+
     def log_lines(self) -> Iterable[LogLine]:
         yield LogLine(
             "info",
@@ -266,6 +275,8 @@ class LeaderEnded(Observation):
     )
     leader: MemberName
     revision: Revision
+    leader_lsn: LSN | None = None
+    """The last WAL position that the leader has announced, or None if there is none."""
 
     def is_outdated(self, cluster: ClusterView | None) -> bool:
         """Return True if `sync` has another revision. A running leader also sends the
@@ -399,7 +410,7 @@ class TakeoverDue(Decision):
 
 
 class TakeoverDeclined(Decision):
-    """This standby has promised, but `maximum_lag_on_failover` forbids it to take over."""
+    """This standby has promised, but lacks too much of the leader's WAL to take over."""
 
     kind: Literal["takeover_declined"] = "takeover_declined"
     report_template: ClassVar[str] = "does not take over from {leader}: {reason}"
@@ -407,8 +418,8 @@ class TakeoverDeclined(Decision):
     reason: Reason
 
     def log_lines(self) -> Iterable[LogLine]:
+        option = " (maximum_lag_on_failover)" * (self.reason.code == "CANDIDATE_LAG")
         yield LogLine(
             "warning",
-            f"Not taking over from {self.leader} because {self.reason} "
-            "(maximum_lag_on_failover)",
+            f"Not taking over from {self.leader} because {self.reason}{option}",
         )

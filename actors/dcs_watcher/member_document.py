@@ -58,7 +58,7 @@ def build_member_content(own: MemberStatus) -> dict[str, Any]:
     names = status.synchronous_standby_names
     if settings.is_synchronous and own.role == "primary" and names is not None:
         content["synchronous_standby_names"] = names
-    if settings.protocol >= LOCAL_COMMITS_PROTOCOL and _has_local_commits(status):
+    if settings.protocol >= LOCAL_COMMITS_PROTOCOL and status.allows_local_commits:
         content["local_commits"] = True
     sync = own.cluster.sync if own.cluster else None
     is_voting = settings.synchronous_mode == "quorum" or (sync and sync.quorum > 0)
@@ -80,8 +80,6 @@ def build_member_content(own: MemberStatus) -> dict[str, Any]:
         content["scheduled_restart"] = scheduled
     if settings.paused:
         content["pause"] = True
-    if own.has_skipped_recovery:
-        content["skipped_recovery"] = True
     if own.barred:
         content["barred"] = True
     if own.refuses_every_client:
@@ -118,14 +116,6 @@ def compact_json(content: dict[str, Any]) -> JsonText:
 def without_positions(content: dict[str, Any]) -> dict[str, Any]:
     """Return the content without the LSNs. A change in the rest is published at once."""
     return {key: value for key, value in content.items() if key not in _POSITION_KEYS}
-
-
-def _has_local_commits(status: PostgresStatus) -> bool:
-    """The settings are known only while the primary has a synchronous standby."""
-    is_known = status.is_primary and any(
-        one.sync_state != "async" for one in status.senders
-    )
-    return is_known and status.allows_local_commits
 
 
 def _check_results(checks: RisksChecked | None) -> dict[str, Any]:

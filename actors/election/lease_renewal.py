@@ -8,7 +8,6 @@ PostgreSQL.
 from math import inf
 
 from regnal.actors.election.actions import release_lease
-from regnal.actors.election.crash_recovery import recovery_deadline
 from regnal.actors.election.leader_shutdown import successor_deadline
 from regnal.actors.election.lease import FAILSAFE_TIMEOUT
 from regnal.actors.election.pitr import reason_to_leave_the_data
@@ -243,7 +242,6 @@ def next_wakeup_time(state: Election, now: Instant) -> Instant | None:
         state.leaving.until,
         state.shutdown.stop_by,
         successor_deadline(state),
-        recovery_deadline(state),
         state.takeover.write_until,
         state.promotion.first_standbys_by,
     ]

@@ -6,7 +6,6 @@ conditions that all of its tables imply. Two tables list their common entries in
 
 from regnal.actors.election import (
     bootstrap,
-    crash_recovery,
     data_directory,
     dcs_data_loss,
     dcs_refresh,
@@ -189,7 +188,6 @@ PRIMARY_WITH_LEASE = Table(
     "primary-with-lease",
     "PostgreSQL is a primary, and this member holds the lease",
     (
-        crash_recovery.stop_a_slow_recovery,
         switchover.drop_a_stale_schedule,
         switchover.probe_before_the_switchover,
         switchover.wait_until_a_candidate_streams,
@@ -227,7 +225,6 @@ STOPPED_WITH_LEASE = Table(
         dcs_refresh.read_the_store_before_a_start,
         dcs_refresh.wait_for_the_store_before_a_start,
         policy.wait_until_the_crash_is_counted,
-        crash_recovery.release_the_lease_instead_of_recovering,
         fencing.want_fencing_before_the_start,
         standby_cluster.start_the_standby_leader,
         startup.wait_until_nobody_may_take_over,
@@ -287,7 +284,6 @@ OPERATION = Table(
         promotion.release_after_a_failed_promotion,
         switchover.make_way_for_a_request_while_starting,
         startup.make_way_after_a_long_start,
-        crash_recovery.stop_a_slow_recovery,
         replica.reinitialize_this_member,
         replica.reject_a_restart_during_a_long_comparison,
         replica.wait_for_the_supervisor,

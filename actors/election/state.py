@@ -12,7 +12,6 @@ from regnal.actors.election.substates import (
     LeaseState,
     PendingRequests,
     PolicyRestrictions,
-    PrimaryFailure,
     Promotion,
     RaceState,
     ReplicationState,
@@ -110,12 +109,6 @@ class Election(Facts):
 
     starting_since: Instant | None = None
     """Time at which the primary's restart began, or None if PostgreSQL has run since."""
-
-    failure: PrimaryFailure | None = None
-    """None unless a failover may be faster than the primary's recovery (`crash_recovery.py`)."""
-
-    recovery_skipped_at: Instant | None = None
-    """The last time that any member was seen to have chosen such a failover, or None."""
 
     stepping_down: bool = False
     """True if PostgreSQL was asked to stop immediately and has not stopped yet."""

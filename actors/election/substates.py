@@ -562,17 +562,3 @@ class LastFailure:
         if not self.times:
             return self
         return replace(self, retry_at=min(self.retry_at, now), times=0)
-
-
-@frozen
-class PrimaryFailure:
-    """The primary stopped responding while a synchronous standby was ready to replace it."""
-
-    confirmed_lsn: int
-    """The last LSN that all synchronous standbys were seen to have."""
-
-    crashed_at: Instant | None = None
-    """Time at which the failure turned out to be a crash, or None if it has not."""
-
-    is_announced: bool = False
-    """True once the choice of a failover has been journaled."""

@@ -45,7 +45,6 @@ def update_from_snapshot(
         reconnect_due=_shows_restarted_upstream(state, cluster),
     )
     initialized = state.creation.seen_initialized or cluster.is_initialized
-    has_skipped = any(member.skipped_recovery for member in cluster.members)
     failed = state.failed
     if cluster.leader_name not in (None, state.last_leader):
         failed = failed.reset_backoff(envelope.at)
@@ -53,7 +52,6 @@ def update_from_snapshot(
         updated,
         failed=failed,
         cluster=cluster,
-        recovery_skipped_at=envelope.at if has_skipped else state.recovery_skipped_at,
         foreign=update_foreign(state, cluster, memory, envelope.at),
         known_members=with_vanished_members(state.known_members, cluster),
         lease=_update_lease(state, cluster, memory),

@@ -1,6 +1,5 @@
 """Update the election state from PostgreSQL observations and the results of intents."""
 
-from regnal.actors.election.crash_recovery import track_failure
 from regnal.actors.election.state import Election
 from regnal.actors.election.substates import (
     LastFailure,
@@ -66,12 +65,6 @@ def update_from_postgres(
 ) -> Election:
     if before.postmaster.is_stale_exit(message):
         return state
-    return track_failure(before, _apply_message(before, state, message, now), now)
-
-
-def _apply_message(
-    before: Election, state: Election, message: Message, now: Instant
-) -> Election:
     match message:
         case ServerKilled():
             return replace(state, service=_reset_hang_status(state.service))

@@ -10,7 +10,7 @@ from regnal.messages.reasons import because
 from regnal.messages.settings import Settings
 
 MAX_ABANDONED_WAL: Bytes = 1 << 20
-"""The WAL that a faster failover may abandon, although it can hold commits that waited for no standby."""
+"""The WAL that an early takeover may abandon, although it can hold commits that waited for no standby."""
 
 
 class EarlyTakeoverStatus(NamedTuple):
@@ -57,6 +57,8 @@ def early_takeover_status(view: ClusterView) -> EarlyTakeoverStatus:
             if member.disk_full:
                 text = f"the disk of {member.name} is full, so it may be unable to vote"
                 return EarlyTakeoverStatus(None, text)
+        if leader is not None and leader.no_takeover:
+            return EarlyTakeoverStatus(None, leader.no_takeover)
         return EarlyTakeoverStatus(sync.takeover_after)
     if leader is None:
         return EarlyTakeoverStatus(None, f"{view.leader.name} has no member key")

@@ -124,9 +124,6 @@ class MemberStatus(Facts):
     stops.
     """
 
-    has_skipped_recovery: bool = False
-    """True if the crashed primary has chosen a failover, and PostgreSQL has not run since."""
-
     reinitialize_delay: Reason | None = None
     """The reason why a requested reinitialization has not started, or None."""
 

@@ -58,7 +58,7 @@ from regnal.messages.requests import ScheduledRestartChanged
 from regnal.messages.risks import RisksChecked
 from regnal.messages.settings import ConfigurationApplied
 from regnal.messages.slots import LogicalSlotsJudged
-from regnal.messages.takeover import RecoverySkipped, TakeoversJudged
+from regnal.messages.takeover import TakeoversJudged
 from regnal.messages.upgrade import UpgradeInstalled
 
 MEMBER_STATUS_MESSAGES: tuple[type[Message], ...] = (
@@ -74,7 +74,6 @@ MEMBER_STATUS_MESSAGES: tuple[type[Message], ...] = (
     SynchronousStandbysRefused,
     PhaseChanged,
     DemotePostgres,
-    RecoverySkipped,
     LeaveAnnounced,
     RestartInPlace,
     IntentFulfilled,
@@ -130,8 +129,6 @@ def update(before: Facts, own: M, message: Message) -> M:
             return own  # clients are still served during the preceding checkpoints
         case DemotePostgres():
             return replace(own, demoting=own.server == "primary")
-        case RecoverySkipped():
-            return replace(own, has_skipped_recovery=True)
         case LeaveAnnounced():
             return replace(own, asks_to_be_replaced=True)
         case RestartInPlace():
@@ -323,7 +320,6 @@ def _apply_phase_change(own: M, changed: PhaseChanged) -> M:
         state=changed.state,
         server=server,
         last_words=None if runs_again else own.last_words,
-        has_skipped_recovery=own.has_skipped_recovery and not (settled or again),
         # A failure's text may say that the data are kept.
         failure=None if changed.phase == "removing" else own.failure,
         demoting=demoting and not settled and not again,

@@ -36,7 +36,6 @@ from regnal.actors.sync_standby_manager.heartbeat_targets import (
     effective_takeover_after,
     has_eligible_member,
     heartbeats_for,
-    risks_local_commits,
     targets_among,
 )
 from regnal.actors.sync_standby_manager.key_ownership import may_change_key
@@ -343,6 +342,8 @@ def tell_whether_standbys_may_take_over(
         return None  # it is being set up
     if takeover.may_be_taken and takeover.order is not None:
         after = takeover.order.after
+    if takeover.may_be_taken and takeover.lag.is_lasting:
+        reason = because("TAKEOVER_STANDBYS_BEHIND")
     verdict = TakeoversJudged(after=after, reason=reason)
     if verdict == takeover.told:
         return None
@@ -368,8 +369,6 @@ def _blocker(manager: SyncManager, now: Instant) -> Reason | None:
             return because("TAKEOVER_PEER", member=member.name)
     if not has_eligible_member(manager, voters):
         return because("TAKEOVER_NOFAILOVER")
-    if risks_local_commits(manager):
-        return because("TAKEOVER_LOCAL_COMMITS")
     if takeover.order is None or takeover.heard == "all":
         return None
     if now < takeover.ordered_at + ACKNOWLEDGMENT_GRACE:

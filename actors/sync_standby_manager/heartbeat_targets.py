@@ -9,7 +9,7 @@ than K - q have acknowledged for that long. A guard that enforces this is called
 
 from collections.abc import Iterable
 
-from regnal.actors.shared.early_takeover import MAX_ABANDONED_WAL, outdated_member
+from regnal.actors.shared.early_takeover import outdated_member
 from regnal.actors.sync_standby_manager.plan import Voters
 from regnal.actors.sync_standby_manager.state import SyncManager
 from regnal.messages.application_name import sender_key
@@ -55,7 +55,7 @@ def heartbeats_for(manager: SyncManager, voters: Voters) -> SendBeats | None:
         return None
     if len(targets) < len(voters.names):
         return None  # a member that runs Patroni cannot make a promise
-    if not has_eligible_member(manager, voters) or risks_local_commits(manager):
+    if not has_eligible_member(manager, voters):
         return None
     after *= 1 if voters.quorum else SINGLE_STANDBY_TIMEOUT_FACTOR
     return SendBeats(
@@ -71,19 +71,6 @@ def has_eligible_member(manager: SyncManager, voters: Voters) -> bool:
     members = manager.cluster.members if manager.cluster else ()
     barred = {sender_key(one.name) for one in members if not one.tags.may_lead}
     return not barred.issuperset(voters.names)
-
-
-def risks_local_commits(manager: SyncManager) -> bool:
-    """Return True if commits may wait for no standby, and every standby lacks much of the WAL.
-
-    A takeover would then discard them even after an outage of seconds, which the lease outlasts.
-    """
-    status = manager.postgres
-    if status is None or not status.allows_local_commits or status.write_lsn is None:
-        return False
-    flushed = [one.flush_lsn for one in status.senders if one.sync_state != "async"]
-    best = max(filter(None, flushed), default=status.write_lsn)
-    return status.write_lsn - best > MAX_ABANDONED_WAL
 
 
 def targets_among(

@@ -2,6 +2,7 @@
 
 from typing import Literal
 
+from regnal.actors.sync_standby_manager.lasting_lag import LastingLag
 from regnal.messages.base import LSN, Instant
 from regnal.messages.frozen import frozen
 from regnal.messages.takeover import SendBeats, TakeoversJudged
@@ -62,6 +63,7 @@ class TakeoverPermission:
     rest_until: Instant = 0.0
     """Earliest time at which early takeover is permitted again."""
 
+    lag: LastingLag = LastingLag()
     told: TakeoversJudged | None = None
     """The last report on whether early takeover is possible."""
 

@@ -332,9 +332,11 @@ def _update_from_postgres(
     match message:
         case PostgresObserved(status=status):
             found = _update_stalls(manager, status, now)
+            lag = manager.takeover.lag.after(status, now)
             updated = replace(
                 manager,
                 silences=found,
+                takeover=replace(manager.takeover, lag=lag),
                 is_observed=True,
                 followers_until=_clear_if_reached(manager.followers_until, now),
                 remote_until=_clear_if_reached(manager.remote_until, now),

@@ -10,6 +10,12 @@ that can acknowledge a commit (`actors/sync_standby_manager/plan.py`). After q +
 promises, the leader can therefore acknowledge nothing more, and a standby that has at
 least the WAL of q others has every acknowledged commit.
 
+A session can commit without waiting for a standby, and no other session can see that. A
+standby that lacks more than `MAX_ABANDONED_WAL` of the leader's last announced position
+therefore does not take over, so that a leader which returns within its lease keeps those
+commits. The standby decides this itself, because the leader may be gone before it could
+write to the DCS. WAL that was only in transit has arrived by then, and does not count.
+
 A promise does not depend on time. The DCS grants the takeover only while `sync` has the
 revision that the promises name, and a promise ends only after that revision has
 changed. The takeover itself changes the revision, and the old primary may still be
@@ -38,7 +44,7 @@ the leader key returned.
 
 from regnal.actors.rule_list import RuleResult
 from regnal.actors.shared.candidates import excess_lag
-from regnal.actors.shared.early_takeover import outdated_member
+from regnal.actors.shared.early_takeover import MAX_ABANDONED_WAL, outdated_member
 from regnal.actors.shared.sites import site_of
 from regnal.actors.shared.upstreams import upstream_to_follow
 from regnal.actors.takeover.local_standbys import (
@@ -53,7 +59,7 @@ from regnal.messages.base import LSN, Instant, MemberName, Seconds
 from regnal.messages.cluster import SyncState
 from regnal.messages.frozen import replace
 from regnal.messages.probes import ProbeTarget
-from regnal.messages.reasons import Reason
+from regnal.messages.reasons import Reason, because
 from regnal.messages.takeover import (
     IgnoreBeats,
     ListenForLeader,
@@ -153,6 +159,7 @@ def listen_for_the_leader(
         replace(
             state,
             listening=desired,
+            leader_lsn=None,
             answers=True,
             is_silent=False,
             may_try_at=None,
@@ -259,7 +266,8 @@ def take_over(state: TakeoverState, now: Instant) -> RuleResult[TakeoverState] |
         return None
     assert state.cluster is not None
     assert state.settings is not None
-    if lag := excess_lag(state.member, end, state.cluster, state.settings):
+    lag = excess_lag(state.member, end, state.cluster, state.settings)
+    if lag := lag or abandoned_wal(state):
         return _decline(state, key, lag)
     promised, needed = _promised_votes(state), key
     if not key.lists(state.member):
@@ -293,6 +301,17 @@ def take_over(state: TakeoverState, now: Instant) -> RuleResult[TakeoverState] |
         emitted=(TakeoverDue(leader=key.leader, revision=key.revision, absent=absent),),
         facts=facts,
     )
+
+
+def abandoned_wal(state: TakeoverState) -> Reason | None:
+    """Return a reason if this standby's final WAL is known to lack too much of the leader's."""
+    end = state.final_lsn
+    if end is None or state.leader_lsn is None:
+        return None
+    lag = state.leader_lsn - end
+    if lag <= MAX_ABANDONED_WAL:
+        return None
+    return because("TAKEOVER_WAL_MISSING", megabytes=lag / (1 << 20))
 
 
 def _decline(
@@ -334,9 +353,14 @@ def _misses_leader(state: TakeoverState, key: SyncState) -> bool:
 
 
 def _recipients(state: TakeoverState, key: SyncState) -> tuple[ProbeTarget, ...]:
-    """Return the other standbys that take part in the takeover."""
+    """Return the other standbys that take part in the takeover.
+
+    A standby outside `sync` does not know the leader's position, so it gets the promise only
+    of a voter that lacks little.
+    """
+    local = () if abandoned_wal(state) else state.local_standbys
     return state.other_standbys(
-        key.model_copy(update={"standbys": (*key.standbys, *state.local_standbys)})
+        key.model_copy(update={"standbys": (*key.standbys, *local)})
     )
 
 

@@ -95,6 +95,9 @@ class TakeoverState(Facts):
     is_silent: bool = False
     """True if the leader's heartbeats have stopped and not resumed."""
 
+    leader_lsn: LSN | None = None
+    """The leader's last announced WAL position when its heartbeats stopped, or None if unknown."""
+
     stances: tuple[TakeoverVote, ...] = ()
     """The latest vote of each other standby, sorted by member name."""
 

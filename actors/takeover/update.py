@@ -72,7 +72,9 @@ def update(state: TakeoverState, message: Message, now: Instant) -> TakeoverStat
                 (listening.leader, listening.revision)
                 == (message.leader, message.revision)
             )
-            return replace(state, is_silent=state.is_silent or is_current)
+            if not is_current:
+                return state
+            return replace(state, is_silent=True, leader_lsn=message.leader_lsn)
         case LeaderHeardAgain(leader=leader):
             if state.listening is None or state.listening.leader != leader:
                 return state

@@ -52,7 +52,6 @@ def parse_member(name: MemberName, text: str) -> MemberView:
         hlc=as_text(data.get("hlc")),
         barred=as_bool(data.get("barred")),
         replay_stalled=as_bool(data.get("replay_stalled")),
-        skipped_recovery=as_bool(data.get("skipped_recovery")),
         refuses_clients=as_bool(data.get("refuses_clients")),
         disk_full=as_bool(data.get("disk_full")),
         trouble=as_text(data.get("trouble")),

@@ -9,6 +9,7 @@ import os
 import select
 import socket
 import threading
+from collections.abc import Callable
 from pathlib import Path
 from typing import cast
 
@@ -29,8 +30,9 @@ from regnal.bridges.guard.heartbeat_status import (
 )
 from regnal.bridges.heartbeat.addresses import MemberAddresses, Sender
 from regnal.bridges.heartbeat.keyring import Keyring
+from regnal.bridges.heartbeat.position import send_position
 from regnal.bridges.interface import Clock, Emitter
-from regnal.messages.base import Command, Instant, MemberName, Message, Seconds
+from regnal.messages.base import LSN, Command, Instant, MemberName, Message, Seconds
 from regnal.messages.cluster import Revision
 from regnal.messages.envelope import Envelope, PartName
 from regnal.messages.fencing import (
@@ -190,6 +192,20 @@ class GuardBridge:
         ):
             return self._acknowledged_at + command.after * STOP_FRACTION
         return math.inf
+
+    def announce_position(self, read_position: Callable[[], LSN | None]) -> None:
+        """Send the primary's WAL position to the standbys that get heartbeats. It is read only
+        if there are any. Any thread may call this.
+        """
+        envelope = self._heartbeat_command
+        if envelope is None or not isinstance(envelope.message, SendBeats):
+            return
+        if (lsn := read_position()) is None:
+            return
+        targets = envelope.message.to
+        key = self._keyring.key_for(target.name for target in targets)
+        for recipient in filter(None, map(self._addresses.find, targets)):
+            send_position(self._member, lsn, key, recipient)
 
     def _sync_guard(self, cause: Envelope[Command] | None) -> bool:
         """Send the last command to the guard, starting a guard if necessary. Return

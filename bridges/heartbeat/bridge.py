@@ -9,6 +9,9 @@ A standby responds to a heartbeat with `heard`, with `missed` after its timeout,
 `unready` if it could not take over. It is ready only while it receives test datagrams
 (`path`) from enough other standbys, because their votes would arrive the same way.
 
+The leader's daemon also announces its WAL position (`wal`). The last one is reported when the
+heartbeats stop.
+
 The single thread wakes often enough to detect its own stalls. After a stall it restarts
 the timeout, because it could not have received heartbeats in that time.
 """
@@ -36,7 +39,7 @@ from regnal.bridges.heartbeat.addresses import (
 )
 from regnal.bridges.heartbeat.keyring import Keyring
 from regnal.bridges.interface import Clock, Emitter
-from regnal.messages.base import Command, Instant, MemberName, Seconds
+from regnal.messages.base import LSN, Command, Instant, MemberName, Seconds
 from regnal.messages.envelope import Envelope, PartName
 from regnal.messages.probes import ProbeTarget
 from regnal.messages.takeover import (
@@ -97,6 +100,9 @@ class HeartbeatBridge:
         """
 
         self._last_heartbeat_at: Instant | None = None
+        self._positions: dict[str, LSN] = {}
+        """The last announced WAL position, under the hexadecimal name of that leader."""
+
         self._has_open_failed = False
         self._has_timed_out = False
         self._has_resumed = False
@@ -181,6 +187,7 @@ class HeartbeatBridge:
                 self._vote_command = None
             case IgnoreBeats():
                 self._listening = self._vote_command = None
+                self._positions = {}
                 self._close()
             case TellStance() as command:
                 self._vote_command, self._next_vote_at = command, 0.0
@@ -218,6 +225,8 @@ class HeartbeatBridge:
                 self._acknowledge(udp_socket, datagram, rest, key)
             elif message_type == "ended":
                 self._receive_stop_notice(rest)
+            elif message_type == "wal":
+                self._receive_position(rest)
             elif message_type == "stance":
                 self._receive_vote(rest)
             elif message_type == "path":
@@ -254,6 +263,14 @@ class HeartbeatBridge:
         word = "heard" if self._is_ready(command.message) else "unready"
         word = "missed" if self._has_timed_out else word
         udp_socket.reply(datagram, sign_datagram(key, f"{word} {number}"))
+
+    def _receive_position(self, announcement: str) -> None:
+        lsn, _, leader = announcement.partition(" ")
+        if lsn.isdecimal():
+            self._positions = {leader: int(lsn)}
+
+    def _position_of(self, leader: MemberName) -> LSN | None:
+        return self._positions.get(leader.encode().hex())
 
     def _is_ready(self, command: ListenForLeader) -> bool:
         reachable = sum(self._has_path_from(voter.name) for voter in command.voters)
@@ -297,7 +314,10 @@ class HeartbeatBridge:
         leader, revision = command.message.leader, command.message.revision
         if notice == f"{encode_revision(revision)} {leader.encode().hex()}":
             self._has_timed_out = True
-            self._emitter.emit(LeaderEnded(leader=leader, revision=revision), command)
+            ended = LeaderEnded(
+                leader=leader, revision=revision, leader_lsn=self._position_of(leader)
+            )
+            self._emitter.emit(ended, command)
 
     def _check_timeout(self, late_by: Seconds) -> None:
         command = self._listening
@@ -313,6 +333,7 @@ class HeartbeatBridge:
             leader=command.message.leader,
             revision=command.message.revision,
             last_beat_at=self._last_heartbeat_at,
+            leader_lsn=self._position_of(command.message.leader),
         )
         self._emitter.emit(timed_out, command)
 

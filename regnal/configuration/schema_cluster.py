@@ -261,8 +261,7 @@ CLUSTER: dict[str, Node] = {
         Time(minimum=0),
         description=(
             "The time that a crashed primary is given to recover before a failover. "
-            "With 0, an eligible replica takes over immediately. If it is not set and "
-            "both `takeover_after` and `use_pg_rewind` are, the faster of recovery and failover is chosen."
+            "With 0, an eligible replica takes over immediately."
         ),
         risk="A crash stops writes for up to this long.",
     ),

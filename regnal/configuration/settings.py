@@ -92,19 +92,6 @@ def make_settings(
     return settings, warnings + lease_warnings + tag_warnings
 
 
-def with_recovery_policy(settings: Settings, dynamic: Document) -> Settings:
-    """Derive `may_skip_recovery`. `dynamic` is the dynamic configuration without defaults."""
-    may_skip = (
-        settings.takeover_after is not None
-        and dynamic.get("primary_start_timeout") is None
-        and (
-            settings.use_pg_rewind
-            or settings.remove_data_directory_on_diverged_timelines
-        )
-    )
-    return settings.model_copy(update={"may_skip_recovery": may_skip})
-
-
 def _direct_fields(section: Section, values: Mapping[str, Any]) -> dict[str, Any]:
     """Return the `Settings` fields that the schema maps directly to options."""
     found = {}

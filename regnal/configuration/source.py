@@ -28,7 +28,7 @@ from regnal.configuration.merge import merge
 from regnal.configuration.new_cluster import choose_new_cluster_mode
 from regnal.configuration.problems import ConfigurationError
 from regnal.configuration.restart_only import keep_restart_only_options
-from regnal.configuration.settings import make_settings, with_recovery_policy
+from regnal.configuration.settings import make_settings
 from regnal.configuration.tree import Document
 from regnal.messages.frozen import frozen
 from regnal.messages.masking import masked
@@ -202,7 +202,6 @@ def _build_effective(
     settings, corrections = make_settings(
         merged, local.bootstrap_config, local.raw_tags
     )
-    settings = with_recovery_policy(settings, document)
     settings = settings.model_copy(
         update={"may_bootstrap": local.may_bootstrap, "new_cluster_mode": mode}
     )

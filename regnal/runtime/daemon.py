@@ -183,6 +183,7 @@ class Daemon:
             boot_clock,
             heartbeat_identity=(self._settings.name, keyring),
         )
+        self._postgres.on_position_due(self._guard.announce_position)
         self._http = self._make_http(effective)
         self._postgres.set_hold_clients(self._http.hold_clients)
         self._read_timeout = ReadTimeout(

@@ -183,7 +183,6 @@ class RecordedSettings(TypedDict, total=False):
     loop_wait: Seconds
     retry_timeout: Seconds
     primary_start_timeout: Seconds
-    may_skip_recovery: bool
     frozen_after: Seconds
     takeover_after: Seconds | None
     synchronous_mode: Literal["off", "on", "quorum"]

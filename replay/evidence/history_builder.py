@@ -85,6 +85,7 @@ EVENT_TYPES = frozenset(
         "leader_ended",
         "receiving_stopped",
         "takeover_due",
+        "takeover_declined",
         "recovery_skipped",
         "postgres_started",
         "postgres_stopped",

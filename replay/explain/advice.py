@@ -159,11 +159,6 @@ def advise_immediate_failover(inputs: AdviceInput) -> Iterator[Advice]:
     """
     if not is_synchronous(inputs.settings):
         return
-    if (
-        inputs.settings.get("may_skip_recovery")
-        and inputs.root != "postgres_stopped_by_hand"
-    ):
-        return  # a standby that was ready would already have taken over
     timeout = inputs.settings.get("primary_start_timeout")
     is_same = inputs.context.outage.successor == inputs.context.member
     took = inputs.context.end - inputs.context.writes_ended

@@ -6,7 +6,7 @@ from typing import NamedTuple
 from regnal.messages.base import MemberName
 from regnal.messages.host import StallNoticed
 from regnal.messages.lease import LeaderAcquired
-from regnal.messages.takeover import ReceivingStopped, TakeoverDue
+from regnal.messages.takeover import ReceivingStopped, TakeoverDeclined, TakeoverDue
 from regnal.replay.evidence.evidence import MemberEvent, Timestamp
 from regnal.replay.evidence.inferred_terms import KEY_EXPIRY_TOLERANCE
 from regnal.replay.explain.causes import REQUESTED_CAUSES
@@ -91,6 +91,12 @@ def _generate_key_events(
     if skipped := context.skipped_recovery:
         yield _KeyEvent(
             3, skipped.timestamp, skipped.member, describe_source_record(skipped)
+        )
+    if declined := context.evidence.first(
+        context.writes_ended, context.end, TakeoverDeclined
+    ):
+        yield _KeyEvent(
+            3, declined.timestamp, declined.member, describe_source_record(declined)
         )
     if outage.upgrade is not None:
         for shown in analysis.root.shown_by[1:]:

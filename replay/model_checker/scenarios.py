@@ -203,15 +203,9 @@ SCENARIOS: tuple[ModelScenario, ...] = (
         "silent",
     ),
     ModelScenario(
-        "crash-failover",
-        "a crashed primary is replaced if its restart is slow; one fault",
-        _build_bounds(
-            **{
-                **TAKEOVER,
-                "settings": {**TAKEOVER["settings"], "may_skip_recovery": True},
-            },
-            kinds=TAKEOVER_FAULTS,
-        ),
+        "crash-restart",
+        "the restart of a crashed primary is slow, and its standbys may take over; one fault",
+        _build_bounds(**TAKEOVER, kinds=TAKEOVER_FAULTS),
         "recovering",
     ),
     ModelScenario(

@@ -176,6 +176,8 @@ class DeliveryTracker:
         self._routes = {
             kind: routes[message_type] for kind, message_type in MESSAGE_TYPES.items()
         }
+        for kind, names in _FORMER_RECIPIENTS.items():
+            self._routes[kind] += tuple(one for one in names if one in self._actors)
         self._mailboxes: dict[PartName, _Mailbox] = {}
         self._run_prefix = ""
         """The `member/incarnation` prefix of the current run's message IDs; empty if
@@ -454,6 +456,9 @@ class DeliveryTracker:
             text = f"record {record.n}: this version has no actor {actor[:_MAX_NAME_LENGTH]!r}"
             yield UnusableRecord(record.n, text)
 
+
+_FORMER_RECIPIENTS = {"recovery_skipped": ("dcs_watcher",)}
+"""The actors whose steps in stored journals refer to a message that they no longer receive."""
 
 _DELIVERY_TYPES = frozenset({kind_of(ObservationSuperseded), kind_of(ActorFailed)})
 

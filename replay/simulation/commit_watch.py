@@ -19,9 +19,12 @@ from regnal.replay.simulation.postgres import SimulatedPostgres
 DRILL_SETTINGS = {"max_timelines_history": 77}
 """The change of the configuration by which a drill is recognized."""
 
-SKIPPED_RECOVERY_LOSS: Bytes = 1 << 20
-SKIPPED_RECOVERY_INTERVAL: Seconds = 300.0
-"""What docs/safety.md permits if a failover replaces a crash recovery."""
+TAKEOVER_LOSS: Bytes = 1 << 20
+TAKEOVER_LOSS_TIME: Seconds = 1.0
+"""An early takeover may discard this much WAL, and what the leader wrote in this last period."""
+
+CALM_TIME: Seconds = 5.0
+"""Time without a failure after which the standbys can know how much WAL the leader has."""
 
 REACTION_TIME: Seconds = 15.0
 """Time beyond `ttl` for which a failure can explain why a primary has stopped."""
@@ -45,8 +48,6 @@ class CommitState(Protocol):
 
     def is_caught_up(self, name: MemberName) -> bool: ...
 
-    def is_being_rebuilt(self, name: MemberName) -> bool: ...
-
 
 class CommitWatch:
     def __init__(self, cluster: CommitState) -> None:
@@ -55,11 +56,24 @@ class CommitWatch:
         self._checked = 0
         """Number of commits that preceded the last new primary."""
 
-        self._skipped_at: Instant = -inf
+        self._disturbed_at: Instant = -inf
+        """The last time at which any member was impaired."""
+
+        self._killed: tuple[MemberName, Instant] | None = None
+        """A primary whose processes were all killed, if nothing else has failed around then."""
 
     def note_failure(self, name: MemberName) -> None:
         """Note that the member has failed, or that an administrator has acted against it."""
-        self._failed_at[name] = self._cluster.now
+        self._failed_at[name] = self._disturbed_at = self._cluster.now
+        if self._killed is not None and self._killed[0] != name:
+            self._killed = None
+
+    def note_kill(self, name: MemberName) -> None:
+        """Note that all processes of the member are about to be killed, and that its disk stays."""
+        cluster = self._cluster
+        is_calm = cluster.now >= self._disturbed_at + CALM_TIME
+        if is_calm and cluster.postgres[name].accepts_writes:
+            self._killed = name, cluster.now
 
     def forget_failures(self, name: MemberName) -> None:
         self._failed_at.pop(name, None)
@@ -80,12 +94,15 @@ class CommitWatch:
         )
         if is_impaired or not is_connected or cluster.dcs.is_degraded or cluster.lossy:
             self.note_failure(primary)
+        if not all(map(cluster.is_caught_up, cluster.hosts)):
+            self._disturbed_at = cluster.now
 
     def verify_new_primary(self, name: MemberName, *, is_requested: bool) -> None:
         """Check a server that is about to accept writes against the last primary's commits."""
         cluster, server = self._cluster, self._cluster.postgres[name]
         commits = cluster.clients.committed[self._checked :]
         self._checked += len(commits)
+        self._killed = None
         if is_requested:
             return
         if server.has_drill_rows:
@@ -113,18 +130,23 @@ class CommitWatch:
                 f"{name} discards {lag} bytes of {former} that are older than ttl"
             )
 
-    def verify_skipped_recovery(self, name: MemberName) -> None:
-        """Check a crashed primary that gives up its disk in order to fail over sooner."""
-        cluster, server = self._cluster, self._cluster.postgres[name]
-        others = [one for one in cluster.postgres.values() if one is not server]
-        lag = server.lsn - max(one.lsn for one in others)
-        if lag > SKIPPED_RECOVERY_LOSS:
-            self._fail(f"{name} gives up {lag} bytes that only its disk has")
-        if any(cluster.is_being_rebuilt(one.member) for one in others):
-            self._fail(f"{name} gives up its disk while another is being rebuilt")
-        if cluster.now < self._skipped_at + SKIPPED_RECOVERY_INTERVAL:
-            self._fail(f"{name} gives up its disk soon after another member did")
-        self._skipped_at = cluster.now
+    def verify_takeover(self, name: MemberName) -> None:
+        """Check a standby that does not wait for the lease of a killed leader, which may return."""
+        if self._killed is None:
+            return
+        (former, killed_at), cluster = self._killed, self._cluster
+        lag = max(
+            (
+                one.lsn - cluster.postgres[name].lsn
+                for one in cluster.clients.committed[self._checked :]
+                if one.member == former and one.since <= killed_at - TAKEOVER_LOSS_TIME
+            ),
+            default=0,
+        )
+        if lag > TAKEOVER_LOSS:
+            self._fail(
+                f"{name} takes over early, and discards {lag} bytes of commits on the disk of {former}"
+            )
 
     def verify_configuration(self) -> None:
         config = self._cluster.dcs.keys.config

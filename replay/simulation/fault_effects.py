@@ -89,6 +89,16 @@ def _kill_daemon_and_guard(
     return lambda: start_member(cluster, name)
 
 
+def _kill_container(
+    cluster: FaultTarget, names: tuple[str, ...], amount: float
+) -> UndoFault | None:
+    (name,) = names
+    if not cluster.hosts[name].is_running:
+        return None
+    cluster.kill_container(name)
+    return lambda: start_member(cluster, name)
+
+
 def _freeze_daemon(
     cluster: FaultTarget, names: tuple[str, ...], amount: float
 ) -> UndoFault:
@@ -616,6 +626,7 @@ INJECTORS: Mapping[FaultKind, InjectFault] = {
     "suspend_host": _suspend_host,
     "kill_daemon": _kill_daemon,
     "kill_daemon_and_guard": _kill_daemon_and_guard,
+    "kill_container": _kill_container,
     "freeze_daemon": _freeze_daemon,
     "kill_postgres": _kill_postgres,
     "kill_backend": _kill_backend,

@@ -97,6 +97,9 @@ KINDS: dict[FaultKind, FaultSpec] = {
     "kill_daemon_and_guard": FaultSpec(
         "processes", "daemon and guard are killed, PostgreSQL keeps running"
     ),
+    "kill_container": FaultSpec(
+        "processes", "daemon, guard and PostgreSQL are killed, and restarted at the end"
+    ),
     "freeze_daemon": FaultSpec(
         "processes", "SIGSTOP to the daemon, SIGCONT at the end"
     ),

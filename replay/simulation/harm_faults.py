@@ -52,6 +52,16 @@ def the_primary_crashes_with_local_commits(rng: random.Random) -> FaultGroup:
     ]
 
 
+def the_leaders_container_restarts_during_an_import(rng: random.Random) -> FaultGroup:
+    length = rng.choice((draw_seconds(rng, 1, 3), draw_seconds(rng, 3, 25)))
+    return [
+        Fault(0.0, "local_commits", (), length),
+        Fault(0.0, "heavy_load", (), length, draw_seconds(rng, 3, 15)),
+        Fault(0.0, "thin_link", (PRIMARY,), length + 1, draw_seconds(rng, 0.5, 5)),
+        Fault(length, "kill_container", (PRIMARY,), draw_seconds(rng, 1, 10)),
+    ]
+
+
 def a_job_crashes_every_primary(rng: random.Random) -> FaultGroup:
     interval, rewind = draw_seconds(rng, 5, 20), draw_seconds(rng, 1, 30)
     faults = [Fault(0.0, "slow_rewind", (PRIMARY,), 60, rewind)]
@@ -89,6 +99,7 @@ def patroni_runs_for_a_while(rng: random.Random) -> FaultGroup:
 HARM_SCENARIOS: tuple[FaultScenario, ...] = (
     a_member_returns_from_a_drill,
     the_primary_crashes_with_local_commits,
+    the_leaders_container_restarts_during_an_import,
     a_job_crashes_every_primary,
     the_leader_is_lost_during_a_bulk_load,
     a_member_returns_to_a_snapshot,

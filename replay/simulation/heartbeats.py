@@ -6,6 +6,7 @@ The acknowledgments are evaluated by the code of the production guard (`Acknowle
 """
 
 import math
+import random
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
@@ -16,9 +17,10 @@ from regnal.bridges.guard.heartbeat_status import (
     AcknowledgmentStatus,
     evaluate_acknowledgments,
 )
-from regnal.messages.base import Command, Instant, MemberName, Seconds
+from regnal.messages.base import LSN, Command, Instant, MemberName, Seconds
 from regnal.messages.envelope import Envelope
 from regnal.messages.takeover import (
+    POSITION_INTERVAL,
     BeatsBegun,
     IgnoreBeats,
     LeaderEnded,
@@ -34,6 +36,7 @@ from regnal.messages.takeover import (
 )
 from regnal.replay.simulation.environment import SimulatedEnvironment
 from regnal.replay.simulation.member import SimulatedDaemon, SimulatedMember
+from regnal.replay.simulation.network import ONE_WAY_LATENCY
 
 CHECK_INTERVAL: Seconds = 0.2
 """Unused. It is kept because a release exported it."""
@@ -78,6 +81,9 @@ class SimulatedHeartbeats:
         self._listeners = listeners
         self._stop_postgres = stop_postgres
         self._session: HeartbeatSession | None = None
+        self._position_rng = random.Random(member.name)  # noqa: S311 - a simulation
+        """A generator of its own, so that the announcements do not change the course of a seed."""
+
         self._seen: Instant = 0.0
         """Send time of the newest heartbeat that enough standbys acknowledged, as last
         seen by the daemon.
@@ -173,6 +179,33 @@ class SimulatedHeartbeats:
             command, standbys, needed_at=self._cluster.scheduler.now
         )
         self._send_heartbeats(self._session)
+        self._announce_position(self._session)
+
+    def _announce_position(self, session: HeartbeatSession) -> None:
+        """Send the WAL position, which needs a running daemon and a primary that responds."""
+        if self._session is not session:
+            return
+        me, daemon = self._member.name, self._member.daemon
+        self._cluster.scheduler.after(
+            POSITION_INTERVAL, lambda: self._announce_position(session)
+        )
+        server = self._cluster.postgres[me]
+        if daemon is None or daemon.frozen or not server.accepts_writes:
+            return
+        network = self._cluster.network
+        for name in (target.name for target in session.command.to):
+            loss = max(network.loss.get(one, 0.0) for one in (me, name))
+            if network.can_deliver(me, name) and self._position_rng.random() >= loss:
+                self._cluster.scheduler.after(
+                    ONE_WAY_LATENCY[1]
+                    + sum(network.slow.get(one, 0.0) for one in (me, name)),
+                    partial(self._deliver_position, name, server.lsn),
+                )
+
+    def _deliver_position(self, name: MemberName, lsn: LSN) -> None:
+        listener = self._listeners.get(name)
+        if listener is not None:
+            listener.receive_position(self._member.name, lsn)
 
     def _send_heartbeats(self, session: HeartbeatSession) -> None:
         if self._session is not session:
@@ -290,6 +323,7 @@ class SimulatedListener:
         self._listening: ListenForLeader | None = None
         self._received_at: Instant = 0.0
         self._last_heartbeat_at: Instant | None = None
+        self._positions: dict[MemberName, LSN] = {}
         self._has_timed_out = False
         self._has_resumed = False
         self._vote_command: TellStance | None = None
@@ -312,6 +346,7 @@ class SimulatedListener:
                     self._cluster.scheduler.after(command.after, miss)
             case IgnoreBeats():
                 self._listening = self._vote_command = None
+                self._positions = {}
             case TellStance() as command:
                 self._vote_command = command
                 self._send_vote(command)
@@ -355,13 +390,19 @@ class SimulatedListener:
             self._member.emit(self._daemon, "beats", LeaderHeardAgain(leader=leader))
         return not self._has_timed_out
 
+    def receive_position(self, leader: MemberName, lsn: LSN) -> None:
+        """A frozen daemon reads the datagram from its socket when it resumes."""
+        if self._listening is not None:
+            self._positions = {leader: lsn}
+
     def receive_final_notice(self, ended: LeaderEnded) -> None:
         command = self._listening
         if not self._is_running or command is None or self._has_timed_out:
             return
         if (command.leader, command.revision) == (ended.leader, ended.revision):
             self._has_timed_out = True
-            self._member.emit(self._daemon, "beats", ended)
+            known = {"leader_lsn": self._positions.get(ended.leader)}
+            self._member.emit(self._daemon, "beats", ended.model_copy(update=known))
 
     def _check_timeout(self, command: ListenForLeader) -> None:
         scheduler = self._cluster.scheduler
@@ -386,6 +427,7 @@ class SimulatedListener:
             leader=command.leader,
             revision=command.revision,
             last_beat_at=self._last_heartbeat_at,
+            leader_lsn=self._positions.get(command.leader),
         )
         self._member.emit(self._daemon, "beats", silent)
 

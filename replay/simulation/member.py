@@ -16,7 +16,7 @@ from regnal.messages.base import Command, Instant, MemberName, Message, Seconds
 from regnal.messages.daemon import ExitDaemon, ShutdownCompleted
 from regnal.messages.envelope import Envelope
 from regnal.messages.incidents import IncidentsRecalled, OwnTerm
-from regnal.messages.takeover import CrossSiteChanged, RecoverySkipped
+from regnal.messages.takeover import CrossSiteChanged
 from regnal.messages.timers import CancelTimer, SetTimer, TimerFired
 from regnal.replay.simulation.host import SimulatedHost
 from regnal.replay.simulation.recording import Recorder
@@ -109,8 +109,8 @@ class SimulatedMember:
         on_message: TriggerHook,
         recorder: Recorder | None = None,
     ) -> None:
-        """`on_message` is called before each command is sent, before each bridge
-        message is delivered, and for `RecoverySkipped`.
+        """`on_message` is called before each command is sent, and before each bridge
+        message is delivered.
 
         `recorder` writes the journal. If it is None, no journal is written.
         """
@@ -267,8 +267,6 @@ class SimulatedMember:
             for one in emitted:
                 if isinstance(one.message, CrossSiteChanged):
                     self.has_announced_fallback = not one.message.is_cross_site
-                if isinstance(one.message, RecoverySkipped):
-                    self._on_message(self.name, one.message)
                 self._deliver(daemon, one)
             waits = step.decides_who_writes and self._host.journal_delay
             (after_journal if waits else immediate).extend(emitted)

@@ -160,13 +160,6 @@ class SimulatedOperationExecutor:
         current = self._current
         return current is not None and isinstance(current.message, PromotePostgres)
 
-    @property
-    def is_rebuilding(self) -> bool:
-        current = self._current
-        return current is not None and isinstance(
-            current.message, RewindPostgres | ClonePostgres
-        )
-
     def perform(self, envelope: Envelope[Command]) -> None:
         command = envelope.message
         match command:

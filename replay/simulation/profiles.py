@@ -298,7 +298,7 @@ PROFILES: Mapping[str, Profile] = {
         draw_durability_scenario,
     ),
     "harm": Profile(
-        "drills, snapshots, restores by hand, bulk loads, crashes with local commits",
+        "drills, snapshots, restores by hand, bulk loads, crashes and restarted containers with local commits",
         6.0,
         draw_harm_scenario,
     ),

@@ -66,7 +66,7 @@ from regnal.messages.settings import (
     Settings,
 )
 from regnal.messages.status import PublishStatus, StatusSnapshot
-from regnal.messages.takeover import PromiseFound, RecoverySkipped
+from regnal.messages.takeover import PromiseFound
 from regnal.messages.term_record import TERM_PROTOCOL
 from regnal.replay.fakes.configuration import (
     changed_settings,
@@ -230,7 +230,7 @@ class SimulatedCluster:
                 actors,
                 self._perform,
                 self.hosts[name],
-                self._on_message,
+                lambda name, message: self.injector.on_message(name, message),
                 self.recorders.get(name),
             )
             for name in names
@@ -246,7 +246,7 @@ class SimulatedCluster:
             )
             for name, member in self.members.items()
         }
-        self.injector = FaultInjector(self, schedule)
+        self.injector: FaultInjector = FaultInjector(self, schedule)
 
     def start(self, *names: MemberName) -> None:
         """Start the daemons of the named members, or of all members, and power on their
@@ -318,15 +318,20 @@ class SimulatedCluster:
         """Power off a host. Its daemon, guard and PostgreSQL stop at once, and it no
         longer responds on the network.
         """
-        self.kill_daemon(name)
-        self.postgres[name].crash()
+        self.kill_container(name)
         self.postgres[name].suspended = False
-        self.guards.pop(name, None)
-        self.heartbeats[name].end()
         host = self.hosts[name]
         host.is_up = host.is_suspended = False
         host.boots += 1
         self.network.down.add(name)
+
+    def kill_container(self, name: MemberName) -> None:
+        """Kill the member's daemon, guard and PostgreSQL at once. Its host and disk stay healthy."""
+        self.commits.note_kill(name)
+        self.kill_daemon(name)
+        self.postgres[name].crash()
+        self.guards.pop(name, None)
+        self.heartbeats[name].end()
 
     def suspend_host(self, name: MemberName) -> None:
         """Suspend a host, including its guard. Its monotonic clock keeps advancing."""
@@ -767,11 +772,6 @@ class SimulatedCluster:
         """Return True if a promotion is in progress on the member."""
         return self.operation_executors[name].is_promoting
 
-    def is_being_rebuilt(self, name: MemberName) -> bool:
-        """Return True if the member's daemon is rewinding or cloning its data."""
-        is_running = self.members[name].daemon is not None
-        return is_running and self.operation_executors[name].is_rebuilding
-
     def check_invariants(self) -> None:
         """Check the invariants that any event can violate. Raises InvariantViolation on a
         violation.
@@ -840,6 +840,7 @@ class SimulatedCluster:
 
     def on_takeover(self, name: MemberName, sync: SyncState | None) -> None:
         invariants.verify_takeover(self, name, sync)
+        self.commits.verify_takeover(name)
 
     def on_lease_released(self, name: MemberName) -> None:
         invariants.verify_lease_release(self, name)
@@ -867,11 +868,6 @@ class SimulatedCluster:
     def on_creating(self, name: MemberName) -> None:
         self.limits.check_creation(name)
         invariants.verify_creation(self, name)
-
-    def _on_message(self, name: MemberName, message: Message) -> None:
-        if isinstance(message, RecoverySkipped):
-            self.commits.verify_skipped_recovery(name)
-        self.injector.on_message(name, message)
 
     def _build_started(self, name: MemberName) -> DaemonStarted:
         return DaemonStarted(

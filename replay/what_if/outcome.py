@@ -142,7 +142,7 @@ def simulate_outcome(
             cause.kind in ("kill_postgres", "kill_backend")
             and report.outage is not None
         ):
-            _check_recovery(report, evidence, before, after)
+            _check_recovery(report, evidence, after)
         if cause.kind == "switchover":
             _check_candidate(report.leader, before, after)
         leader = _find_leader(report)
@@ -237,20 +237,15 @@ def _check_settings(
 
 
 def _check_recovery(
-    report: Story,
-    evidence: Evidence,
-    before: Mapping[MemberName, ConfigurationApplied],
-    after: Mapping[MemberName, ConfigurationApplied],
+    report: Story, evidence: Evidence, after: Mapping[MemberName, ConfigurationApplied]
 ) -> None:
-    """Raise CannotSimulate if the duration of crash recovery decides between a restart and a
-    failover. The simulated recovery is always short.
+    """Raise CannotSimulate if an earlier release failed over instead of a crash recovery that
+    would now be awaited. Its duration is unknown, and the simulated recovery is always short.
     """
-    old, new = _settings_of(report.former, before), _settings_of(report.former, after)
     was_skipped = evidence.first(
         report.began, report.ended, RecoverySkipped, member=report.former
-    ) or (old.may_skip_recovery and report.kind == "leader_changed")
-    is_enabled = new.may_skip_recovery and not old.may_skip_recovery
-    if (was_skipped or is_enabled) and new.primary_start_timeout > 0:
+    )
+    if was_skipped and _settings_of(report.former, after).primary_start_timeout > 0:
         raise CannotSimulate(
             "the outcome depends on the duration of crash recovery, which cannot be simulated"
         )

@@ -11,11 +11,10 @@ as the same line in the configuration.
 import json
 from collections.abc import Sequence
 from dataclasses import fields, is_dataclass
-from functools import cached_property, reduce
+from functools import cached_property
 from typing import Any
 
 from regnal.bridges.schema.types import Option, Section
-from regnal.configuration.dynamic import check_dynamic
 from regnal.configuration.legacy_names import (
     convert_legacy_dynamic,
     convert_legacy_local,
@@ -26,7 +25,7 @@ from regnal.configuration.problems import (
     OptionPath,
 )
 from regnal.configuration.schema import DYNAMIC_SCHEMA, LOCAL_SCHEMA
-from regnal.configuration.settings import make_settings, with_recovery_policy
+from regnal.configuration.settings import make_settings
 from regnal.configuration.tree import ConfigurationTree, Document, Origin
 from regnal.configuration.validation import validate_tree, with_defaults
 from regnal.configuration.yaml_loader import read_yaml
@@ -120,9 +119,6 @@ class ConfigOverrides:
         bootstrap = recorded.settings.bootstrap_config
         old, _ = _derive_settings(before, bootstrap, member)
         new, warnings = _derive_settings(after, bootstrap, member)
-        dynamic = check_dynamic(recorded.dynamic or bootstrap).document
-        old = with_recovery_policy(old, dynamic)
-        new = with_recovery_policy(new, reduce(_merge, applicable, dynamic))
         # Replace only the settings that the change affects. An older version may have
         # derived different settings from the same document, and the recorded settings
         # are the ones that were in effect.

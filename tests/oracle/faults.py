@@ -15,6 +15,7 @@ TRUE_CAUSES = {
     "suspend_host": STALLED,
     "kill_daemon": {"daemon_killed", "fenced_by_guard"},
     "kill_daemon_and_guard": {"daemon_killed"},
+    "kill_container": {"host_lost", "daemon_killed"},
     "freeze_daemon": STALLED,
     "kill_postgres": {"postgres_killed", "postgres_crashed"},
     "kill_backend": {"backend_crashed"},

@@ -11,11 +11,7 @@ NAMES = ("pg1", "pg2", "pg3")
 
 SITES = {"pg1": {"site": "east"}, "pg2": {"site": "east"}, "pg3": {"site": "west"}}
 
-TAKEOVER = {
-    "synchronous_mode": "quorum",
-    "takeover_after": 2,
-    "may_skip_recovery": True,
-}
+TAKEOVER = {"synchronous_mode": "quorum", "takeover_after": 2}
 
 MODES = (
     {},

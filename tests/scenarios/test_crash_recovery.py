@@ -1,16 +1,10 @@
-"""A crashed primary is replaced only if that costs next to nothing."""
-
-import itertools
-import os
-import signal
+"""A primary whose disk is healthy is not given up for speed (TAKE-25)."""
 
 import pytest
 
+from regnal.bridges.postgres.server.monitor_query import POSITION_QUERY
 from regnal.demo.cluster import DemoMember
-from tests.scenarios.journals import assert_explained, investigate
-from tests.scenarios.test_takeover import (
-    let_standbys_take_over,
-)
+from tests.scenarios.test_takeover import let_standbys_take_over
 from tests.servers.etcd import EtcdCluster, needs_etcd
 from tests.servers.members import (
     ExternalDCS,
@@ -18,7 +12,6 @@ from tests.servers.members import (
     backends,
     journal_messages,
     last_record,
-    postmaster_pid,
     running_cluster,
     wait_until_takeover_is_possible,
 )
@@ -26,108 +19,87 @@ from tests.servers.members import (
 pytestmark = [pytest.mark.server, pytest.mark.slow, needs_etcd]
 
 
-@pytest.fixture
-def cluster(tmp_path):
-    """Yield a cluster of its own, because a skipped recovery prevents the next one."""
-    with EtcdCluster(tmp_path, size=1) as etcd:
+def configure(member, document):
+    """Lift the lag limit, as the sample configuration does."""
+    let_standbys_take_over(member, document)
+    document["bootstrap"]["dcs"]["maximum_lag_on_failover"] = 10**15
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    with EtcdCluster(tmp_path_factory.mktemp("etcd"), size=1) as etcd:
         dcs = ExternalDCS("etcd3", lambda _: {"hosts": etcd.hosts}, etcd.servers)
-        with running_cluster(dcs, let_standbys_take_over, synchronous=True) as running:
+        with running_cluster(dcs, configure, synchronous=True) as running:
+            running.writer.stop()
             yield running
 
 
-def kill_postmaster_after_much_wal(
-    cluster: ScenarioCluster, leader: DemoMember
-) -> None:
-    cluster.sql(leader, "CHECKPOINT")
-    cluster.sql(
-        leader,
-        "SELECT pg_logical_emit_message(true, 'test', repeat('x', 1 << 20)) FROM generate_series(1, 48)",
-    )
-    [(lsn,)] = cluster.sql(leader, "SELECT (pg_current_wal_lsn() - '0/0')::bigint")
-    cluster.wait(
-        "the leader's observation of that WAL",
-        lambda: any(
-            (one["data"]["status"].get("write_lsn") or 0) >= lsn
-            for one in journal_messages(leader, "postgres_observed", 0)
-        ),
-    )
-    os.kill(postmaster_pid(leader), signal.SIGKILL)
-
-
-def kill_backend_and_delay_recovery(_: ScenarioCluster, leader: DemoMember) -> None:
-    # Recovery begins only when all processes have exited.
-    backends(leader, "checkpointer")[0].suspend()
-    backends(leader, "walwriter")[0].kill()
-
-
-@pytest.mark.parametrize(
-    ("crash", "cause", "reason"),
-    [
-        (kill_postmaster_after_much_wal, "postgres_killed", "would replay at least"),
-        (kill_backend_and_delay_recovery, "backend_crashed", "had not finished"),
-    ],
-    ids=["postmaster", "backend"],
-)
-def test_failover_replaces_a_long_crash_recovery(
-    cluster: ScenarioCluster, crash, cause: str, reason: str
-) -> None:
-    former = cluster.leader()
-    wait_until_takeover_is_possible(cluster, former)
-    crash(cluster, former)
-    successor = cluster.wait_for_another_leader(former)
-    cluster.wait_for_commits()
+def commit_on_the_leader_alone(cluster: ScenarioCluster, table: str) -> DemoMember:
+    """Commit 200,000 rows that no standby receives, and return the leader."""
     cluster.wait_until_healthy()
-    assert cluster.writer.missing_rows() == []
-    assert_explained(cluster.members, cause, former=former, leader=successor)
-    text = f"{former.name} chose a failover, because crash recovery {reason}"
-    assert any(
-        text in one.sentence for one in investigate(cluster.members).list_incidents()
-    )
-
-
-def last_status(member):
-    return journal_messages(member, "postgres_observed", 0)[-1]["data"]["status"]
-
-
-def test_settings_that_allow_local_commits_are_observed(cluster):
-    leader = cluster.leader()
-    for target, (change, expected) in itertools.product(
-        ("SYSTEM", "DATABASE postgres", "ROLE ALL"),
-        (("SET synchronous_commit = 'OFF'", True), ("RESET synchronous_commit", False)),
-    ):
-        cluster.sql(leader, f"ALTER {target} {change}")
-        cluster.sql(leader, "SELECT pg_reload_conf()")
-        cluster.wait(
-            f"the effect of {change}",
-            lambda expected=expected: (
-                last_status(leader).get("allows_local_commits", False) == expected
-            ),
-        )
-
-
-def test_local_commits_that_no_standby_has_survive_a_crash(cluster):
-    """TAKE-25."""
     leader = cluster.leader()
     wait_until_takeover_is_possible(cluster, leader)
-    cluster.writer.stop()
     for sender in backends(leader, "walsender"):
         sender.suspend()
     cluster.sql(
         leader,
         "SET synchronous_commit = local;"
-        " CREATE TABLE kept AS SELECT generate_series(1, 200000) AS id",
+        f" CREATE TABLE {table} AS SELECT generate_series(1, 200000) AS id",
     )
+    return leader
+
+
+def test_local_commits_that_no_standby_has_survive_a_crash(cluster):
+    leader = commit_on_the_leader_alone(cluster, "kept")
     since = last_record(leader)
 
     # The suspended WAL senders delay the recovery until the postmaster kills them.
     backends(leader, "walwriter")[0].kill()
     cluster.wait(
         "the end of the crash",
-        lambda: (
-            journal_messages(leader, "backend_crash_survived", since)
-            or journal_messages(leader, "recovery_skipped", since)
-        ),
+        lambda: journal_messages(leader, "backend_crash_survived", since),
     )
 
     assert cluster.sql(cluster.leader(), "SELECT count(*) FROM kept") == [(200000,)]
     assert cluster.leader() is leader
+
+
+def test_local_commits_survive_a_restart_of_all_processes(cluster):
+    leader = commit_on_the_leader_alone(cluster, "imported")
+    [(now,)] = cluster.sql(leader, "SELECT now()::text")
+    cluster.wait(
+        "the next announcement of the position",
+        lambda: cluster.sql(
+            leader,
+            f"SELECT pid FROM pg_stat_activity WHERE query = $${POSITION_QUERY}$$"
+            f" AND state = 'idle' AND query_start > '{now}'",
+        ),
+    )
+    before = {one: last_record(one) for one in cluster.replicas()}
+
+    def recorded(kind):
+        return [m for one, n in before.items() for m in journal_messages(one, kind, n)]
+
+    cluster.cluster.kill(leader)
+    cluster.wait(
+        "the decision of the standbys",
+        lambda: recorded("takeover_declined") or recorded("take_over_leader"),
+    )
+    cluster.cluster.start(leader)
+    cluster.wait_until_healthy()
+
+    assert not recorded("take_over_leader")
+    assert cluster.sql(cluster.leader(), "SELECT count(*) FROM imported") == [(200000,)]
+
+
+def test_member_key_shows_a_server_whose_commits_wait_for_no_standby(cluster):
+    leader = cluster.leader()
+
+    def is_shown():
+        view = journal_messages(leader, "cluster_observed", 0)[-1]["data"]["view"]
+        return any(one.get("local_commits") for one in view["members"])
+
+    assert not is_shown()
+    cluster.sql(leader, "ALTER SYSTEM SET synchronous_commit = off")
+    cluster.sql(leader, "SELECT pg_reload_conf()")
+    cluster.wait("the setting in the member key", is_shown)

@@ -11,7 +11,7 @@ from typing import cast, get_args
 
 from regnal.bridges.interface import Clock, Emitter
 from regnal.bridges.postgres.errors import Cancelled
-from regnal.bridges.postgres.executor.monitor import Monitor
+from regnal.bridges.postgres.executor.monitor import Monitor, PositionListener
 from regnal.bridges.postgres.executor.operation_executor import (
     OperationEnvelope,
     OperationExecutor,
@@ -125,6 +125,10 @@ class PostgresBridge:
     def on_status(self, callback: Callable[[PostgresStatus], None]) -> None:
         """Register a callback for each observation. It must not block. Call this before `start`."""
         self._status_listeners.append(callback)
+
+    def on_position_due(self, callback: PositionListener) -> None:
+        """Register the function that announces a primary's WAL position. Call this before `start`."""
+        self._monitor.on_position_due = callback
 
     def set_hold_clients(self, hold_clients: HoldClients) -> None:
         """Register the function that asks the connection poolers to pause their clients

@@ -8,6 +8,7 @@ waits only for PostgreSQL, and for at most `QUERY_TIMEOUT`.
 import contextlib
 import json
 import logging
+import math
 import queue
 import threading
 import time
@@ -45,10 +46,10 @@ from regnal.bridges.postgres.server.connections import (
     StatementFailed,
 )
 from regnal.bridges.postgres.server.exit_watcher import ExitWatcher
-from regnal.bridges.postgres.server.local_commits import LocalCommitsCheck
 from regnal.bridges.postgres.server.login_check import LOGIN_TIMEOUT
 from regnal.bridges.postgres.server.login_errors import is_starting
 from regnal.bridges.postgres.server.monitor_query import (
+    POSITION_QUERY,
     InvalidStatusResult,
     MonitorResult,
     parse_status_result,
@@ -62,7 +63,7 @@ from regnal.bridges.postgres.server.recovery_files import (
 from regnal.bridges.postgres.server.shared_state import LocalServer
 from regnal.bridges.postgres.server.slow_login import SlowLogin
 from regnal.bridges.postgres.upgrade.swap import identify_half_replaced_data
-from regnal.messages.base import LSN, Command, Seconds, Timeline
+from regnal.messages.base import LSN, Command, Instant, Seconds, Timeline
 from regnal.messages.envelope import Envelope
 from regnal.messages.frozen import frozen
 from regnal.messages.postgres import (
@@ -71,6 +72,7 @@ from regnal.messages.postgres import (
     PostgresStatus,
     ReplicationEnded,
 )
+from regnal.messages.takeover import POSITION_INTERVAL
 
 APPLICATION_NAME = "Patroni heartbeat"
 """Patroni's name for the monitoring session, on which existing dashboards rely."""
@@ -90,6 +92,9 @@ ROLES_BY_CONTROL_STATE = {"in production": "primary", "in archive recovery": "st
 logger = logging.getLogger("regnal.bridges.postgres.orders.monitor")
 
 Cause = Envelope[Command] | None
+
+PositionListener = Callable[[Callable[[], LSN | None]], None]
+"""A callback that gets a function which queries the primary's WAL position."""
 
 
 @frozen
@@ -123,7 +128,6 @@ class _MonitorState:
     session: PostgresSession | None = None
     login: SlowLogin | None = None
     receiver_pid: int | None = None
-    local_commits: LocalCommitsCheck = field(default_factory=LocalCommitsCheck)
     watched: set[int] = field(default_factory=set)
     """PIDs of the processes whose exit triggers an observation."""
 
@@ -154,6 +158,11 @@ class Monitor:
 
         self.on_status: Callable[[PostgresStatus], None] = lambda status: None
         """Callback for each new value of `last_status`."""
+
+        self.on_position_due: PositionListener = lambda read: None
+        """Callback for every `POSITION_INTERVAL` while the server is a primary."""
+
+        self._position_due_at: Instant = 0.0
 
     def start(self) -> None:
         self._wal_scanner.start()
@@ -190,12 +199,40 @@ class Monitor:
 
     def _next_requests(self, interval: Seconds | None) -> list[_Request]:
         """Return all queued requests, or none if `interval` elapses first."""
-        requests = []
-        with contextlib.suppress(queue.Empty):
-            requests.append(self._inbox.get(timeout=interval))
-            while True:
-                requests.append(self._inbox.get_nowait())
-        return requests
+        poll_at = time.monotonic() + (math.inf if interval is None else interval)
+        requests: list[_Request] = []
+        while True:
+            wait = min(poll_at, self._offer_position()) - time.monotonic()
+            with contextlib.suppress(queue.Empty):
+                requests.append(
+                    self._inbox.get(timeout=None if wait == math.inf else max(wait, 0))
+                )
+                while True:
+                    requests.append(self._inbox.get_nowait())
+            if requests or time.monotonic() >= poll_at:
+                return requests
+
+    def _offer_position(self) -> Instant:
+        """Call `on_position_due` if it is due, and return when it is due next."""
+        if not (self._last.is_primary and self._last.is_accepting):
+            return math.inf
+        if time.monotonic() >= self._position_due_at:
+            try:
+                self.on_position_due(self._read_position)
+            except Exception:  # the thread must survive any error
+                logger.exception("Could not announce the WAL position.")
+            self._position_due_at = time.monotonic() + POSITION_INTERVAL
+        return self._position_due_at
+
+    def _read_position(self) -> LSN | None:
+        """Return the flushed LSN, or None. Only an observation reconnects or reports a failure."""
+        session = self._state.session
+        if session is None or not session.is_open:
+            return None
+        try:
+            return int(session.query(POSITION_QUERY, timeout=QUERY_TIMEOUT)[0][0])
+        except (StatementFailed, SessionFailed):
+            return None
 
     def _handle(self, requests: Sequence[_Request]) -> PostgresStatus:
         """Answer all requests with one observation. A crash ends many processes at once."""
@@ -382,7 +419,6 @@ class Monitor:
             )
         else:
             changes["timeline_start"] = self._timeline_start(status.timeline)
-            changes["allows_local_commits"] = self._allows_local_commits(status)
         if status.replay_paused:
             needed = find_values_below_primary(
                 result.settings, read_fields(self._server.options)
@@ -410,12 +446,6 @@ class Monitor:
                 json.dumps(reason, sort_keys=True) if reason else None
             )
         return status.model_copy(update=changes)
-
-    def _allows_local_commits(self, status: PostgresStatus) -> bool:
-        session = self._state.session
-        assert session is not None
-        check = self._state.local_commits
-        return check.are_allowed(session, status.senders, QUERY_TIMEOUT)
 
     def _timeline_start(self, timeline: Timeline) -> LSN:
         """Return the LSN at which the timeline began, or 0 if it has no history file."""

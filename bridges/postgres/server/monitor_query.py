@@ -74,6 +74,8 @@ WAITING_COMMITS_QUERY = (
     "SELECT count(*) FROM pg_stat_get_activity(NULL) WHERE wait_event = 'SyncRep'"
 )
 
+POSITION_QUERY = "SELECT pg_current_wal_flush_lsn() - '0/0'"
+
 CHECKPOINTER_QUERY = "SELECT min(pid) FROM pg_stat_get_activity(NULL) WHERE backend_type = 'checkpointer'"
 
 UNARCHIVED_QUERY = (
@@ -171,6 +173,7 @@ SELECT json_build_object(
  'checkpointer_pid', ({CHECKPOINTER_QUERY}),
  'waiting_commits', ({WAITING_COMMITS_QUERY}),
  'synchronous_standby_names', current_setting('synchronous_standby_names'),
+ 'local_commits', NOT r AND current_setting('synchronous_commit') IN ('off', 'local'),
  'settings', (SELECT json_object_agg(name, setting) FROM settings WHERE is_asked),
  'pending_restart', ({_pending_query()}),
  'conninfo', CASE WHEN r THEN {conninfo} END,
@@ -223,6 +226,7 @@ def _convert_result(result: Mapping[str, Any], version: int) -> MonitorResult:
         slots=tuple(_parse_slot(row) for row in result["slots"] or ()),
         waiting_commits=result["waiting_commits"],
         synchronous_standby_names=result["synchronous_standby_names"],
+        allows_local_commits=bool(result.get("local_commits")),
         pending_restart=bool(pending),
         pending_restart_reason=_json_text(pending) if pending else None,
         primary_conninfo_host=host,

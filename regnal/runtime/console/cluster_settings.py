@@ -4,7 +4,7 @@ from functools import lru_cache
 
 from regnal.configuration.dynamic import check_dynamic
 from regnal.configuration.merge import merge
-from regnal.configuration.settings import make_settings, with_recovery_policy
+from regnal.configuration.settings import make_settings
 from regnal.messages.base import JsonText
 from regnal.messages.settings import CitusGroup, Settings
 
@@ -33,4 +33,4 @@ def cluster_settings(
         settings = settings.model_copy(
             update={"citus": CitusGroup(group=group, database="")}
         )
-    return with_recovery_policy(settings, dynamic)
+    return settings

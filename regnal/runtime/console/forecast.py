@@ -3,16 +3,10 @@
 from collections.abc import Sequence
 from typing import Any
 
-from regnal.actors.election.crash_recovery import FAILOVER_TIME
-from regnal.actors.shared.failover_forecast import FailoverForecast
 from regnal.messages.cluster import ClusterView
 from regnal.messages.settings import Settings
 from regnal.runtime.console.survey import Survey
-from regnal.runtime.verdict.failover import (
-    NO_EARLY_TAKEOVER,
-    SUCCESSOR_BLOCKS_COMMITS,
-    successor_blocks_commits,
-)
+from regnal.runtime.verdict.failover import NO_EARLY_TAKEOVER, SUCCESSOR_BLOCKS_COMMITS
 from regnal.runtime.verdict.members import SLOT_AT_RISK
 from regnal.runtime.verdict.model import LeaderLoss, Verdict
 from regnal.runtime.verdict.sites import SITES, site_losses
@@ -45,7 +39,7 @@ def forecast_document(
         )
     failover = None
     if (loss := verdict.leader_loss) is not None:
-        failover = _describe(loss, view, settings)
+        failover = _describe(loss, settings)
         failover["ineligible"] += [
             f"{name} cannot take over, because {why}"
             for name, why in survey.responses.obsolete.items()
@@ -65,9 +59,7 @@ def forecast_document(
     }
 
 
-def _describe(
-    loss: LeaderLoss, view: ClusterView, settings: Settings
-) -> dict[str, Any]:
+def _describe(loss: LeaderLoss, settings: Settings) -> dict[str, Any]:
     """An election that cannot take place has no successor."""
     forecast = loss.forecast
     successor = forecast.successor if loss.has_failover else None
@@ -89,26 +81,14 @@ def _describe(
         "within": loss.within if successor else None,
         "is_early": loss.is_early and loss.has_failover,
         "timing": timing if successor else None,
-        "crash": _describe_crash(forecast, view, settings),
+        "crash": _describe_crash(settings),
         "loss": loss.loss if successor else None,
         "missing_wal": forecast.missing_wal,
         "replay_backlog": forecast.replay_backlog,
     }
 
 
-def _describe_crash(
-    forecast: FailoverForecast, view: ClusterView, settings: Settings
-) -> str:
-    if (
-        settings.may_skip_recovery
-        and forecast.takeover_after is not None
-        and forecast.keeps_commits
-        and not successor_blocks_commits(forecast, view, settings)
-    ):
-        return (
-            "If only PostgreSQL crashes, a failover is expected unless it can recover "
-            f"within {FAILOVER_TIME:g} s (takeover_after)."
-        )
+def _describe_crash(settings: Settings) -> str:
     if settings.primary_start_timeout <= 0:
         return (
             "If only PostgreSQL crashes, a failover can follow (primary_start_timeout)."

@@ -8,15 +8,10 @@ from dataclasses import replace
 
 import pytest
 
-from regnal.actors.election import crash_recovery
 from regnal.actors.election import startup as rules
 from regnal.actors.election.promotion import YIELDED_REASON
 from regnal.actors.election.state import Election
-from regnal.actors.election.substates import (
-    PendingRestart,
-    PrimaryFailure,
-    SwitchoverState,
-)
+from regnal.actors.election.substates import PendingRestart, SwitchoverState
 from regnal.messages.candidacy import CandidacyJudged
 from regnal.messages.cluster import ClusterObserved, StoreAnswered
 from regnal.messages.dcs_commands import WriteFailover
@@ -32,7 +27,6 @@ from regnal.messages.operations import (
 from regnal.messages.postgres import PostmasterExited, Upstream
 from regnal.messages.reasons import because
 from regnal.messages.settings import StandbyCluster
-from regnal.messages.takeover import RecoverySkipped
 from tests.actors.builders import member
 from tests.actors.election.views import (
     CRASHED,
@@ -45,7 +39,6 @@ from tests.actors.election.views import (
     assert_rule_does_not_fire,
     assert_rule_fires,
     decide,
-    peer,
     request,
     sync,
     with_cluster,
@@ -118,20 +111,6 @@ def stopped_in_pause(given: Election) -> Election:
 STOPPED_PRIMARY = stopped_in_pause(replace(CRASHED, control=control("shut down")))
 
 
-def recovering_for(state, seconds, *, ahead=0, end_is_unknown=False):
-    """Return the state after a crash, with `ahead` bytes more WAL on disk than pg2 has."""
-    reading = replace(state.reading, answer_by=NOW + 2, is_answered=True)
-    peers = (peer("pg2", position=1000),)
-    return replace(
-        with_postgres(state, disk_lsn=1000 + ahead, end_is_unknown=end_is_unknown),
-        race=replace(state.race, peers=peers, peers_at=NOW),
-        failure=PrimaryFailure(1, NOW - seconds),
-        reading=reading,
-        last_lsn=None,
-        starting_since=NOW - seconds,
-    )
-
-
 FIRING_CASES = {
     "PAUSE-02: a standby that was stopped in pause starts on request": RuleCase(
         rules.start_on_request,
@@ -174,16 +153,6 @@ FIRING_CASES = {
         with_cluster(
             HANDED_OVER, member("pg2", role="primary", checkpoint_after_promote=False)
         ),
-    ),
-    "recovery has lasted as long as a failover": RuleCase(
-        crash_recovery.stop_a_slow_recovery,
-        recovering_for(STARTING, 1),
-        (RecoverySkipped, DemotePostgres),
-    ),
-    "recovery has not begun in time": RuleCase(
-        crash_recovery.release_the_lease_instead_of_recovering,
-        recovering_for(CRASHED, 1),
-        (RecoverySkipped, CandidacyJudged, ReleaseLeader),
     ),
     "PG-35: another could lead before recovery ends": RuleCase(
         rules.make_way_after_a_long_start, STARTING, (DemotePostgres,)
@@ -308,30 +277,6 @@ NON_FIRING_CASES = {
     ),
     "the promotion takes long": RuleCase(
         rules.wait_for_the_promotion_of_the_successor, HANDED_OVER, at=NOW + 1
-    ),
-    "recovery has just begun": RuleCase(
-        crash_recovery.stop_a_slow_recovery, recovering_for(STARTING, 0.5)
-    ),
-    "more than 1 MB of WAL is only on this disk": RuleCase(
-        crash_recovery.stop_a_slow_recovery,
-        recovering_for(STARTING, 1, ahead=(1 << 20) + 1),
-    ),
-    "the end of the WAL on disk is unknown": RuleCase(
-        crash_recovery.release_the_lease_instead_of_recovering,
-        recovering_for(CRASHED, 1, end_is_unknown=True),
-    ),
-    "another member is being cloned": RuleCase(
-        crash_recovery.stop_a_slow_recovery,
-        with_cluster(
-            recovering_for(STARTING, 1),
-            "pg1",
-            "pg2",
-            member("pg3", state="creating replica"),
-        ),
-    ),
-    "no standby could replace the crashed primary": RuleCase(
-        crash_recovery.release_the_lease_instead_of_recovering,
-        with_cluster(recovering_for(CRASHED, 1), "pg1"),
     ),
     "PG-35: no other member could lead": RuleCase(
         rules.make_way_after_a_long_start, with_cluster(STARTING, "pg1")

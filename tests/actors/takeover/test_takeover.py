@@ -286,6 +286,22 @@ def test_takeover_respects_maximum_lag_on_failover(excess, is_due):
     assert [m.reason.code for m in declined] == ([] if is_due else ["CANDIDATE_LAG"])
 
 
+@pytest.mark.parametrize(
+    "silence", [LEADER_TIMED_OUT, LeaderEnded(leader="pg1", revision=7)]
+)
+@pytest.mark.parametrize(("lag", "is_due"), [(1 << 20, True), ((1 << 20) + 1, False)])
+def test_standby_takes_over_only_if_it_lacks_at_most_1_mb(silence, lag, is_due):
+    """TAKE-25."""
+    harness = following(
+        silence.model_copy(update={"leader_lsn": 900 + lag}),
+        vote_received("pg3", "promised", 800),
+        vote_received("pg4", "promised", 800),
+    ).receive(ReceivingStopped(leader="pg1", revision=7, lsn=900))
+    assert bool(harness.of(TakeoverDue)) == is_due
+    declined = [m.reason.code for m in harness.of(TakeoverDeclined)]
+    assert declined == ([] if is_due else ["TAKEOVER_WAL_MISSING"])
+
+
 def test_standby_at_same_lsn_waits_for_higher_priority() -> None:
     harness = following(
         LEADER_TIMED_OUT, vote_received("pg3", "misses"), vote_received("pg4", "misses")

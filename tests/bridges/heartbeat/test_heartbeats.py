@@ -279,6 +279,31 @@ def test_standby_detects_when_heartbeats_stop_and_resume(
 
 
 @pytest.mark.server
+def test_standby_reports_the_last_announced_position_when_heartbeats_stop(
+    make, ports, guard, emitted
+) -> None:
+    """TAKE-25."""
+    standby = EmittedMessages()
+    listener = make(standby)
+    listener.perform(command_envelope(listen_command(after=None)))
+    guard.announce_position(lambda: pytest.fail("no standby needs the position"))
+    heartbeats = SendBeats(
+        to=(target_at(ports[0]),), needed=1, after=1.0, binding=False
+    )
+    guard.perform(command_envelope(heartbeats))
+    all_acknowledged = StandbysHeard(heard="all", write_until=None)
+    wait_for("an acknowledgment", lambda: all_acknowledged in emitted.messages)
+
+    for lsn in (5, 1 << 40, None):
+        guard.announce_position(lambda lsn=lsn: lsn)
+    listener.perform(command_envelope(listen_command(after=1.0)))
+    guard.perform(command_envelope(StopBeats()))
+
+    wait_for("the timeout", lambda: messages_of_type(standby, LeaderFellSilent))
+    assert messages_of_type(standby, LeaderFellSilent)[0].leader_lsn == 1 << 40
+
+
+@pytest.mark.server
 def test_responsive_standby_counts_immediately_after_a_change_of_standbys(
     make: BridgeFactory,
     ports: list[int],

@@ -715,24 +715,3 @@ def test_new_cluster_does_not_inherit_the_restore_of_a_copied_configuration(
     copied = {"ttl": 60, "restore": {"step": "accepted", "host": "pg1", "timeline": 5}}
     effective = load_config(document(bootstrap={"dcs": copied}), directory=tmp_path)
     assert json.loads(effective.settings.bootstrap_config) == {"ttl": 60}
-
-
-@pytest.mark.parametrize(
-    "explicit",
-    [
-        {},
-        {"primary_start_timeout": 300},
-        {"master_start_timeout": 300},
-        {"postgresql": {}},
-    ],
-)
-def test_explicit_start_timeout_or_no_rewind_keeps_the_wait_for_recovery(
-    explicit, tmp_path
-):
-    dynamic = {
-        "synchronous_mode": "quorum",
-        "takeover_after": 2,
-        "postgresql": {"use_pg_rewind": True},
-        **explicit,
-    }
-    assert with_dynamic(dynamic, tmp_path).settings.may_skip_recovery == (not explicit)

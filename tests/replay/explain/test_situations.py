@@ -1,7 +1,9 @@
 """What reports must say, beyond being true, about situations that were seen on real clusters."""
 
 import pytest
+from click.testing import CliRunner
 
+from regnal.cli.main import regnal
 from regnal.messages.operations import PhaseChanged
 from regnal.replay.explain.classify import analyze_incident
 from regnal.replay.explain.investigation import Investigation
@@ -179,23 +181,19 @@ def test_renamed_primary_is_one_server():
     assert not any(one.outage for one in scenario.incidents())
 
 
-@pytest.mark.parametrize(
-    ("fault", "cause"),
-    [("kill_postgres", "postgres_killed"), ("kill_backend", "backend_crashed")],
-)
-def test_skipped_recovery_is_explained(start, explain, fault, cause):
-    world, leader = start(**TAKEOVER, may_skip_recovery=True)
-    world.postgres[leader].recovery_of_a_crash = 10
-    getattr(world, fault)(leader)
-    world.run(30)
-    report = latest(explain(world))
-    assert (report.kind, report.verdict.root) == ("leader_changed", cause)
-    assert (
-        f"{leader} chose a failover, because crash recovery had not"
-        in report.verdict.sentence
+def test_report_says_why_no_standby_took_over_early(tmp_path):
+    faults = (
+        "35 local_commits 3",
+        "35 heavy_load 3 10",
+        "35 thin_link @primary 5 1",
+        "37.8 kill_container @primary 6",
     )
-    assert "restarted itself" not in report.verdict.sentence
-    assert not report.advice
+    settings = {**TAKEOVER, "maximum_lag_on_failover": 10**15}
+    simulate(
+        RunSpec(NAMES, 1, tuple(map(parse_fault, faults)), settings), journals=tmp_path
+    )
+    output = CliRunner().invoke(regnal, ["explain", str(tmp_path)]).stdout
+    assert "MB of the leader's WAL" in " ".join(output.split())
 
 
 def test_outage_of_an_unheard_leader_is_counted_from_its_last_heartbeat(tmp_path):

@@ -88,8 +88,8 @@ def test_local_standby_needs_the_wal_of_the_remote_one(monkeypatch, is_mutated):
 
 
 @pytest.mark.slow
-def test_slow_restart_can_end_in_a_promotion():
-    (named,) = (one for one in SCENARIOS if one.name == "crash-failover")
+def test_slow_restart_of_a_crashed_primary_causes_no_promotion():
+    (named,) = (one for one in SCENARIOS if one.name == "crash-restart")
     model = Model(replace(named.bounds, faults=0, writes=0))
     report = explore(
         model,
@@ -98,11 +98,7 @@ def test_slow_restart_can_end_in_a_promotion():
     )
     assert report.broken is None, report.path
     fired = {name for _, rule in report.rules for name in rule.split("+")}
-    assert {
-        "stop_a_slow_recovery",
-        "release_the_lease_instead_of_recovering",
-        "promote_with_the_lease",
-    } <= fired
+    assert "promote_with_the_lease" not in fired
 
 
 @pytest.mark.slow

@@ -127,23 +127,3 @@ def test_settings_are_replaced_only_in_states_that_contain_them() -> None:
     assert state == REST.initial("pg1")
     own = replace(state, settings=SETTINGS)
     assert replace_settings(own, SETTINGS, other).settings == other
-
-
-@pytest.mark.parametrize(
-    ("dynamic", "text", "may_skip"),
-    [
-        ({}, "ttl=40", True),
-        ({}, "primary_start_timeout=300", False),
-        ({"master_start_timeout": 300}, "ttl=40", False),
-        ({"primary_start_timeout": 300}, "primary_start_timeout=null", True),
-    ],
-)
-def test_explicit_start_timeout_keeps_crash_recovery(dynamic, text, may_skip) -> None:
-    recorded = recorded_configuration().model_copy(
-        update={"dynamic": json.dumps(dynamic)}
-    )
-    texts = ("synchronous_mode=quorum", "takeover_after=2", text)
-    applied, _ = ConfigOverrides(tuple(map(parse_override, texts))).apply(
-        "pg1", recorded
-    )
-    assert applied.settings.may_skip_recovery == may_skip

@@ -32,20 +32,12 @@ def run(configuration: Path, *faults, members=3, seed=1, writes=True):
 
 HARM = {
     "drill": (ASYNCHRONOUS, mutants.TRUST_ANY_LATER_RECORD, "31 drill @last 45"),
-    "local commits": (
+    "restarted container": (
         SAMPLE,
         mutants.ABANDON_ANY_WAL,
         (
-            "31 local_commits 30; 31 heavy_load 20 3; 31 thin_link @primary 30 1; "
-            "31 long_recovery @primary 30 5; 45 kill_backend @primary"
-        ),
-    ),
-    "repeated crashes": (
-        SAMPLE,
-        mutants.SKIP_EVERY_RECOVERY,
-        (
-            "31 long_recovery @primary 2 3; 32 kill_backend @primary; "
-            "50 long_recovery @primary 2 3; 51 kill_backend @primary"
+            "40 local_commits 2; 40 heavy_load 2 10; 40 thin_link @primary 5 1; "
+            "41.8 kill_container @primary 5"
         ),
     ),
     "drill in quorum mode": (
@@ -71,7 +63,7 @@ HARM = {
 }
 
 
-@pytest.mark.parametrize("name", slow_after(list(HARM), 3))
+@pytest.mark.parametrize("name", slow_after(list(HARM), 2))
 def test_situation_does_no_harm_and_the_former_behavior_is_caught(name):
     configuration, patches, faults = HARM[name]
     result, _ = run(configuration, *faults.split("; "))
@@ -165,13 +157,19 @@ def test_manual_names_every_limit():
     assert [name for name in LIMITS if f"`{name}`" not in manual] == []
 
 
-def test_short_outage_costs_no_commits_if_the_server_lets_them_wait_for_no_standby():
+def test_short_outage_costs_no_commits_that_waited_for_no_standby():
     faults = (
-        "31 alter_system @primary 40",
+        "31 local_commits 24",
         "31 heavy_load 15 3",
         "31 thin_link @primary 40 1",
         "55 cut_off @primary 4",
     )
-    assert run(SAMPLE, *faults)[0].promotions == 0
-    with patched(*mutants.TAKE_OVER_LOCAL_COMMITS):
-        assert run(SAMPLE, *faults)[0].promotions == 1
+
+    def lost_commits():
+        _, world = run(SAMPLE, *faults)
+        (leader,) = world.primaries
+        return {one.row for one in world.clients.committed} - world.rows(leader)
+
+    assert not lost_commits()
+    with patched(*mutants.ABANDON_ANY_WAL):
+        assert lost_commits()

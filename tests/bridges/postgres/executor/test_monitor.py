@@ -115,15 +115,6 @@ def test_a_primary_is_observed(pair: tuple[MemberHarness, MemberHarness]) -> Non
 
 
 @pytest.mark.server
-def test_commit_settings_are_unknown_without_a_synchronous_standby(
-    pair: tuple[MemberHarness, MemberHarness],
-) -> None:
-    primary, _ = pair
-
-    assert primary.observe().allows_local_commits
-
-
-@pytest.mark.server
 def test_a_standby_is_observed(pair: tuple[MemberHarness, MemberHarness]) -> None:
     primary, standby = pair
     sql(primary.options, "CREATE TABLE t ()")

@@ -198,9 +198,8 @@ def test_a_standby_with_the_data_of_the_old_version_is_no_successor(
 @pytest.mark.parametrize(
     ("options", "decisive"),
     [
-        ({}, "takeover_after"),
-        ({"primary_start_timeout": 300}, "primary_start_timeout"),
-        ({"synchronous_mode_strict": True}, "primary_start_timeout"),
+        ({}, "may wait up to 300 s"),
+        ({"primary_start_timeout": 0}, "a failover can follow"),
     ],
 )
 def test_forecast_of_a_crash(options, decisive) -> None:
