@@ -335,6 +335,16 @@ SENTENCES = {
     "POSTGRES_FROZEN": "clients could not use PostgreSQL for {seconds:.0f} s: {step}",
     "STOP_TIMEOUT": "PostgreSQL did not stop within {seconds:.0f} s",
     "REWIND_BROKE_DIRECTORY": "pg_rewind did not finish, so {directory} is unusable and will be cloned again",
+    "REWIND_AWAITS_SOURCE": "waiting for {host} to return, to resume the interrupted rewind",
+    "NO_ROOM_FOR_WAL": (
+        "{directory} has no room for a copy of {needed} MB of WAL with commits that only this "
+        "member may have; free space there, or save the data that you need and reinitialize "
+        "this member"
+    ),
+    "WAL_NOT_KEPT": (
+        "could not keep the WAL with commits that only this member may have in {directory}: "
+        "{error}; correct that, or save the data that you need and reinitialize this member"
+    ),
     "REWIND_DENIED": (
         "pg_rewind is not permitted to read the files of {host} as {user}; run there: "
         "GRANT EXECUTE ON FUNCTION pg_ls_dir(text, boolean, boolean), "
