@@ -290,7 +290,8 @@ CLUSTER: dict[str, Node] = {
         description=(
             "With `on`, commits wait for a chosen standby, and only that standby can "
             "be promoted. With `quorum`, commits wait for any of the standbys. Ignored "
-            "in a standby cluster."
+            "in a standby cluster. A new cluster gets `quorum` (`on` on Kubernetes), unless "
+            "its file sets this option or `synchronous_standby_names`."
         ),
         risk=(
             "With `off`, a failover loses commits that the new leader had not "

@@ -349,7 +349,9 @@ def test_incident_has_the_diagnosis_of_another_member(browser):
 
 
 def test_absent_member_is_shown_until_it_is_retired(browser):
-    view = cluster_view(leader(), standby("pg2"), standby(HOSTILE))
+    view = cluster_view(
+        leader(), standby("pg2"), standby(HOSTILE), config='{"synchronous_mode": false}'
+    )
     cluster = FixedCluster(without_member(view, HOSTILE))
     with serving_cluster(cluster) as api:
         open_console(browser, api)
