@@ -1,7 +1,12 @@
 """Validation of the dynamic configuration, which is the value of the DCS key `config`."""
 
+import json
+
+from regnal.bridges.postgres.pgdata.controlled_parameters import find_invalid_values
 from regnal.configuration.legacy_names import convert_legacy_dynamic
+from regnal.configuration.problems import ConfigurationProblem, OptionPath
 from regnal.configuration.schema import DYNAMIC_SCHEMA
+from regnal.configuration.tree import ConfigurationTree, Document
 from regnal.configuration.validation import ValidationResult, validate_tree
 from regnal.configuration.yaml_loader import read_json
 
@@ -13,6 +18,26 @@ def check_dynamic(text: str) -> ValidationResult:
     """Return the valid values and the problems of a dynamic configuration. Raise
     ConfigurationError if it is not a JSON object.
     """
+    return validate_tree(DYNAMIC_SCHEMA, read_dynamic(text))
+
+
+def read_dynamic(text: str) -> ConfigurationTree:
+    """Return the values under their current names. Raise ConfigurationError if `text` is not
+    a JSON object.
+    """
     tree = read_json(text, SOURCE)
     convert_legacy_dynamic(tree)
-    return validate_tree(DYNAMIC_SCHEMA, tree)
+    return tree
+
+
+def parameter_problems(document: Document) -> dict[OptionPath, ConfigurationProblem]:
+    """Return the problems of the PostgreSQL parameters that all members must share."""
+    parameters = document.get("postgresql", {}).get("parameters", {})
+    return {
+        ("postgresql", "parameters", name): ConfigurationProblem(
+            f"postgresql.parameters.{name}",
+            f"{json.dumps(value)} is not valid",
+            f"it must be {valid}",
+        )
+        for name, value, valid in find_invalid_values(parameters)
+    }

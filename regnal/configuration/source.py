@@ -12,21 +12,21 @@ in effect.
 
 import json
 import logging
-from collections.abc import MutableMapping
+from collections.abc import Iterable, MutableMapping
 from dataclasses import replace
 from pathlib import Path
 
-from regnal.configuration.dynamic import check_dynamic
 from regnal.configuration.dynamic_cache_file import (
     FILE_NAME,
     is_initialized,
     read_cache_file,
     write_cache_file,
 )
+from regnal.configuration.last_valid import describe_invalid_values, keep_last_valid
 from regnal.configuration.local import LocalConfiguration, LocalSource
 from regnal.configuration.merge import merge
 from regnal.configuration.new_cluster import choose_new_cluster_mode
-from regnal.configuration.problems import ConfigurationError
+from regnal.configuration.problems import ConfigurationError, ConfigurationProblem
 from regnal.configuration.restart_only import keep_restart_only_options
 from regnal.configuration.settings import make_settings
 from regnal.configuration.tree import Document
@@ -93,6 +93,9 @@ class ConfigurationSource:
         self._local_source = LocalSource(path, environ)
         self._local: LocalConfiguration | None = None
         self._dynamic: str | None = None
+        self._last_valid: str | None = None
+        """`_dynamic` with the last valid value in place of each invalid one."""
+
         self._saved: str | None = None
         self._is_confirmed = False
         self._is_new = False
@@ -107,15 +110,15 @@ class ConfigurationSource:
         self._is_new = local.may_bootstrap and not is_initialized(_data_dir(local))
         copy, warnings = _read_dynamic_copy(_data_dir(local))
         try:
-            effective = _build_effective(local, copy, is_new=self._is_new)
+            effective = self._build(local, copy)
         except ConfigurationError as error:
             if copy is None:
                 raise
             warnings = (f"{_data_dir(local) / FILE_NAME} is ignored: {error}",)
             copy = None
-            effective = _build_effective(local, None, is_new=self._is_new)
+            effective = self._build(local, None)
         self._local = local
-        self._dynamic = self._saved = copy
+        self._dynamic = self._last_valid = self._saved = copy
         return replace(effective, warnings=(*warnings, *effective.warnings))
 
     @property
@@ -142,7 +145,7 @@ class ConfigurationSource:
             self._local.document, local.document
         )
         local = replace(local, document=document, warnings=(*local.warnings, *warnings))
-        effective = _build_effective(local, self._dynamic, is_new=self._is_new)
+        effective = self._build(local, self._dynamic)
         self._local = local
         self.save_dynamic_copy()  # the data directory may exist by now
         return replace(effective, is_confirmed=self._is_confirmed)
@@ -152,14 +155,29 @@ class ConfigurationSource:
         without applying it.
         """
         assert self._local is not None, "load() comes first"
-        return _build_effective(self._local, document, is_new=self._is_new)
+        return self._build(self._local, document)
 
     def with_dynamic(self, document: str) -> EffectiveConfiguration:
         """Apply the DCS's dynamic configuration, and save a copy in the data directory."""
         effective = self.merged_with(document)
         self._dynamic, self._is_confirmed = document, True
+        self._last_valid = keep_last_valid(document, self._last_valid).text
         self.save_dynamic_copy()
         return replace(effective, is_confirmed=True)
+
+    def with_cloned_copy(self) -> EffectiveConfiguration | None:
+        """Take the last valid values that a new member has never seen from the copy that its
+        clone has brought. Return None if that changes nothing.
+        """
+        if self._local is None or self._last_valid is None or self._saved is not None:
+            return None
+        copy, _ = _read_dynamic_copy(_data_dir(self._local))
+        repaired = keep_last_valid(self._last_valid, copy)
+        if not repaired.kept:
+            return None
+        self._last_valid = repaired.text
+        effective = self._build(self._local, self._dynamic)
+        return replace(effective, is_confirmed=self._is_confirmed)
 
     def save_dynamic_copy(self) -> None:
         """Save the dynamic configuration in the data directory, unless it is already
@@ -167,14 +185,51 @@ class ConfigurationSource:
 
         A failure is only logged as a warning.
         """
-        if self._local is None or self._dynamic is None or self._dynamic == self._saved:
+        text = self._last_valid
+        if self._local is None or text is None or text == self._saved:
             return
         data_dir = _data_dir(self._local)
         try:
-            if write_cache_file(data_dir, self._dynamic):
-                self._saved = self._dynamic
+            if write_cache_file(data_dir, text):
+                self._saved = text
         except OSError as error:
             logger.warning("%s cannot be written: %s", data_dir / FILE_NAME, error)
+
+    def _build(
+        self, local: LocalConfiguration, dynamic: str | None
+    ) -> EffectiveConfiguration:
+        """Merge the local and the dynamic configuration. Raise ConfigurationError if the
+        latter cannot be parsed.
+        """
+        mode = choose_new_cluster_mode(local.document) if local.may_bootstrap else None
+        repaired = keep_last_valid(
+            "{}" if dynamic is None else dynamic, self._last_valid
+        )
+        document = repaired.document
+        if dynamic is None:
+            document = _initial_document(local, mode if self._is_new else None)
+        merged = merge(document, local.document)
+        settings, corrections = make_settings(
+            merged, local.bootstrap_config, local.raw_tags
+        )
+        shown, slot_warnings = masked(merged), _slot_warnings(repaired.found.problems)
+        return EffectiveConfiguration(
+            document=merged,
+            settings=settings.model_copy(
+                update={"may_bootstrap": local.may_bootstrap, "new_cluster_mode": mode}
+            ),
+            masked=json.dumps(shown),
+            dynamic=dynamic,
+            warnings=(
+                *local.warnings,
+                *describe_invalid_values(repaired, shown),
+                *slot_warnings,
+                *repaired.found.warnings,
+                *corrections,
+            ),
+            # `bootstrap.dcs` may lack slots that were added later.
+            are_slot_options_known=dynamic is not None and not slot_warnings,
+        )
 
 
 def _data_dir(local: LocalConfiguration) -> Path:
@@ -188,55 +243,19 @@ def _read_dynamic_copy(data_dir: Path) -> tuple[str | None, tuple[str, ...]]:
         return None, (f"{data_dir / FILE_NAME} cannot be read: {error.strerror}",)
 
 
-def _build_effective(
-    local: LocalConfiguration, dynamic: str | None, *, is_new: bool
-) -> EffectiveConfiguration:
-    """Merge the local and the dynamic configuration. Raise ConfigurationError if the
-    latter cannot be parsed.
-    """
-    document, warnings, are_slot_options_known = _dynamic_document(local, dynamic)
-    mode = choose_new_cluster_mode(local.document) if local.may_bootstrap else None
-    if dynamic is None and is_new and mode is not None:
-        document = {**document, "synchronous_mode": mode}
-    merged = merge(document, local.document)
-    settings, corrections = make_settings(
-        merged, local.bootstrap_config, local.raw_tags
-    )
-    settings = settings.model_copy(
-        update={"may_bootstrap": local.may_bootstrap, "new_cluster_mode": mode}
-    )
-    return EffectiveConfiguration(
-        document=merged,
-        settings=settings,
-        masked=json.dumps(masked(merged)),
-        dynamic=dynamic,
-        warnings=(*local.warnings, *warnings, *corrections),
-        are_slot_options_known=are_slot_options_known,
-    )
+def _initial_document(local: LocalConfiguration, mode: str | None) -> Document:
+    """Return `bootstrap.dcs`, which was validated with the local file, with `mode` if given."""
+    initial: Document = local.document.get("bootstrap", {}).get("dcs", {})
+    return initial if mode is None else {**initial, "synchronous_mode": mode}
 
 
-def _dynamic_document(
-    local: LocalConfiguration, dynamic: str | None
-) -> tuple[Document, list[str], bool]:
-    """Return the document, its warnings, and whether the options that protect
-    replication slots are known.
-    """
-    if dynamic is None:
-        # `bootstrap.dcs` was validated with the local file. It may lack slots that were
-        # added later.
-        return local.document.get("bootstrap", {}).get("dcs", {}), [], False
-    result = check_dynamic(dynamic)
-    # One invalid value must not make a member ignore all others.
-    warnings = [problem.as_warning for problem in result.problems]
-    invalid = [
-        problem.path for problem in result.problems if _affects_slots(problem.path)
-    ]
-    if invalid:
-        warnings.append(
-            f"unknown replication slots are not dropped until {', '.join(invalid)} is "
-            "corrected; they retain WAL in the meantime"
-        )
-    return result.document, warnings + result.warnings, not invalid
+def _slot_warnings(problems: Iterable[ConfigurationProblem]) -> list[str]:
+    invalid = ", ".join(one.path for one in problems if _affects_slots(one.path))
+    warning = (
+        f"unknown replication slots are not dropped until {invalid} is corrected; they "
+        "retain WAL in the meantime"
+    )
+    return [warning] if invalid else []
 
 
 def _affects_slots(path: str) -> bool:

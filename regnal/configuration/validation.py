@@ -38,6 +38,8 @@ class ValidationResult:
     document: Document
     problems: list[ConfigurationProblem] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
+    invalid: dict[OptionPath, ConfigurationProblem] = field(default_factory=dict)
+    """The problem of every invalid value, even beyond `MAX_PROBLEMS`."""
 
 
 def validate_tree(schema: Section, tree: ConfigurationTree) -> ValidationResult:
@@ -46,13 +48,14 @@ def validate_tree(schema: Section, tree: ConfigurationTree) -> ValidationResult:
     """
     validator = _Validator(tree)
     document = validator.section(schema, tree.data, (), is_critical=False)
-    return ValidationResult(document, validator.problems, validator.warnings)
+    problems = list(validator.invalid.values())[:MAX_PROBLEMS]
+    return ValidationResult(document, problems, validator.warnings, validator.invalid)
 
 
 class _Validator:
     def __init__(self, tree: ConfigurationTree) -> None:
         self._tree = tree
-        self.problems: list[ConfigurationProblem] = []
+        self.invalid: dict[OptionPath, ConfigurationProblem] = {}
         self.warnings: list[str] = []
 
     def section(
@@ -180,18 +183,14 @@ class _Validator:
         is_critical: bool,
         fallback: object = None,
     ) -> None:
-        if len(self.problems) < MAX_PROBLEMS:
-            origin = self._origin_suffix(path).strip(" ()")
-            self.problems.append(
-                ConfigurationProblem(
-                    format_path(path),
-                    reason,
-                    remedy,
-                    origin,
-                    is_critical,
-                    None if fallback is None else quote_value(fallback),
-                )
-            )
+        self.invalid[path] = ConfigurationProblem(
+            format_path(path),
+            reason,
+            remedy,
+            self._origin_suffix(path).strip(" ()"),
+            is_critical,
+            None if fallback is None else quote_value(fallback),
+        )
 
     def _origin_suffix(self, path: OptionPath) -> str:
         origin = self._tree.origin(path)

@@ -123,6 +123,8 @@ class ConfigurationBridge:
     def _perform(self, command: Envelope[Command]) -> None:
         match command.message:
             case KeepDynamicCopy():
+                if (effective := self._source.with_cloned_copy()) is not None:
+                    self._apply(effective, command, forced=False)
                 self._source.save_dynamic_copy()
                 self._cluster_cache.rewrite()
             case KeepClusterMemory(view=view):

@@ -1,5 +1,6 @@
 """The dynamic configuration settings that regnalctl uses. Invalid values are treated as
-unset, except that an invalid `synchronous_mode` means `on`, as it does in the daemon.
+unset, except that an invalid `synchronous_mode` means `on`. The daemons keep their last valid
+values, which the DCS does not show.
 """
 
 import json

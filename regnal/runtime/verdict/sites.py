@@ -103,7 +103,7 @@ def site_warnings(view: ClusterView, settings: Settings) -> Iterator[SiteWarning
     with suppress(ConfigurationError):
         for problem in check_dynamic(view.config or "{}").problems:
             if problem.path == _OPTION:
-                text = f"{_OPTION} has an unknown value and is treated as {mode}"
+                text = f"{_OPTION} has an unknown value; each member logs the one in effect"
                 yield SiteWarning(text, problem.remedy)
     if mode != "any" and not settings.is_synchronous:
         text = f"{_OPTION} has no effect without synchronous_mode"

@@ -8,6 +8,7 @@ from regnal.messages.envelope import Envelope
 from regnal.messages.settings import (
     ApplyDynamicConfiguration,
     ConfigurationApplied,
+    KeepDynamicCopy,
     ReloadConfiguration,
 )
 from regnal.runtime.configuration_bridge import ConfigurationBridge
@@ -53,3 +54,30 @@ def test_synchronous_mode_is_known_to_be_off_only_from_the_dcs(tmp_path: Path) -
     assert [one.is_confirmed for one in outcomes.applied] == known
     reloads = [one.postgres_changed for one in outcomes.applied]
     assert reloads == [False, True, True, False, True]
+
+
+def test_new_member_gets_the_last_valid_value_with_its_clone(tmp_path: Path) -> None:
+    local = document(postgresql={"data_dir": str(tmp_path)})
+    given, outcomes = source(local, directory=tmp_path), Outcomes()
+    given.load()
+    mistyped = '{"synchronous_mode_strict": "ture"}'
+    bridge = ConfigurationBridge(
+        given,
+        given.with_dynamic(mistyped),
+        outcomes,
+        lambda _: None,
+        ServiceManager(None),
+    )
+    (tmp_path / "global").mkdir()
+    (tmp_path / "global/pg_control").touch()
+    (tmp_path / FILE_NAME).write_text('{"synchronous_mode_strict": true}')
+
+    bridge.start()
+    bridge.perform(envelope(KeepDynamicCopy()))
+    bridge.stop()
+
+    before, after = outcomes.applied
+    assert not before.settings.synchronous_mode_strict
+    assert after.settings.synchronous_mode_strict
+    assert (after.dynamic, after.is_confirmed) == (mistyped, True)
+    assert "ture" not in (tmp_path / FILE_NAME).read_text()

@@ -139,7 +139,7 @@ def test_list_reports_sites_only_below_the_table_of_regnalctl(tmp_path: Path) ->
     )
     ctl = Ctl(tmp_path, dcs)
     output = ctl("list").output
-    assert "unknown value and is treated as prefer_remote" in output
+    assert "synchronous_cross_site has an unknown value" in output
     assert "n1 runs Patroni, which ignores" in output
     assert "If west is lost: no downtime" in output
     assert "lost" not in ctl("list", program="patronictl").output
