@@ -4,6 +4,7 @@ import json
 from typing import Any
 
 from regnal.actors.shared.conn_url import host_and_port
+from regnal.actors.shared.last_dcs_state import with_deleted_sync
 from regnal.actors.shared.member_problems import (
     describe_problem,
     failover_blocker,
@@ -60,10 +61,11 @@ def build_member_content(own: MemberStatus) -> dict[str, Any]:
         content["synchronous_standby_names"] = names
     if settings.protocol >= LOCAL_COMMITS_PROTOCOL and status.allows_local_commits:
         content["local_commits"] = True
-    sync = own.cluster.sync if own.cluster else None
+    cluster = own.cluster and with_deleted_sync(own.dcs_memory, own.cluster)
+    sync = cluster.sync if cluster else None
     is_voting = settings.synchronous_mode == "quorum" or (sync and sync.quorum > 0)
-    if settings.protocol and is_voting and own.cluster:
-        detached = detached_at(own.cluster, status)
+    if settings.protocol and is_voting and cluster:
+        detached = detached_at(cluster, status)
         if detached is not None:
             content["detached"] = detached
     if own.doubts_dcs and sync is not None and sync.term and not sync.term.recovered:

@@ -525,7 +525,7 @@ class Election(Facts):
 
         Return None if the DCS has no such key, even if one is remembered.
         """
-        if self.dcs_memory.lost_at is not None:
+        if self.dcs_memory.lost_at is not None or self.dcs_memory.deleted_sync:
             return self.dcs_memory.sync_revision
         sync = self.cluster.sync if self.cluster else None
         return sync.revision if sync else None

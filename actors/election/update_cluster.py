@@ -13,6 +13,7 @@ from regnal.actors.foreign.update import is_still_disowned, update_foreign
 from regnal.actors.shared.dcs_memory import DCSMemory
 from regnal.actors.shared.last_dcs_state import (
     fill_lost_keys,
+    with_deleted_sync,
     with_vanished_members,
 )
 from regnal.messages.application_name import sender_key
@@ -33,7 +34,8 @@ def update_from_snapshot(
     `state` is the state before the message; `updated` also has the updated shared facts.
     """
     memory = updated.dcs_memory
-    cluster = fill_lost_keys(memory, snapshot)
+    filled = fill_lost_keys(memory, snapshot)
+    cluster = with_deleted_sync(memory, filled)
     look_due = (
         state.following.look_due
         or _shows_new_standby(state, cluster)
@@ -60,7 +62,7 @@ def update_from_snapshot(
             state.failsafe, is_handed_over=_is_handed_over(state, cluster, memory)
         ),
         takeover=_drop_outdated_due(
-            _update_unclaimed_lease(state, cluster, envelope.at), cluster
+            _update_unclaimed_lease(state, filled, envelope.at), filled
         ),
         requests=_update_requests(state, cluster, envelope),
         following=following,

@@ -330,6 +330,17 @@ SCENARIOS: tuple[ModelScenario, ...] = (
         ),
     ),
     ModelScenario(
+        "sync-deleted",
+        "the leader has died, and one standby lacks a row; `sync` may be deleted, and a member lost",
+        _build_bounds(
+            members=3,
+            synchronous_mode="on",
+            faults=2,
+            kinds=("delete_sync_key", "kill_host", "kill_daemon"),
+        ),
+        "uneven",
+    ),
+    ModelScenario(
         "restored",
         "the DCS may be restored to a backup that names a replaced primary, which still runs",
         _build_bounds(

@@ -1,5 +1,5 @@
 """Fault scenarios in which a member could be mistaken about who has led, or about another member's
-settings: careless administrators, hooks that fail and a restored DCS.
+settings: careless administrators, hooks that fail, a restored DCS and a deleted `sync` key.
 """
 
 import random
@@ -82,6 +82,29 @@ def the_successors_replay_hangs(rng: random.Random) -> FaultGroup:
     ]
 
 
+def the_sync_key_is_deleted_without_a_leader(rng: random.Random) -> FaultGroup:
+    """Let a standby fall behind, lose the leader and perhaps the other standby, and delete the key.
+
+    The daemon of a survivor may be down at that moment, or restart later.
+    """
+    behind, ahead = rng.sample((STANDBY, LAST), 2)
+    lost_at = draw_seconds(rng, 2, 20)
+    deleted_at = lost_at + draw_seconds(rng, 0, 40)
+    faults = [
+        Fault(0.0, "cut_pair", (PRIMARY, behind), lost_at + 1),
+        Fault(lost_at, rng.choice(HOST_LOSS_FAULTS), (PRIMARY,), 130),
+        Fault(deleted_at, "delete_sync_key"),
+    ]
+    if rng.random() < 0.75:
+        faults.insert(
+            1, Fault(lost_at, "kill_host", (ahead,), draw_seconds(rng, 20, 90))
+        )
+    if rng.random() < 0.5:
+        at = max(0.0, deleted_at + draw_seconds(rng, -5, 10))
+        faults.append(Fault(at, "kill_daemon", (behind,), draw_seconds(rng, 1, 10)))
+    return faults
+
+
 LEADERSHIP_SCENARIOS: tuple[FaultScenario, ...] = (
     a_pause_ends_without_the_leaders_daemon,
     a_restored_key_names_a_running_primary,
@@ -89,6 +112,7 @@ LEADERSHIP_SCENARIOS: tuple[FaultScenario, ...] = (
     a_restore_predates_a_setting,
     the_successors_hook_fails,
     the_successors_replay_hangs,
+    the_sync_key_is_deleted_without_a_leader,
 )
 
 

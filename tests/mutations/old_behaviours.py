@@ -203,6 +203,13 @@ OLD_BEHAVIOURS: tuple[OldBehavior, ...] = (
         ("off",),
     ),
     OldBehavior(
+        "forget a deleted sync key",
+        term_mutants.FORGET_DELETED_SYNC,
+        leadership_faults.the_sync_key_is_deleted_without_a_leader,
+        ("on", "quorum"),
+        first=3,
+    ),
+    OldBehavior(
         "assume that the leader has this member's lease",
         term_mutants.ASSUME_OWN_LEASE,
         leadership_faults.the_leases_differ,

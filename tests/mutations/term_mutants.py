@@ -45,6 +45,7 @@ IGNORE_RESTART = (Patch(last_dcs_state, "weigh_rollback", _ignore_restart),)
 ASSUME_MAJORITY = (always(rollback_evidence, "_is_majority", True),)
 IGNORE_OTHER_WAL = (always(rollback_evidence, "_has_other_wal", False),)
 IGNORE_OTHER_MEMBERS = (always(rollback_evidence, "_has_other_members", False),)
+FORGET_DELETED_SYNC = (always(last_dcs_state, "_find_deleted_sync", None),)
 
 
 def _in(scenario, name, patches, *, recovers=False, **bounds):
@@ -59,6 +60,7 @@ TERM_MUTANTS = (
     _in("failsafe", "grant failsafe consent for the own lease", ASSUME_OWN_LEASE),
     _in("wiped", "wait for the own lease after a wipe", ASSUME_OWN_LEASE),
     _in("restored", "use a restored leader key", TRUST_RESTORED_KEY),
+    _in("sync-deleted", "forget a deleted sync key", FORGET_DELETED_SYNC),
     _in("restored-settings", "accept restored settings", TRUST_RESTORED_RECORD),
     _in("failed-promotion", "keep an unused claim", KEEP_UNUSED_CLAIM, recovers=True),
     _in("drill", "trust a drill's record over the leader", TRUST_ANY_LATER_RECORD),
