@@ -72,17 +72,14 @@ def consumer(site, plugin, *, confirms):
             ended.set()
 
 
-def test_logical_slot_that_the_daemon_would_drop_is_found(tmp_path):
-    """UPG-01."""
-    with (
-        upgrade_site(tmp_path, 17, 18, quorum=False, modify=enable_decoding) as site,
-        consumer(site, "test_decoding", confirms=True),
-    ):
-        assert "logical slot reader would be dropped" in rejection(site)
-        site.scenario.ctl(
-            "edit-config", "--force", "-s", "ignore_slots=[{name: reader}]"
-        )
-        assert "slot reader" not in site.upgrade("--dry-run")
+def test_undeclared_logical_slot_survives_the_upgrade(tmp_path):
+    """UPG-01, SLOT-11."""
+    with upgrade_site(tmp_path, 17, 18, quorum=False, modify=enable_decoding) as site:
+        with consumer(site, "test_decoding", confirms=True):
+            site.upgrade()
+        site.scenario.wait_for_commits()
+        changes = "SELECT 1 FROM pg_logical_slot_peek_changes('reader', NULL, 1)"
+        assert site.scenario.sql(site.scenario.leader(), changes)
 
 
 def test_standby_that_logical_replication_waits_for_is_not_held_back(tmp_path):
