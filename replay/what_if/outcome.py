@@ -236,16 +236,25 @@ def _check_settings(
                 )
 
 
+def was_recovery_skipped(report: Story, evidence: Evidence) -> bool:
+    """Return True if an earlier release failed over instead of waiting for crash recovery.
+
+    The current actors would not, so the recorded outcome answers no question.
+    """
+    found = evidence.first(
+        report.began, report.ended, RecoverySkipped, member=report.former
+    )
+    return found is not None
+
+
 def _check_recovery(
     report: Story, evidence: Evidence, after: Mapping[MemberName, ConfigurationApplied]
 ) -> None:
-    """Raise CannotSimulate if an earlier release failed over instead of a crash recovery that
-    would now be awaited. Its duration is unknown, and the simulated recovery is always short.
+    """Raise CannotSimulate if a crash recovery that was skipped would now be awaited. Its
+    duration is unknown, and the simulated recovery is always short.
     """
-    was_skipped = evidence.first(
-        report.began, report.ended, RecoverySkipped, member=report.former
-    )
-    if was_skipped and _settings_of(report.former, after).primary_start_timeout > 0:
+    is_awaited = _settings_of(report.former, after).primary_start_timeout > 0
+    if is_awaited and was_recovery_skipped(report, evidence):
         raise CannotSimulate(
             "the outcome depends on the duration of crash recovery, which cannot be simulated"
         )

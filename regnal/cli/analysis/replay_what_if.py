@@ -41,7 +41,12 @@ from regnal.replay.what_if.other_version import (
     compare_steps,
     run_other_version,
 )
-from regnal.replay.what_if.outcome import choose_outcome, is_decisive, simulate_outcome
+from regnal.replay.what_if.outcome import (
+    choose_outcome,
+    is_decisive,
+    simulate_outcome,
+    was_recovery_skipped,
+)
 from regnal.replay.what_if.overrides import (
     ConfigOverride,
     ConfigOverrides,
@@ -271,7 +276,9 @@ def _analyze(
     result = build_result(analysis, found, problems)
     if simulated is None:
         return result
-    outcome = choose_outcome(result, question, simulated)
+    outcome = simulated
+    if not was_recovery_skipped(report, investigation.evidence):
+        outcome = choose_outcome(result, question, simulated)
     if not is_decisive(simulated):
         announce(outcome)
     return result.model_copy(update={"outcome": outcome})

@@ -12,8 +12,9 @@ from click.testing import CliRunner
 from regnal.cli.main import regnal
 from regnal.messages.dcs_commands import WriteSync
 from regnal.messages.settings import Tags
+from regnal.replay.what_if import overrides
 from regnal.replay.what_if.runner import WhatIfRunner
-from tests.replay.recorded_cluster import RecordedCluster
+from tests.replay.recorded_cluster import RecordedCluster, document_of
 
 pytestmark = pytest.mark.heavy
 
@@ -430,21 +431,14 @@ def test_standby_does_not_act_on_a_release_that_would_not_happen():
     assert "would request the leader key" not in output
 
 
-def test_duration_of_a_skipped_recovery_is_unknown(tmp_path):
-    settings = {
-        "synchronous_mode": "quorum",
-        "takeover_after": 2,
-        "may_skip_recovery": True,
-    }
-    cluster = RecordedCluster(tmp_path, ("pg1", "pg2", "pg3"), seed=1, **settings)
-    cluster.start_traffic()
-    cluster.start()
-    cluster.run(15)
-    (leader,) = cluster.primaries
-    cluster.postgres[leader].recovery_of_a_crash = 10
-    cluster.kill_postgres(leader)
-    cluster.run(6)
-    cluster.close()
-    outcome = outcome_of(tmp_path, "--set", "primary_start_timeout=300")
+def test_duration_of_a_recovery_that_an_earlier_release_skipped_is_unknown(monkeypatch):
+    # The simulator has recorded the settings, but not the configuration that gives them.
+    monkeypatch.setattr(
+        overrides,
+        "_get_recorded_document",
+        lambda one: overrides._fill_defaults(document_of(one.settings)),
+    )
+    bundle = JOURNALS / "ecd82c45" / "simulated_recovery_skipped.tar.gz"
+    outcome = outcome_of(bundle, "--set", "primary_start_timeout=200")
     assert outcome["basis"] == "unknown"
     assert "duration of crash recovery" in outcome["reason"]
