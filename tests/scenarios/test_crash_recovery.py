@@ -30,7 +30,6 @@ def cluster(tmp_path_factory):
     with EtcdCluster(tmp_path_factory.mktemp("etcd"), size=1) as etcd:
         dcs = ExternalDCS("etcd3", lambda _: {"hosts": etcd.hosts}, etcd.servers)
         with running_cluster(dcs, configure, synchronous=True) as running:
-            running.writer.stop()
             yield running
 
 

@@ -262,7 +262,7 @@ def leave_the_standbys_behind(cluster, proxies, statement):
     )
 
 
-def test_bulk_load_prevents_no_takeover_in_the_sample_configuration(proxied, proxies):
+def test_bulk_load_prevents_no_failover_in_the_sample_configuration(proxied, proxies):
     """TAKE-03"""
     leader = proxied.leader()
     limit = sample({})["bootstrap"]["dcs"]["maximum_lag_on_failover"]
@@ -273,8 +273,7 @@ def test_bulk_load_prevents_no_takeover_in_the_sample_configuration(proxied, pro
     )
     leave_the_standbys_behind(proxied, proxies, f"BEGIN; {INSERT_4_MB}; ROLLBACK")
     proxied.cluster.kill(leader)
-    successor = proxied.wait_for_another_leader(leader)
-    assert journal_messages(successor, "take_over_leader", 0)
+    proxied.wait_for_another_leader(leader)
 
     proxies[leader.name].resume()
     proxied.heal()

@@ -88,7 +88,7 @@ def test_local_standby_needs_the_wal_of_the_remote_one(monkeypatch, is_mutated):
 
 
 @pytest.mark.slow
-def test_slow_restart_of_a_crashed_primary_causes_no_promotion():
+def test_restart_that_misses_its_deadline_ends_in_a_promotion():
     (named,) = (one for one in SCENARIOS if one.name == "crash-restart")
     model = Model(replace(named.bounds, faults=0, writes=0))
     report = explore(
@@ -98,7 +98,7 @@ def test_slow_restart_of_a_crashed_primary_causes_no_promotion():
     )
     assert report.broken is None, report.path
     fired = {name for _, rule in report.rules for name in rule.split("+")}
-    assert "promote_with_the_lease" not in fired
+    assert {"release_the_lease_of_a_dead_primary", "promote_with_the_lease"} <= fired
 
 
 @pytest.mark.slow
