@@ -31,7 +31,7 @@ from regnal.configuration.problems import (
     ConfigurationProblem,
     NothingConfigured,
 )
-from regnal.configuration.schema import LOCAL_SCHEMA
+from regnal.configuration.schema import DYNAMIC_SCHEMA, LOCAL_SCHEMA
 from regnal.configuration.secret_files import (
     CREDENTIALS_DIRECTORY,
     FileIdentity,
@@ -141,7 +141,7 @@ class LocalSource:
         return LocalConfiguration(
             document,
             may_bootstrap,
-            json.dumps(without_records(tree.get("bootstrap", "dcs") or {})),
+            _bootstrap_config(tree),
             _raw_tags(tree),
             (
                 *sources.warnings,
@@ -202,6 +202,11 @@ def _with_citus_defaults(tree: ConfigurationTree) -> ConfigurationTree:
         bootstrap.pop("dcs", None)
     defaults = {"bootstrap": {"dcs": {"synchronous_mode": "quorum"}}}
     return overlay(ConfigurationTree(defaults), tree)
+
+
+def _bootstrap_config(tree: ConfigurationTree) -> str:
+    initial = coerce_structure(DYNAMIC_SCHEMA, tree.get("bootstrap", "dcs"))
+    return json.dumps(without_records(initial) if isinstance(initial, dict) else {})
 
 
 def _raw_tags(tree: ConfigurationTree) -> str:

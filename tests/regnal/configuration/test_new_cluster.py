@@ -64,3 +64,13 @@ def test_existing_data_directory_is_adopted_in_asynchronous_mode(tmp_path):
         bootstrap={"dcs": {}}, postgresql={"data_dir": str(tmp_path / "data")}
     )
     assert load_config(content, directory=tmp_path).settings.synchronous_mode == "off"
+
+
+@pytest.mark.parametrize(
+    ("initial", "mode"), [([{"synchronous_mode": False}], False), ("text", "quorum")]
+)
+def test_initial_configuration_need_not_be_a_mapping(tmp_path, initial, mode):
+    effective = load_config(document(bootstrap={"dcs": initial}), directory=tmp_path)
+    created = json.loads(effective.settings.new_cluster_config)
+    assert created == {"synchronous_mode": mode}
+    assert ("is not a mapping" in str(effective.warnings)) == (initial == "text")
