@@ -84,11 +84,12 @@ def _restore_segments(data_dir: Path, open_segments: Mapping[str, BinaryIO]) -> 
     for name, file in open_segments.items():
         if name[8:] >= start[1][8:] and name[8:] not in present:
             with _log_os_error():
-                _write(wal_directory(data_dir) / name, file)
+                write_atomically(wal_directory(data_dir) / name, file)
 
 
-def _write(path: Path, content: BinaryIO) -> None:
-    """Write a file atomically."""
+def write_atomically(path: Path, content: BinaryIO) -> None:
+    """Replace the file with all of `content`. Raises OSError."""
+    content.seek(0)
     part = path.with_suffix(".part")
     descriptor = os.open(part, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600)
     try:

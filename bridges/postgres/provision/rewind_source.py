@@ -123,6 +123,12 @@ def has_file(operation: OperationContext, source: RewindSource, path: Path) -> b
     return is_directory is False
 
 
+def list_wal_files(operation: OperationContext, source: RewindSource) -> set[str]:
+    """Return the names in the source's pg_wal. Raises OperationError and Cancelled."""
+    rows = _query(operation, source, "SELECT pg_ls_dir('pg_wal', true, false)", ())
+    return {name for (name,) in rows}
+
+
 def list_tablespaces(
     operation: OperationContext, source: RewindSource
 ) -> dict[str, Path]:
