@@ -87,6 +87,7 @@ def _server_event(message: Message) -> Event | None:
                 switch_lsn=message.switch_lsn,
                 lost_commits=message.lost_commits,
                 lost_wal_bytes=message.lost_wal,
+                kept_wal_directory=message.kept_wal_directory,
             )
         case postgres.PostgresRewound():
             return PostgresRewound()

@@ -33,8 +33,8 @@ class PostgresPromoted(Event):
 
 
 class PostgresDiverged(Event):
-    """This member has WAL that the leader lacks. Those changes are lost when the member
-    is rewound or reinitialized.
+    """This member has WAL that the leader lacks. Those changes leave the cluster when the
+    member is rewound or reinitialized.
     """
 
     name: ClassVar[EventName] = "postgres.diverged"
@@ -52,6 +52,10 @@ class PostgresDiverged(Event):
     """
 
     lost_wal_bytes: Bytes | None = None
+    kept_wal_directory: str | None = None
+    """The directory on the member's host to which that WAL is copied before an automatic rewind
+    or rebuild, or null if it has no commit.
+    """
 
 
 class PostgresRewound(Event):

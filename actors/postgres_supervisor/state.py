@@ -3,6 +3,7 @@
 from typing import Literal
 
 from regnal.actors.facts import Facts
+from regnal.actors.shared.divergence import local_lineage
 from regnal.actors.shared.upgrade import explain_obsolete_data, parse_upgrade
 from regnal.actors.shared.upstreams import (
     is_copy_unfit_for_sync,
@@ -10,6 +11,7 @@ from regnal.actors.shared.upstreams import (
     remote_upstream,
 )
 from regnal.messages.base import Instant
+from regnal.messages.diverged_wal import DivergedWal
 from regnal.messages.frozen import frozen
 from regnal.messages.operations import (
     BootstrapCluster,
@@ -127,6 +129,9 @@ class Supervisor(Facts):
 
     checked_timeline: int = 0
     checked_lsn: int = 0
+    diverged_wal: DivergedWal | None = None
+    """The WAL that the last conclusive check found the upstream to lack, or None."""
+
     recovered: bool = False
     """True if crash recovery in single-user mode was tried since the last start."""
 
@@ -452,6 +457,39 @@ def hook_passed(supervisor: Supervisor) -> bool:
 
 def can_follow(supervisor: Supervisor) -> bool:
     return supervisor.verdict == "can_follow"
+
+
+def wal_to_keep(supervisor: Supervisor) -> DivergedWal | None:
+    """Return the WAL that must be copied before the current intent discards it, or None.
+
+    An administrator's reinitialization keeps nothing, so that it is the way out if there is no
+    room. The WAL of an interrupted rewind was copied before that began.
+    """
+    intent, postgres, cluster = (
+        supervisor.intent,
+        supervisor.postgres,
+        supervisor.cluster,
+    )
+    if isinstance(intent, FollowLeader):
+        return None if supervisor.rewind_broke else supervisor.diverged_wal
+    if (
+        not isinstance(intent, ReinitializeMember)
+        or postgres is None
+        or cluster is None
+    ):
+        return None
+    # A former primary that was down during an upgrade cannot be compared with the new version.
+    record, control = parse_upgrade(cluster.config), postgres.control
+    is_upgraded = record is not None and record.uses_new_version
+    if intent.reason.code != "UPGRADE_OBSOLETE_DATA" or not is_upgraded or not control:
+        return None
+    lineage = local_lineage(postgres, cluster)
+    if lineage.verdict == "prefix" or (
+        control.was_standby and not lineage.is_contradicted
+    ):
+        return None
+    timeline = max(postgres.end_timeline, control.timeline)
+    return DivergedWal(timeline=timeline, fork=lineage.fork, end=control.checkpoint_lsn)
 
 
 def history_source(supervisor: Supervisor) -> Upstream | None:

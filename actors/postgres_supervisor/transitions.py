@@ -18,6 +18,7 @@ from regnal.actors.postgres_supervisor.state import (
     history_source,
     source_of,
     upstream_of,
+    wal_to_keep,
 )
 from regnal.actors.shared.bootstrap_end import current_bootstrap_end
 from regnal.actors.shared.citus_notices import build_notice
@@ -260,6 +261,7 @@ def rewind(supervisor: Supervisor) -> Command:
         upstream=upstream,
         timeout=REWIND_TIMEOUT,
         bootstrap_end=current_bootstrap_end(supervisor.cluster),
+        diverged_wal=wal_to_keep(supervisor),
     )
 
 
@@ -303,6 +305,7 @@ def check_clone(supervisor: Supervisor) -> Command:
         diverged_from=None if end is None else history_source(supervisor),
         bootstrap_end=end,
         is_fork_recorded=end is None or not supervisor.rewind_failed,
+        diverged_wal=wal_to_keep(supervisor),
         source=planned.source,
         remote=planned.remote,
         system_identifier=identifier if identifier and identifier.isdigit() else None,

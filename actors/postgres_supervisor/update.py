@@ -211,6 +211,7 @@ def _apply_divergence_check(
         or (checked.verdict == "diverged" and (is_same or not checked.rewind_sees_it)),
         checked_timeline=checked.local_timeline,
         checked_lsn=checked.local_lsn,
+        diverged_wal=checked.diverged_wal,
         failure=withheld or _divergence_reason(checked)
         if checked.verdict == "diverged"
         else None,

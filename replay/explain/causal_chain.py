@@ -36,6 +36,7 @@ NOTABLE_TYPES = frozenset(
         "daemon_started",
         "database_initialised",
         "demote_postgres",
+        "diverged_wal_kept",
         "divergence_checked",
         "failsafe_answered",
         "fencing_judged",

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 from regnal.messages.base import LSN, Bytes, format_lsn
 from regnal.messages.dcs_changes import LeaderElected
+from regnal.messages.diverged_wal import DivergedWalKept
 from regnal.messages.lease import LeaderHandedOver, ReleaseLeader
 from regnal.messages.operations import IntentFailed
 from regnal.messages.postgres import (
@@ -268,6 +269,8 @@ def _loss_from_divergence_check(
             f"; {context.member} still has it on its disk: save it before you "
             "reinitialize that member"
         )
+    elif commits != 0:
+        text += _describe_copy(context, check)
     return Loss(
         wal_bytes=wal_bytes,
         certainty="unknown" if wal_bytes is None else "measured",
@@ -280,6 +283,20 @@ def _loss_from_divergence_check(
         switch=divergence_lsn,
         sentence=text,
     )
+
+
+def _describe_copy(
+    context: OutageContext, check: MemberEvent[DivergenceChecked]
+) -> str:
+    """Return a sentence suffix that names the copy of the diverged WAL; empty if there is none."""
+    evidence = context.evidence
+    for kept in evidence.between(
+        check.timestamp, evidence.end, DivergedWalKept, member=check.member
+    ):
+        if kept.content.directory == check.content.kept_wal_directory:
+            what = "that WAL" if kept.content.is_complete else "the end of that WAL"
+            return f"; {kept.member} kept {what} in {kept.content.directory}"
+    return ""
 
 
 def _is_kept(context: OutageContext, check: MemberEvent[DivergenceChecked]) -> bool:

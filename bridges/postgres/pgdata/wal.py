@@ -8,10 +8,11 @@ import contextlib
 import itertools
 import re
 import struct
+from collections.abc import Iterator
 from pathlib import Path
 
 from regnal.bridges.host.disks import measure_free_space
-from regnal.bridges.host.files import path_exists
+from regnal.bridges.host.files import is_directory, path_exists
 from regnal.messages.base import LSN, Bytes, Timeline, format_lsn
 from regnal.messages.frozen import frozen
 
@@ -132,6 +133,22 @@ def segments_by_timeline(wal: Path) -> dict[Timeline, list[Path]]:
         if SEGMENT.fullmatch(file.name):
             found.setdefault(int(file.name[:8], 16), []).append(file)
     return found
+
+
+def valid_segments(wal: Path) -> Iterator[str]:
+    """Yield the names of the segments that contain valid WAL.
+
+    Yield nothing if the directory is missing, as it is after an interrupted swap of the
+    data directories.
+    """
+    for file in sorted(wal.iterdir()) if is_directory(wal) else ():
+        page = read_first_page(file) if SEGMENT.fullmatch(file.name) else None
+        if page is None:
+            continue
+        timeline = int(file.name[:8], 16)
+        # A recycled segment still has the page address of its previous use.
+        if segment_name(timeline, page.start_lsn, page.segment_size) == file.name:
+            yield file.name
 
 
 def wal_directory(data_dir: Path) -> Path:

@@ -17,6 +17,7 @@ from regnal.bridges.postgres.pgdata.linked_directories import (
     links,
 )
 from regnal.bridges.postgres.pgdata.staging import foreign_volumes
+from regnal.bridges.postgres.pgdata.unarchived_wal import diverged_directories
 from regnal.bridges.postgres.pgdata.volumes import is_writable
 from regnal.bridges.postgres.process.run import (
     clean_environment,
@@ -31,6 +32,7 @@ from regnal.bridges.postgres.provision.destinations import (
     read_destinations,
     tablespace_locations,
 )
+from regnal.bridges.postgres.provision.diverged_wal import keep_diverged_wal
 from regnal.bridges.postgres.provision.mount_check import check_volumes_mounted
 from regnal.bridges.postgres.provision.replica_methods import (
     CloneMethod,
@@ -81,7 +83,7 @@ TLS_FILE_KEYWORDS = ("sslcert", "sslkey", "sslrootcert")
 
 
 def check_clone(operation: OperationContext, command: CheckClone) -> CloneChecked:
-    """Check that at least one replica creation method can work.
+    """Check that at least one replica creation method can work, and keep the diverged WAL.
 
     Raises OperationError with the first method's error if none can, and Cancelled.
     """
@@ -95,9 +97,13 @@ def check_clone(operation: OperationContext, command: CheckClone) -> CloneChecke
             command.bootstrap_end,
             is_fork_recorded=command.is_fork_recorded,
         )
+    if command.diverged_wal is not None:
+        keep_diverged_wal(operation, command.diverged_wal)
     failure: OperationError | None = None
     for method in usable_methods(options, command):
         try:
+            if command.diverged_wal is not None and method.is_custom:
+                _check_kept_wal_is_outside(options, method)
             check_method(operation, command, method)
         except OperationError as error:
             failure = failure or error
@@ -170,6 +176,19 @@ def check_volumes(
             raise OperationError(
                 because("DIRECTORY_IS_MOUNTED", directory=str(mounted[0]))
             )
+
+
+def _check_kept_wal_is_outside(options: PostgresOptions, method: CloneMethod) -> None:
+    """Raise OperationError if the custom method could delete diverged WAL, which is kept inside
+    a data directory that is a mount point.
+    """
+    with data_directory.reporting_errors(options.data_dir):
+        for kept in diverged_directories(options.data_dir):
+            if _is_in_data_directory(options, str(kept)):
+                error = f"the method {method.name} could delete it there"
+                raise OperationError(
+                    because("WAL_NOT_KEPT", directory=str(kept), error=error)
+                )
 
 
 def _check_program(options: PostgresOptions, method: CloneMethod) -> None:

@@ -7,6 +7,7 @@ are compared, because independent promotions can produce different timelines wit
 same ID.
 """
 
+import contextlib
 import logging
 import time
 from dataclasses import replace
@@ -19,6 +20,7 @@ from regnal.bridges.postgres.pgdata.divergence_marker import (
     write_divergence_marker,
 )
 from regnal.bridges.postgres.pgdata.timeline_history import find_fork
+from regnal.bridges.postgres.pgdata.unarchived_wal import diverged_directory
 from regnal.bridges.postgres.pgdata.wal_end import find_wal_end, require_wal_directory
 from regnal.bridges.postgres.provision.archive_comparison import (
     is_continued_in_archive,
@@ -42,6 +44,7 @@ from regnal.bridges.postgres.replication.upstream_history import (
 from regnal.bridges.postgres.server.operation_context import OperationContext
 from regnal.messages.base import LSN, Seconds, Timeline, format_lsn
 from regnal.messages.cluster import HistoryLine
+from regnal.messages.diverged_wal import DivergedWal
 from regnal.messages.postgres import CheckDivergence, DivergenceChecked, Upstream
 from regnal.messages.reasons import because
 
@@ -126,6 +129,7 @@ def check_divergence(
         )
     if result.verdict == "diverged":
         result = _add_data_loss(operation, result, _time_left(deadline))
+        result = _add_diverged_wal(operation, result, local_end, upstream)
     has_diverged = result.verdict == "diverged" or result.is_certain
     if has_diverged and read_divergence_marker(operation.options) is None:
         write_divergence_marker(operation.options, result.explanation)
@@ -579,6 +583,27 @@ def _add_data_loss(
             "lost_wal": max(0, (wal.last or since) - since),
             "explanation": explanation,
         }
+    )
+
+
+def _add_diverged_wal(
+    operation: OperationContext,
+    result: DivergenceChecked,
+    local_end: LocalWalEnd,
+    upstream: UpstreamHistory,
+) -> DivergenceChecked:
+    """Add the WAL that must be kept before a rewind or a rebuild, and the place for it."""
+    fork = None
+    # Timelines with the same ID may have diverged anywhere.
+    if result.rewind_sees_it and local_end.timeline != upstream.timeline:
+        fork = result.switch_lsn or find_recorded_fork(local_end, upstream)[1] or None
+    diverged = DivergedWal(timeline=local_end.timeline, fork=fork, end=local_end.lsn)
+    directory = None
+    if fork is None or result.lost_commits != 0:
+        with contextlib.suppress(OSError):
+            directory = str(diverged_directory(operation.options.data_dir, diverged))
+    return result.model_copy(
+        update={"diverged_wal": diverged, "kept_wal_directory": directory}
     )
 
 

@@ -52,6 +52,11 @@ from regnal.bridges.postgres.provision.bootstrap_end import (
     reject_data_from_before_bootstrap,
 )
 from regnal.bridges.postgres.provision.common_wal import preserve_common_wal
+from regnal.bridges.postgres.provision.diverged_wal import (
+    MIN_FREE_SPACE,
+    keep_diverged_wal,
+)
+from regnal.bridges.postgres.provision.rewind_resumption import RewindResumption
 from regnal.bridges.postgres.provision.rewind_source import (
     RewindSource,
     check_source_checkpointed,
@@ -143,11 +148,6 @@ QUERY_TIMEOUT: Seconds = 5.0
 RESTORE_TARGET_WAL_MIN_VERSION = 130000
 CONFIG_FILE_MIN_VERSION = 150000
 
-MIN_FREE_SPACE: Bytes = 64 << 20
-"""Minimum free space for a rewind. pg_rewind copies whole 16 MB WAL segments, and the
-total is not known in advance.
-"""
-
 logger = logging.getLogger("regnal.bridges.postgres.copies.rewind")
 
 
@@ -166,6 +166,8 @@ def rewind(operation: OperationContext, command: RewindPostgres) -> PostgresRewo
         check_free_space(directory)
     _remove_short_segments(options)
     _save_unarchived_wal(operation)
+    if command.diverged_wal is not None:  # The crash recovery could recycle it.
+        keep_diverged_wal(operation, command.diverged_wal)
     control = read_control_data(options)
     if control is None or not _has_reliable_wal_end(control):
         recover(operation, None)
@@ -182,8 +184,9 @@ def rewind(operation: OperationContext, command: RewindPostgres) -> PostgresRewo
         check_source_readable(operation, source.upstream, source.account, REWIND_QUERY)
         prepare_new_tablespaces(operation, source)
         mark_tls_files(options)
-        with writable_target(operation, source):
-            result = _run_with_retries(operation, command, source)
+        resumption = RewindResumption(operation, source)
+        with writable_target(operation, source), resumption.preserving():
+            result = _run_to_completion(operation, command, source, resumption)
         restore_wal()
     if SAME_TIMELINE_MESSAGE in result.output:
         # The histories are known to differ, but pg_rewind saw equal timeline IDs and
@@ -263,6 +266,32 @@ def _check_linked_directories(options: PostgresOptions) -> None:
             raise OperationError(
                 because("DIRECTORY_OF_OTHER_CLUSTER", directory=directory, owner=owner)
             )
+
+
+def _run_to_completion(
+    operation: OperationContext,
+    command: RewindPostgres,
+    source: RewindSource,
+    resumption: RewindResumption,
+) -> ProgramResult:
+    """Run pg_rewind, and again if it has modified the data and lost its source for a time.
+    Raises OperationError and Cancelled.
+    """
+    options, is_resumed = operation.options, False
+    while True:
+        try:
+            if is_resumed:  # The source's crash recovery may have removed WAL.
+                check_wal_available(operation, command)
+            return _run_with_retries(operation, command, source)
+        except OperationError as error:
+            if not has_rewind_marker(options):
+                raise
+            is_resumed = resumption.prepare(error.output or str(error))
+            if not is_resumed:
+                raise OperationError(
+                    because("REWIND_BROKE_DIRECTORY", directory=str(options.data_dir)),
+                    error.output or str(error),
+                ) from error
 
 
 def _run_with_retries(
@@ -399,8 +428,8 @@ def missing_file(output: str) -> str | None:
 def _run(
     operation: OperationContext, command: RewindPostgres, account: Account
 ) -> ProgramResult:
-    """Run pg_rewind once. Raises OperationError if it modified the data but did not
-    finish.
+    """Run pg_rewind once. Raises OperationError if it did not finish, and it or an earlier run
+    has modified the data.
     """
     options = operation.options
     with data_directory.reporting_errors(options.data_dir):
@@ -415,7 +444,9 @@ def _run(
     # The command line depends on files that are moved while the directory is staged.
     argv = list(build_command_line(options, command, fetch_command, account))
     version, data_dir = major_version(options), options.data_dir
-    write_rewind_marker(options)
+    is_resumed = has_rewind_marker(options)
+    if not is_resumed:
+        write_rewind_marker(options)
     result = None
     try:
         with data_directory.reporting_errors(data_dir):
@@ -438,7 +469,11 @@ def _run(
             unstage(data_dir)
         # Output can be lost when pg_rewind is killed, so the files are compared as well.
         succeeded = result is not None and result.exit_status == 0
-        if succeeded or (not progress.is_copying and is_unmodified(options)):
+        if progress.is_copying or is_resumed:
+            is_consistent = succeeded and progress.is_copying
+        else:
+            is_consistent = succeeded or is_unmodified(options)
+        if is_consistent:
             remove_rewind_marker(options)
     if has_rewind_marker(options):
         raise OperationError(

@@ -13,10 +13,12 @@ import time
 from pathlib import Path
 
 from regnal.bridges.host.files import path_exists
+from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.pgdata.atomic_write import OWNER_ONLY, sync_directory
 from regnal.bridges.postgres.pgdata.control_data import read_fields
 from regnal.bridges.postgres.pgdata.timeline_history import history_name
 from regnal.bridges.postgres.pgdata.wal import segment_name, segment_size, wal_directory
+from regnal.bridges.postgres.provision.diverged_wal import keep_diverged_wal
 from regnal.bridges.postgres.provision.divergence import find_earlier_fork, shared_end
 from regnal.bridges.postgres.provision.local_wal_end import LocalWalEnd
 from regnal.bridges.postgres.provision.record_comparison import fetch_wal
@@ -34,6 +36,7 @@ from regnal.bridges.postgres.server.archiving import restore_command
 from regnal.bridges.postgres.server.connections import SessionFailed, StatementFailed
 from regnal.bridges.postgres.server.operation_context import OperationContext
 from regnal.messages.base import LSN, Seconds, Timeline
+from regnal.messages.diverged_wal import DivergedWal
 from regnal.messages.postgres import Upstream
 
 HISTORY_TIMEOUT: Seconds = 2.0
@@ -123,8 +126,18 @@ def provide_new_timelines(
     """Return True if pg_wal now has the files with which the next start leaves the local
     timeline at the fork. Raises Cancelled.
     """
+    timeline, fork = local_end.timeline, shared_end(local_end.timeline, history)
     try:
+        if fork is not None and may_have_wal_after(
+            operation, local_end, timeline, fork
+        ):
+            # The server will skip this WAL, and recycle it.
+            skipped = DivergedWal(timeline=timeline, fork=fork, end=local_end.lsn)
+            keep_diverged_wal(operation, skipped)
         _copy_new_timelines(operation, upstream, local_end, history)
+    except OperationError as error:
+        logger.warning("Staying on timeline %s: %s.", timeline, error)
+        return False
     except (SessionFailed, StatementFailed, OSError) as error:
         logger.warning("Could not copy the start of the new timeline: %s.", error)
         return False

@@ -40,6 +40,7 @@ from regnal.bridges.postgres.pgdata.wal import (
     parse_lsn,
     segment_name,
     segment_size,
+    valid_segments,
     wal_directory,
 )
 from regnal.bridges.postgres.process.pid_file import find_postmaster, read_pid_file
@@ -75,6 +76,7 @@ from regnal.bridges.postgres.restore.side_configuration import (
     side_configuration,
 )
 from regnal.bridges.postgres.restore.space_watch import stopping_tool_if_full
+from regnal.bridges.postgres.restore.wal import copy_diverged_wal
 from regnal.bridges.postgres.restore.workspace import make_directory, workspace_owner
 from regnal.messages.base import LSN, Bytes, Seconds, Timeline
 
@@ -179,12 +181,14 @@ class SideInstance:
         *,
         last_listed: str | None,
         last_wal: str | None = None,
+        diverged_wal: Path | None = None,
     ) -> None:
         """Restore a backup, and return when the server has reached the target and
         accepts connections from `user`.
 
         `last_wal` is the segment that replay must reach if there is no target; by default, the
         primary's current one, or else `last_listed`, the last one in the archive.
+        `diverged_wal` is a directory with kept WAL that continues the archive.
         `description` names the target in messages. Raise RestoreError or
         BackupToolFailed on failure. The files are then kept, but the server is stopped,
         so that its data cannot be mistaken for the requested state. If only a dropped
@@ -196,6 +200,13 @@ class SideInstance:
         current = self._archive_current_wal() if is_current and not last_wal else None
         is_on_route = current is not None and int(current[:8], 16) == route.timeline
         confirmed = current if is_on_route else last_wal
+        if diverged_wal is not None and confirmed is None:
+            self.reporter.notify(
+                f"Continuing the archive with the WAL in {diverged_wal}"
+            )
+            confirmed = max(valid_segments(diverged_wal), default=None)
+        else:
+            diverged_wal = None  # The cluster itself is on a timeline with this number.
         self._last_wal = confirmed or last_listed
 
         def attempt(chosen: RecoveryRoute) -> None:
@@ -208,6 +219,8 @@ class SideInstance:
                 f"Restoring the backup {label} along {chosen.timeline_text} ..."
             )
             timeline = self.fetch_backup(tool, chosen, target).timeline
+            if diverged_wal is not None:
+                copy_diverged_wal(diverged_wal, self.data, self.refuse_if_full)
             self.archive.filter_local_wal()
             command = self.archive.restore_command
             write_recovery(self.data, recovery_settings(target, command, timeline))

@@ -14,10 +14,10 @@ from regnal.bridges.postgres.pgdata.atomic_write import replace_file
 from regnal.bridges.postgres.pgdata.linked_directories import read_system_identifier
 from regnal.bridges.postgres.pgdata.timeline_history import history_name, parse_history
 from regnal.bridges.postgres.pgdata.wal import (
-    SEGMENT,
     read_first_page,
     segment_name,
     segment_size,
+    valid_segments,
     wal_directory,
 )
 from regnal.messages.base import LSN, Bytes, Timeline, format_lsn
@@ -62,6 +62,15 @@ def copy_wal_for_replay(
         with suppress(FileNotFoundError):  # It was archived and removed meanwhile.
             _copy(old, new, [name])
             _mark(new, f"{name}.done")
+
+
+def copy_diverged_wal(kept: Path, new: Path, check: Callable[[], None]) -> None:
+    """Copy the kept WAL of an abandoned timeline for replay in `new`, whose server must not
+    archive. Call `check` before each segment. Raise OSError on failure.
+    """
+    for name in valid_segments(kept):
+        check()
+        _copy_file(kept / name, wal_directory(new) / name, new)
 
 
 def _mark(data: Path, name: str) -> None:
@@ -139,7 +148,7 @@ def unarchived_size(data: Path) -> Bytes:
 def segments_since(data: Path, lsn: LSN) -> list[str]:
     """Return the segments that contain WAL from `lsn` on."""
     first = _position_of(data, lsn)
-    return [name for name in _valid_segments(wal_directory(data)) if name[8:] >= first]
+    return [name for name in valid_segments(wal_directory(data)) if name[8:] >= first]
 
 
 def has_wal_since(data: Path, lsn: LSN) -> bool:
@@ -209,7 +218,7 @@ def _copy_file(source: Path, target: Path, data: Path) -> None:
 def last_full_segment(data: Path, timeline: Timeline) -> LSN:
     """Return the LSN at which the timeline's last but one segment begins, or 0."""
     wal = wal_directory(data)
-    names = [name for name in _valid_segments(wal) if int(name[:8], 16) == timeline]
+    names = [name for name in valid_segments(wal) if int(name[:8], 16) == timeline]
     page = read_first_page(wal / names[-1]) if names else None
     return page.start_lsn - page.segment_size if page else 0
 
@@ -223,7 +232,7 @@ def available_segments(archived: Sequence[str], old: Path) -> set[str]:
     archive it.
     """
     first = min((name[8:] for name in archived), default="")
-    local = _valid_segments(wal_directory(old))
+    local = valid_segments(wal_directory(old))
     return {*archived, *(name for name in local if name[8:] >= first)}
 
 
@@ -231,22 +240,6 @@ def unarchived_segments(wal: Path) -> Iterator[str]:
     """Yield the names of the segments in a WAL directory that are not marked as
     archived.
     """
-    for name in _valid_segments(wal):
+    for name in valid_segments(wal):
         if not path_exists(wal / STATUS_DIRECTORY / f"{name}.done"):
             yield name
-
-
-def _valid_segments(wal: Path) -> Iterator[str]:
-    """Yield the names of the segments that contain valid WAL.
-
-    Yield nothing if the directory is missing, as it is after an interrupted swap of the
-    data directories.
-    """
-    for file in sorted(wal.iterdir()) if is_directory(wal) else ():
-        page = read_first_page(file) if SEGMENT.fullmatch(file.name) else None
-        if page is None:
-            continue
-        timeline = int(file.name[:8], 16)
-        # A recycled segment still has the page address of its previous use.
-        if segment_name(timeline, page.start_lsn, page.segment_size) == file.name:
-            yield file.name

@@ -57,6 +57,15 @@ def test_report_advises_saving_lost_rows_that_are_still_on_disk() -> None:
     assert "still has it" not in loss(scenario).sentence
 
 
+def test_report_names_the_copy_of_the_lost_wal_once_it_exists() -> None:
+    scenario = with_divergence_check(
+        lost_host(), local_lsn=1500, lost_commits=3, kept_wal_directory="/kept"
+    )
+    assert "/kept" not in loss(scenario).sentence
+    scenario.mark("pg1", 92.5, "diverged_wal_kept", directory="/kept", is_complete=True)
+    assert "pg1 kept that WAL in /kept" in loss(scenario).sentence
+
+
 def test_unused_rest_of_a_wal_segment_is_not_a_loss() -> None:
     """Crash recovery skips to the end of the segment: 16 MiB that contain only a
     checkpoint.

@@ -31,8 +31,10 @@ from regnal.bridges.backups.interface import (
 from regnal.bridges.backups.lineage import Lineage, local_switches, switches_of
 from regnal.bridges.backups.recovery_target import RecoveryTarget, choose_backup
 from regnal.bridges.host.files import path_exists
+from regnal.bridges.postgres.pgdata.config_paths import read_file
 from regnal.bridges.postgres.pgdata.control_data import parse_control_data
 from regnal.bridges.postgres.pgdata.timeline_history import history_name, parse_history
+from regnal.bridges.postgres.pgdata.unarchived_wal import find_diverged_directory
 from regnal.bridges.postgres.pgdata.wal import parse_lsn
 from regnal.bridges.postgres.process.placeholders import expand
 from regnal.bridges.postgres.provision.destinations import configured_wal_location
@@ -381,12 +383,25 @@ class LocalMember:
         restored = accepted[0].timeline if accepted else 0
         return lineage_without_leader(self._view, data, control, restored)
 
+    @property
+    def diverged_wal(self) -> Path | None:
+        """The directory in which this member has kept the end of the requested timeline, or
+        None. Raises OSError.
+        """
+        timeline = self._choice.timeline
+        return find_diverged_directory(self.data, timeline) if timeline else None
+
     def _lineage(self, timeline: Timeline, source: str) -> Lineage:
         query = f"SELECT pg_read_file('pg_wal/{history_name(timeline)}')"
         row = self.query_leader(query) if timeline > 1 else None
-        if row is None:
-            return Lineage(timeline, local_switches(self._own_data, timeline), source)
-        return Lineage(timeline, switches_of(parse_history(row[0])), source)
+        if row is not None:
+            return Lineage(timeline, switches_of(parse_history(row[0])), source)
+        switches = local_switches(self._own_data, timeline)
+        if switches is None and (kept := self.diverged_wal) is not None:
+            # The timeline may have ended before its history file was archived.
+            text = read_file(kept / history_name(timeline))
+            switches = None if text is None else switches_of(parse_history(text))
+        return Lineage(timeline, switches, source)
 
     @property
     def _own_data(self) -> Path:

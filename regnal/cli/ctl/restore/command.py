@@ -260,6 +260,9 @@ def _restore_side_instance(
             description,
             local.superuser,
             last_listed=route_wal(local, route, uses_local_wal=False).last_listed,
+            diverged_wal=local.diverged_wal
+            if route.backup.is_of(local.system_identifier)
+            else None,
         )
     login = server.login_options(local.superuser)
     click.echo(

@@ -13,6 +13,7 @@ import pytest
 from regnal.actors.sync_standby_manager.selection import is_on_current_timeline
 from regnal.bridges.postgres.executor import follow as follow_module
 from regnal.bridges.postgres.pgdata.conninfo import replication_parameters
+from regnal.bridges.postgres.pgdata.unarchived_wal import diverged_directories
 from regnal.bridges.postgres.provision.divergence import check_upstream_history
 from regnal.bridges.postgres.server.connections import (
     SessionFailed,
@@ -274,6 +275,8 @@ def test_a_delayed_standby_with_unreplayed_wal_beyond_the_fork_takes_the_new_tim
     # The daemon repeats this for as long as the standby does not stream.
     assert not delayed.do(follow(successor), UpstreamFollowed).restarted
 
+    (kept,) = diverged_directories(delayed.options.data_dir)
+    assert any(b"old timeline" in file.read_bytes() for file in kept.iterdir())
     assert delayed.observe().primary_conninfo_host is not None
     if postgres_major() < 14:
         return  # Before 12.9 and 13.5, a reload does not end a delay that has begun.
