@@ -153,12 +153,21 @@ def _find_deleted_sync(
     It no longer does once a leader has worked in asynchronous mode.
     """
     past = memory.past
-    if past is None or cluster.sync is not None or _has_other_data(past, cluster):
+    if past is None or _has_sync(cluster) or _has_other_data(past, cluster):
         return None
     last = memory.deleted_sync or (past.sync if cluster.is_initialized else None)
     if last is None or last.leader is None:
         return None
+    claim = last.term
+    if cluster.sync is not None and claim and claim.before and not claim.ancestors:
+        return None  # the first claim was given back, which empties the key
     return last if is_synchronous or cluster.leader is None else None
+
+
+def _has_sync(cluster: ClusterView) -> bool:
+    """Return False for an empty key too, which is how `sync` is deleted on ZooKeeper."""
+    sync = cluster.sync
+    return sync is not None and (sync.leader is not None or sync.term is not None)
 
 
 def with_deleted_sync(memory: DCSMemory, cluster: ClusterView) -> ClusterView:
@@ -167,7 +176,7 @@ def with_deleted_sync(memory: DCSMemory, cluster: ClusterView) -> ClusterView:
     The copy only restricts an election. It proves no term, and permits no early takeover.
     """
     deleted = memory.deleted_sync
-    if deleted is None or cluster.sync is not None:
+    if deleted is None or _has_sync(cluster):
         return cluster
     sync = SyncState(
         leader=deleted.leader,

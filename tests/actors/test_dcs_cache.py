@@ -14,7 +14,9 @@ from regnal.actors.shared.dcs_memory import DCSMemory
 from regnal.actors.shared.last_dcs_state import (
     adopt_saved_snapshot,
     fill_lost_keys,
+    snapshot_to_save,
     update_memory,
+    with_deleted_sync,
 )
 from regnal.messages.cluster import (
     ClusterObserved,
@@ -25,6 +27,7 @@ from regnal.messages.cluster import (
     SyncState,
 )
 from regnal.messages.dcs_cache import ClusterRecalled, KeepClusterMemory
+from regnal.messages.term_record import ReplacedKey, Term
 from tests.actors.builders import configured, envelope, member, run_step, view
 
 
@@ -237,3 +240,44 @@ def test_cluster_view_is_persisted_only_when_it_changes() -> None:
         ).emitted
         == ()
     )
+
+
+BLANK = SyncState(leader=None, standbys=(), quorum=0, revision=22)
+DELETED = NOW.model_copy(update={"leader": None, "sync": None})
+
+
+@pytest.mark.parametrize("left", [None, BLANK], ids=["deleted", "emptied"])
+def test_deleted_sync_key_is_remembered_until_it_is_written(
+    left: SyncState | None,
+) -> None:
+    """Covers requirement KNOW-13."""
+    shown = DELETED.model_copy(update={"sync": left})
+    restarted = DCSMemory(past=snapshot_to_save(after(NOW)))
+    for memory in (after(NOW, shown, shown), after(shown, shown, memory=restarted)):
+        assert with_deleted_sync(memory, shown).sync == NOW.sync
+        assert snapshot_to_save(memory) is None
+        assert after(NOW, memory=memory).deleted_sync is None
+
+
+def test_deleted_sync_key_is_forgotten_under_an_asynchronous_leader() -> None:
+    led = NOW.model_copy(update={"sync": None})
+    memory = update_memory(after(NOW), led, 1.0, member="pg1", is_synchronous=False)
+    assert after(DELETED, memory=memory).deleted_sync is None
+
+
+def test_sync_key_of_a_removed_cluster_is_forgotten() -> None:
+    other = DELETED.model_copy(update={"initialize": "another system"})
+    assert after(NOW, DELETED, other).deleted_sync is None
+
+
+def test_first_claim_that_was_given_back_excludes_nobody() -> None:
+    before = ReplacedKey(
+        leader=None, standbys=(), quorum=0, recovered=False, timeline=1
+    )
+    term = Term(id="b.0", holder="b", sequence=1, timeline=2, before=before)
+    claim = sync("b", revision=21).model_copy(update={"term": term})
+    claimed, returned = (
+        DELETED.model_copy(update={"sync": one}) for one in (claim, BLANK)
+    )
+    assert after(claimed, returned).deleted_sync is None
+    assert after(claimed, DELETED).deleted_sync == claim
