@@ -96,6 +96,7 @@ EVENT_TYPES = frozenset(
         "data_directory_removed",
         "database_initialised",
         "divergence_checked",
+        "diverged_wal_kept",
         "pre_promote_ended",
         "hold_up_ended",
         "operation_failed",

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Sequence
 
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.dcs_changes import MemberJoined, MemberLeft
+from regnal.messages.diverged_wal import DivergedWalKept
 from regnal.messages.frozen import replace
 from regnal.messages.postgres import PostgresCloned, PostgresRewound, PostmasterExited
 from regnal.replay.evidence.decoding import BackendCrashed
@@ -229,10 +230,17 @@ def _find_rejoin_time(
 def find_rebuilt_replicas(
     evidence: Evidence, terms: Sequence[LeadershipTerm]
 ) -> Iterator[MinorIncident]:
+    previous: dict[MemberName, Timestamp] = {}
     for done in evidence.between(
         evidence.start, evidence.end, PostgresRewound, PostgresCloned
     ):
         how = "rewound" if isinstance(done.content, PostgresRewound) else "cloned"
-        yield build_minor_incident(
-            done, "replica_rebuilt", "notice", f"{done.member} was {how}"
+        text, since = (
+            f"{done.member} was {how}",
+            previous.get(done.member, evidence.start),
         )
+        kept = evidence.last(since, done.timestamp, DivergedWalKept, member=done.member)
+        if kept is not None:
+            text += f", and kept its diverged WAL in {kept.content.directory}"
+        previous[done.member] = done.timestamp
+        yield build_minor_incident(done, "replica_rebuilt", "notice", text)

@@ -58,6 +58,8 @@ def lose_and_read(cluster: ScenarioCluster) -> None:
 
     (kept,) = former.directory.glob(f"data.unarchived/*/diverged-{timeline}-*")
     assert f"that the leader lacks in {kept}" in former.log.read_text()
+    report = cluster.ctl("explain")
+    assert f"keptthatWALin{kept}" in "".join(report.split()), report
     with tempfile.TemporaryDirectory(dir=SCRATCH) as parent:
         Path(parent).chmod(0o755)
         side = Path(parent, "lost")
