@@ -1,13 +1,13 @@
-# Development tasks. A fresh machine needs make and Python 3.11 or later.
+# Development tasks. A fresh machine needs make and Python 3.15 or later.
 #
 #   make demo    set up, then start a cluster, fail over, and explain the failover
 #   make test    set up, then run the tests, including those against real servers
 #
-# PYTHON=/path/to/python3.12 make venv    chooses another interpreter.
+# PYTHON=/path/to/python3.15 make venv    chooses another interpreter.
 
-# Prefer the system interpreter. PostgreSQL does not run as root, so some Regnal processes run as
-# another user, who may be unable to read an interpreter in root's home directory.
-PYTHON ?= $(firstword $(wildcard $(addsuffix /python3.1[1-4],/usr/bin $(subst :, ,$(PATH)))) python3)
+# Prefer an interpreter that is installed for all users. PostgreSQL does not run as root, so some
+# Regnal processes run as another user, who may be unable to read one in root's home directory.
+PYTHON ?= $(firstword $(wildcard /usr/bin/python3.15 /usr/local/bin/python3.15) python3)
 VENV := .venv
 BIN := $(VENV)/bin
 # Show only errors: pip's warnings are rarely relevant to the user.
@@ -135,7 +135,7 @@ demo: $(VENV)/.stamp-demo  ## start three members, fail over under load, and exp
 	$(BIN)/regnal demo $(ARGS)
 
 lock: venv  ## update the libraries of the packages to match pyproject.toml; ARGS=--upgrade takes the newest
-	$(BIN)/uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-annotate \
+	$(BIN)/uv pip compile --quiet --universal --python-version 3.15 --generate-hashes --no-annotate \
 		$(addprefix --extra=,$(PACKAGED_EXTRAS)) --custom-compile-command "make lock" \
 		--output-file deploy/requirements.txt pyproject.toml $(ARGS)
 

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from dataclasses import field, fields
 from functools import cache
 from inspect import get_annotations
-from typing import Any, Literal, TypeVar
+from typing import Any, Literal
 
 from regnal.actors.foreign.provisional_lease import (
     ProvisionalLease,
@@ -43,8 +43,6 @@ from regnal.messages.postgres import (
 from regnal.messages.reasons import Reason, because
 from regnal.messages.settings import Settings
 from regnal.messages.term_record import TERM_PROTOCOL, Term
-
-S = TypeVar("S")
 
 ServerRole = Literal["primary", "standby", "absent"]
 
@@ -271,7 +269,7 @@ class Facts:
         return is_lease_trusted(self) if granted == "foreign" else granted == "holder"
 
 
-def with_facts(state: S, facts: Facts) -> S:
+def with_facts[S](state: S, facts: Facts) -> S:
     """Return `state` with `facts` copied into it.
 
     Return the same object if it already has these facts or does not inherit from

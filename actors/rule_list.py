@@ -5,18 +5,14 @@ matches.
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import field
 from types import MappingProxyType
-from typing import Generic, TypeAlias, TypeVar
 
 from regnal.actors.step import Fact, Step
 from regnal.messages.base import Instant, Message
 from regnal.messages.frozen import frozen, replace
 
-S = TypeVar("S")
-T = TypeVar("T")
-
 
 @frozen
-class RuleResult(Generic[S]):
+class RuleResult[S]:
     """The result of a rule that fires: new state, messages to emit and facts for the
     journal.
     """
@@ -29,20 +25,18 @@ class RuleResult(Generic[S]):
     name.
     """
 
-    def preceded_by(self, *messages: Message) -> "RuleResult[S]":
+    def preceded_by(self, *messages: Message) -> RuleResult[S]:
         return replace(self, emitted=(*messages, *self.emitted))
 
-    def followed_by(self, *messages: Message) -> "RuleResult[S]":
+    def followed_by(self, *messages: Message) -> RuleResult[S]:
         return replace(self, emitted=(*self.emitted, *messages))
 
 
-Rule: TypeAlias = Callable[[S, Instant], RuleResult[S] | None]
+type Rule[S] = Callable[[S, Instant], RuleResult[S] | None]
 """A function of the state and the current time that returns None if it does not apply."""
 
-F = TypeVar("F", bound=Callable[..., object])
 
-
-def known_as(name: str) -> Callable[[F], F]:
+def known_as[F: Callable[..., object]](name: str) -> Callable[[F], F]:
     """Set the name under which journals record a rule, independently of its function
     name.
 
@@ -61,7 +55,7 @@ LOG_TEXT_ATTRIBUTE = "result"
 """Name of the function attribute in which `logged_as` stores its text."""
 
 
-def logged_as(text: str) -> Callable[[F], F]:
+def logged_as[F: Callable[..., object]](text: str) -> Callable[[F], F]:
     """Set the text that is logged when the rule fires, in place of the rule's name.
 
     Monitoring tools match these texts (docs/contracts.md#log-lines-that-monitoring-matches). The placeholders are
@@ -90,7 +84,7 @@ def names_of(*rules: Callable[..., object]) -> frozenset[str]:
     return frozenset(rule.__name__ for rule in rules)
 
 
-def first_that_applies(
+def first_that_applies[T, S](
     rules: Iterable[Callable[[T, Instant], RuleResult[S] | None]],
     state: T,
     now: Instant,
@@ -104,7 +98,7 @@ def first_that_applies(
     return Step(state)
 
 
-def all_that_apply(rules: tuple[Rule[S], ...], state: S, now: Instant) -> Step[S]:
+def all_that_apply[S](rules: tuple[Rule[S], ...], state: S, now: Instant) -> Step[S]:
     """Fire every rule that applies, each on the state left by the previous ones.
 
     The step's rule name is the names of the fired rules, joined with `+`.

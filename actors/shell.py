@@ -5,8 +5,7 @@ the results and, after that, sends the emitted messages. All actors share one th
 because handling a message takes less time than waking another thread.
 """
 
-from queue import SimpleQueue
-from typing import Any, Protocol
+from typing import Protocol
 
 import pykka
 
@@ -52,13 +51,6 @@ class Shell(pykka.ThreadingActor):
         super().__init__()
         self._member = member
         self._sink = sink
-
-    @staticmethod
-    def _create_actor_inbox() -> "SimpleQueue[Any]":
-        """Return a SimpleQueue. pykka's default queue costs an extra thread wakeup per
-        message.
-        """
-        return SimpleQueue()
 
     def on_receive(self, envelope: Envelope[Message]) -> None:
         if self._sink.is_superseded(envelope):

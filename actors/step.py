@@ -5,23 +5,21 @@ message.
 from collections.abc import Callable, Mapping
 from dataclasses import field
 from types import MappingProxyType
-from typing import Any, Generic, TypeAlias, TypeVar
+from typing import Any, TypeAlias
 
 from regnal.messages.base import Command, MemberName, Message
 from regnal.messages.envelope import Envelope, PartName
 from regnal.messages.frozen import frozen
 
-S = TypeVar("S")
-S_co = TypeVar("S_co", covariant=True)
 Fact: TypeAlias = Any
 """Any value that JSON can represent. NamedTuples and messages are written as objects."""
 
 
 @frozen
-class Step(Generic[S_co]):
+class Step[S]:
     """The result of handling one message: the new state and the messages to emit."""
 
-    state: S_co
+    state: S
     emitted: tuple[Message, ...] = ()
     rule: str | None = None
     """Name of the rule that fired, or None if the message only updated the state."""
@@ -44,7 +42,7 @@ class Step(Generic[S_co]):
 
 
 @frozen
-class ActorDefinition(Generic[S]):
+class ActorDefinition[S]:
     """The definition of one actor, as the shell, the simulator and replay run it."""
 
     name: PartName

@@ -106,7 +106,7 @@ class Comparison:
         started = time.monotonic()
         try:
             measure()
-        except (Exception, pytest.skip.Exception):  # noqa: BLE001 - other parts continue
+        except Exception, pytest.skip.Exception:  # noqa: BLE001 - other parts continue
             traceback.print_exc()
             self.failures.append(name)
         print(f"{name} took {time.monotonic() - started:.0f} s", flush=True)

@@ -110,7 +110,7 @@ class Client(asyncio.Protocol):
     single request.
     """
 
-    def __init__(self, load: "Load") -> None:
+    def __init__(self, load: Load) -> None:
         self._load = load
         self._received = b""
         self._transport: asyncio.Transport | None = None

@@ -1,7 +1,6 @@
 """Create TLS client contexts with the trusted certificate authorities (CAs)."""
 
 import ssl
-import sys
 from typing import Any
 
 
@@ -33,15 +32,12 @@ def create_client_context(cafile: str | None = None) -> ssl.SSLContext:
     """Return a context that trusts the CAs in `cafile`, or the system's CAs if it is
     None. Raise OSError on failure.
 
-    Strict X.509 checking is disabled. Since Python 3.13, the default rejects
-    certificates that lack the identifiers required by RFC 5280, which `openssl x509
-    -req` omitted for years. A Python upgrade would otherwise break connections between
-    members.
+    Strict X.509 checking is disabled. It rejects certificates that lack the identifiers
+    required by RFC 5280, which `openssl x509 -req` omitted for years.
     """
     if cafile is None:
         context: ssl.SSLContext = _LazySystemTrust(ssl.PROTOCOL_TLS_CLIENT)
-        if sys.version_info >= (3, 13):  # like its default context
-            context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+        context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # as by default
     else:
         context = ssl.create_default_context(cafile=cafile)
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT

@@ -105,7 +105,7 @@ def record_opened_incident(
 def _subtract(time: WallTime, seconds: Seconds) -> WallTime:
     try:
         earlier = datetime.fromisoformat(time) - timedelta(seconds=seconds)
-    except (ValueError, OverflowError):  # a damaged record
+    except ValueError, OverflowError:  # a damaged record
         return time
     return earlier.isoformat(timespec="microseconds")
 

@@ -274,7 +274,7 @@ class TranslatorState(_StoredModel):
         """Return the term in progress, or None if there is no leader."""
         return self.reign if self.facts.leader is not None else None
 
-    def after_restart(self) -> "TranslatorState":
+    def after_restart(self) -> TranslatorState:
         """Return the state for a new run of the daemon. Earlier instants may be from
         another boot, and changes during the downtime were not reported.
         """
@@ -293,7 +293,7 @@ class TranslatorState(_StoredModel):
         published = cluster.member(member) if cluster else None
         return (published.conn_url or None) if published else None
 
-    def with_view(self, view: ClusterView, now: Instant) -> "TranslatorState":
+    def with_view(self, view: ClusterView, now: Instant) -> TranslatorState:
         """Return the state updated for a new cluster snapshot. Call this before the
         snapshot is applied to `facts`.
         """
@@ -327,29 +327,29 @@ class TranslatorState(_StoredModel):
                 return change
         return None
 
-    def with_change(self, change: TrackedLeaderChange) -> "TranslatorState":
+    def with_change(self, change: TrackedLeaderChange) -> TranslatorState:
         others = [c for c in self.changes if c.incident != change.incident]
         return self.model_copy(
             update={"changes": (*others, change)[-MAXIMUM_INCIDENTS:]}
         )
 
-    def with_unended(self, failover: UnendedFailover) -> "TranslatorState":
+    def with_unended(self, failover: UnendedFailover) -> TranslatorState:
         others = self.without_unended(failover.incident).unended
         return self.model_copy(
             update={"unended": (*others, failover)[-MAXIMUM_INCIDENTS:]}
         )
 
-    def without_unended(self, incident: str) -> "TranslatorState":
+    def without_unended(self, incident: str) -> TranslatorState:
         remaining = tuple(one for one in self.unended if one.incident != incident)
         return self.model_copy(update={"unended": remaining})
 
-    def with_incident(self, name: str, includes: tuple[str, ...]) -> "TranslatorState":
+    def with_incident(self, name: str, includes: tuple[str, ...]) -> TranslatorState:
         remaining = [n for n in self.unsettled if n != name and n not in includes]
         return self.model_copy(
             update={"unsettled": (*remaining, name)[-MAXIMUM_INCIDENTS:]}
         )
 
-    def without_incident(self, name: str) -> "TranslatorState":
+    def without_incident(self, name: str) -> TranslatorState:
         return self.model_copy(
             update={
                 "unsettled": tuple(n for n in self.unsettled if n != name),
@@ -357,17 +357,17 @@ class TranslatorState(_StoredModel):
             }
         )
 
-    def with_slot_error(self, slot: str, error: str) -> "TranslatorState":
+    def with_slot_error(self, slot: str, error: str) -> TranslatorState:
         others = [item for item in self.refusals.items() if item[0] != slot]
         stored = dict([*others, (slot, error)][-MAXIMUM_SLOT_ERRORS:])
         return self.model_copy(update={"refusals": stored})
 
-    def with_request(self, request: TrackedRequest) -> "TranslatorState":
+    def with_request(self, request: TrackedRequest) -> TranslatorState:
         return self.model_copy(
             update={"requests": (*self.requests, request)[-MAXIMUM_REQUESTS:]}
         )
 
-    def without_request(self, request: RequestId) -> "TranslatorState":
+    def without_request(self, request: RequestId) -> TranslatorState:
         remaining = tuple(r for r in self.requests if r.request != request)
         return self.model_copy(update={"requests": remaining})
 
@@ -444,7 +444,7 @@ def _parse_object(document: JsonText | None) -> dict[str, object]:
         return {}
     try:
         content = json.loads(document)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return content if isinstance(content, dict) else {}
 

@@ -112,7 +112,7 @@ def _build_completion(
 def _seconds_between(since: WallTime, until: WallTime | None) -> Seconds | None:
     try:
         elapsed = datetime.fromisoformat(until or "") - datetime.fromisoformat(since)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return None
     return max(0.0, elapsed.total_seconds())
 

@@ -72,7 +72,7 @@ class Receiver(BaseHTTPRequestHandler):
         body = self.rfile.read(int(self.headers["content-length"]))
         try:
             authentic = is_authentic(self.headers, body, self.secret)
-        except (TypeError, ValueError, KeyError):
+        except TypeError, ValueError, KeyError:
             authentic = False
         if not authentic:
             self.respond(401)

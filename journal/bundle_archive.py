@@ -45,7 +45,7 @@ class ArchiveEntry(NamedTuple):
     is_regular_file: bool
     """True for a regular file; False for a link, directory or any other entry type."""
 
-    content: "EntryReader"
+    content: EntryReader
 
 
 class EntryReader:

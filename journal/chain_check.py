@@ -148,7 +148,7 @@ class ChainVerifier:
             # truncated.
             covered = text[: text.rfind(b',"hash":"')]
             return self._verify_record(fields, covered, segment, offset)
-        except (ValueError, KeyError, TypeError, AttributeError):
+        except ValueError, KeyError, TypeError, AttributeError:
             return self._report_unreadable(text, segment, offset)
 
     def _verify_record(

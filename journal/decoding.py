@@ -7,7 +7,7 @@ convert the old data one version at a time.
 import re
 from collections.abc import Callable, Mapping
 from dataclasses import MISSING, Field, fields, is_dataclass
-from typing import Any, TypeAlias, TypeVar, cast
+from typing import Any, TypeAlias, cast
 
 from pydantic import TypeAdapter, ValidationError
 
@@ -20,8 +20,6 @@ from regnal.messages.base import Instant, Message
 from regnal.messages.envelope import Envelope, HybridTime, MessageId, PartName
 from regnal.messages.frozen import frozen
 from regnal.messages.registry import MESSAGE_TYPES
-
-S = TypeVar("S")
 
 Data: TypeAlias = dict[str, Any]
 
@@ -125,13 +123,13 @@ def complete_snapshot(
     try:
         inherited = {name: previous.fields["state"][name] for name in inherited_names}
         completed = {**record.fields, "state": {**inherited, **record.fields["state"]}}
-    except (KeyError, TypeError):
+    except KeyError, TypeError:
         return record
     del completed["as_before"]
     return JournalRecord(record.n, record.kind, json_bytes(completed))
 
 
-def decode_state(record: JournalRecord, actor: ActorDefinition[S]) -> S:
+def decode_state[S](record: JournalRecord, actor: ActorDefinition[S]) -> S:
     """Decode the state in a snapshot record that `complete_snapshot` has completed.
 
     Fields that were added after the snapshot was written get their defaults. Raises

@@ -44,7 +44,7 @@ class MessageEntry:
         return message_number(self.id)
 
     @property
-    def messages(self) -> "tuple[MessageEntry, ...]":
+    def messages(self) -> tuple[MessageEntry, ...]:
         return (self,)
 
     @property

@@ -11,15 +11,13 @@ import time
 from collections.abc import Callable
 from datetime import UTC, datetime
 from functools import lru_cache
-from typing import TypeAlias, TypeVar
+from typing import TypeAlias
 
 from regnal.actors.step import Step
 from regnal.messages.base import Instant, MemberName, Message, Seconds
 from regnal.messages.envelope import Envelope, HybridTime, PartName, TraceId
 from regnal.messages.frozen import frozen
 from regnal.messages.timers import TimerFired
-
-M = TypeVar("M", bound=Message)
 
 Incarnation: TypeAlias = int
 """Sequence number of a start of the member's daemon. It is part of every message ID."""
@@ -95,7 +93,7 @@ class MessageStamper:
                     self._wall_us, self._logical = seen
             return ahead
 
-    def from_bridge(
+    def from_bridge[M: Message](
         self, part: PartName, message: M, cause: Envelope[Message] | None
     ) -> Envelope[M]:
         """Wrap a message from a bridge. It inherits its cause's trace, unless it is a
@@ -122,7 +120,7 @@ class MessageStamper:
             for message in step.emitted
         ]
 
-    def envelope(
+    def envelope[M: Message](
         self,
         message: M,
         *,

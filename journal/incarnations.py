@@ -29,7 +29,7 @@ def stored_incarnation(directory: Path) -> Incarnation:
     """Return the number of the last start, or 0 if it is not stored. Raises OSError."""
     try:
         return int((directory / INCARNATION_FILE).read_bytes())
-    except (FileNotFoundError, ValueError):
+    except FileNotFoundError, ValueError:
         return 0  # The file is missing or damaged; the segments supply the number.
 
 
@@ -51,5 +51,5 @@ def _segment_incarnation(segment: Segment) -> Incarnation:
             with segment.path.open("rb") as plain:
                 start = from_json(plain.readline())
         return int(start["incarnation"])
-    except (ValueError, KeyError, TypeError, EOFError, gzip.BadGzipFile):
+    except ValueError, KeyError, TypeError, EOFError, gzip.BadGzipFile:
         return 0

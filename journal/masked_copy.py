@@ -104,5 +104,5 @@ def _start_record_previous_hash(text: bytes) -> Hash | None:
     try:
         fields = from_json(text)
         return str(fields["previous"]) if fields["kind"] == "start" else None
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return None

@@ -208,7 +208,7 @@ def _parse_configuration(text: bytes) -> RecordedConfiguration | None:
     try:
         document = from_json(record["data"]["document"])
         at = str(record["hlc"])[:WALL_TIME_LENGTH]
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return None
     return RecordedConfiguration(at, document) if isinstance(document, dict) else None
 

@@ -226,7 +226,7 @@ class SegmentReader:
         self._file = open_segment(segment)
         self._offset: Bytes = 0
 
-    def __enter__(self) -> "SegmentReader":
+    def __enter__(self) -> SegmentReader:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -107,7 +107,7 @@ def parse_time_argument(text: str, now: Microseconds) -> str:
         return format_wall_time(round(timestamp.timestamp() * 1_000_000))
     except AmbiguousTime:
         raise
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise ValueError(
             f"{text[:100]!r} is not a valid time; use a value such as "
             "2026-11-23T07:31:02Z, 07:31, 90s, 10m, 2h or 1d"
@@ -204,7 +204,7 @@ def _parse_free_form(text: str, now: datetime) -> tuple[datetime, str | None]:
 def _find_region(name: str) -> tzinfo:
     try:
         zone: tzinfo = import_module("zoneinfo").ZoneInfo(name)
-    except (KeyError, ValueError, OSError):
+    except KeyError, ValueError, OSError:
         raise AmbiguousTime(
             f"The time zone {name} is not known on this host. {_USE_AN_OFFSET}"
         ) from None

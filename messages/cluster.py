@@ -337,7 +337,7 @@ class SyncState(Value):
     """The term record, or None if the key's last writer keeps none (Regnal extension)."""
 
     @property
-    def takeover_state(self) -> "SyncState | None":
+    def takeover_state(self) -> SyncState | None:
         """Return the sync state that governs an early takeover, or None if the key
         allows none.
         """
@@ -434,11 +434,11 @@ class StorePosition(Value):
     DCS is recreated and, for some types, when it is restored from a backup.
     """
 
-    def is_from_another_dcs(self, other: "StorePosition") -> bool:
+    def is_from_another_dcs(self, other: StorePosition) -> bool:
         """Return True if both positions have a DCS identity and the identities differ."""
         return None not in (self.store, other.store) and self.store != other.store
 
-    def is_behind(self, previous: "StorePosition") -> bool:
+    def is_behind(self, previous: StorePosition) -> bool:
         """Return True if this snapshot might lack a change that the snapshot at `previous`
         included.
         """
@@ -482,13 +482,13 @@ class ClusterView(Value):
     release recorded the snapshot.
     """
 
-    def has_same_content(self, other: "ClusterView | None") -> bool:
+    def has_same_content(self, other: ClusterView | None) -> bool:
         """Return True if both snapshots are equal, ignoring their DCS positions."""
         if other is None or self.position == other.position:
             return self == other
         return self == other.model_copy(update={"position": self.position})
 
-    def may_follow(self, previous: "ClusterView") -> bool:
+    def may_follow(self, previous: ClusterView) -> bool:
         """Return False if this snapshot is known to be older than `previous` or from a
         different DCS.
         """

@@ -1,7 +1,7 @@
 """The envelope that records the sender, time and cause of every message."""
 
 from dataclasses import dataclass
-from typing import Generic, TypeAlias, TypeVar
+from typing import TypeAlias
 
 from regnal.messages.base import Instant, MemberName, Message
 from regnal.messages.frozen import frozen
@@ -16,8 +16,6 @@ ID of the chain's first message.
 
 PartName: TypeAlias = str
 """An actor or a bridge of this member, such as `election` or `dcs`."""
-
-M = TypeVar("M", bound=Message, covariant=True)
 
 
 @dataclass(frozen=True, slots=True, order=True)
@@ -40,7 +38,7 @@ class HybridTime:
 
 
 @frozen
-class Envelope(Generic[M]):
+class Envelope[M: Message]:
     """A message with its ID, timestamps, sender and cause."""
 
     id: MessageId

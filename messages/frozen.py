@@ -14,9 +14,7 @@ quarter of its startup time. Each actor replaces its large state for every messa
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import MISSING, FrozenInstanceError, dataclass, field, fields
 from functools import cache
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar, dataclass_transform
-
-T = TypeVar("T")
+from typing import TYPE_CHECKING, Any, TypeAlias, dataclass_transform
 
 Setter: TypeAlias = Callable[[Any, Any], None]
 """A function that sets one field of a frozen instance, called as `put(instance,
@@ -25,7 +23,7 @@ value)`.
 
 
 @dataclass_transform(frozen_default=True, field_specifiers=(field,))
-def frozen(cls: type[T]) -> type[T]:
+def frozen[T](cls: type[T]) -> type[T]:
     """Turn a class into a frozen dataclass with slots.
 
     `__init__`, `__eq__` and `__hash__` are compiled when they are first used. Raise TypeError
@@ -158,7 +156,7 @@ if TYPE_CHECKING:
     from dataclasses import replace as replace
 else:
 
-    def replace(value: T, /, **changes: Any) -> T:
+    def replace[T](value: T, /, **changes: Any) -> T:
         """Return a copy of a dataclass instance with `changes` applied, or the instance
         itself if every new value is identical to the old one.
 

@@ -237,7 +237,7 @@ class SecretMask:
         """Mask each list or object under a secret key as a whole."""
         try:
             return json.dumps(mask_containers(json.loads(text), self._mask_for))
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return self._mask_for(text)
 
     def _mask_for(self, secret: str) -> str:
@@ -269,7 +269,7 @@ def _is_json(text: str) -> bool:
     """
     try:
         json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return True
 

@@ -75,7 +75,7 @@ class RestoreRecord:
     from_scratch: bool = False
     """True if the host had no data, because all hosts were lost."""
 
-    previous: "RestoreRecord | None" = None
+    previous: RestoreRecord | None = None
     """The previously accepted restore, or None if there was none."""
 
     @property
@@ -88,7 +88,7 @@ class RestoreRecord:
         return self.step == ACCEPTED
 
     @property
-    def accepted(self) -> "tuple[RestoreRecord, ...]":
+    def accepted(self) -> tuple[RestoreRecord, ...]:
         """Return the accepted restores in this chain of records, newest first."""
         found = [self] if self.is_accepted else []
         before = self.previous

@@ -72,7 +72,7 @@ class SendBeats(Command):
     """
 
     @property
-    def unbound(self) -> "SendBeats":
+    def unbound(self) -> SendBeats:
         """Return the command without `binding` and `revision`. If two commands are
         equal in this form, responses to the first remain valid for the second.
         """

@@ -89,7 +89,7 @@ class Term(Value):
         own = PastTerm(self.id, self.holder, self.sequence, self.timeline)
         return (*self.ancestors, own)
 
-    def descends_from(self, other: "Term") -> bool:
+    def descends_from(self, other: Term) -> bool:
         """Return True if this record includes every write of `other`, as it does if they are equal.
 
         The order of two terms would not be enough. After a restore of the DCS, two members can
@@ -102,21 +102,21 @@ class Term(Value):
             return True
         return self.lists(other)
 
-    def lists(self, other: "Term") -> bool:
+    def lists(self, other: Term) -> bool:
         """Return True if the listed terms include every write of `other`."""
         return any(
             one.id == other.id and one.sequence >= other.sequence
             for one in self.lineage
         )
 
-    def is_later_than(self, other: "Term") -> bool:
+    def is_later_than(self, other: Term) -> bool:
         return self.descends_from(other) and not other.descends_from(self)
 
     def belongs_to(self, system: str | None) -> bool:
         """Return False if the record is known to be that of another database system."""
         return system is None or self.system in (None, system)
 
-    def has_forked_from(self, other: "Term") -> bool:
+    def has_forked_from(self, other: Term) -> bool:
         """Return True if the two records have a term in common, and neither includes the other."""
         if self.descends_from(other) or other.descends_from(self):
             return False

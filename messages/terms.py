@@ -66,7 +66,7 @@ class TermTracker:
         gone_for = 0.0 if self.gone_at is None else now - self.gone_at
         return former if is_new_term(former.name, leader.name, gone_for) else None
 
-    def with_key(self, leader: LeaderView | None, now: Instant) -> "TermTracker":
+    def with_key(self, leader: LeaderView | None, now: Instant) -> TermTracker:
         """Return the record updated for a snapshot that contains this leader key."""
         if self.is_stale(leader, now):
             return self

@@ -155,7 +155,7 @@ class UpgradeRecord(Value):
         applies = self.step == "upgraded" and self.leader == member
         return self.standby_wait if applies else 0.0
 
-    def changed(self, **fields: object) -> "UpgradeRecord":
+    def changed(self, **fields: object) -> UpgradeRecord:
         return self.model_copy(update={**fields, "serial": self.serial + 1})
 
 

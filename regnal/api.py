@@ -127,7 +127,7 @@ def subscribe(
     types: Sequence[str] = (),
     since: datetime | None = None,
     config_file: Place | None = None,
-) -> Generator[Event, None, None]:
+) -> Generator[Event]:
     """Yield events as they occur, until the generator is closed.
 
     `types` are patterns such as `failover.*`; the default is all events. Without `since`,
@@ -158,7 +158,7 @@ def read_journal(
     since: datetime | None = None,
     until: datetime | None = None,
     config_file: Place | None = None,
-) -> Generator[Record, None, None]:
+) -> Generator[Record]:
     """Yield the records of one member after another. Damage is logged and skipped."""
     sources = _sources(places, since, until, config_file)
     with _open(sources) as journals:

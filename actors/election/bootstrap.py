@@ -183,7 +183,7 @@ def record_the_end_of_the_bootstrap(
             **json.loads(cluster.config or settings.new_cluster_config),
             BOOTSTRAP_END_KEY: creation.unrecorded_end.model_dump(mode="json"),
         }
-    except (ValueError, TypeError, RecursionError):
+    except ValueError, TypeError, RecursionError:
         return None
     command = WriteConfig(
         document=json.dumps(document, separators=(",", ":")),

@@ -32,7 +32,7 @@ def wait_until_the_pause_is_applied(
         )
     try:
         document = json.loads(stored or "")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     is_pause = isinstance(document, dict) and document.get("pause") is True
     return RuleResult(state) if is_pause else None

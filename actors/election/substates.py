@@ -557,7 +557,7 @@ class LastFailure:
     times: int = 0
     """Number of consecutive failures for a reason that only an administrator can fix."""
 
-    def reset_backoff(self, now: Instant) -> "LastFailure":
+    def reset_backoff(self, now: Instant) -> LastFailure:
         """Reset the backoff, because a change may have fixed the cause of the failure."""
         if not self.times:
             return self

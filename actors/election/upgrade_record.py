@@ -300,7 +300,7 @@ def _write_record(
             **json.loads(cluster.config),
             UPGRADE_KEY: serialize_upgrade(record),
         }
-    except (ValueError, TypeError, RecursionError):
+    except ValueError, TypeError, RecursionError:
         return None
     command = WriteConfig(
         document=json.dumps(document, separators=(",", ":")),

@@ -7,7 +7,6 @@ published if anything in it has changed (`snapshot.py`).
 """
 
 from collections.abc import Callable
-from typing import TypeVar
 
 from regnal.actors.rest.candidates import (
     ask_who_could_take_over,
@@ -120,8 +119,6 @@ DCS_TIMER = "rest:store"
 
 NamedResult = tuple[str | None, RuleResult[RestState]]
 """The name of the rule that fired, or None, together with its result."""
-
-M = TypeVar("M", bound=Message)
 
 
 def handle(
@@ -249,7 +246,7 @@ def _rule_for_timer(
     return None
 
 
-def _run_rule(
+def _run_rule[M: Message](
     rule: Callable[[RestState, M, ReceiveTime], RuleResult[RestState]],
     rest: RestState,
     message: M,

@@ -406,6 +406,6 @@ def parse_object(document: JsonText | None) -> dict[str, Any]:
         return {}
     try:
         value = json.loads(document)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return value if isinstance(value, dict) else {}

@@ -16,7 +16,7 @@ def parse_bootstrap_end(view: ClusterView | None) -> BootstrapEnd | None:
         return BootstrapEnd.model_validate_json(
             json.dumps(json.loads(view.config)[BOOTSTRAP_END_KEY])
         )
-    except (ValueError, TypeError, KeyError, RecursionError):
+    except ValueError, TypeError, KeyError, RecursionError:
         return None
 
 

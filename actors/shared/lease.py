@@ -4,8 +4,6 @@ The election actor tracks more, because it sends the requests
 (`actors/election/update_lease.py`).
 """
 
-from typing import TypeVar
-
 from regnal.messages.base import Instant, Message, Seconds
 from regnal.messages.frozen import frozen, replace
 from regnal.messages.lease import (
@@ -67,10 +65,9 @@ class OwnLease:
         return self.until is not None and not self.given_up
 
 
-L = TypeVar("L", bound=OwnLease)
-
-
-def update_lease(lease: L, message: Message, settings: Settings | None) -> L:
+def update_lease[L: OwnLease](
+    lease: L, message: Message, settings: Settings | None
+) -> L:
     """Return the lease updated for `message`."""
     match message:
         case LeaderAcquired(valid_until=until, ttl=ttl):

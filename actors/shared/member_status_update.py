@@ -1,7 +1,5 @@
 """Update the member's published status from messages. This module makes no decisions."""
 
-from typing import TypeVar
-
 from regnal.actors.facts import Facts
 from regnal.actors.facts_update import as_promoted, as_upgraded
 from regnal.actors.shared.lease import LEASE_OWNERSHIP_MESSAGES
@@ -117,10 +115,8 @@ SERVICE_CRITICAL_INTENTS = (
 )
 """Kinds of the intents whose failure leaves the member out of service."""
 
-M = TypeVar("M", bound=MemberStatus)
 
-
-def update(before: Facts, own: M, message: Message) -> M:
+def update[M: MemberStatus](before: Facts, own: M, message: Message) -> M:
     """Return the member's status updated for `message`."""
     if before.postmaster.is_stale_exit(message):
         return own
@@ -217,7 +213,7 @@ def update(before: Facts, own: M, message: Message) -> M:
             return _update_from_postgres(own, message)
 
 
-def _clear_stop_flags(own: M, intent: str) -> M:
+def _clear_stop_flags[M: MemberStatus](own: M, intent: str) -> M:
     """Clear the flags that announce a temporary stop, if `intent` was one that stops
     PostgreSQL.
     """
@@ -232,7 +228,7 @@ def _clear_stop_flags(own: M, intent: str) -> M:
     )
 
 
-def _update_from_postgres(own: M, message: Message) -> M:
+def _update_from_postgres[M: MemberStatus](own: M, message: Message) -> M:
     match message:
         case PostgresObserved(status=status):
             return _apply_observation(own, status)
@@ -289,7 +285,7 @@ def _exit_reason(exited: PostmasterExited) -> Reason:
     )
 
 
-def _apply_observation(own: M, status: PostgresStatus) -> M:
+def _apply_observation[M: MemberStatus](own: M, status: PostgresStatus) -> M:
     if own.server == "primary" and own.phase == "promoting" and status.in_recovery:
         return own  # the status predates the end of the promotion
     server = own.server
@@ -305,7 +301,7 @@ def _apply_observation(own: M, status: PostgresStatus) -> M:
     return replace(own, postgres=status, server=server, refused_names=refused)
 
 
-def _apply_phase_change(own: M, changed: PhaseChanged) -> M:
+def _apply_phase_change[M: MemberStatus](own: M, changed: PhaseChanged) -> M:
     server = own.server
     if changed.phase in ("primary", "standby"):
         server = "primary" if changed.phase == "primary" else "standby"

@@ -23,7 +23,7 @@ def parse_restore(config: JsonText | None) -> RestoreRecord | None:
     """
     try:
         document = json.loads(config or "{}")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     record = document.get(RESTORE_KEY) if isinstance(document, dict) else None
     return parse_record(record)

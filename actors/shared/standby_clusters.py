@@ -16,7 +16,7 @@ def defines_standby_cluster(config: JsonText | None) -> bool:
     """
     try:
         document = json.loads(config or "{}")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     section = document.get("standby_cluster") if isinstance(document, dict) else None
     return isinstance(section, dict) and any(section.get(name) for name in SOURCES)

@@ -41,7 +41,7 @@ class StandbyNames:
         """Return True if every listed standby must acknowledge each commit."""
         return not self.everybody and self.count >= len(self.names)
 
-    def is_equivalent(self, other: "StandbyNames") -> bool:
+    def is_equivalent(self, other: StandbyNames) -> bool:
         """Return True if both values make PostgreSQL wait for the same standbys."""
         same = (self.names, self.count, self.everybody)
         if same != (other.names, other.count, other.everybody):

@@ -26,7 +26,7 @@ def parse_upgrade(config: JsonText | None) -> UpgradeRecord | None:
     """Return the upgrade recorded in the dynamic configuration, or None if there is none."""
     try:
         document = json.loads(config or "{}")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return upgrade_in(document) if isinstance(document, dict) else None
 
@@ -37,7 +37,7 @@ def upgrade_in(document: Mapping[str, Any]) -> UpgradeRecord | None:
         return None
     try:
         return UpgradeRecord.model_validate_json(json.dumps(document[UPGRADE_KEY]))
-    except (ValidationError, TypeError):
+    except ValidationError, TypeError:
         return None
 
 

@@ -261,7 +261,7 @@ class SlotManager(Facts):
             or now - last >= PERIODIC_WORK_FRACTION * self.settings.loop_wait
         )
 
-    def with_pending(self, change: str, *names: str) -> "SlotManager":
+    def with_pending(self, change: str, *names: str) -> SlotManager:
         """Return the state with `change` marked as pending for the named slots."""
         return replace(
             self, asked=(*self.asked, *((change, name) for name in sorted(names)))

@@ -20,7 +20,7 @@ class LastingLag:
     is_lasting: bool = False
     contradicted_since: Instant | None = None
 
-    def after(self, status: PostgresStatus, now: Instant) -> "LastingLag":
+    def after(self, status: PostgresStatus, now: Instant) -> LastingLag:
         """Return the state after an observation."""
         if _are_all_behind(status) == self.is_lasting:
             return LastingLag(self.is_lasting)

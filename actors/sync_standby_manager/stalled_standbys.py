@@ -52,7 +52,7 @@ class StalledStandby:
     is_lost: bool = False
     """True if the stall has lasted while too few standbys acknowledged heartbeats."""
 
-    def with_missed_heartbeats(self, *, may_remove: bool) -> "StalledStandby":
+    def with_missed_heartbeats(self, *, may_remove: bool) -> StalledStandby:
         """Return the stall as judged while heartbeats are being missed. The judgment
         holds until the standby confirms WAL, even if it gets no more heartbeats.
         """

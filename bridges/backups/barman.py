@@ -95,7 +95,7 @@ class BarmanRepository:
 
     def tool(
         self, run: ToolRunner, return_host: str, access: ArchiveAccess = FULL_ACCESS
-    ) -> "Barman":
+    ) -> Barman:
         access.reject_repository("Barman")
         return Barman(self, return_host, run, includes_partial=access.includes_partial)
 

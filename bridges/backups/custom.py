@@ -63,7 +63,7 @@ class CustomRepository:
 
     def tool(
         self, run: ToolRunner, return_host: str, access: ArchiveAccess = FULL_ACCESS
-    ) -> "CustomTool":
+    ) -> CustomTool:
         access.reject_repository("backup.commands")
         return CustomTool(self.commands, run)
 

@@ -140,8 +140,8 @@ class BackupRepository(Protocol):
         ...
 
     def tool(
-        self, run: "ToolRunner", return_host: str, access: ArchiveAccess = FULL_ACCESS
-    ) -> "BackupTool":
+        self, run: ToolRunner, return_host: str, access: ArchiveAccess = FULL_ACCESS
+    ) -> BackupTool:
         """Return the tool for these backups. The second argument is the ssh destination
         by which the backup host reaches the owner of the data directory.
 

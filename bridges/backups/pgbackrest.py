@@ -83,7 +83,7 @@ class PgBackRestRepository:
     name: str = "pgbackrest"
 
     @classmethod
-    def for_stanza(cls, stanza: str, config: str | None) -> "PgBackRestRepository":
+    def for_stanza(cls, stanza: str, config: str | None) -> PgBackRestRepository:
         """Return the location for a stanza. `config` is the configuration file, or None
         for the default.
         """
@@ -132,7 +132,7 @@ class PgBackRestRepository:
 
     def tool(
         self, run: ToolRunner, return_host: str, access: ArchiveAccess = FULL_ACCESS
-    ) -> "PgBackRest":
+    ) -> PgBackRest:
         return PgBackRest(self, run, access.repository)
 
     def _command_for_server(self, data: Path) -> str:

@@ -18,7 +18,7 @@ def check_huge_pages(
     try:
         size_kb = int(settings.get("huge_page_size", 0)) or _read_default_size_kb()
         available = _count_pages(pools / f"hugepages-{size_kb}kB")
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return  # A container can hide these files.
     # Before version 15, the shared buffers are the best known lower bound.
     buffers_kb = int(settings["shared_buffers"]) * int(settings["block_size"]) // 1024

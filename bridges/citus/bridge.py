@@ -180,6 +180,6 @@ class CitusBridge:
             )
 
 
-def _serve(jobs: "SimpleQueue[Job | None]") -> None:
+def _serve(jobs: SimpleQueue[Job | None]) -> None:
     while (job := jobs.get()) is not None:
         job()

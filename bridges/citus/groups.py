@@ -61,7 +61,7 @@ def _lacks_required_standby(view: ClusterView) -> bool:
         return parse_boolean(
             json.loads(view.config or "{}").get("synchronous_mode_strict", False)
         )
-    except (ValueError, AttributeError):
+    except ValueError, AttributeError:
         return False
 
 

@@ -19,7 +19,7 @@ def parse(text: str) -> Any:
     """Parse JSON text. Return None if it is invalid or nested too deeply."""
     try:
         value = json.loads(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     may_be_deep = text.count("{") + text.count("[") > MAXIMUM_DEPTH
     return None if may_be_deep and is_deeper(value, MAXIMUM_DEPTH) else value
@@ -28,8 +28,7 @@ def parse(text: str) -> Any:
 def is_deeper(value: Any, levels: int) -> bool:
     """Return True if objects and arrays are nested more than `levels` deep.
 
-    Since Python 3.12, `json` parses thousands of levels, on which most other functions
-    fail.
+    `json` parses thousands of levels, on which most other functions fail.
     """
     if isinstance(value, dict):
         value = list(value.values())

@@ -88,7 +88,7 @@ class KeySpace:
         """The prefix of all groups of a Citus cluster, such as `/service/demo/`."""
         return KeySpace(self.namespace, self.scope).prefix
 
-    def groups_in(self, found: "Mapping[str, StoredKey]") -> dict[int, ClusterView]:
+    def groups_in(self, found: Mapping[str, StoredKey]) -> dict[int, ClusterView]:
         """Return a snapshot of each Citus group that has a key in `found`, which is keyed by
         full path.
         """

@@ -11,7 +11,7 @@ markers on the key.
 """
 
 from collections.abc import Callable
-from typing import Generic, NamedTuple, Protocol, TypeVar
+from typing import NamedTuple, Protocol
 
 from regnal.bridges.dcs import keys
 from regnal.bridges.dcs.interface import DCSUnavailable, LeaseResult, SyncDraft
@@ -40,10 +40,7 @@ class LeaderRecord(Protocol):
     def asked_at(self) -> Instant: ...
 
 
-S = TypeVar("S", bound=LeaderRecord)
-
-
-class LeaderKey(Protocol[S]):
+class LeaderKey[S: LeaderRecord](Protocol):
     """The backend-specific operations on the leader key.
 
     A change is applied only if the key still matches `seen`; otherwise the method
@@ -109,7 +106,7 @@ class SyncRecord(NamedTuple):
     revision: Revision
 
 
-class LeaderKeyWithSync(LeaderKey[S], Protocol[S]):
+class LeaderKeyWithSync[S: LeaderRecord](LeaderKey[S], Protocol):
     """The leader key of a backend that can change it and `sync` in one transaction."""
 
     def read_with_sync(
@@ -135,7 +132,7 @@ class LeaderKeyWithSync(LeaderKey[S], Protocol[S]):
         ...
 
 
-class LeaderLock(Generic[S]):
+class LeaderLock[S: LeaderRecord]:
     """The lease operations specified by `DCS`, implemented with compare-and-swap.
 
     The class is thread-safe: if two threads act on the same read, one of them retries.
@@ -236,7 +233,7 @@ class LeaderLock(Generic[S]):
         )
 
 
-class LeaderLockWithTakeover(LeaderLock[S]):
+class LeaderLockWithTakeover[S: LeaderRecord](LeaderLock[S]):
     def __init__(
         self,
         section: str,

@@ -59,7 +59,7 @@ class DCSSection:
             return default
         try:
             seconds = float(value)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             raise self.invalid(option, value, "expected a number of seconds") from None
         if not 0 < seconds < 86400:
             raise self.invalid(option, value, "expected more than 0 seconds")

@@ -15,7 +15,6 @@ from typing import Literal, get_args
 
 from regnal.bridges.guard import guard_process
 from regnal.bridges.guard.heartbeat_status import AcknowledgmentStatus
-from regnal.bridges.host.spawn import start_session
 from regnal.messages.base import Seconds
 from regnal.messages.frozen import frozen
 
@@ -143,7 +142,7 @@ def spawn(
     GuardUnreachable.
     """
     try:
-        process = start_session(
+        process = subprocess.Popen(
             [
                 sys.executable,
                 "-I",
@@ -159,6 +158,7 @@ def spawn(
             stderr=subprocess.DEVNULL,
             env=os.environ,
             cwd=Path("/"),
+            start_new_session=True,
         )
     except OSError as error:
         raise GuardUnreachable(f"it could not be started: {error.strerror}") from error
@@ -188,7 +188,7 @@ def release_guard(connection: socket.socket) -> None:
     connection.close()
 
 
-def _wait_until_ready(process: "subprocess.Popen[bytes]") -> GuardHardening:
+def _wait_until_ready(process: subprocess.Popen[bytes]) -> GuardHardening:
     assert process.stdout is not None
     poll = select.poll()
     poll.register(process.stdout, select.POLLIN)

@@ -60,7 +60,7 @@ class FenceLog:
         """Return the saved read offset in bytes."""
         try:
             return int(self._offset_file.read_text())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return 0
 
     def _save_offset(self, offset: int) -> None:
@@ -79,5 +79,5 @@ def parse_fencing(line: bytes) -> GuardFenced | None:
             wall_us=int(fields["wall"] * 1_000_000),
             left=fields["left"],
         )
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return None

@@ -234,7 +234,7 @@ class Acknowledgments:
         self._acknowledged_at = [0.0] * len(self._acknowledged_at)
 
     def carry_over(
-        self, standby: int, before: "Acknowledgments", previous_index: int
+        self, standby: int, before: Acknowledgments, previous_index: int
     ) -> None:
         """Carry over a standby's state from `before`, in which it had another index."""
         self._acknowledged_at[standby] = max(
@@ -302,7 +302,7 @@ class HeartbeatSender:
             self.close()
             raise
 
-    def inherit(self, before: "HeartbeatSender") -> None:
+    def inherit(self, before: HeartbeatSender) -> None:
         """Keep the acknowledgments of the standbys that `before` also sent to, unless
         the key or the member name has changed.
         """
@@ -359,7 +359,7 @@ class HeartbeatSender:
                     _connect(one, self._targets[standby])
                     self._connected.add(standby)
                 one.send(packet)
-            except (OSError, ValueError, OverflowError):
+            except OSError, ValueError, OverflowError:
                 pass  # same as a lost datagram
 
     def close(self) -> None:
@@ -458,7 +458,7 @@ class ProcessHandle:
             self.parent, self.started_at = _stat(pid)
             self.directory = _link(pid, "cwd")
             self.executable = _link(pid, "exe").removesuffix(" (deleted)")
-        except (OSError, ValueError):
+        except OSError, ValueError:
             self.close()
             raise
 
@@ -748,7 +748,7 @@ class Guard:
             # A single-user server has a negative PID. It has no clients and is not
             # fenced.
             return int(lines[0]), float(lines[2])
-        except (OSError, ValueError, IndexError):
+        except OSError, ValueError, IndexError:
             return 0, None
 
     def _identify(self, pid: int, written: float | None) -> ProcessHandle | None:
@@ -763,7 +763,7 @@ class Guard:
             return None
         try:
             target = ProcessHandle(pid)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
         started_at = time.time() - (now() - target.started_at)
         is_named = "postgres" in os.path.basename(target.executable)
@@ -849,7 +849,7 @@ class Guard:
                 continue
             try:
                 target = ProcessHandle(int(name))
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 continue
             if (
                 target.directory == self._directory
@@ -935,7 +935,7 @@ def _children(parent: ProcessHandle) -> Iterator[ProcessHandle]:
     for name in names:
         try:
             child = ProcessHandle(int(name))
-        except (OSError, ValueError):
+        except OSError, ValueError:
             continue
         if child.parent == parent.pid and not parent.has_exited():
             yield child

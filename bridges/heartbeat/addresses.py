@@ -21,9 +21,6 @@ from regnal.messages.probes import ProbeTarget
 Sender: TypeAlias = tuple[str, int]
 
 DEFAULT_PORT = 8008
-IP_PKTINFO = 8
-"""The socket option of ip(7), which Python names only from version 3.12."""
-
 CONTROL_SIZE = 128
 """Space in bytes for the destination address of a received datagram."""
 
@@ -51,7 +48,7 @@ class MemberAddresses:
         try:
             host, port = _host_and_port(target.api_url)
             return self._resolver.addresses(host, port, 0.0)[0].socket_address
-        except (OSError, ValueError):
+        except OSError, ValueError:
             return None
 
     def refresh(self, targets: Iterable[ProbeTarget]) -> None:
@@ -133,7 +130,7 @@ def _bind(host: str, port: int, *, is_advertised: bool) -> socket.socket:
     bound = socket.socket(family, kind | socket.SOCK_NONBLOCK)
     try:
         if is_ipv4:
-            bound.setsockopt(socket.IPPROTO_IP, IP_PKTINFO, 1)
+            bound.setsockopt(socket.IPPROTO_IP, socket.IP_PKTINFO, 1)
         else:
             bound.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_RECVPKTINFO, 1)
         bound.bind(address)

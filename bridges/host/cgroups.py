@@ -41,7 +41,7 @@ def read_mounts(proc: Path = PROC) -> tuple[Mount, ...]:
     """
     try:
         return tuple(parse_mounts((proc / "self" / "mountinfo").read_text()))
-    except (OSError, UnicodeDecodeError):
+    except OSError, UnicodeDecodeError:
         return ()
 
 
@@ -87,7 +87,7 @@ def cgroup_directories(
     """
     try:
         text = read_kernel_file(f"{proc}/{process}/cgroup").decode()
-    except (OSError, UnicodeDecodeError):
+    except OSError, UnicodeDecodeError:
         return ()
     return _locate(controller, text, read_mounts(proc) if mounts is None else mounts)
 

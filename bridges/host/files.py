@@ -1,6 +1,6 @@
 """File access for cases in which `pathlib` hides errors or is too slow.
 
-Since Python 3.14, `Path.exists`, `is_dir` and `is_file` also return False on errors
+`Path.exists`, `is_dir` and `is_file` also return False on errors
 such as a disk failure, and such a false negative can cause data loss.
 """
 

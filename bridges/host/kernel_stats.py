@@ -202,7 +202,7 @@ class KernelFile:
             os.close(self._descriptor)
             self._descriptor = -1
 
-    def __enter__(self) -> "KernelFile":
+    def __enter__(self) -> KernelFile:
         return self
 
     def __exit__(self, *_: object) -> None:

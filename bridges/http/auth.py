@@ -103,7 +103,7 @@ def decode_basic(header: str) -> bytes | None:
         return None
     try:
         return base64.b64decode(token.strip(), validate=True)
-    except (binascii.Error, ValueError):
+    except binascii.Error, ValueError:
         return None
 
 
@@ -198,7 +198,7 @@ async def _resolve(name: str) -> frozenset[IPAddress]:
     try:
         async with asyncio.timeout(RESOLVE_TIMEOUT):
             found = await loop.getaddrinfo(name, None, type=socket.SOCK_STREAM)
-    except (OSError, UnicodeError, TimeoutError):
+    except OSError, UnicodeError, TimeoutError:
         return frozenset()
     addresses = (parse_address(str(entry[4][0])) for entry in found)
     return frozenset(address for address in addresses if address is not None)

@@ -57,7 +57,7 @@ class ServedStatus:
     documents: dict[str, RenderedResponse]
     """Responses of the document endpoints, keyed by the first path segment."""
 
-    incidents: "ServedIncidents"
+    incidents: ServedIncidents
 
 
 @frozen

@@ -66,7 +66,7 @@ class StreamedResponse:
     """A streamed response whose body is delimited by closing the connection."""
 
     head: Response
-    chunks: AsyncGenerator[bytes, None]
+    chunks: AsyncGenerator[bytes]
 
 
 AnyResponse = bytes | RenderedResponse | Response | StreamedResponse
@@ -94,9 +94,9 @@ class Registry(Protocol):
     @property
     def request_timeout(self) -> Seconds: ...
 
-    def opened(self, connection: "HttpConnection") -> None: ...
+    def opened(self, connection: HttpConnection) -> None: ...
 
-    def closed(self, connection: "HttpConnection") -> None: ...
+    def closed(self, connection: HttpConnection) -> None: ...
 
     def now(self) -> float: ...
 

@@ -56,13 +56,13 @@ class JournalReader:
     def stop(self) -> None:
         self._pool.stop()
 
-    def read(self, journal_query: "JournalQuery") -> ChunkTransfer:
+    def read(self, journal_query: JournalQuery) -> ChunkTransfer:
         """Start reading. Raise ValueError for an invalid time, or BlockingIOError if
         all threads are busy.
         """
         return self._pool.read(lambda: self._chunks(journal_query))
 
-    def _chunks(self, journal_query: "JournalQuery") -> Iterator[bytes]:
+    def _chunks(self, journal_query: JournalQuery) -> Iterator[bytes]:
         if journal_query.whole:
             return self._source.archive(journal_query.since, journal_query.until)
         lines = self._source.lines(

@@ -6,7 +6,7 @@ import socket
 import ssl
 import threading
 from collections.abc import Callable, Coroutine
-from typing import Any, TypeVar
+from typing import Any
 
 from regnal.messages.base import Seconds
 
@@ -20,8 +20,6 @@ else:
 logger = logging.getLogger(__name__)
 
 STOP_TIMEOUT: Seconds = 5
-
-T = TypeVar("T")
 
 
 class LoopThread:
@@ -48,7 +46,7 @@ class LoopThread:
         self.loop.call_soon_threadsafe(self.loop.stop)
         self._thread.join(STOP_TIMEOUT)
 
-    def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine in the loop and return its result. Its exceptions propagate
         to the caller.
         """

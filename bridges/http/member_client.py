@@ -90,7 +90,7 @@ class MemberClient:
             async with asyncio.timeout(timeout):
                 try:
                     return await self._call(method, url, body, stamp)
-                except (ssl.SSLError, ConnectionResetError, EOFError):
+                except ssl.SSLError, ConnectionResetError, EOFError:
                     if not await asyncio.to_thread(self._reload_certificate):
                         raise
                 return await self._call(method, url, body, stamp)

@@ -131,7 +131,7 @@ def _sessions(document: Document) -> dict[int, str]:
         if all(map(_is_text, sessions.values())):
             pairs = list(sessions.items())[:MAXIMUM_SESSIONS]
             return {int(pid): client for pid, client in pairs}
-    except (AttributeError, ValueError):
+    except AttributeError, ValueError:
         pass
     raise InvalidPoolerReport("sessions must map process IDs to short strings")
 

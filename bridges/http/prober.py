@@ -204,7 +204,7 @@ def is_running_at(
                 "GET", endpoint_url(api_url, path), NAME_CHECK_TIMEOUT
             )
             return asyncio.run(request).body
-        except (MemberRequestFailed, ValueError):
+        except MemberRequestFailed, ValueError:
             return None
 
     if get("liveness") is None:

@@ -46,7 +46,7 @@ class ReaderPool:
             if thread.is_alive():
                 thread.join(max(0.0, deadline - time.monotonic()))
 
-    def read(self, open_chunks: Callable[[], Iterator[bytes]]) -> "ChunkTransfer":
+    def read(self, open_chunks: Callable[[], Iterator[bytes]]) -> ChunkTransfer:
         """Call the function and stream the nonempty chunks of the iterator that it
         returns.
 
@@ -91,7 +91,7 @@ class ChunkTransfer:
         self._canceled.set()
         self._capacity.release()
 
-    async def chunks(self) -> AsyncGenerator[bytes, None]:
+    async def chunks(self) -> AsyncGenerator[bytes]:
         try:
             while (chunk := await self._chunks.get()) is not None:
                 self._capacity.release()

@@ -56,7 +56,7 @@ class ResponseFormat:
             lines.append(f"Content-Length: {length}\r\n")
         return "".join(lines).encode("latin-1", "replace")
 
-    def render(self, response: Response) -> "RenderedResponse":
+    def render(self, response: Response) -> RenderedResponse:
         head = self.head(response, len(response.body))
         return RenderedResponse(response.status, head, response.body)
 

@@ -568,7 +568,7 @@ def caller_of(request: HttpRequest) -> Caller:
 
 def _format(options: RestOptions, product: str) -> ResponseFormat:
     """Build the response format. `product` is the full `Server` header, such as
-    `Regnal/1.0 Python/3.12.0`.
+    `Regnal/1.0 Python/3.15.1`.
     """
     name, _, rest = product.partition("/")
     version = rest.partition(" ")[0]

@@ -108,7 +108,7 @@ def _may_be_replaying(xlog: Mapping[str, Any], started_at: Any) -> bool:
     try:
         committed_at = datetime.fromisoformat(xlog["replayed_timestamp"])
         return committed_at <= datetime.fromisoformat(started_at)
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return True
 
 
@@ -131,7 +131,7 @@ def _integer(value: Any) -> int:
     """
     try:
         return int(value)
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         return 1
 
 

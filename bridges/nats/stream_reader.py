@@ -11,7 +11,7 @@ import asyncio
 import contextlib
 from collections.abc import Coroutine, Iterator, Mapping
 from datetime import datetime
-from typing import Any, NamedTuple, Self, TypeVar
+from typing import Any, NamedTuple, Self
 
 from nats.aio.client import Client
 from nats.aio.msg import Msg
@@ -42,8 +42,6 @@ IDLE_TIMEOUT: Seconds = 2.0
 
 BATCH_SIZE = 500
 """Number of messages fetched per request."""
-
-T = TypeVar("T")
 
 
 class StreamUnreadable(Exception):
@@ -171,7 +169,7 @@ class StreamReader:
     async def _has_stream(self, stream: str) -> bool:
         try:
             await self._client.jetstream().stream_info(stream)
-        except (NotFoundError, ServiceUnavailableError, NoStreamResponseError):
+        except NotFoundError, ServiceUnavailableError, NoStreamResponseError:
             return False
         return True
 
@@ -228,7 +226,7 @@ class StreamReader:
             ),
         )
 
-    def _run(self, action: Coroutine[Any, Any, T]) -> T:
+    def _run[T](self, action: Coroutine[Any, Any, T]) -> T:
         """Run `action`, converting all external errors to StreamUnreadable."""
         try:
             return self._runner.run(action)
@@ -248,7 +246,7 @@ async def _next(subscription: JetStreamContext.PullSubscription) -> Msg | None:
     """Return the next message, or None on timeout."""
     try:
         (message,) = await subscription.fetch(1, IDLE_TIMEOUT)
-    except (NatsTimeout, TimeoutError):
+    except NatsTimeout, TimeoutError:
         await subscription.consumer_info()  # raises if the server is gone
         return None
     return message
@@ -261,5 +259,5 @@ def _live_message(message: Msg) -> StreamMessage:
 async def _next_live(subscription: Subscription) -> Msg | None:
     try:
         return await subscription.next_msg(IDLE_TIMEOUT)
-    except (NatsTimeout, TimeoutError):
+    except NatsTimeout, TimeoutError:
         return None

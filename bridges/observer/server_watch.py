@@ -307,7 +307,7 @@ class ServerWatch:
             self._is_stopping = True
             self._emitter.emit(ServerStopping(is_smart=is_smart))
 
-    def _report_exit(self, exited: "_Postmaster") -> None:
+    def _report_exit(self, exited: _Postmaster) -> None:
         counts = exited.kills.count()
         data_dir = self._options.data_dir
         self._postmaster = None
@@ -342,7 +342,7 @@ class _Postmaster:
         os.close(self.descriptor)
 
     @classmethod
-    def find(cls, data_dir: Path) -> "_Postmaster | None":
+    def find(cls, data_dir: Path) -> _Postmaster | None:
         """Return the postmaster of `data_dir`, or None if none is running or the
         directory is not readable.
         """

@@ -25,7 +25,7 @@ from regnal.bridges.otlp.resources import Resources
 from regnal.events.log_line import EventLogRecord
 from regnal.messages.base import MemberName
 
-_SEVERITY: Mapping[str, "SeverityNumber.ValueType"] = {
+_SEVERITY: Mapping[str, SeverityNumber.ValueType] = {
     "info": SeverityNumber.SEVERITY_NUMBER_INFO,
     "warn": SeverityNumber.SEVERITY_NUMBER_WARN,
     "error": SeverityNumber.SEVERITY_NUMBER_ERROR,

@@ -73,7 +73,7 @@ class Console:
             is_reused = self._session is not None
             try:
                 return self._query(command, until)
-            except (_CommandTimeout, _CommandRejected):
+            except _CommandTimeout, _CommandRejected:
                 raise
             except ConsoleFailed:
                 if not is_reused:

@@ -78,7 +78,7 @@ class ResumeTimer:
             self._process.kill()
             self._process.wait()
 
-    def _spawn(self) -> "subprocess.Popen[bytes]":
+    def _spawn(self) -> subprocess.Popen[bytes]:
         return subprocess.Popen(
             [sys.executable, "-m", __name__],
             env={**os.environ, CONSOLE_VARIABLE: self._console},

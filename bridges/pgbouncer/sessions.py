@@ -86,7 +86,7 @@ def sessions_in_use(console: Console, servers: list[Row]) -> tuple[PooledSession
 def _resolve(host: str) -> set[str]:
     try:
         return {str(one[4][0]) for one in socket.getaddrinfo(host, None)}
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return set()
 
 

@@ -221,14 +221,14 @@ class PostgresOptions:
         fallback_parameters = self.fallback_parameters.get("restore_command", "")
         return str(self.recovery_conf.get("restore_command", fallback_parameters) or "")
 
-    def has_same_files(self, other: "PostgresOptions") -> bool:
+    def has_same_files(self, other: PostgresOptions) -> bool:
         """Return True if `other` produces the same configuration files, so that a
         reload would change nothing. The synchronous standby names are set separately
         and are not compared.
         """
         return self._file_relevant_options() == other._file_relevant_options()
 
-    def _file_relevant_options(self) -> "PostgresOptions":
+    def _file_relevant_options(self) -> PostgresOptions:
         return replace(
             self,
             pg_ctl_timeout=0,

@@ -344,7 +344,7 @@ def setting(
 class Items:
     """A list in the schema."""
 
-    item: "Node"
+    item: Node
     default: tuple[Any, ...] | None = None
     from_text: bool = False
     """True if the string `a,b` is accepted as a list of two items."""
@@ -370,8 +370,8 @@ class Items:
 class Section:
     """A mapping in the schema."""
 
-    entries: Mapping[str, "Node"] = field(default_factory=dict)
-    others: "Node | None" = None
+    entries: Mapping[str, Node] = field(default_factory=dict)
+    others: Node | None = None
     """The schema for keys that are not in `entries`. If None, such keys are reported
     and dropped.
     """

@@ -102,7 +102,7 @@ def _parse_unbounded(value: object, units: _Units, default: Fraction | int) -> F
         raise ValueError(_not_a_number(units))
     try:
         return Fraction(digits) * factor
-    except (ValueError, ZeroDivisionError):
+    except ValueError, ZeroDivisionError:
         raise ValueError(_not_a_number(units)) from None
 
 

@@ -19,7 +19,7 @@ def last_reset(devices: Path = DEVICES) -> str | None:
     for file in sorted(devices.glob("watchdog*/bootstatus")):
         try:
             status = int(file.read_text())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             continue
         if status & CARD_RESET:
             return "watchdog"

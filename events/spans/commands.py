@@ -362,5 +362,5 @@ def _reason_text(reason: Reason) -> str:
     """Return the reason's sentence, or its code if this release cannot format it."""
     try:
         return str(reason)
-    except (KeyError, ValueError, TypeError):
+    except KeyError, ValueError, TypeError:
         return reason.code

@@ -45,7 +45,7 @@ class RestResponse:
         """Return the body as a JSON object, or an empty dictionary if it is not one."""
         try:
             value = json.loads(self.text)
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return {}
         return value if isinstance(value, dict) else {}
 

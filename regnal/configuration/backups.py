@@ -60,7 +60,7 @@ def local_ssh_address(postgresql: Mapping[str, Any], user: str | None = None) ->
 def _current_user() -> str:
     try:
         return getpass.getuser()
-    except (KeyError, OSError):  # a container UID without a name
+    except KeyError, OSError:  # a container UID without a name
         return "postgres"
 
 

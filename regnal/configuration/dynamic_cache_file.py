@@ -22,7 +22,7 @@ def read_cache_file(data_dir: Path, name: str = FILE_NAME) -> str | None:
     try:
         with (data_dir / name).open("rb") as file:
             return file.read(MAX_BYTES + 1).decode(errors="replace")
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
 
 

@@ -38,6 +38,6 @@ def _is_stderr_the_journal() -> bool:
         return False
     try:
         status = os.fstat(sys.stderr.fileno())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return stream == f"{status.st_dev}:{status.st_ino}"

@@ -165,7 +165,7 @@ class LocalSource:
         problems = read_secret_files(tree, LOCAL_SCHEMA, credentials, self._secrets)
         return [replace(one, is_fatal=is_complete) for one in problems]
 
-    def _find_sources(self) -> "_LocalSources":
+    def _find_sources(self) -> _LocalSources:
         file = self._path if self._path and _exists(self._path) else None
         inline_text = "" if file else self._environ.pop(CONFIGURATION_VARIABLE, "")
         if inline_text:

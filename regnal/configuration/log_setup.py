@@ -207,7 +207,7 @@ class _QueueHandler(logging.Handler):
             # Format the message now, because its arguments may change before the writer
             # runs.
             message = record.getMessage()
-        except (TypeError, ValueError, KeyError):
+        except TypeError, ValueError, KeyError:
             message = f"{record.msg} {record.args!r}"
         record.msg, record.args = message, None
         if message.startswith(_HEARTBEATS):

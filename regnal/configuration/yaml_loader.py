@@ -261,7 +261,7 @@ class _NodeConverter:
             raise self._tag_error(line)
         try:
             value = self._scalars.construct_object(node)
-        except (ValueError, KeyError, IndexError, OverflowError, yaml.YAMLError):
+        except ValueError, KeyError, IndexError, OverflowError, yaml.YAMLError:
             return node.value  # validation reports it with the option's path
         is_huge = isinstance(value, int) and value.bit_length() > MAX_BITS
         return node.value if is_huge else value

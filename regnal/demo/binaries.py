@@ -3,17 +3,14 @@ demonstration.
 """
 
 import contextlib
-import importlib.util
 import os
 import pwd
 import shutil
 from pathlib import Path
 
-from regnal.bridges.extras import install_command
 from regnal.messages.frozen import frozen
 
 DEBIAN_POSTGRES_ROOT = Path("/usr/lib/postgresql")
-WHEEL = "pgserver"
 USERS = ("postgres", "nobody")
 """Users to try, in order, if the demonstration is started as root. PostgreSQL refuses
 to run as root.
@@ -28,7 +25,7 @@ class DemoFailed(Exception):
 
 def postgres_directory() -> Path:
     """Return the directory of PostgreSQL's binaries: the newest Debian package, else
-    the one on PATH, else the `pgserver` wheel.
+    the one on PATH.
     """
     newest = newest_debian_bin_dir()
     if newest is not None:
@@ -36,16 +33,7 @@ def postgres_directory() -> Path:
     found = shutil.which("postgres")
     if found and (Path(found).parent / "initdb").exists():
         return Path(found).resolve().parent
-    # Only locate the package, because importing it would start a search for servers.
-    spec = importlib.util.find_spec(WHEEL)
-    if spec is not None and spec.origin is not None:
-        directory = Path(spec.origin).parent / "pginstall" / "bin"
-        if (directory / "postgres").exists():
-            return directory
-    raise DemoFailed(
-        "PostgreSQL was not found: install its server, which need not run; on x86-64 "
-        f"with Python 3.11 or 3.12, this installs one: {install_command('demo')}"
-    )
+    raise DemoFailed("PostgreSQL was not found: install its server, which need not run")
 
 
 def newest_debian_bin_dir() -> Path | None:

@@ -278,7 +278,7 @@ class DemoCluster:
         try:
             response = self._http.request("GET", self.url(member, path))
             document = json.loads(response.data)
-        except (urllib3.exceptions.HTTPError, ValueError):
+        except urllib3.exceptions.HTTPError, ValueError:
             return {}
         return document if isinstance(document, dict) else {}
 

@@ -118,7 +118,7 @@ class Bus(StepSink):
     def listen(self, listener: Listener) -> None:
         self._listeners.append(listener)
 
-    def emitter(self, part: PartName) -> "BridgeEmitter":
+    def emitter(self, part: PartName) -> BridgeEmitter:
         """Return the emitter through which the bridge `part` sends its messages."""
         return BridgeEmitter(self, part)
 

@@ -95,7 +95,7 @@ def dynamic_configuration_warnings(
 def _parse(document: JsonText | None) -> dict[str, Any]:
     try:
         parsed = json.loads(document or "{}")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return parsed if isinstance(parsed, dict) else {}
 

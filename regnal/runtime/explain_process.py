@@ -21,7 +21,6 @@ from typing import IO, Any, NamedTuple
 
 from pydantic_core import to_json
 
-from regnal.bridges.host.spawn import start_session
 from regnal.bridges.http.explain_endpoint import ExplainQuery, ExplainResult
 from regnal.bridges.http.options import ClientOptions
 from regnal.messages.base import Bytes, Seconds, WallTime
@@ -234,7 +233,7 @@ def lookback_start(started: WallTime) -> WallTime:
     """
     try:
         start = datetime.fromisoformat(started) - LOOKBACK
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return started
     return start.isoformat()
 
@@ -279,13 +278,14 @@ def run_low_priority(
                     )
                 )
         try:
-            process = start_session(
+            process = subprocess.Popen(
                 command,
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=subprocess.PIPE,
                 cwd=Path("/"),
                 env=environment,
+                start_new_session=True,
             )
         except OSError as error:
             return ExplainProcessResult(

@@ -147,7 +147,7 @@ def journal_time(since: WallTime) -> str:
     """
     try:
         return format_wall_time(int(datetime.fromisoformat(since).timestamp() * 1e6))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return ""
 
 

@@ -65,7 +65,7 @@ def parse_incidents(body: str) -> list[ServedIncident]:
     """Parse the body of `GET /incidents`. Raise IncidentsUnsupported if it is no list."""
     try:
         found = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         found = None
     if not isinstance(found, list):
         raise IncidentsUnsupported("it records no incidents (it does not run Regnal)")

@@ -283,7 +283,7 @@ def _interrupted_term(
         if _shows_writable_primary(newest.server_change):
             changed_at = float(_parse_object(newest.server_change)["at"])
             writable_at = min(changed_at + offset, until)
-    except (KeyError, TypeError, ValueError):
+    except KeyError, TypeError, ValueError:
         return None
     if current.now - until > MAXIMUM_TERM_DOWNTIME:
         return None
@@ -392,7 +392,7 @@ def _parse_run(line: bytes) -> _RunClocks | None:
             wall=parse_hlc(str(start["hlc"])).wall_us / 1e6,
             hash=str(start["hash"]),
         )
-    except (KeyError, ValueError, TypeError):
+    except KeyError, ValueError, TypeError:
         return None
 
 

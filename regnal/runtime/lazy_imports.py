@@ -48,7 +48,7 @@ def create_metrics_senders(
     configured: HasConfiguration,
     owner: IdentityTuple,
     measure: Callable[[], Sequence[Measurement]],
-) -> "tuple[MetricsBridge, ...]":
+) -> tuple[MetricsBridge, ...]:
     """Return the metrics exporter in a tuple, which is empty if none is configured."""
     section = otel_options(configured)
     if section is None or not section.metrics:

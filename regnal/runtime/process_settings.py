@@ -2,10 +2,7 @@
 
 import logging
 import resource
-import subprocess
 import sys
-
-from regnal.bridges.host.spawn import VFORK_RELEASES_GIL
 
 SWITCH_INTERVAL = 0.001
 """The interpreter's thread switch interval in seconds. Python's default of 5 ms would
@@ -23,8 +20,6 @@ logger = logging.getLogger(__name__)
 def configure_process() -> None:
     sys.setswitchinterval(SWITCH_INTERVAL)
     _raise_open_file_limit()
-    if not VFORK_RELEASES_GIL:
-        subprocess._USE_VFORK = False  # type: ignore[misc]  # as the manual says
 
 
 def _raise_open_file_limit() -> None:

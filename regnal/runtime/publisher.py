@@ -9,7 +9,7 @@ import logging
 import threading
 import time
 from collections.abc import Callable, Sequence
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from regnal.bridges.export import NotSent, PartlyRejected
 from regnal.journal.outbox import Outbox, OutboxGap, OutboxItem
@@ -39,10 +39,8 @@ next start.
 
 CLOSE_TIMEOUT: Seconds = 1.0
 
-P = TypeVar("P")
 
-
-class Consumer(Protocol[P]):
+class Consumer[P](Protocol):
     """A converter and sender of journal records. Its methods run in the publisher's
     thread.
     """
@@ -107,7 +105,7 @@ class PublisherStatistics(Protocol):
         ...
 
 
-class Publisher(Generic[P]):
+class Publisher[P]:
     """The bridge that runs one consumer in its own thread (see
     `bridges.interface.Bridge`).
     """

@@ -27,10 +27,9 @@ Timestamp: TypeAlias = Seconds
 
 
 C_co = TypeVar("C_co", covariant=True)
-C = TypeVar("C")
 
 
-class MemberEvent(NamedTuple, Generic[C_co]):
+class MemberEvent(NamedTuple, Generic[C_co]):  # noqa: UP046 - mypy would infer invariance
     """An event from a member's history (a `HistoryEvent`), placed on the common time axis."""
 
     timestamp: Timestamp
@@ -124,7 +123,7 @@ class Evidence:
         """The members whose journals are available."""
         return tuple(self.histories)
 
-    def between(
+    def between[C](
         self,
         since: Timestamp,
         until: Timestamp,
@@ -161,7 +160,7 @@ class Evidence:
                 found[base].append(number)
         return found
 
-    def first(
+    def first[C](
         self,
         since: Timestamp,
         until: Timestamp,
@@ -170,7 +169,7 @@ class Evidence:
     ) -> MemberEvent[C] | None:
         return next(self.between(since, until, *types, member=member), None)
 
-    def last(
+    def last[C](
         self,
         since: Timestamp,
         until: Timestamp,

@@ -254,8 +254,8 @@ class MemberHistory:
     sites: list[tuple[BootTime, dict[MemberName, str]]] = field(default_factory=list)
     """The site of each member whose key names one, at each change."""
 
-    leader_keys: list["ObservedLeaderKey"] = field(default_factory=list)
-    settings: list["ObservedSettings"] = field(default_factory=list)
+    leader_keys: list[ObservedLeaderKey] = field(default_factory=list)
+    settings: list[ObservedSettings] = field(default_factory=list)
     resumptions: list[Resumption] = field(default_factory=list)
     wall_steps: list[tuple[BootTime, Seconds]] = field(default_factory=list)
     records: int = 0

@@ -8,7 +8,7 @@ code does not have to distrust every field.
 import math
 from collections.abc import Sequence
 from copy import deepcopy
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from pydantic import ValidationError
 from pydantic_core import to_json
@@ -22,8 +22,6 @@ dropped.
 """
 
 Paths = list[Sequence[int | str]]
-
-V = TypeVar("V", bound=Value)
 
 
 class SanitizedMessage(NamedTuple):
@@ -49,7 +47,9 @@ def sanitize_message(kind: str, data: dict[str, Any]) -> SanitizedMessage:
     return SanitizedMessage(*parse_valid_fields(message_type, data))
 
 
-def parse_valid_fields(model: type[V], data: dict[str, Any]) -> tuple[V | None, int]:
+def parse_valid_fields[V: Value](
+    model: type[V], data: dict[str, Any]
+) -> tuple[V | None, int]:
     """Return the result of `sanitize_message` for any model, as a pair."""
     message, invalid, _ = _validate(model, data)
     if message is not None:
@@ -63,7 +63,9 @@ def parse_valid_fields(model: type[V], data: dict[str, Any]) -> tuple[V | None, 
     return message, invalid_count
 
 
-def _validate(model: type[V], data: dict[str, Any]) -> tuple[V | None, Paths, Paths]:
+def _validate[V: Value](
+    model: type[V], data: dict[str, Any]
+) -> tuple[V | None, Paths, Paths]:
     """Return the message (None if invalid), the invalid paths, and the paths of unknown
     fields.
     """

@@ -12,7 +12,7 @@ def parse_wall_time(text: str) -> Seconds:
     try:
         parsed = datetime.fromisoformat(text)
         return parsed.replace(tzinfo=parsed.tzinfo or UTC).timestamp()
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return 0.0
 
 
@@ -25,5 +25,5 @@ def format_clock(seconds: Seconds, *, with_date: bool = False) -> str:
     pattern = "%Y-%m-%d %H:%M:%S.%f" if with_date else "%H:%M:%S.%f"
     try:
         return datetime.fromtimestamp(seconds, UTC).strftime(pattern)[:-3]
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return "?"

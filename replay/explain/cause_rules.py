@@ -12,7 +12,7 @@ published as the `rule` of a verdict.
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from regnal.messages.frozen import replace
 from regnal.replay.explain import symptoms
@@ -35,8 +35,6 @@ from regnal.replay.explain.outside_view_rules import (
 )
 from regnal.replay.explain.symptoms import Symptom
 
-S = TypeVar("S", bound=Symptom)
-
 SIGKILL = 9
 MANUAL_STOP_SIGNALS = (2, 3, 15)
 """SIGINT, SIGQUIT and SIGTERM, with which administrators and service managers stop
@@ -56,7 +54,7 @@ host is one of them because of early takeover.
 
 
 @dataclass(frozen=True)
-class CauseRule(Generic[S]):
+class CauseRule[S: Symptom]:
     """A type of symptom, and the function that returns its cause or None."""
 
     symptom: type[S]

@@ -20,7 +20,7 @@ class CauseDescription(NamedTuple):
     remedy: str
     """Advice on what to check or change."""
 
-    def for_member(self, member: str) -> "CauseDescription":
+    def for_member(self, member: str) -> CauseDescription:
         """Return a copy with the member's name substituted in all texts."""
         return CauseDescription(*(text.format(member=member) for text in self))
 

@@ -9,7 +9,6 @@ import math
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path
-from typing import TypeVar
 
 from regnal.journal.progress import Progress, ignore_progress
 from regnal.journal.reader import ALL_RECORDS, JournalWindow, segments_in_window
@@ -63,10 +62,9 @@ class NoSuchIncident(Exception):
         return self.problem + advice
 
 
-Notable = TypeVar("Notable")
-
-
-def select_latest(notable: Sequence[Notable], selector: str, gaps: str = "") -> Notable:
+def select_latest[Notable](
+    notable: Sequence[Notable], selector: str, gaps: str = ""
+) -> Notable:
     """Return the incident that `latest` or `latest~N` selects, or raise NoSuchIncident.
 
     `gaps` is a clause about missing journals, or an empty string.

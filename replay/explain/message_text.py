@@ -52,7 +52,7 @@ def describe_reason(reason: Any) -> str:
     }
     try:
         return format_reason(code, values)
-    except (KeyError, ValueError, TypeError, IndexError):
+    except KeyError, ValueError, TypeError, IndexError:
         return code
 
 

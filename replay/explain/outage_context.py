@@ -30,7 +30,6 @@ from regnal.replay.evidence.decoding import (
     decode_step_down_reason,
 )
 from regnal.replay.evidence.evidence import (
-    C,
     Evidence,
     MemberEvent,
     RunSpan,
@@ -509,7 +508,7 @@ class OutageContext:
             return found[-1] if found else None
         return None
 
-    def _find_last(self, step: type[C], window: Seconds) -> MemberEvent[C] | None:
+    def _find_last[C](self, step: type[C], window: Seconds) -> MemberEvent[C] | None:
         return self.evidence.last(
             max(self.outage.before.since, self.writes_ended - window),
             latest_request_time(self.outage.before, self.outage.after),

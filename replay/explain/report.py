@@ -434,7 +434,7 @@ class Trouble(ReportPart):
     incident: str | None = None
     """The ID of the incident that the warning concerns, or None if it concerns all."""
 
-    def for_report_of(self, incident: str) -> "Trouble":
+    def for_report_of(self, incident: str) -> Trouble:
         """Return the warning as the report of `incident` shows it."""
         if self.incident in (None, incident):
             return self

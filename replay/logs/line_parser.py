@@ -185,7 +185,7 @@ MAX_TIMESTAMP_END = 48
 def _parse_json_line(text: str, start: int) -> ParsedLine | None:
     try:
         fields = json.loads(text[start:])
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     if not isinstance(fields, dict):
         return None

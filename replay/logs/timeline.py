@@ -105,7 +105,7 @@ class LogTimeline:
     def end(self) -> Timestamp:
         return max((event.until for event in self.events), default=0.0)
 
-    def within(self, since: Timestamp, until: Timestamp) -> "LogTimeline":
+    def within(self, since: Timestamp, until: Timestamp) -> LogTimeline:
         """Return a copy restricted to [since, until], to speed up queries about one
         incident.
         """

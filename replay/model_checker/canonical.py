@@ -8,15 +8,13 @@ are then equal.
 
 from dataclasses import dataclass, fields, is_dataclass
 from functools import cache
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from regnal.messages.base import Value
 from regnal.messages.cluster import ClusterView
 from regnal.messages.frozen import replace
 from regnal.messages.postgres import ControlData, PostgresStatus
 from regnal.messages.settings import Settings
-
-T = TypeVar("T")
 
 NOW = 1000.0
 """The fixed current time of the model."""
@@ -130,7 +128,7 @@ whole seconds.
 
 
 @dataclass(frozen=True, slots=True, eq=False)
-class Token(Generic[T]):
+class Token[T]:
     """An interned value, which is compared and hashed by identity in constant time."""
 
     number: int
@@ -143,14 +141,14 @@ class TokenTable:
     def __init__(self) -> None:
         self._tokens: dict[Any, Token[Any]] = {}
 
-    def intern(self, value: T) -> Token[T]:
+    def intern[T](self, value: T) -> Token[T]:
         token = self._tokens.get(value)
         if token is None:
             token = self._tokens[value] = Token(len(self._tokens), value)
         return token
 
 
-def shift_time(value: T, seconds: float) -> T:
+def shift_time[T](value: T, seconds: float) -> T:
     """Return the value as it appears `seconds` later, with its timestamps shifted into
     the past.
     """
@@ -226,7 +224,7 @@ RenamedParts = dict[int, tuple[Any, Any]]
 """Maps the `id` of an object to that object, which keeps the id valid, and its renamed copy."""
 
 
-def rename_members(
+def rename_members[T](
     value: T, names: dict[str, str], parts: RenamedParts | None = None
 ) -> T:
     """Return the value with its members renamed. Collections that were sorted by name

@@ -7,7 +7,7 @@ across all interleavings of the members.
 
 from collections.abc import Sequence
 from math import ceil, inf
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from regnal.actors.configuration import CONFIGURATION
 from regnal.actors.dcs_cache import DCS_CACHE
@@ -28,8 +28,6 @@ from regnal.messages.daemon import ShutdownCompleted
 from regnal.messages.envelope import Envelope, HybridTime
 from regnal.messages.timers import CancelTimer, SetTimer, TimerFired
 from regnal.replay.model_checker.canonical import NOW, Token, TokenTable, shift_time
-
-T = TypeVar("T")
 
 MODELED_ACTORS: tuple[ActorDefinition[Any], ...] = (
     CONFIGURATION,
@@ -149,7 +147,7 @@ class DaemonTransitions:
             )
         return cached
 
-    def advance_value(self, token: Token[T], seconds: int) -> Token[T]:
+    def advance_value[T](self, token: Token[T], seconds: int) -> Token[T]:
         """Return a message or command with its timestamps adjusted for `seconds` having
         passed.
         """

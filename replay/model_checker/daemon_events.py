@@ -40,7 +40,7 @@ class DrillRuns(NamedTuple):
     """Event: a member goes through `events` under a second DCS. No time passes for the others."""
 
     member: int
-    events: "tuple[DaemonEvent, ...]"
+    events: tuple[DaemonEvent, ...]
 
 
 DaemonEvent = (

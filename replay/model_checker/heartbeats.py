@@ -114,7 +114,7 @@ class HeartbeatListener(NamedTuple):
         limit = self.timeout
         return limit is not None and not self.is_silent and self.silent_for >= limit
 
-    def advance(self, seconds: int) -> "HeartbeatListener":
+    def advance(self, seconds: int) -> HeartbeatListener:
         limit = self.timeout
         if limit is None or self.is_silent:
             return self

@@ -70,7 +70,7 @@ class RebuiltMember:
 
     troubles: tuple[str, ...]
 
-    def with_actors(self, actors: Collection[PartName]) -> "RebuiltMember":
+    def with_actors(self, actors: Collection[PartName]) -> RebuiltMember:
         """Return a copy that contains only the given actors."""
         return replace(
             self, actors=tuple(one for one in self.actors if one.actor in actors)

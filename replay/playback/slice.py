@@ -117,7 +117,7 @@ class _Writer:
         self._head = ChainHead(0, NO_HASH)
         self._file: BinaryIO | None = None
 
-    def __enter__(self) -> "_Writer":
+    def __enter__(self) -> _Writer:
         return self
 
     @property

@@ -158,11 +158,11 @@ def _run_tasks(
                 yield futures[future], future.result()
 
 
-_shared: "Synchronized[int] | None" = None
+_shared: Synchronized[int] | None = None
 """In a worker process, the shared count of the bytes that all workers have processed."""
 
 
-def _share(shared: "Synchronized[int]") -> None:
+def _share(shared: Synchronized[int]) -> None:
     global _shared
     _shared = shared
 

@@ -6,7 +6,7 @@ so are all codes and other values.
 """
 
 import json
-from typing import Any, TypeVar
+from typing import Any
 
 from regnal.actors.dcs_watcher.member_document import (
     build_member_content,
@@ -18,8 +18,6 @@ from regnal.actors.rest.state import RestState
 from regnal.actors.rest.status import metrics, status_document
 from regnal.messages.base import JsonText
 from regnal.messages.frozen import replace
-
-S = TypeVar("S")
 
 TEXT_FIELDS = frozenset(
     {
@@ -77,12 +75,12 @@ def _document_without_wording(document: JsonText) -> JsonText:
     try:
         content = json.loads(document)
         neutral = without_wording(content)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return document
     return document if neutral == content else json.dumps(neutral)
 
 
-def with_current_wording(state: S) -> S:
+def with_current_wording[S](state: S) -> S:
     """Return a state from a snapshot with its cached documents in today's wording.
 
     Two actors publish a document when it differs from the one that they published last.

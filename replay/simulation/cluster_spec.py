@@ -44,7 +44,7 @@ class ClusterSpec:
     overrides: Mapping[MemberName, Mapping[str, Any]] = field(default_factory=dict)
     dcs: BackendBehavior = ETCD3.behavior
 
-    def spread_over(self, zones: int) -> "ClusterSpec":
+    def spread_over(self, zones: int) -> ClusterSpec:
         """Assign the members to this many zones in turn. A member's zone is its `site`."""
         overrides = {
             name: {**self.overrides.get(name, {}), "site": f"zone{number % zones + 1}"}

@@ -70,7 +70,7 @@ class SimulatedHeartbeats:
         self,
         cluster: SimulatedEnvironment,
         member: SimulatedMember,
-        listeners: Mapping[MemberName, "SimulatedListener"],
+        listeners: Mapping[MemberName, SimulatedListener],
         stop_postgres: Callable[[Instant], None],
     ) -> None:
         """`stop_postgres` is called with the deadline when too few standbys respond and
@@ -314,7 +314,7 @@ class SimulatedListener:
         cluster: SimulatedEnvironment,
         member: SimulatedMember,
         daemon: SimulatedDaemon,
-        listeners: Mapping[MemberName, "SimulatedListener"],
+        listeners: Mapping[MemberName, SimulatedListener],
     ) -> None:
         self._cluster = cluster
         self._member = member

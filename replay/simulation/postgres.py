@@ -253,7 +253,7 @@ class SimulatedPostgres:
         before = self.timeline - 1
         return (HistoryLine(timeline=before, lsn=self.promoted_at, reason="simulated"),)
 
-    def status(self, peers: Mapping[MemberName, "SimulatedPostgres"]) -> PostgresStatus:
+    def status(self, peers: Mapping[MemberName, SimulatedPostgres]) -> PostgresStatus:
         """Return the status that the member's monitor observes."""
         standbys = {
             name: peer
@@ -268,7 +268,7 @@ class SimulatedPostgres:
         return status
 
     def _slots(
-        self, peers: Mapping[MemberName, "SimulatedPostgres"]
+        self, peers: Mapping[MemberName, SimulatedPostgres]
     ) -> tuple[SlotView, ...]:
         used = self.slots_in_use(peers)
         return tuple(
@@ -286,7 +286,7 @@ class SimulatedPostgres:
             for name in sorted(self.slots)
         )
 
-    def slots_in_use(self, peers: Mapping[MemberName, "SimulatedPostgres"]) -> set[str]:
+    def slots_in_use(self, peers: Mapping[MemberName, SimulatedPostgres]) -> set[str]:
         return {
             peer.slot_name
             for peer in peers.values()
@@ -311,7 +311,7 @@ class SimulatedPostgres:
         self.generation += 1
         self.prefix_of = None
 
-    def stream_from(self, other: "SimulatedPostgres", at_most: float = inf) -> None:
+    def stream_from(self, other: SimulatedPostgres, at_most: float = inf) -> None:
         """Receive the WAL that `other` has and this server lacks, in whole records of `at_most`
         bytes in all. The caller ensures that the two have not diverged.
         """
@@ -330,7 +330,7 @@ class SimulatedPostgres:
         if self.slot_name in other.slots:
             other.slots[self.slot_name] = self.lsn
 
-    def has_diverged_from(self, other: "SimulatedPostgres") -> bool:
+    def has_diverged_from(self, other: SimulatedPostgres) -> bool:
         if self.system_identifier != other.system_identifier:
             return True
         if self.prefix_of == (other.member, other.generation):
@@ -349,14 +349,14 @@ class SimulatedPostgres:
         self.recovery, self.replay_blocked_at = 0.0, None
         self.saved_config = self.upgrade = None
 
-    def take_snapshot(self) -> "SimulatedPostgres":
+    def take_snapshot(self) -> SimulatedPostgres:
         """Return a copy of the disk, as the server would leave it in a crash."""
         copy = replace(self, slots=dict(self.slots), suspended=False)
         copy.replace_log(self.wal)
         copy.crash()
         return copy
 
-    def return_to(self, snapshot: "SimulatedPostgres") -> None:
+    def return_to(self, snapshot: SimulatedPostgres) -> None:
         """Replace the disk of the stopped server with a snapshot."""
         counters = ("pid", "restart_count", "generation", "promotions", "ended_terms")
         kept = {name: getattr(self, name) for name in counters}
@@ -367,7 +367,7 @@ class SimulatedPostgres:
         for name, value in change.items():
             setattr(self, name, value)
 
-    def copy_from(self, other: "SimulatedPostgres") -> None:
+    def copy_from(self, other: SimulatedPostgres) -> None:
         """Replace this server's data with that of `other`, as a rewind or clone does."""
         self.apply(after_copy(other))
         self.replace_log(other.wal)

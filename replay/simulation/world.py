@@ -121,7 +121,7 @@ class SimulatedCluster:
         schedule: Schedule = (),
         journals: Path | None = None,
         overrides: Mapping[MemberName, Mapping[str, Any]] | None = None,
-        other_site: "SimulatedCluster | None" = None,
+        other_site: SimulatedCluster | None = None,
         dcs: BackendBehavior = ETCD3.behavior,
         **settings: Any,
     ) -> None:
@@ -282,7 +282,7 @@ class SimulatedCluster:
             )
             bridge.start()
 
-    def isolated_copy(self) -> "SimulatedCluster":
+    def isolated_copy(self) -> SimulatedCluster:
         """Return a cluster with the same settings, an empty DCS, and hosts that are empty and off."""
         copy = SimulatedCluster(
             tuple(self.members),

@@ -69,10 +69,10 @@ class CollectedSources:
 
     problems: list[SourceProblem] = field(default_factory=list)
 
-    groups: dict[int, "CollectedSources"] = field(default_factory=dict)
+    groups: dict[int, CollectedSources] = field(default_factory=dict)
     """What concerns only one Citus group, since member names repeat across groups."""
 
-    def for_group(self, group: int | None) -> "CollectedSources":
+    def for_group(self, group: int | None) -> CollectedSources:
         """Return the accumulator for a Citus group, which shares `journals` with this one."""
         if group is None:
             return self

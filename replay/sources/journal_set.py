@@ -115,11 +115,11 @@ class JournalSet:
     is_group_chosen: bool = False
     """True if the caller asked for `group`, and False if it is only the default."""
 
-    other_groups: tuple["JournalSet", ...] = ()
+    other_groups: tuple[JournalSet, ...] = ()
     """The journals of the other Citus groups that the sources contain."""
 
     @property
-    def all_groups(self) -> tuple["JournalSet", ...]:
+    def all_groups(self) -> tuple[JournalSet, ...]:
         """This set and `other_groups`, in ascending order of group."""
         return tuple(sorted((self, *self.other_groups), key=lambda one: one.group or 0))
 

@@ -94,7 +94,7 @@ class DownloadTarget(NamedTuple):
     """The Citus group that `GET /cluster` reported, if any."""
 
     @classmethod
-    def from_url(cls, name: MemberName, url: str) -> "DownloadTarget":
+    def from_url(cls, name: MemberName, url: str) -> DownloadTarget:
         """Create the target for a member from the REST API URL that it publishes."""
         base, _ = split_url(url)
         return cls(name, base or "", is_reachable=base is not None)
@@ -242,7 +242,7 @@ def _get_json(pools: MemberPools, url: str) -> dict[str, Any]:
     response = pools.request("GET", url, read_timeout=SHORT_READ_TIMEOUT)
     try:
         document = json.loads(read_some(response, _MAX_RESPONSE_SIZE))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     finally:
         response.close()

@@ -1,7 +1,7 @@
 """Builders for actor tests. A test passes the fields that matter; the rest default."""
 
 from dataclasses import dataclass, field, replace
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from regnal.actors.facts_update import FACT_MESSAGES
 from regnal.actors.member import dispatch_to_actor
@@ -27,9 +27,6 @@ from regnal.messages.postgres import (
 from regnal.messages.settings import ConfigurationApplied, Settings
 from regnal.messages.term_record import Term
 from regnal.messages.timers import TimerFired
-
-S = TypeVar("S")
-M = TypeVar("M", bound=Message)
 
 WALL = 1_900_000_000_000_000
 """Wall-clock time, in microseconds since 1970, at which the tests' monotonic clock
@@ -235,7 +232,9 @@ def renewed(
 HEARTBEAT = TimerFired(name="heartbeat", due_at=0.0)
 
 
-def envelope(message: M, at: Instant = 100.0, name: str = "pg1") -> Envelope[M]:
+def envelope[M: Message](
+    message: M, at: Instant = 100.0, name: str = "pg1"
+) -> Envelope[M]:
     return Envelope(
         id=f"{name}/1/1",
         hlc=HybridTime(WALL + int(at * 1_000_000), 0, name),
@@ -247,7 +246,7 @@ def envelope(message: M, at: Instant = 100.0, name: str = "pg1") -> Envelope[M]:
     )
 
 
-def run_step(
+def run_step[S](
     actor: ActorDefinition[S], state: S, received: Envelope[Message]
 ) -> Step[S]:
     """Dispatch one message to the actor and return the resulting step."""
@@ -255,7 +254,7 @@ def run_step(
 
 
 @dataclass(frozen=True)
-class ActorHarness(Generic[S]):
+class ActorHarness[S]:
     """An actor, its current state, and the messages emitted in its last step."""
 
     actor: ActorDefinition[S]
@@ -276,9 +275,7 @@ class ActorHarness(Generic[S]):
         """All emitted messages, including those of the last step."""
         return self.emitted_before + self.emitted
 
-    def receive(
-        self, *messages: Message, at: Instant | None = None
-    ) -> "ActorHarness[S]":
+    def receive(self, *messages: Message, at: Instant | None = None) -> ActorHarness[S]:
         """Dispatch the messages in order at time `at` (default: the previous time)."""
         harness = self if at is None else replace(self, at=at)
         for message in messages:
@@ -291,14 +288,14 @@ class ActorHarness(Generic[S]):
             )
         return harness
 
-    def of(self, message_type: type[M]) -> tuple[M, ...]:
+    def of[M: Message](self, message_type: type[M]) -> tuple[M, ...]:
         """Return the messages of this type that the last step emitted."""
         return tuple(
             message for message in self.emitted if isinstance(message, message_type)
         )
 
 
-def start_actor(
+def start_actor[S](
     actor: ActorDefinition[S], *messages: Message, name: str = "pg1"
 ) -> ActorHarness[S]:
     """Return a new actor that has received `messages`."""

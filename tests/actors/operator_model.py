@@ -395,6 +395,6 @@ class FakeServer:
             f"the supervisor never becomes idle: {self.transitions[-12:]}"
         )
 
-    def with_changes(self, **changes: Any) -> "FakeServer":
+    def with_changes(self, **changes: Any) -> FakeServer:
         """Return a copy with these fields changed."""
         return replace(self, **changes)

@@ -83,7 +83,7 @@ class ApplicationHost:
             .replace("/etc/regnal/tls/authority.crt", self._authority)
         )
 
-    def start_haproxy(self) -> "subprocess.Popen[bytes]":
+    def start_haproxy(self) -> subprocess.Popen[bytes]:
         """Return the master process."""
         member = self.lab.scenario.members[0]
         shipped = self._write(
@@ -167,11 +167,11 @@ class ApplicationHost:
         self._start(name, "env", *tls, "node", str(file))
         return Clients(self._log(name))
 
-    def start_stalled_load(self, dsn: str) -> "subprocess.Popen[bytes]":
+    def start_stalled_load(self, dsn: str) -> subprocess.Popen[bytes]:
         program = str(PROGRAMS / "stalled_load.py")
         return self._start("loads", sys.executable, program, dsn)
 
-    def start_query(self, dsn: str, query: str) -> "subprocess.Popen[bytes]":
+    def start_query(self, dsn: str, query: str) -> subprocess.Popen[bytes]:
         psql = str(postgres_directory() / "psql")
         return self._start("queries", psql, "-X", "-c", query, dsn)
 
@@ -184,7 +184,7 @@ class ApplicationHost:
 
     def _start(
         self, name: str, *command: str, user: User | None = None
-    ) -> "subprocess.Popen[bytes]":
+    ) -> subprocess.Popen[bytes]:
         with self._log(name).open("ab") as log:
             process = subprocess.Popen(
                 [*self._host.enter(user), *(() if user else self._resolver), *command],

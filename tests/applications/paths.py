@@ -42,7 +42,7 @@ HANG = 120.0
 class Applications:
     lab: Lab
     host: ApplicationHost
-    haproxy: "subprocess.Popen[bytes]"
+    haproxy: subprocess.Popen[bytes]
     connection_strings: dict[str, str]
     clients: dict[str, Clients]
     """By path."""

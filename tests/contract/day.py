@@ -247,7 +247,7 @@ def _is_led_by(side: ProductCluster, leader: str, role: str) -> bool:
     for name in side.daemons:
         try:
             members = side.request(name, "GET", "/cluster").json()["members"]
-        except (OSError, ValueError, http.client.HTTPException):
+        except OSError, ValueError, http.client.HTTPException:
             return False
         states = {one["name"]: (one["role"], one["state"]) for one in members}
         if set(states) != set(side.daemons):

@@ -110,7 +110,7 @@ class ProductCluster:
     """Additional `bootstrap.dcs` settings."""
 
     members: dict[str, ContractMember] = field(default_factory=dict)
-    daemons: dict[str, "subprocess.Popen[bytes]"] = field(default_factory=dict)
+    daemons: dict[str, subprocess.Popen[bytes]] = field(default_factory=dict)
     tls: ssl.SSLContext | None = None
     """TLS context for REST API requests, or None for plain HTTP."""
 
@@ -230,7 +230,7 @@ class ProductCluster:
 
     def ctl(
         self, *arguments: str, typed: str = "", **variables: str
-    ) -> "subprocess.CompletedProcess[str]":
+    ) -> subprocess.CompletedProcess[str]:
         """Run patronictl with the file of the first member."""
         return subprocess.run(
             [

@@ -16,11 +16,7 @@ from tests.bridges.http.certificates import CertificateAuthority, create_ca
 from tests.contract.comparison import run_both
 from tests.contract.product import SCOPE, ProductCluster, wait
 
-pytestmark = [
-    pytest.mark.server,
-    # Python 3.11 leaks a socket if the other end disconnects before the handshake.
-    pytest.mark.filterwarnings("ignore:unclosed <ssl.SSLSocket:ResourceWarning"),
-]
+pytestmark = pytest.mark.server
 
 REQUESTS = (
     *(("GET", path) for path in ("/patroni", "/primary", "/replica", "/cluster")),
@@ -157,7 +153,7 @@ def leader_statuses(
     def send_request(side: ProductCluster) -> object:
         try:
             return side.request("a", method, path, **more).status
-        except (OSError, http.client.HTTPException):  # TLS 1.3 rejects late
+        except OSError, http.client.HTTPException:  # TLS 1.3 rejects late
             return NO_CONNECTION
 
     return send_request(regnal_cluster), send_request(patroni_cluster)

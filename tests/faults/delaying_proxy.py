@@ -31,7 +31,7 @@ class DelayingProxy:
             try:
                 seconds, _, self._delayed_client = self._file.read_text().partition(" ")
                 self._delay = float(seconds)
-            except (OSError, ValueError):
+            except OSError, ValueError:
                 self._delay = 0.0
             await asyncio.sleep(POLL_INTERVAL)
 

@@ -80,7 +80,7 @@ class NetworkHost:
             user_options = ("--setuid", str(user.uid), "--setgid", str(user.gid))
         return ("nsenter", f"--net=/run/netns/{self._namespace}", *user_options, "--")
 
-    def drop_packets_to(self, *others: "NetworkHost") -> None:
+    def drop_packets_to(self, *others: NetworkHost) -> None:
         """Drop all packets from this host to the given hosts."""
         for other in others:
             self._ip(
@@ -124,7 +124,7 @@ class NetworkHost:
         """Silently disconnect this host in both directions."""
         _run("ip", "link", "set", self._outside, "down")
 
-    def heal(self, others: Iterable["NetworkHost"]) -> None:
+    def heal(self, others: Iterable[NetworkHost]) -> None:
         """Restore this host's connectivity."""
         self.stop_packet_loss()
         if self._has_firewall:

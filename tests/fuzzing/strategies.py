@@ -7,12 +7,11 @@ examples is a fraction of the profile's; `make test-release` uses the thorough p
 
 import json
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from hypothesis import settings
 from hypothesis import strategies as st
 
-T = TypeVar("T")
 AnyStrategy = st.SearchStrategy[Any]
 
 many_examples = settings(max_examples=max(10, settings().max_examples // 3))
@@ -97,7 +96,7 @@ def lines(
     return st.builds(change, changes, length)
 
 
-def result_or_error(
+def result_or_error[T](
     error: type[Exception] | tuple[type[Exception], ...],
     function: Callable[[], T],
     *,

@@ -124,7 +124,7 @@ class Member:
             self.directory, self.identity, self.stamper, (TOY,), self.options
         )
 
-    def open(self) -> "Member":
+    def open(self) -> Member:
         self.ledger.open()
         return self
 

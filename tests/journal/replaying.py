@@ -7,7 +7,6 @@ snapshot gives its state after the named message.
 
 from collections import deque
 from collections.abc import Iterable
-from typing import Generic, TypeVar
 
 from pydantic_core import from_json
 
@@ -25,10 +24,8 @@ from regnal.messages.base import Message
 from regnal.messages.envelope import Envelope
 from tests.actors.builders import run_step
 
-S = TypeVar("S")
 
-
-class Replay(Generic[S]):
+class Replay[S]:
     """Replays the records of one journal and asserts that each step is reproduced."""
 
     def __init__(self, actor: ActorDefinition[S]) -> None:
@@ -41,7 +38,7 @@ class Replay(Generic[S]):
 
         self._handled = 0
 
-    def take_all(self, records: Iterable[JournalRecord]) -> "Replay[S]":
+    def take_all(self, records: Iterable[JournalRecord]) -> Replay[S]:
         for record in records:
             self.take(record)
         return self

@@ -64,7 +64,7 @@ def test_actor_state_round_trips_through_snapshot(
         )
         try:
             state = run_step(actor, state, one).state
-        except (ArithmeticError, AssertionError, LookupError, TypeError, ValueError):
+        except ArithmeticError, AssertionError, LookupError, TypeError, ValueError:
             return  # an invalid sequence that no bridge emits
         assert restored(actor, state) == state
 

@@ -49,7 +49,7 @@ class FakeMember:
         return frames
 
     @contextmanager
-    def running(self, other: "FakeMember | None" = None) -> Iterator[None]:
+    def running(self, other: FakeMember | None = None) -> Iterator[None]:
         members = [{"name": "pg2", "api_url": other.url}] if other else []
         with serving(replace(PLAIN, listen_port=self.port), events=self) as running:
             cluster = json.dumps({"members": members})
@@ -66,7 +66,7 @@ def short_delays(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     wait_for("the threads to exit", lambda: not threads())
 
 
-def subscribe(place: str | Path, since: datetime | None = None) -> "queue.Queue[str]":
+def subscribe(place: str | Path, since: datetime | None = None) -> queue.Queue[str]:
     """Collect the subjects of the events, up to `LAST`."""
     subjects: queue.Queue[str] = queue.Queue()
 

@@ -49,7 +49,7 @@ def _extract(release: str, directory: Path) -> Path:
     command = ["git", "archive", release, "regnal", "docs", *LINKED_PACKAGES]
     try:
         archive = subprocess.run(command, cwd=ROOT, capture_output=True, check=True)
-    except (FileNotFoundError, subprocess.CalledProcessError):
+    except FileNotFoundError, subprocess.CalledProcessError:
         pytest.skip(f"needs Git and a clone that contains the commit {release}")
     subprocess.run(["tar", "-x"], cwd=directory, input=archive.stdout, check=True)
     return directory

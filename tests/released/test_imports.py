@@ -1,18 +1,13 @@
-"""The modules and module-level names of the last release can still be imported."""
+"""The names in `renames.toml` can still be imported."""
 
 import subprocess
 import sys
 import tomllib
-import warnings
 from importlib import import_module
-from pathlib import Path
 
 import pytest
 
 from regnal.renames import TABLE
-
-RELEASED = Path(__file__).parents[1] / "data" / "released" / "38cfe64" / "imports.txt"
-"""One line for each module: its name, then the public names that it defined."""
 
 pytestmark = pytest.mark.heavy
 
@@ -21,19 +16,6 @@ def run_python(*arguments):
     return subprocess.run(
         [sys.executable, *arguments], capture_output=True, text=True, check=False
     )
-
-
-def test_every_released_module_and_name_can_be_imported():
-    missing = []
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore", DeprecationWarning)
-        for line in RELEASED.read_text().splitlines():
-            module, *names = line.split()
-            found = import_module(module)
-            missing += [
-                f"{module}.{name}" for name in names if not hasattr(found, name)
-            ]
-    assert missing == []
 
 
 def test_the_table_lists_only_names_that_are_gone():

@@ -101,7 +101,6 @@ def results(release, tmp_path_factory):
     """The results of `PROGRAM` without an upgrade and with one."""
     directory = tmp_path_factory.mktemp("journals")
     with tarfile.open(JOURNALS) as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)
         archive.extractall(directory)
     journal = min(path.parent for path in directory.rglob("*.jsonl*"))
     program = (FORMER_IMPORTS if release == ADAPTED_RELEASE else IMPORTS) + PROGRAM

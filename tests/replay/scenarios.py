@@ -85,7 +85,7 @@ class Scenario:
 
     # Methods that build the scenario.
 
-    def configures(self, at: Seconds, **settings: Any) -> "Scenario":
+    def configures(self, at: Seconds, **settings: Any) -> Scenario:
         """Change these settings on all members."""
         for track in self.tracks.values():
             values = {**track.settings[-1].values, **settings}
@@ -97,7 +97,7 @@ class Scenario:
 
     def mark(
         self, member: MemberName, at: Seconds, what: str, /, **data: Any
-    ) -> "Scenario":
+    ) -> Scenario:
         """Record a message of this type, or an `election/rule` decision with its facts."""
         data = _complete(MESSAGE_TYPES.get(what) or FACT_TYPES[what], data)
         content = decode_event(what, data)
@@ -120,7 +120,7 @@ class Scenario:
 
     def lane(
         self, member: MemberName, lane: StateVariable, at: Seconds, state: str
-    ) -> "Scenario":
+    ) -> Scenario:
         boot = self.tracks[member].runs[-1].boot
         self.tracks[member].record_change(lane, BootTime(boot, at), state, 0)
         return self
@@ -131,7 +131,7 @@ class Scenario:
         at: Seconds,
         request: dict[str, Any] | None = None,
         seen_by: tuple[MemberName, ...] | None = None,
-    ) -> "Scenario":
+    ) -> Scenario:
         """Make all running members, or those in `seen_by`, see this leader key."""
         parsed = request and FailoverRequest(**_complete(FailoverRequest, request))
         if holder is not None:
@@ -148,7 +148,7 @@ class Scenario:
                 track.record_change("leader", when, holder or "nobody", 0)
         return self
 
-    def exit(self, member: MemberName, at: Seconds, **data: Any) -> "Scenario":
+    def exit(self, member: MemberName, at: Seconds, **data: Any) -> Scenario:
         """Record that the daemon observed an unexpected exit of its postmaster."""
         self.lane(member, "postgres", at, "absent")
         return self.mark(
@@ -165,7 +165,7 @@ class Scenario:
             },
         )
 
-    def vanish(self, member: MemberName, at: Seconds) -> "Scenario":
+    def vanish(self, member: MemberName, at: Seconds) -> Scenario:
         """End the daemon's journal at this time, without a shutdown."""
         run = self.tracks[member].runs[-1]
         run.last = BootTime(run.boot, at)
@@ -181,7 +181,7 @@ class Scenario:
         *,
         boot: BootId = BOOT,
         last_reset: str | None = None,
-    ) -> "Scenario":
+    ) -> Scenario:
         """Start a new run of the member's daemon."""
         self._dead.discard(member)
         runs = self.tracks[member].runs
@@ -192,7 +192,7 @@ class Scenario:
         self.lane(member, "store", at + 0.1, "reachable")
         return self
 
-    def streams_end(self, at: Seconds, *members: MemberName) -> "Scenario":
+    def streams_end(self, at: Seconds, *members: MemberName) -> Scenario:
         """End replication on these standbys, or on all if none is given."""
         for name in members or self._standbys():
             self.lane(name, "replication", at, "ended")
@@ -206,7 +206,7 @@ class Scenario:
         *,
         timeline: int = 2,
         key_gone: Seconds = -1,
-    ) -> "Scenario":
+    ) -> Scenario:
         """The member acquires the lease and is promoted 0.1 seconds later."""
         if key_gone >= 0:
             self.key(None, key_gone)
@@ -230,21 +230,21 @@ class Scenario:
         self.tracks[member].streaming.append((self.when(at + 0.5), standbys))
         return self
 
-    def restarts(self, member: MemberName, at: Seconds) -> "Scenario":
+    def restarts(self, member: MemberName, at: Seconds) -> Scenario:
         """The member's PostgreSQL accepts writes again."""
         self.mark(member, at, "postgres_started", role="primary")
         return self.lane(member, "postgres", at, "primary")
 
     def cut_from_dcs(
         self, member: MemberName, at: Seconds, until: Seconds | None = None
-    ) -> "Scenario":
+    ) -> Scenario:
         self.lane(member, "store", at, "unreachable")
         self.mark(member, at, "store_unreachable", error="timed out")
         if until is not None:
             self.lane(member, "store", until, "reachable")
         return self
 
-    def steps_down(self, member: MemberName, at: Seconds, code: str) -> "Scenario":
+    def steps_down(self, member: MemberName, at: Seconds, code: str) -> Scenario:
         """The member steps down immediately, with this reason code."""
         self.mark(
             member,
@@ -255,7 +255,7 @@ class Scenario:
         )
         return self.lane(member, "postgres", at + 0.05, "stopping")
 
-    def position(self, member: MemberName, at: Seconds, lsn: int) -> "Scenario":
+    def position(self, member: MemberName, at: Seconds, lsn: int) -> Scenario:
         self.tracks[member].positions.append(WalSample(self.when(at), lsn))
         return self
 
@@ -267,13 +267,13 @@ class Scenario:
         *,
         waits: bool = True,
         at: Seconds = 6.0,
-    ) -> "Scenario":
+    ) -> Scenario:
         """Set the leader's synchronous_standby_names for commits from `lsn` onward."""
         seen = ObservedStandbyNames(self.when(at), lsn, value, waits)
         self.tracks[leader].standby_names.append(seen)
         return self
 
-    def confirms(self, standby: MemberName, lsn: int, leader: MemberName) -> "Scenario":
+    def confirms(self, standby: MemberName, lsn: int, leader: MemberName) -> Scenario:
         """Record the standby's flush position as last seen by the leader."""
         known = self.tracks[leader].received.setdefault(standby, [])
         known.append(WalSample(self.when(45.0), lsn))
@@ -287,7 +287,7 @@ class Scenario:
         state: str = "running",
         last_words: str | None = None,
         hangs: bool = False,
-    ) -> "Scenario":
+    ) -> Scenario:
         """The member writes its key at these times, and all other members see it."""
         for name, track in self.tracks.items():
             if name == member or name in self._dead:
@@ -300,7 +300,7 @@ class Scenario:
                 )
         return self
 
-    def history(self, timeline: int, member: MemberName, at: Seconds) -> "Scenario":
+    def history(self, timeline: int, member: MemberName, at: Seconds) -> Scenario:
         """Record in the cluster's history that this member started the timeline."""
         for track in self.tracks.values():
             track.promotions[timeline] = (member, WALL + at)
@@ -308,14 +308,14 @@ class Scenario:
 
     def stamp(
         self, writer: MemberName, written: BootTime, reader: MemberName, seen: BootTime
-    ) -> "Scenario":
+    ) -> Scenario:
         """Record a hybrid timestamp that `writer` published and `reader` saw."""
         text = f"{writer}@{written.at}"
         self.tracks[writer].published[text] = written
         self.tracks[reader].observed_stamps.append(ObservedStamp(writer, text, seen))
         return self
 
-    def without(self, *members: MemberName) -> "Scenario":
+    def without(self, *members: MemberName) -> Scenario:
         """Remove the journals of these members."""
         for name in members:
             del self.tracks[name]

@@ -13,7 +13,7 @@ from regnal.demo.cluster import SCOPE, DemoMember
 from tests.servers.members import TIMEOUT, ScenarioCluster
 
 
-def start_restore(member: DemoMember, *arguments: str) -> "subprocess.Popen[str]":
+def start_restore(member: DemoMember, *arguments: str) -> subprocess.Popen[str]:
     """Start `regnalctl restore` on the member's host."""
     program = "from regnal.cli.ctl.commands import main; main()"
     command = [

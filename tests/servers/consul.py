@@ -163,5 +163,5 @@ def _is_ready(server: ConsulServer, token: str | None) -> bool:
     try:
         # A session can be opened on a node that is in the catalogue.
         return bool(consul_request(server, f"/catalog/node/{server.name}", token=token))
-    except (OSError, urllib.error.URLError, ValueError):
+    except OSError, urllib.error.URLError, ValueError:
         return False

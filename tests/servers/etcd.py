@@ -234,7 +234,7 @@ def _is_healthy(server: EtcdServer) -> bool:
     try:
         with urllib.request.urlopen(f"{server.url}/health", timeout=1) as response:
             return bool(json.load(response).get("health") == "true")
-    except (OSError, urllib.error.URLError, ValueError):
+    except OSError, urllib.error.URLError, ValueError:
         return False
 
 

@@ -133,7 +133,7 @@ class ConsulAgent:
         return f"127.0.0.1:{self._server.server_port}"
 
     @property
-    def servers(self) -> "tuple[ConsulAgent, ...]":
+    def servers(self) -> tuple[ConsulAgent, ...]:
         return (self,)
 
     def section(self, member: str) -> dict[str, Any]:

@@ -92,7 +92,7 @@ class KubernetesApi:
         return f"http://127.0.0.1:{self.port}"
 
     @property
-    def servers(self) -> "tuple[KubernetesApi, ...]":
+    def servers(self) -> tuple[KubernetesApi, ...]:
         return (self,)
 
     def __enter__(self) -> Self:

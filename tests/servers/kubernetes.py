@@ -167,9 +167,7 @@ class KubernetesCluster(ServerProcess):
         finally:
             manager.kill()
 
-    def account(
-        self, namespace: str, *, use_endpoints: bool = False
-    ) -> "ServiceAccount":
+    def account(self, namespace: str, *, use_endpoints: bool = False) -> ServiceAccount:
         """Create an account in a new namespace, with the permissions for
         `use_endpoints` if set.
         """

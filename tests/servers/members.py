@@ -59,11 +59,11 @@ class DCSControl(Protocol):
         """Add the DCS section to the member's configuration."""
         ...
 
-    def stop(self, scenario: "ScenarioCluster") -> None:
+    def stop(self, scenario: ScenarioCluster) -> None:
         """Stop responding, without closing connections."""
         ...
 
-    def resume(self, scenario: "ScenarioCluster") -> None: ...
+    def resume(self, scenario: ScenarioCluster) -> None: ...
 
 
 class EmbeddedRaft:
@@ -71,10 +71,10 @@ class EmbeddedRaft:
 
     def amend(self, member: DemoMember, document: Document) -> None: ...
 
-    def stop(self, scenario: "ScenarioCluster") -> None:
+    def stop(self, scenario: ScenarioCluster) -> None:
         raise NotImplementedError("only links between the members can be held")
 
-    def resume(self, scenario: "ScenarioCluster") -> None: ...
+    def resume(self, scenario: ScenarioCluster) -> None: ...
 
 
 class ExternalDCS:
@@ -97,11 +97,11 @@ class ExternalDCS:
         del document["raft"]
         document[self._name] = self._section(member.name)
 
-    def stop(self, scenario: "ScenarioCluster") -> None:
+    def stop(self, scenario: ScenarioCluster) -> None:
         for server in self.servers:
             server.pause()
 
-    def resume(self, scenario: "ScenarioCluster") -> None:
+    def resume(self, scenario: ScenarioCluster) -> None:
         for server in self.servers:
             server.resume()
 
@@ -230,7 +230,7 @@ def postmaster_pid(member: DemoMember) -> int:
     """Return the PID in postmaster.pid, or 0 if there is none."""
     try:
         return int((member.data / "postmaster.pid").read_text().split("\n")[0])
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
 
 
@@ -246,7 +246,7 @@ def _title(process: psutil.Process) -> str:
     """Return the process title without spaces; empty if the process has exited."""
     try:
         return "".join(process.cmdline()).replace(" ", "")
-    except (psutil.NoSuchProcess, psutil.ZombieProcess):
+    except psutil.NoSuchProcess, psutil.ZombieProcess:
         return ""
 
 

@@ -84,7 +84,7 @@ class NatsCluster:
             try:
                 await client.connect(self.urls, allow_reconnect=False)
                 await client.jetstream(timeout=2).create_key_value(bucket)
-            except (nats.errors.Error, APIError, OSError, TimeoutError):
+            except nats.errors.Error, APIError, OSError, TimeoutError:
                 await asyncio.sleep(0.1)
             else:
                 return

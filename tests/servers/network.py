@@ -9,7 +9,6 @@ import os
 import subprocess
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import TypeVar
 
 import pytest
 
@@ -22,10 +21,8 @@ needs_network_namespace = pytest.mark.skipif(
     os.geteuid() != 0, reason="only root makes a network"
 )
 
-A = TypeVar("A")
 
-
-def run_in_network_namespace(work: Callable[[], A]) -> A:
+def run_in_network_namespace[A](work: Callable[[], A]) -> A:
     """Run the function in a new namespace, which disappears with its last process."""
     with ThreadPoolExecutor(max_workers=1, initializer=_enter) as thread:
         return thread.submit(work).result()

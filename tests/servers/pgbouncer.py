@@ -88,7 +88,7 @@ class Pooler:
             sys.executable, "-c", program, "pooler", "-c", "regnal.yml"
         )
 
-    def _start(self, *command: str) -> "subprocess.Popen[bytes]":
+    def _start(self, *command: str) -> subprocess.Popen[bytes]:
         with (self.folder / "output").open("ab") as output:
             return subprocess.Popen(
                 command,
@@ -192,7 +192,7 @@ class Clients:
             for number in range(count)
         ]
 
-    def __enter__(self) -> "Clients":
+    def __enter__(self) -> Clients:
         with (
             contextlib.closing(psycopg2.connect(self._dsn)) as session,
             session,

@@ -10,7 +10,7 @@ import base64
 import json
 import re
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
 
 import consul
@@ -50,8 +50,6 @@ DEFINITE_REJECTION = re.compile(
 help.
 """
 
-A = TypeVar("A")
-
 
 class SessionGone(Exception):
     """The session has expired or was invalidated, and its keys were deleted with it."""
@@ -72,7 +70,7 @@ class ConsulKey(NamedTuple):
     session: str | None
 
 
-class ConsulResponse(NamedTuple, Generic[A]):
+class ConsulResponse[A](NamedTuple):
     value: A
     asked_at: Instant
     """Time at which the answered attempt was sent."""
@@ -316,7 +314,9 @@ class ConsulClient:
         """Renew a session and return its definition. Raise SessionGone if it has expired."""
         return self.call(lambda library: library.session.renew(session), deadline)
 
-    def call(self, request: Callable[[Any], A], deadline: Instant) -> ConsulResponse[A]:
+    def call[A](
+        self, request: Callable[[Any], A], deadline: Instant
+    ) -> ConsulResponse[A]:
         try:
             return self._call(request, deadline)
         except consul.NotFound as error:
@@ -326,7 +326,7 @@ class ConsulClient:
                 raise SessionGone from error
             raise DCSUnavailable(f"consul: {replace_surrogates(str(error))}") from error
 
-    def _call(
+    def _call[A](
         self, request: Callable[[Any], A], deadline: Instant
     ) -> ConsulResponse[A]:
         """Execute a library request. The library's own exceptions propagate."""
@@ -347,7 +347,7 @@ class ConsulClient:
             raise DCSUnavailable(f"consul: malformed response: {error}") from error
         return ConsulResponse(value, transport.asked_at, transport.is_first)
 
-    def _put_document(
+    def _put_document[A](
         self,
         path: str,
         document: object,

@@ -139,6 +139,6 @@ def parse_response(body: bytes) -> dict[str, Any] | None:
     """Parse a response body as a JSON object, or return None if it is malformed."""
     try:
         value = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return value if isinstance(value, dict) else None

@@ -63,7 +63,7 @@ class Etcd3Client:
     def _probe(self, server: str, timeout: Seconds) -> bool:
         try:
             self.servers.send_to(server, "/kv/range", key_range(self._prefix), timeout)
-        except (ServerFailed, DCSUnavailable):
+        except ServerFailed, DCSUnavailable:
             return False
         return True
 

@@ -100,7 +100,7 @@ def error_text(body: bytes) -> str:
     """
     try:
         value = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         text = body[:200].decode("utf-8", "replace").strip()
         return text or "error without a message"
     return find_error(value) or "error without a message"
@@ -124,7 +124,7 @@ def parse_response(body: bytes) -> Json | None:
     text = body.strip()
     try:
         value = json.loads(text.split(b"\n", 1)[0] if b"\n" in text else text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return value if isinstance(value, dict) else None
 
@@ -144,7 +144,7 @@ def to_nonnegative_int(value: Any) -> int:
     """Convert `value` to a nonnegative integer. Return 0 if it is missing or invalid."""
     try:
         return max(0, int(value))
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         return 0
 
 
@@ -250,5 +250,5 @@ def _decode_base64(value: Any) -> bytes:
         return b""
     try:
         return base64.b64decode(value)
-    except (ValueError, binascii.Error):
+    except ValueError, binascii.Error:
         return b""

@@ -8,7 +8,7 @@ every second cycle.
 
 import math
 from collections.abc import Callable, Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 from regnal.bridges.dcs import keys
 from regnal.bridges.dcs.etcd.reader import EtcdReader
@@ -64,8 +64,6 @@ MAX_LEASE_ATTEMPTS = 3
 """Maximum attempts of an operation when leases expire as soon as they are granted or
 etcd keeps electing new leaders. Either indicates a problem in etcd.
 """
-
-A = TypeVar("A")
 
 
 class RenewalUntrusted(Exception):
@@ -374,7 +372,7 @@ class Etcd3DCS:
     def close(self) -> None:
         self._reader.close()
 
-    def _with_lease(
+    def _with_lease[A](
         self,
         ttl: Seconds,
         deadline: Instant,

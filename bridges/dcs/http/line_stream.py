@@ -36,7 +36,7 @@ class StreamEnded(Exception):
     """
 
 
-def wait_for_any(streams: Iterable["LineStream"], timeout: Seconds) -> None:
+def wait_for_any(streams: Iterable[LineStream], timeout: Seconds) -> None:
     """Wait until any stream is readable or has been woken, or the timeout expires."""
     poller = select.poll()
     for stream in streams:
@@ -144,7 +144,7 @@ class LineStream:
         while True:
             try:
                 data = connection.recv(CHUNK)
-            except (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError):
+            except BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError:
                 return
             except OSError as error:
                 raise StreamEnded(str(error)) from error

@@ -12,7 +12,7 @@ import logging
 import random
 import threading
 from collections.abc import Callable, Iterable, Mapping
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from regnal.bridges.dcs.http.client import (
     HttpClient,
@@ -55,8 +55,6 @@ TOPOLOGY_REFRESH_INTERVAL: Seconds = 300.0
 """Interval for refreshing the server list. A server failure triggers an earlier
 refresh.
 """
-
-A = TypeVar("A")
 
 
 class ServerFailed(Exception):
@@ -123,7 +121,7 @@ def _is_refused(error: BaseException | None) -> bool:
 
 
 @frozen
-class AttemptResult(Generic[A]):
+class AttemptResult[A]:
     response: A
     asked_at: Instant
     """Time at which the answered attempt was sent."""
@@ -200,7 +198,7 @@ class FailoverClient:
         self._closing.set()
         self.client.close()
 
-    def call(
+    def call[A](
         self,
         attempt: Callable[[str, Seconds], A],
         deadline: Instant,
@@ -278,7 +276,7 @@ class FailoverClient:
         reason = reason or "the deadline passed before a request could be sent"
         raise DCSUnavailable(f"{self.settings.section}: {reason}")
 
-    def _attempt(
+    def _attempt[A](
         self,
         attempt: Callable[[str, Seconds], A],
         server: str,
@@ -344,7 +342,7 @@ class FailoverClient:
         try:
             response = self.client.send("GET", f"{peer}/members", timeout)
             return tuple(client_urls(json.loads(response.body)))
-        except (RequestNotSent, NoHttpResponse, RecursionError, ValueError):
+        except RequestNotSent, NoHttpResponse, RecursionError, ValueError:
             return ()
 
 

@@ -22,7 +22,7 @@ import math
 import threading
 import time
 from collections.abc import Callable, Sequence
-from typing import Generic, NamedTuple, TypeVar
+from typing import NamedTuple
 
 from regnal.bridges.threads import try_start_thread
 from regnal.messages.base import Seconds
@@ -37,8 +37,6 @@ fastest server took.
 
 PROBE_RETRY_DELAY: Seconds = 0.1
 """Delay before a failed probe is repeated."""
-
-A = TypeVar("A")
 
 
 class ServerProbe(NamedTuple):
@@ -62,7 +60,7 @@ class RequestAbandoned(Exception):
         return sorted(servers, key=lambda server: server not in self._responsive)
 
 
-class SupervisedRequest(Generic[A]):
+class SupervisedRequest[A]:
     """One request to one server. It runs in its own thread, which ends at the request's
     timeout even if the caller has abandoned it.
     """

@@ -10,7 +10,7 @@ import math
 import re
 import uuid
 from collections.abc import Callable, Mapping
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from nats.js import JetStreamContext
 from nats.js.api import DeliverPolicy, KeyValueConfig, StreamConfig
@@ -26,8 +26,6 @@ from regnal.bridges.dcs.keys import decode
 from regnal.bridges.dcs.nats.connection import NatsConnection, Request
 from regnal.bridges.dcs.nats.retry import NatsResponse
 from regnal.messages.base import Instant, Seconds
-
-A = TypeVar("A")
 
 logger = logging.getLogger(__name__)
 
@@ -335,7 +333,7 @@ class Bucket:
             raise
         return written.seq
 
-    def _call(self, request: Request[A], deadline: Instant) -> NatsResponse[A]:
+    def _call[A](self, request: Request[A], deadline: Instant) -> NatsResponse[A]:
         async def attempt(jetstream: JetStreamContext) -> A:
             await self._ensure_bucket(jetstream)
             try:

@@ -12,7 +12,7 @@ import ssl
 import threading
 from collections.abc import Awaitable, Callable, Coroutine
 from concurrent.futures import CancelledError
-from typing import Any, TypeVar
+from typing import Any
 
 import nats.errors
 import nats.js.errors
@@ -57,8 +57,7 @@ with it the watch.
 
 CLOSING = "nats_kv: the DCS client is shutting down"
 
-A = TypeVar("A")
-Request = Callable[[JetStreamContext], Awaitable[A]]
+type Request[A] = Callable[[JetStreamContext], Awaitable[A]]
 
 NO_RESPONSE_ERRORS = (
     asyncio.TimeoutError,
@@ -113,7 +112,7 @@ class NatsConnection:
             ) from error
         self._options = options
 
-    def call(self, request: Request[A], deadline: Instant) -> NatsResponse[A]:
+    def call[A](self, request: Request[A], deadline: Instant) -> NatsResponse[A]:
         """Execute a request. Raise DCSUnavailable or DCSDenied on failure, or
         APIError if JetStream rejects it.
         """
@@ -168,7 +167,7 @@ class NatsConnection:
         others = asyncio.all_tasks() - {asyncio.current_task()}
         await cancel(others)
 
-    async def _track(self, work: Coroutine[Any, Any, A]) -> A:
+    async def _track[A](self, work: Coroutine[Any, Any, A]) -> A:
         task = asyncio.current_task()
         assert task is not None
         self._pending.add(task)
@@ -177,14 +176,14 @@ class NatsConnection:
         finally:
             self._pending.discard(task)
 
-    async def _call(self, request: Request[A], deadline: Instant) -> NatsResponse[A]:
+    async def _call[A](self, request: Request[A], deadline: Instant) -> NatsResponse[A]:
         attempts: RepeatedRequest[A] = RepeatedRequest()
         try:
             return await self._retry_until_deadline(attempts, request, deadline)
         finally:
             await attempts.cancel_all()
 
-    async def _retry_until_deadline(
+    async def _retry_until_deadline[A](
         self, attempts: RepeatedRequest[A], request: Request[A], deadline: Instant
     ) -> NatsResponse[A]:
         backoff, ping_after = MIN_BACKOFF, PING_AFTER

@@ -7,16 +7,14 @@ still accepted.
 
 import asyncio
 from collections.abc import Awaitable, Iterable
-from typing import Any, Generic, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import nats.js.errors
 
 from regnal.messages.base import Instant, Seconds
 
-A = TypeVar("A")
 
-
-class NatsResponse(NamedTuple, Generic[A]):
+class NatsResponse[A](NamedTuple):
     value: A
     asked_at: Instant
     """Time at which the answered attempt was sent."""
@@ -25,7 +23,7 @@ class NatsResponse(NamedTuple, Generic[A]):
     """False if another attempt may also have been applied."""
 
 
-class RepeatedRequest(Generic[A]):
+class RepeatedRequest[A]:
     """The concurrent attempts of one request. Only one task in the connection's event
     loop may use it.
     """

@@ -204,7 +204,7 @@ class NatsDCS(SingleKeyDCS, DCSWithTakeover):
         key = self._key(CONFIRMATION)
         return self._bucket.write(key, "", deadline, ttl=CONFIRMATION_TTL).value or 0
 
-    def _read_all(self, deadline: Instant) -> "KnownEntries":
+    def _read_all(self, deadline: Instant) -> KnownEntries:
         confirmed = self._confirm_quorum(deadline)
         found = self._bucket.read_prefix(self._prefix, deadline)
         return KnownEntries(found.entries, confirmed, found.bucket)
@@ -247,7 +247,7 @@ class NatsDCS(SingleKeyDCS, DCSWithTakeover):
         deleted = self._bucket.delete(self._key(key), found.revision, deadline)
         return KeyResult(deleted.value is not None)
 
-    def _to_view(self, known: "KnownEntries") -> ClusterView:
+    def _to_view(self, known: KnownEntries) -> ClusterView:
         length = len(self._prefix)
         stored = {}
         for name, entry in known.entries.items():

@@ -15,7 +15,6 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextvars import ContextVar
 from pathlib import Path
-from typing import ParamSpec, TypeVar
 
 from regnal.messages.base import Bytes, Seconds
 
@@ -23,9 +22,6 @@ MIN_FREE_SPACE: Bytes = 1 << 20
 """Free space required before a node uses its disk again. The log and a dump of a
 cluster's keys take a few hundred kilobytes.
 """
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class DiskFailed(Exception):
@@ -53,7 +49,7 @@ class DiskWorker:
             queue.SimpleQueue()
         )
 
-    def __enter__(self) -> "DiskWorker":
+    def __enter__(self) -> DiskWorker:
         # Start the thread first. In some Python versions it inherits the context and
         # would wait for itself.
         threading.Thread(target=self._work, name="raft-disk", daemon=True).start()
@@ -64,7 +60,7 @@ class DiskWorker:
         _disk.reset(self._entered)
         self._waiting.put(None)
 
-    def submit(self, work: Callable[[], T]) -> Future[T]:
+    def submit[T](self, work: Callable[[], T]) -> Future[T]:
         """Queue `work` without waiting for it."""
         result: Future[T] = Future()
 
@@ -77,7 +73,7 @@ class DiskWorker:
         self._waiting.put(task)
         return result
 
-    def run(self, work: Callable[[], T]) -> T:
+    def run[T](self, work: Callable[[], T]) -> T:
         """Run `work` on the disk thread and return its result. Raise DiskFailed on
         failure or timeout.
         """
@@ -116,7 +112,7 @@ disk cannot be passed to them.
 """
 
 
-def on_disk_thread(work: Callable[P, T]) -> Callable[P, T]:
+def on_disk_thread[**P, T](work: Callable[P, T]) -> Callable[P, T]:
     """Decorate `work` to run on the calling node's disk thread and to raise DiskFailed
     on I/O errors.
     """

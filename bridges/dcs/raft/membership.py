@@ -222,9 +222,7 @@ class Membership:
             self._request = None
             self._alone_since = now
 
-    def _apply_admission_result(
-        self, request: "AdmissionRequest", raft: SyncObj
-    ) -> None:
+    def _apply_admission_result(self, request: AdmissionRequest, raft: SyncObj) -> None:
         if raft.selfNode is None or _is_new(raft):
             add_voters(raft, request.voters)
         elif request.is_unlisted:

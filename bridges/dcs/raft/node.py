@@ -238,7 +238,7 @@ class RaftNode:
         try:
             require_regnal_entries(raft._SyncObj__raftLog[-CHECKED_ENTRY_COUNT:])
             finish_compaction(raft)
-        except (DiskFailed, ForeignRaft):
+        except DiskFailed, ForeignRaft:
             raft.destroy()
             raise
         if settings.self_addr is not None:
@@ -303,7 +303,7 @@ class RaftNode:
                 self._check_contact(raft)
                 if raft._isLeader():
                     self._expire_leases()
-            except (DiskFailed, ForeignRaft):
+            except DiskFailed, ForeignRaft:
                 raise
             except Exception:  # top level of the thread: keep running
                 logger.exception("A tick of the embedded Raft failed.")

@@ -147,7 +147,7 @@ def parse_servers(body: bytes) -> tuple[ZooKeeperServer, ...]:
     """
     try:
         document = json.loads(body)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return ()
     if not isinstance(document, dict) or not isinstance(document.get("servers"), list):
         return ()

@@ -231,7 +231,7 @@ class Monitor:
             return None
         try:
             return int(session.query(POSITION_QUERY, timeout=QUERY_TIMEOUT)[0][0])
-        except (StatementFailed, SessionFailed):
+        except StatementFailed, SessionFailed:
             return None
 
     def _handle(self, requests: Sequence[_Request]) -> PostgresStatus:
@@ -323,7 +323,7 @@ class Monitor:
                 result = self._query(session)
             except SessionTimeout:
                 raise
-            except (StatementFailed, SessionFailed):
+            except StatementFailed, SessionFailed:
                 # Neither shows that the server is down. Recovery can end in the middle of
                 # the statement, and an administrator can terminate the session.
                 session = self._open_session()

@@ -36,7 +36,7 @@ def major_version(options: PostgresOptions) -> int:
     try:
         text = (options.data_dir / "PG_VERSION").read_text().strip()
         return parse_version(text)
-    except (OSError, MalformedRule, UnicodeDecodeError):
+    except OSError, MalformedRule, UnicodeDecodeError:
         return major_of(binary_version(options))
 
 

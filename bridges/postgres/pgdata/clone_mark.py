@@ -173,7 +173,7 @@ def _read_if_current(options: PostgresOptions) -> dict[str, Any]:
 def _read(options: PostgresOptions) -> dict[str, Any]:
     try:
         return dict(json.loads(_path(options).read_text()))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return {}
 
 

@@ -93,7 +93,7 @@ def _cache_key(options: PostgresOptions) -> tuple[Path, bytes] | None:
     try:
         content = (options.data_dir / CONTROL_FILE).read_bytes()
         return find_binary(options, "pg_controldata"), content
-    except (OSError, OperationError):
+    except OSError, OperationError:
         return None
 
 

@@ -296,7 +296,7 @@ def _ip_address(text: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | No
     try:
         found = socket.getaddrinfo(text.encode(), None, flags=socket.AI_NUMERICHOST)
         return ipaddress.ip_address(found[0][4][0])
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

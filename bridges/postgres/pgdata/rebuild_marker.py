@@ -50,7 +50,7 @@ def read_rebuild_marker(path: Path) -> RebuildMarker | None:
                 )
             case directories:  # written by an earlier release
                 return RebuildMarker(volumes=dict.fromkeys(map(Path, directories)))
-    except (OSError, ValueError, TypeError):
+    except OSError, ValueError, TypeError:
         return RebuildMarker()
 
 

@@ -58,14 +58,14 @@ def read_promise(options: PostgresOptions) -> StoredPromise | None:
     """
     try:
         text = promise_file(options).read_text()
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return None
     except OSError:
         return StoredPromise("", "")
     try:
         found = json.loads(text)
         return StoredPromise(str(found["leader"]), found["revision"], int(found["lsn"]))
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return StoredPromise("", "")
 
 

@@ -209,7 +209,7 @@ def read_preceding_switch(
         ) as file:
             file.seek(LONG_PAGE_HEADER)
             (previous,) = PREVIOUS_RECORD.unpack(file.read(PREVIOUS_RECORD.size))
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return None
     return int(previous) if 0 < start - previous <= segment_size else None
 

@@ -47,5 +47,5 @@ def _device_writes(device: int) -> int | None:
     path = BLOCK_DEVICES / f"{os.major(device)}:{os.minor(device)}" / "stat"
     try:
         return int(path.read_text().split()[WRITES_COMPLETED])
-    except (OSError, IndexError, ValueError):
+    except OSError, IndexError, ValueError:
         return None

@@ -78,7 +78,7 @@ class CancelToken:
                 self._open = False
                 os.close(self._descriptor)
 
-    def __enter__(self) -> "CancelToken":
+    def __enter__(self) -> CancelToken:
         return self
 
     def __exit__(self, *_: object) -> None:

@@ -73,7 +73,7 @@ def parse_pid_file(text: str) -> PidFile | None:
     lines = text.splitlines()
     try:
         pid, started_at = abs(int(lines[0])), int(lines[2])
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         return None
     if not 0 < pid < PID_LIMIT or not 0 <= started_at < START_TIME_LIMIT:
         return None

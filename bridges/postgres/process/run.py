@@ -17,7 +17,6 @@ from pathlib import Path
 from typing import IO
 
 from regnal.bridges.host.pidfd import open_process
-from regnal.bridges.host.spawn import start_session
 from regnal.bridges.postgres.errors import (
     MissingBinary,
     ProgramNotStarted,
@@ -124,13 +123,14 @@ def spawn(
     """
     output = subprocess.PIPE if pipes else None
     try:
-        return start_session(
+        return subprocess.Popen(
             [str(argument) for argument in argv],
             stdin=stdin,
             stdout=output,
             stderr=output,
             cwd=cwd or working_directory(),
             env={**clean_environment(), **(env or {})},
+            start_new_session=True,
         )
     except OSError as error:
         text = error.strerror or str(error)

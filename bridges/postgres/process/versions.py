@@ -31,7 +31,7 @@ def data_version(data_dir: Path) -> int | None:
     """Return the major version in PG_VERSION, such as 15, or None if it cannot be read."""
     try:
         return int((data_dir / "PG_VERSION").read_text())
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return None
 
 

@@ -368,7 +368,7 @@ def _is_streaming_from(operation: OperationContext, source: Upstream) -> bool:
             timeout=QUERY_TIMEOUT,
             cancel=operation.cancel,
         )
-    except (SessionFailed, StatementFailed):
+    except SessionFailed, StatementFailed:
         return True
     return any(f"port={source.port}" in (conninfo or "") for (conninfo,) in rows)
 

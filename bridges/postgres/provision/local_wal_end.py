@@ -148,7 +148,7 @@ def _query_running_end(operation: OperationContext) -> LocalWalEnd:
         system_identifier, timeline = _identify_system(
             operation, STANDBY_LOGIN_TIMEOUT if replayed else CONNECT_TIMEOUT
         )
-    except (SessionFailed, StatementFailed):
+    except SessionFailed, StatementFailed:
         # No WAL sender is free, pg_hba.conf rejects the connection, or the login waits for
         # a lock. The position in pg_control is no substitute: on a standby it can be far
         # behind.

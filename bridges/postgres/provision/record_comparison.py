@@ -243,7 +243,7 @@ def _check_next_record(
     start = replayed - replayed % page_size(operation.options)
     try:
         page = fetch_wal(operation, upstream, timeline, end, end - start, timeout)
-    except (SessionFailed, StatementFailed):
+    except SessionFailed, StatementFailed:
         return comparison
     if not is_page_at(page, 0, start):
         return comparison

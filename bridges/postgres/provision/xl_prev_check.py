@@ -67,7 +67,7 @@ def links_to_local_record(
         with (wal / segment_name(timeline, previous_lsn, size)).open("rb") as file:
             file.seek(previous_lsn % size)
             length, flags, manager = LOCAL_RECORD.unpack(file.read(LOCAL_RECORD.size))
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return None
     if (flags & 0xF0, manager) == XLOG_SWITCH:
         return bool(end == (previous_lsn // size + 1) * size)

@@ -107,7 +107,7 @@ def _is_original(label: Path, start: str, timezone: str) -> bool:
     """
     try:
         started = datetime.fromisoformat(start).replace(tzinfo=ZoneInfo(timezone))
-    except (ValueError, ZoneInfoNotFoundError):
+    except ValueError, ZoneInfoNotFoundError:
         return False
     written = label.stat()
     return (

@@ -134,6 +134,6 @@ def accepts_writes(
             )
         finally:
             session.close()
-    except (SessionFailed, StatementFailed):
+    except SessionFailed, StatementFailed:
         return None
     return bool(read_only == "off")

@@ -129,7 +129,7 @@ class UpstreamLoginCheck(PeriodicCheck):
         try:
             with self._server.shared_session.borrow(self._cancel) as session:
                 return followed_upstream(self._server, session, self._cancel)
-        except (SessionFailed, StatementFailed, OperationError):
+        except SessionFailed, StatementFailed, OperationError:
             return None
 
     def _find_refusal(self) -> UpstreamLoginChecked | None:
@@ -168,7 +168,7 @@ class UpstreamLoginCheck(PeriodicCheck):
             rows = remote.query(
                 "IDENTIFY_SYSTEM", timeout=WAL_TIMEOUT, cancel=self._cancel
             )
-        except (SessionFailed, StatementFailed):
+        except SessionFailed, StatementFailed:
             return None
         own, other = self._last_status().system_identifier, str(rows[0][0])
         if own in (None, other):

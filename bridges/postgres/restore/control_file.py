@@ -33,5 +33,5 @@ def checkpoint_time(fields: Fields) -> datetime | None:
     try:
         text = fields["Time of latest checkpoint"]
         return datetime.strptime(text, "%a %b %d %H:%M:%S %Y").replace(tzinfo=UTC)
-    except (KeyError, ValueError):
+    except KeyError, ValueError:
         return None

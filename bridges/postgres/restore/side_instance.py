@@ -406,7 +406,7 @@ class SideInstance:
 
     def connect(
         self, user: str, database: str | None = None, options: str = ""
-    ) -> "psycopg2.extensions.connection":
+    ) -> psycopg2.extensions.connection:
         """Connect to `database`, by default to postgres or, if that was dropped, template1."""
         if database is None:
             try:

@@ -121,7 +121,7 @@ class PostgresSession:
         if self._is_late:
             try:
                 self._is_late = not self.has_finished()
-            except (SessionFailed, StatementFailed):
+            except SessionFailed, StatementFailed:
                 self._is_late = False
         return self._is_late
 

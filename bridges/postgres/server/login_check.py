@@ -174,7 +174,7 @@ class LoginCheck(PeriodicCheck):
             return False
         try:
             return bool(self._query(session, SAME_LOCALE_QUERY)[0][0])
-        except (SessionFailed, StatementFailed):
+        except SessionFailed, StatementFailed:
             return False
         finally:
             shared.give_back(session)

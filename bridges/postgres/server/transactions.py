@@ -29,6 +29,6 @@ def transaction_ages(server: LocalServer) -> dict[int, Seconds] | None:
         )
         with contextlib.closing(session):
             rows = session.query(_QUERY, timeout=QUERY_TIMEOUT)
-    except (SessionFailed, StatementFailed):
+    except SessionFailed, StatementFailed:
         return None
     return {int(pid): float(age) for pid, age in rows}

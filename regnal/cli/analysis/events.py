@@ -207,7 +207,7 @@ def past_events(
 
 def live_events(
     sources: SourceOptions, on_warning: WarningHandler, members: Sequence[str] = ()
-) -> Generator[CloudEvent, None, None]:
+) -> Generator[CloudEvent]:
     """Yield new events from all sources, including duplicates, until closed.
 
     Warn about each of `members` that a source does not know; it may still join. Raise

@@ -5,7 +5,7 @@ import math
 import shutil
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Literal, Protocol, TextIO, TypeVar
+from typing import Any, Literal, Protocol, TextIO
 
 import click
 from pydantic_core import to_json
@@ -31,7 +31,6 @@ from regnal.replay.sources.journal_set import JournalSet
 
 ReportFormat = Literal["text", "markdown", "json", "html"]
 
-Found = TypeVar("Found")
 """The type by which an investigation represents an incident."""
 
 STYLES: dict[str, dict[str, Any]] = {
@@ -143,7 +142,7 @@ def investigate(
     progress: Progress,
     *,
     is_latest: bool = False,
-) -> tuple["IncidentSource[Any]", LogInvestigation | None]:
+) -> tuple[IncidentSource[Any], LogInvestigation | None]:
     """Analyze the journals or, if there are none, the logs. The second result holds any
     logs that were given in addition to journals. With `is_latest`, the first result may lack
     the incidents before the latest.
@@ -224,7 +223,7 @@ def _current_journals_start(case: JournalSet) -> str | None:
     return min(start_times, default=None)
 
 
-class IncidentSource(Protocol[Found]):
+class IncidentSource[Found](Protocol):
     """A source of incidents, based on either journals or logs."""
 
     @property
@@ -237,7 +236,7 @@ class IncidentSource(Protocol[Found]):
     def list_incidents(self) -> tuple[IncidentTold, ...]: ...
 
 
-def build_report(
+def build_report[Found](
     investigation: IncidentSource[Found],
     incident: str,
     extra_logs: LogInvestigation | None,
@@ -264,7 +263,7 @@ def _print_report(report: Story, request: ReportRequest) -> None:
             click.echo(without_errno(text), file=request.output)
 
 
-def _print_incident_list(
+def _print_incident_list[Found](
     investigation: IncidentSource[Found], request: ReportRequest
 ) -> None:
     listed = investigation.list_incidents()

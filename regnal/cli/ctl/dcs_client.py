@@ -5,7 +5,7 @@ a readable error.
 import threading
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 import click
 
@@ -25,8 +25,6 @@ from regnal.bridges.dcs.read_timeout import DEFAULT_RETRY_TIMEOUT
 from regnal.messages.base import Instant, JsonText, MemberName, Seconds
 from regnal.messages.cluster import ClusterView, FailsafeMember, LeaderStatus, Revision
 from regnal.runtime.client_options import DCSOptions
-
-T = TypeVar("T")
 
 CALL_TIMEOUT: Seconds = 10.0
 """Minimum timeout for one DCS call, within which the client tries all endpoints. It
@@ -190,7 +188,7 @@ class ClusterDCSClient:
         if dcs is not None:
             dcs.close()
 
-    def _call(self, call: Callable[[CtlDCS, Instant], T]) -> T:
+    def _call[T](self, call: Callable[[CtlDCS, Instant], T]) -> T:
         timeout = max(CALL_TIMEOUT, self.retry_timeout)
 
         def work() -> T:
@@ -221,7 +219,7 @@ def is_dcs_outage(error: click.ClickException) -> bool:
     return isinstance(error.__cause__, DCSUnavailable)
 
 
-def _run_with_timeout(work: Callable[[], T], timeout: Seconds) -> T:
+def _run_with_timeout[T](work: Callable[[], T], timeout: Seconds) -> T:
     """Run `work` in a daemon thread and return its result. If it times out, abandon the
     thread and raise DCSUnavailable.
     """

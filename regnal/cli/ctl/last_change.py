@@ -65,7 +65,7 @@ def _fetch_cause(client: CtlMemberClient, cluster: ClusterView) -> str:
     try:
         response = client.request(leader, "GET", "incidents", timeout=REQUEST_TIMEOUT)
         incidents = json.loads(response.text) if response.status == 200 else []
-    except (MemberUnreachable, ValueError, RecursionError):
+    except MemberUnreachable, ValueError, RecursionError:
         return ""
     if not isinstance(incidents, list):
         return ""

@@ -5,7 +5,7 @@ import threading
 from collections.abc import Callable, Iterator, Mapping
 from datetime import datetime
 from importlib import import_module
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -40,8 +40,6 @@ from regnal.cli.table import FORMATS, Format, print_table
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView
 
-F = TypeVar("F", bound=Callable[..., Any])
-
 DEFAULT_REFRESH: Seconds = 2.0
 _CLEAR_SCREEN = "\x1b[2J\x1b[1;1H"
 
@@ -62,7 +60,7 @@ age_option = click.option(
 )
 
 
-def watch_options(function: F) -> F:
+def watch_options[F: Callable[..., Any]](function: F) -> F:
     interval_option = click.option(
         "-w", "--watch", type=float, help="Auto update the screen every X seconds"
     )

@@ -282,7 +282,7 @@ def json_object(text: str | None) -> dict[str, Any]:
     """
     try:
         value = json.loads(text or "{}")
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return {}
     return value if isinstance(value, dict) else {}
 

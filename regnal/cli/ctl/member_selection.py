@@ -1,7 +1,7 @@
 """Select the members that a command applies to, and ask the user for confirmation."""
 
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 import click
 
@@ -11,8 +11,6 @@ from regnal.cli.ctl.invocation import failures, print_hint
 from regnal.cli.ctl.settings import ClusterSettings
 from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView, MemberView
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 ROLES = ("leader", "primary", "standby-leader", "replica", "standby", "any")
 _OLD_NAMES = {"master": "primary"}
@@ -30,7 +28,7 @@ class RoleChoice(click.Choice):  # type: ignore[type-arg]  # not generic in clic
         return super().convert(_OLD_NAMES.get(value, value), param, ctx)
 
 
-def role_option(text: str) -> Callable[[F], F]:
+def role_option[F: Callable[..., Any]](text: str) -> Callable[[F], F]:
     return click.option("--role", "-r", type=RoleChoice(), default=None, help=text)
 
 

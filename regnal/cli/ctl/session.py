@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property, update_wrapper
 from pathlib import Path
-from typing import Any, NamedTuple, TypeVar, cast
+from typing import Any, NamedTuple, cast
 
 import click
 
@@ -39,8 +39,6 @@ from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.messages.settings import COORDINATOR_GROUP
 from regnal.runtime.client_options import DCSOptions, ctl_options, dcs_options
-
-F = TypeVar("F", bound=Callable[..., Any])
 
 _CREATING_COMMANDS = ("scaffold", "restore")
 """Commands for which a cluster need not exist yet."""
@@ -120,7 +118,7 @@ class CtlSession:
         """The configured Citus group, or None if there is none."""
         return configured_group(self.document)
 
-    def cluster(self, scope: str, group: int | None = None) -> "ClusterHandle":
+    def cluster(self, scope: str, group: int | None = None) -> ClusterHandle:
         """Return a handle for the named cluster, without connecting to the DCS. With Citus,
         the handle is for `group`, which defaults to the configured one.
         """
@@ -135,7 +133,7 @@ class CtlSession:
         dcs = self._dcs_clients[scope, group]
         return ClusterHandle(scope, dcs, self._hint_at_mistake)
 
-    def groups(self, scope: str, group: int | None) -> "GroupsHandle":
+    def groups(self, scope: str, group: int | None) -> GroupsHandle:
         """Return a handle for a command that applies to all Citus groups unless `group`
         names one. It needs one DCS connection, however many groups there are.
         """
@@ -148,7 +146,7 @@ class CtlSession:
         options = self._dcs_options(scope)._replace(group=group)
         return ClusterDCSClient(options, self.open_dcs, self._retry_timeout)
 
-    def _hint_at_mistake(self, cluster: "ClusterHandle") -> None:
+    def _hint_at_mistake(self, cluster: ClusterHandle) -> None:
         """Print a hint, once, if the DCS has no cluster of a name or group that the user gave."""
         context = click.get_current_context(silent=True)
         name, scope = cluster.scope, self.document.get("scope")
@@ -199,7 +197,7 @@ class ClusterHandle(NamedTuple):
 
     scope: str
     dcs: ClusterDCSClient
-    on_absent: Callable[["ClusterHandle"], None] = lambda cluster: None
+    on_absent: Callable[[ClusterHandle], None] = lambda cluster: None
     """A function that is called if the DCS has no such cluster."""
 
     @property
@@ -249,7 +247,7 @@ def create_session(context: click.Context) -> CtlSession:
     return CtlSession(invocation, invocation.open_dcs or open_cluster_dcs)
 
 
-def pass_session(command: F) -> F:
+def pass_session[F: Callable[..., Any]](command: F) -> F:
     """Decorate a command so that it receives the session as its first argument."""
 
     @click.pass_context

@@ -32,7 +32,7 @@ class ClusterSettings(NamedTuple):
     ttl: Seconds = default_of("ttl")
 
     @classmethod
-    def of(cls, cluster: ClusterView) -> "ClusterSettings":
+    def of(cls, cluster: ClusterView) -> ClusterSettings:
         config = dynamic_configuration(cluster) or {}
         is_standby = defines_standby_cluster(cluster.config)
         given_mode = config.get("synchronous_mode")
@@ -55,7 +55,7 @@ def dynamic_configuration(cluster: ClusterView) -> dict[str, Any] | None:
         return None
     try:
         value = json.loads(cluster.config)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     return value if isinstance(value, dict) else None
 
@@ -63,12 +63,12 @@ def dynamic_configuration(cluster: ClusterView) -> dict[str, Any] | None:
 def _count(value: Any) -> int:
     try:
         return max(1, int(value))
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         return 1
 
 
 def _seconds(value: Any, default: Seconds) -> Seconds:
     try:
         return max(1.0, float(value))
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         return default

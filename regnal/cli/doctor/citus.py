@@ -120,6 +120,6 @@ def _ask_pg_config(options: PostgresOptions, option: str) -> str | None:
             check=True,
             timeout=PG_CONFIG_TIMEOUT,
         )
-    except (MissingBinary, OSError, subprocess.SubprocessError):
+    except MissingBinary, OSError, subprocess.SubprocessError:
         return None
     return result.stdout.strip() or None

@@ -96,7 +96,7 @@ def check_clock_skew(
     """
     try:
         remote_time = parsedate_to_datetime(date).timestamp()
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return
     behind, ahead = sent_at - (remote_time + 1), remote_time - received_at
     if max(behind, ahead) > MAXIMUM_CLOCK_SKEW:
@@ -157,7 +157,7 @@ def running_daemon(document_name: str, api: str, options: ClientOptions) -> str 
         status = json.loads(read_some(response, MAX_STATUS_SIZE))
     except CertificateExpired:
         raise
-    except (NoMemberResponse, CertificateUnusable, ValueError):
+    except NoMemberResponse, CertificateUnusable, ValueError:
         return None
     finally:
         pools.close()

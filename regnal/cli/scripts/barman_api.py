@@ -7,7 +7,7 @@ import json
 import logging
 import time
 from collections.abc import Callable, Mapping
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 from urllib.parse import quote
 
 import urllib3
@@ -25,8 +25,6 @@ from regnal.messages.base import Seconds
 logger = logging.getLogger("regnal.cli.helpers.barman_api")
 
 REQUEST_TIMEOUT = urllib3.Timeout(connect=10.0, read=60.0)
-
-Result = TypeVar("Result")
 
 
 class BackupApiUnavailable(Exception):
@@ -135,7 +133,7 @@ class BackupApi:
                 f"{self._url}{path}: {describe_exception(error)}"
             ) from error
 
-    def _with_retries(self, attempt: Callable[[], Result]) -> Result:
+    def _with_retries[Result](self, attempt: Callable[[], Result]) -> Result:
         for _ in range(self._retry_policy.attempts - 1):
             try:
                 return attempt()

@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import NoReturn, TypeVar
+from typing import NoReturn
 
 import click
 import psycopg2
@@ -39,8 +39,6 @@ SELECT (CASE WHEN pg_is_in_recovery()
         END - '0/0')::bigint,
        pg_size_bytes(current_setting('wal_segment_size'))
 """
-
-Result = TypeVar("Result")
 
 
 @dataclass(frozen=True)
@@ -191,7 +189,7 @@ def _wal_bytes_since(backup: WalEBackup, connstring: str) -> Bytes:
     return int(position) - backup.start_lsn(int(segment_size))
 
 
-def _with_retries(action: Callable[[], Result], retries: int) -> Result | None:
+def _with_retries[Result](action: Callable[[], Result], retries: int) -> Result | None:
     """Call `action`, with up to `retries` retries. Return None if every attempt fails."""
     for attempt in range(retries + 1):
         if attempt:

@@ -80,5 +80,5 @@ class MemberIncidents:
     async def _query(self, member: MemberView) -> list[ServedIncident] | None:
         try:
             return parse_incidents(await self._fetch(member, "incidents"))
-        except (MemberRequestFailed, IncidentsUnsupported):
+        except MemberRequestFailed, IncidentsUnsupported:
             return None

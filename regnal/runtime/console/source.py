@@ -50,7 +50,7 @@ class _Membership(NamedTuple):
 class _RunningSurvey(NamedTuple):
     membership: _Membership
     started_at: Instant
-    document: "asyncio.Task[dict[str, Any]]"
+    document: asyncio.Task[dict[str, Any]]
 
 
 class ClusterConsole:

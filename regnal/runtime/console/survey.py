@@ -132,13 +132,13 @@ async def _query_hold(member: MemberView, fetch: Fetch) -> Reason | None:
         return None
     try:
         incidents = _objects(json.loads(await fetch(member, "incidents?open")))
-    except (MemberRequestFailed, ValueError, RecursionError):
+    except MemberRequestFailed, ValueError, RecursionError:
         return None
     now = datetime.now(UTC)
     for incident in incidents:
         try:
             is_held = datetime.fromisoformat(incident["holds_failover_until"]) > now
-        except (KeyError, TypeError, ValueError):
+        except KeyError, TypeError, ValueError:
             continue
         if is_held and incident.get("leader") != member.name:
             return because("FAILOVER_HELD", incident=str(incident.get("name")))

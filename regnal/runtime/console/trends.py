@@ -173,7 +173,7 @@ def _bucket(at: Instant) -> int:
     return int(at // BUCKET)
 
 
-def _downsample(ring: "array[float]", starts: range, newest: int) -> list[int | None]:
+def _downsample(ring: array[float], starts: range, newest: int) -> list[int | None]:
     """Return the highest value of each group of buckets, or None if it has no value."""
     oldest = newest - BUCKET_COUNT + 1
     cut = oldest % BUCKET_COUNT

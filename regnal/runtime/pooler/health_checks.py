@@ -82,7 +82,7 @@ class HealthChecks:
         self._unreachable.discard(address)
         try:
             timeline = json.loads(response.body).get("timeline") or 0
-        except (ValueError, AttributeError):
+        except ValueError, AttributeError:
             return None
         is_passed = response.status == HTTPStatus.OK
         return PassedCheck(address, timeline) if is_passed else None

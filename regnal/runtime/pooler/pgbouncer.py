@@ -338,7 +338,7 @@ class PgBouncerController:
             return tuple(json.loads(self._pause_marker.read_text()))
         except FileNotFoundError:
             return ()
-        except (OSError, ValueError, TypeError):
+        except OSError, ValueError, TypeError:
             return self._options.paused_databases  # Earlier releases left it empty.
 
     def _wait_for_logins(self) -> None:

@@ -173,6 +173,6 @@ def _iso(timestamp: Timestamp) -> str | None:
     """Return the time in ISO 8601 format, or None if it is out of range."""
     try:
         text = datetime.fromtimestamp(timestamp, UTC).isoformat(timespec="milliseconds")
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return None
     return text.replace("+00:00", "Z")

@@ -21,7 +21,7 @@ def replica_command(config: Path | None, data: Path) -> list[str]:
     return shlex.split(str(repository.replica_method(data, "")["command"]))
 
 
-def run_with(program: str, directory: Path) -> "subprocess.CompletedProcess[str]":
+def run_with(program: str, directory: Path) -> subprocess.CompletedProcess[str]:
     """Run the method with the script `program` in place of pgBackRest."""
     (directory / "pgbackrest").write_text(program)
     (directory / "pgbackrest").chmod(0o755)

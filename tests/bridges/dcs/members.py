@@ -5,7 +5,7 @@ messages.
 import itertools
 import threading
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from regnal.bridges.dcs.bridge import DcsBridge
 from regnal.bridges.dcs.clock import boottime
@@ -15,8 +15,6 @@ from regnal.messages.cluster import ClusterObserved, ClusterView
 from regnal.messages.envelope import Envelope, HybridTime
 from regnal.messages.lease import AcquireLeader, LeaderAcquired
 from tests.waiting import TIMEOUT, wait_for
-
-M = TypeVar("M", bound=Message)
 
 TTL = 30.0
 NUMBERS = itertools.count(1)
@@ -35,7 +33,7 @@ class MessageRecorder:
             self.emitted.append((message, cause.id if cause else None))
             self._condition.notify_all()
 
-    def wait_for_message(
+    def wait_for_message[M: Message](
         self,
         kind: type[M],
         predicate: Callable[[M], bool] = lambda message: True,
@@ -82,7 +80,9 @@ class BridgeMember:
         )
         return number
 
-    def request(self, kind: type[M], command: Command, seconds: float = TIMEOUT) -> M:
+    def request[M: Message](
+        self, kind: type[M], command: Command, seconds: float = TIMEOUT
+    ) -> M:
         """Send `command` and return the resulting message, which must be of type
         `kind`.
         """

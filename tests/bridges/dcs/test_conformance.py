@@ -7,7 +7,7 @@ from collections.abc import Callable
 from contextlib import ExitStack, closing
 from itertools import groupby
 from pathlib import Path
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import pytest
 import yaml
@@ -46,8 +46,6 @@ from tests.bridges.dcs.members import BridgeMember
 from tests.servers.tcp_proxy import TcpProxy
 from tests.waiting import TIMEOUT, wait_for
 
-T = TypeVar("T")
-
 TTL = 30.0
 SHORT_TTL = 1.0
 MEDIUM_TTL = 2.5
@@ -75,7 +73,7 @@ def deadline_in(seconds: float = TIMEOUT) -> float:
     return boottime() + seconds
 
 
-def run_concurrently(tasks: list[Callable[[], T]]) -> list[T]:
+def run_concurrently[T](tasks: list[Callable[[], T]]) -> list[T]:
     """Run all tasks at the same time, each in its own thread, and return their results."""
     start = threading.Barrier(len(tasks))
     results: list[T] = []

@@ -54,7 +54,7 @@ def make_bridge(data: Path, emitter: EmittedMessages) -> GuardBridge:
     return GuardBridge(data, data.parent / "guard.jsonl", emitter, boot_clock)
 
 
-def start_fake_postmaster(data: Path, code: str = SLEEP) -> "subprocess.Popen[bytes]":
+def start_fake_postmaster(data: Path, code: str = SLEEP) -> subprocess.Popen[bytes]:
     process = subprocess.Popen([sys.executable, "-c", code], cwd=data)
     write_pid_file(data, process.pid)
     return process
@@ -64,7 +64,7 @@ def write_pid_file(data: Path, pid: int) -> None:
     (data / "postmaster.pid").write_text(f"{pid}\n{data}\n{int(time.time())}\n")
 
 
-def exits_within(process: "subprocess.Popen[bytes]", seconds: float) -> bool:
+def exits_within(process: subprocess.Popen[bytes], seconds: float) -> bool:
     """Return True if the process exits within the time. A zombie counts as exited."""
     pidfd = os.pidfd_open(process.pid)
     try:
@@ -75,11 +75,11 @@ def exits_within(process: "subprocess.Popen[bytes]", seconds: float) -> bool:
         os.close(pidfd)
 
 
-def exits(process: "subprocess.Popen[bytes]") -> bool:
+def exits(process: subprocess.Popen[bytes]) -> bool:
     return exits_within(process, TIMEOUT)
 
 
-def kill_process(process: "subprocess.Popen[bytes]") -> None:
+def kill_process(process: subprocess.Popen[bytes]) -> None:
     process.send_signal(signal.SIGCONT)
     process.kill()
     process.wait()

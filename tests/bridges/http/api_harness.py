@@ -149,7 +149,7 @@ class FakeDaemon:
     """A fake daemon that records the API's messages and responds to its requests."""
 
     responder: Responder = lambda message: None
-    emitted: "queue.Queue[Message]" = field(default_factory=queue.Queue)
+    emitted: queue.Queue[Message] = field(default_factory=queue.Queue)
     bridge: HttpBridge | None = None
     document: str = "{}"
     """The current status document of the member."""

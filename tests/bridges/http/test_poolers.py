@@ -19,7 +19,7 @@ REPORT = {"name": "app1", "databases": ["app"], "blocking": [], "held": None}
 
 def start_long_poll(
     api: RunningApi, pool: ThreadPoolExecutor, **changes: object
-) -> "Future[ApiResponse]":
+) -> Future[ApiResponse]:
     """Start a pooler request and return once the API has registered it."""
     poll = pool.submit(api.request, "POST", "/poolers", {**REPORT, **changes})
     wait_for("the pooler", lambda: list_poolers(api) != [])

@@ -5,7 +5,7 @@ import threading
 import time
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from regnal.bridges.postgres.executor.bridge import PostgresBridge
 from regnal.bridges.postgres.options import PostgresOptions
@@ -33,7 +33,6 @@ STOP_NOW = StopPostgres(
 START_PRIMARY = StartPostgres(role="primary", upstream=None, timeout=60.0)
 STOP_FAST = StopPostgres(mode="fast", checkpoint_first=True, timeout=60.0)
 
-M = TypeVar("M", bound=Message)
 WAIT_TIMEOUT = 60.0
 """The timeout of a test in seconds. No operation should take a tenth of it."""
 
@@ -63,7 +62,7 @@ class RecordingEmitter:
             )
             self._changed.notify_all()
 
-    def wait_for(
+    def wait_for[M: Message](
         self,
         kind: type[M],
         found: Callable[[RecordedMessage], bool],
@@ -119,7 +118,7 @@ class MemberHarness:
         )
         return message
 
-    def do(self, command: Command, expected: type[M]) -> M:
+    def do[M: Message](self, command: Command, expected: type[M]) -> M:
         """Send the command and wait for its outcome, which must be of the expected
         class.
         """
@@ -130,7 +129,7 @@ class MemberHarness:
         return outcome
 
     def copy_slots(
-        self, leader: "MemberHarness", *names: str
+        self, leader: MemberHarness, *names: str
     ) -> dict[str, type[Outcome]]:
         """Copy the slots and return the class of the outcome for each."""
         url = f"postgres://127.0.0.1:{leader.options.port}/postgres"

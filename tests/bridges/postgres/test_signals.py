@@ -35,20 +35,20 @@ from tests.waiting import TIMEOUT
 
 
 @pytest.fixture
-def bystander(tmp_path: Path) -> Iterator["subprocess.Popen[bytes]"]:
+def bystander(tmp_path: Path) -> Iterator[subprocess.Popen[bytes]]:
     """An unrelated process, which the first signal that it receives terminates."""
     with subprocess.Popen(["sleep", "600"], cwd=tmp_path) as process:
         yield process
         process.kill()
 
 
-def assert_not_signaled(process: "subprocess.Popen[bytes]") -> None:
+def assert_not_signaled(process: subprocess.Popen[bytes]) -> None:
     """SIGALRM is a signal that neither the daemon sends nor `nohup` or `perf` ignores."""
     process.send_signal(signal.SIGALRM)
     assert process.wait(TIMEOUT) == -signal.SIGALRM
 
 
-def test_a_reused_pid_is_not_signaled(bystander: "subprocess.Popen[bytes]") -> None:
+def test_a_reused_pid_is_not_signaled(bystander: subprocess.Popen[bytes]) -> None:
     process = inspect_process(bystander.pid)
     assert process is not None
     kill(replace(process, started_ticks=process.started_ticks - 1))
@@ -56,7 +56,7 @@ def test_a_reused_pid_is_not_signaled(bystander: "subprocess.Popen[bytes]") -> N
 
 
 def test_a_pid_from_a_query_is_not_signaled_unless_it_is_a_server_process(
-    bystander: "subprocess.Popen[bytes]",
+    bystander: subprocess.Popen[bytes],
 ) -> None:
     wake_startup_process(Mock(query=Mock(return_value=[(bystander.pid,)])))
     session = Mock(query=Mock(return_value=[(bystander.pid, "CheckpointerMain")]))

@@ -20,7 +20,7 @@ def _offset() -> float:
         try:
             with open(_file) as file:  # noqa: PTH123 - nothing is imported for it
                 _cached[0] = float(file.read())
-        except (OSError, ValueError):
+        except OSError, ValueError:
             _cached[0] = 0.0
         _cached[1] = now
     return _cached[0]

@@ -26,7 +26,7 @@ PROGRAM = str(Path(sys.executable).with_name("regnal"))
 class Host:
     """One `regnal raft-controller`."""
 
-    def __init__(self, folder: Path, *partners: "Host") -> None:
+    def __init__(self, folder: Path, *partners: Host) -> None:
         self.address = f"127.0.0.1:{free_port()}"
         self._section = {
             "self_addr": self.address,

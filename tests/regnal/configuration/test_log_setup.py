@@ -35,7 +35,7 @@ logger = logging.getLogger("regnal.test")
 
 
 @pytest.fixture
-def log(stderr: "Stderr") -> Iterator[LogSystem]:
+def log(stderr: Stderr) -> Iterator[LogSystem]:
     root = logging.getLogger()
     level = root.level
     system = LogSystem()

@@ -56,7 +56,7 @@ class Host:
         """Observe member keys with these timestamps in the DCS."""
         return self.clocks.update(cluster(**stamps))
 
-    def with_members(self, *names: str) -> "Host":
+    def with_members(self, *names: str) -> Host:
         self.observe(**dict.fromkeys(names))
         return self
 

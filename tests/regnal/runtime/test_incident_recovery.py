@@ -62,7 +62,7 @@ class DaemonRun:
         self.ledger.open()
         self.state = INCIDENTS.initial("pg1")
 
-    def dispatch(self, *messages: Message) -> "DaemonRun":
+    def dispatch(self, *messages: Message) -> DaemonRun:
         for message in messages:
             received = self.stamper.envelope(
                 message, emitted_by="test", cause=None, trace=None

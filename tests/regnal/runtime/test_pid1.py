@@ -28,7 +28,7 @@ def _namespaces() -> None:
         pytest.skip(f"cannot create a PID namespace: {error}")
 
 
-def run(*command: str | Path) -> "subprocess.CompletedProcess[str]":
+def run(*command: str | Path) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         [*AS_PROCESS_1, *command],
         capture_output=True,

@@ -70,7 +70,7 @@ def test_reports_agree_with_the_clients(seed, tmp_path):
     random = Random(seed)
     faults = random.sample(sorted(CAUSES), 3)
     starts = [INTERVAL * number + 40 for number in range(len(faults))]
-    schedule = tuple(map(parse_fault, map("{} {}".format, starts, faults)))
+    schedule = tuple(map(parse_fault, map("{} {}".format, starts, faults, strict=True)))
     result = simulate(RunSpec(NAMES, seed, schedule, random.choice(MODES)), tmp_path)
     assert not result.has_failed, result.reason
     seen = [

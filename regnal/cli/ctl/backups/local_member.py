@@ -252,9 +252,7 @@ class LocalMember:
         except psycopg2.Error:
             return None
 
-    def _connect(
-        self, member: MemberView, url: str
-    ) -> "psycopg2.extensions.connection":
+    def _connect(self, member: MemberView, url: str) -> psycopg2.extensions.connection:
         """Connect to a member, and print a warning if the first attempt on the leader fails."""
         must_warn = member == self._leader and not self._has_tried_leader
         self._has_tried_leader |= must_warn
@@ -474,7 +472,7 @@ class LocalMember:
         self.tool.archive_received_wal()
         try:
             return bool(self.archived_segment(segment))
-        except (BackupToolFailed, FileNotFoundError):
+        except BackupToolFailed, FileNotFoundError:
             return False
 
     @property

@@ -56,7 +56,7 @@ class MemberConnections:
         self._unreachable: set[str] = set()
         self._last_route: dict[str, _Route] = {}
 
-    def connect(self, url: str, *, is_local: bool) -> "psycopg2.extensions.connection":
+    def connect(self, url: str, *, is_local: bool) -> psycopg2.extensions.connection:
         """Connect to the member at `url`. Raises the psycopg2.Error of the first attempt."""
         timeout = RECONNECT_TIMEOUT if url in self._unreachable else CONNECT_TIMEOUT
         self._unreachable.add(url)

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from functools import update_wrapper
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import click
 
@@ -13,10 +13,8 @@ from regnal.bridges.postgres.restore.errors import (
 )
 from regnal.messages.masking import masked_text
 
-F = TypeVar("F", bound=Callable[..., Any])
 
-
-def report_tool_errors(command: F) -> F:
+def report_tool_errors[F: Callable[..., Any]](command: F) -> F:
     """Decorate a command so that a failure of a backup tool or of a file operation is
     reported without a traceback, and secrets in error messages are masked.
     """

@@ -210,7 +210,7 @@ def check_archive(host: RestoreHost, above: Timeline) -> Timeline | None:
     """
     try:
         command = host.local.tool.restore_command(host.server.data)
-    except (click.ClickException, BackupToolFailed):  # Kept data need no backup tool.
+    except click.ClickException, BackupToolFailed:  # Kept data need no backup tool.
         return None
     archive, timeline = host.instance.archive, host.server.final_timeline(above)
     is_used = archive.has_timeline(timeline, command)

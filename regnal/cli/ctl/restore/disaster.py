@@ -444,7 +444,7 @@ def _restore_configuration(host: RestoreHost, view: ClusterView) -> None:
         text = read_cache_file(host.local.data, FILE_NAME) or ""
         check_dynamic(text)
         saved = json.loads(text)
-    except (ConfigurationError, OSError, ValueError):
+    except ConfigurationError, OSError, ValueError:
         click.echo(
             "WARNING: the backup has no usable dynamic configuration, so bootstrap.dcs applies"
         )

@@ -37,7 +37,7 @@ def explaining_failure(describe_state: Callable[[], list[str]]) -> Iterator[None
     with interrupting_on_termination():
         try:
             yield
-        except (click.UsageError, click.Abort, click.exceptions.Exit, BrokenPipeError):
+        except click.UsageError, click.Abort, click.exceptions.Exit, BrokenPipeError:
             raise
         except (KeyboardInterrupt, Exception) as error:
             lines = describe_state()

@@ -107,7 +107,7 @@ def _restore_point_exists(
         )
         if contains_restore_point(newest_first, name):
             return True
-    except (BackupToolFailed, OSError, UnsafeWal):
+    except BackupToolFailed, OSError, UnsafeWal:
         return None
     return False if first_gap(names) is None else None
 

@@ -56,5 +56,5 @@ def _reports_data(listed: FailsafeMember, scope: str, client: CtlMemberClient) -
         return bool(
             status["patroni"]["scope"] == scope and status["role"] != WITHOUT_DATA
         )
-    except (MemberUnreachable, ValueError, KeyError, TypeError):
+    except MemberUnreachable, ValueError, KeyError, TypeError:
         return False  # The host is lost, or its address now belongs to another server.

@@ -88,7 +88,7 @@ class RestoreWorkflow:
         self._local, self._cluster, self._server = host.local, host.cluster, host.server
 
     @contextmanager
-    def exclusive(self, *, dry_run: bool) -> Iterator["RestoreWorkflow"]:
+    def exclusive(self, *, dry_run: bool) -> Iterator[RestoreWorkflow]:
         """Reserve the local data for `restore`, `accept` or `undo`.
 
         Raises click.ClickException if they belong to another cluster or are reserved.

@@ -44,5 +44,5 @@ def find_majority_problem(dcs: DCSOptions, member: MemberView) -> str | None:
 def _addresses_of(host: str) -> set[str]:
     try:
         return {host, *(str(found[4][0]) for found in socket.getaddrinfo(host, None))}
-    except (OSError, UnicodeError):
+    except OSError, UnicodeError:
         return {host}

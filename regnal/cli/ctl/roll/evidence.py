@@ -99,5 +99,5 @@ def has_restarted(work: MemberWork, statuses: Statuses, roll_started: str) -> bo
         if work.postmaster_start_time is None:
             return started > datetime.fromisoformat(roll_started)
         return started != datetime.fromisoformat(work.postmaster_start_time)
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return False

@@ -171,7 +171,7 @@ class RollExecution:
             try:
                 with interrupting_on_termination():
                     view, statuses = self._run_steps()
-            except (KeyboardInterrupt, click.Abort):
+            except KeyboardInterrupt, click.Abort:
                 self._stop(self._describe_interruption())
             self._write_record(None)
         except BaseException:

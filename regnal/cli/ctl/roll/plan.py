@@ -91,7 +91,7 @@ def standby_limit_changes(member: MemberView) -> dict[str, int]:
             for name in NOT_LOWER_ON_STANDBYS
             if name in changes
         }
-    except (ValueError, TypeError, KeyError):
+    except ValueError, TypeError, KeyError:
         return {}
 
 

@@ -48,7 +48,7 @@ class RollProcess:
     pid: int
 
     @classmethod
-    def this_process(cls) -> "RollProcess":
+    def this_process(cls) -> RollProcess:
         return cls(socket.gethostname(), os.getpid())
 
     @property
@@ -90,7 +90,7 @@ class Roll:
     commands can look the same after masking.
     """
 
-    def with_action(self, action: str) -> "Roll":
+    def with_action(self, action: str) -> Roll:
         """Record the action without its secrets: `GET /config` needs no authentication."""
         masked = masked_text(action)
         digest = None if masked == action else self._digest_of(action)
@@ -108,10 +108,10 @@ class Roll:
         salt = f"{self.by} {self.began}".encode()
         return hashlib.pbkdf2_hmac("sha256", os.fsencode(action), salt, 600_000).hex()
 
-    def with_done(self, member: MemberName) -> "Roll":
+    def with_done(self, member: MemberName) -> Roll:
         return replace(self, done=(*self.done, member), current=None)
 
-    def with_members_of(self, view: ClusterView) -> "Roll":
+    def with_members_of(self, view: ClusterView) -> Roll:
         names = {*self.members, *self.done, *(one.name for one in view.members)}
         return replace(self, members=tuple(sorted(names)))
 

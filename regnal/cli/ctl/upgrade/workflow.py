@@ -350,7 +350,7 @@ class UpgradeWorkflow:
             try:
                 response = client.request(member, "GET", "patroni")
                 status = parse_status(member.name, response.text.encode())
-            except (MemberUnreachable, ValueError):
+            except MemberUnreachable, ValueError:
                 continue
             if (
                 response.document().get("database_system_identifier")

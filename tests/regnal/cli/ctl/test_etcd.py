@@ -43,7 +43,7 @@ def encoded(text: str) -> str:
 
 def regnalctl(
     *arguments: str, typed: str = "", program: Path = REGNALCTL
-) -> "subprocess.CompletedProcess[str]":
+) -> subprocess.CompletedProcess[str]:
     return subprocess.run(
         [program, *arguments],
         input=typed,
