@@ -203,7 +203,7 @@ SCENARIOS: tuple[ModelScenario, ...] = (
         "silent",
     ),
     ModelScenario(
-        "crash-restart",
+        "crash-failover",
         "the restart of a crashed primary is slow, and its standbys may take over; one fault",
         _build_bounds(**TAKEOVER, kinds=TAKEOVER_FAULTS),
         "recovering",

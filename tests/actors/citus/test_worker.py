@@ -109,7 +109,10 @@ def test_members_outside_the_coordinator_group_ignore_notices(citus, responses):
 def test_slots_of_shard_moves_are_kept_only_on_the_leader(
     name, plugin, database, is_kept
 ):
-    found = slot(name, type="logical", plugin=plugin, database=database)
+    """A primary drops any other undeclared slot once it is invalidated."""
+    found = slot(
+        name, type="logical", plugin=plugin, database=database, wal_status="lost"
+    )
     assert dropped(leader(held=[found], citus=WORKER)) == ([] if is_kept else [name])
     assert dropped(leader(held=[found])) == [name]
     assert dropped(replica(held=[found], citus=WORKER)) == [name]

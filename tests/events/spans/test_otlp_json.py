@@ -1,7 +1,7 @@
 """The JSON encoding follows the OTLP specification."""
 
 import json
-from base64 import b64encode
+from base64 import urlsafe_b64encode
 from importlib import import_module
 from typing import Any
 
@@ -135,7 +135,7 @@ def with_plain_ids(document: Any) -> Any:
     if not isinstance(document, dict):
         return document
     return {
-        key: b64encode(bytes.fromhex(value)).decode()
+        key: urlsafe_b64encode(bytes.fromhex(value)).decode()
         if key in ("traceId", "spanId", "parentSpanId")
         else with_plain_ids(value)
         for key, value in document.items()

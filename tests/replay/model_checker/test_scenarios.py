@@ -89,7 +89,7 @@ def test_local_standby_needs_the_wal_of_the_remote_one(monkeypatch, is_mutated):
 
 @pytest.mark.slow
 def test_restart_that_misses_its_deadline_ends_in_a_promotion():
-    (named,) = (one for one in SCENARIOS if one.name == "crash-restart")
+    (named,) = (one for one in SCENARIOS if one.name == "crash-failover")
     model = Model(replace(named.bounds, faults=0, writes=0))
     report = explore(
         model,

@@ -230,6 +230,7 @@ def test_logical_slots_at_risk_are_shown_below_the_table(
     [
         (2, "after the leader is unresponsive for 2 s", {"Takeover after": 2}),
         (None, "not before the lease expires: so", {"No takeover": "so"}),
+        (2, "not before the lease expires: so", {"No takeover": "so"}),
     ],
 )
 def test_takeover_status_is_shown_below_the_table(
@@ -238,8 +239,8 @@ def test_takeover_status_is_shown_below_the_table(
     """TAKE-10: shown only if takeover_after is configured."""
     keys = keys_of("quorum")
     member = f"members/{keys['leader']}"
-    shown = {**json.loads(keys[member]), "hlc": "x", "no_takeover": "so"}
-    keys[member] = json.dumps(shown)
+    shown = {**json.loads(keys[member]), "hlc": "x"}
+    keys[member] = json.dumps({**shown, "no_takeover": row.get("No takeover")})
     keys["sync"] = json.dumps({**json.loads(keys["sync"]), "takeover_after": after})
     before = Ctl(tmp_path, MemoryDCS(keys))("list").stdout
     assert "Takeover" not in before

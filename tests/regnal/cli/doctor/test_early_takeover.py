@@ -51,7 +51,9 @@ def test_an_early_takeover_is_proposed(
     assert all(remedy in one.remedy for one in findings if remedy)
 
 
-@pytest.mark.parametrize(("after", "is_reported"), [(2.0, False), (None, True)])
+@pytest.mark.parametrize(
+    ("after", "is_reported"), [(2.0, False), (2.0, True), (None, True)]
+)
 def test_takeover_blocker_is_a_warning(
     after: float | None, is_reported: bool, tmp_path: Path
 ) -> None:
@@ -59,9 +61,8 @@ def test_takeover_blocker_is_a_warning(
     sync = SyncState(
         leader="pg1", standbys=("pg2",), quorum=0, revision="5", takeover_after=after
     )
-    cluster = view(
-        member("pg1", hlc="1", no_takeover="so"), "pg2", leader="pg1", sync=sync
-    )
+    leader = member("pg1", hlc="1", no_takeover="so" if is_reported else None)
+    cluster = view(leader, "pg2", leader="pg1", sync=sync)
     config = {"synchronous_mode": "quorum", "takeover_after": 2}
     findings = takeover_findings(cluster, config, tmp_path)
     assert [one.severity for one in findings] == (["warning"] if is_reported else [])
