@@ -3,9 +3,9 @@
 #   docker build --tag regnal .
 #   docker build --tag regnal-etcd --target etcd .
 #
-# Everything comes from Debian 12 and from Python packages: PostgreSQL 15, Python 3.11, etcd 3.4.
+# PostgreSQL 15 and etcd 3.4 come from Debian 12.
 
-FROM debian:12.11-slim AS base
+FROM python:3.15.1-slim-bookworm AS base
 ENV DEBIAN_FRONTEND=noninteractive
 
 FROM base AS etcd
@@ -21,9 +21,6 @@ HEALTHCHECK --interval=5s --timeout=3s --retries=5 \
 ENTRYPOINT ["etcd"]
 
 FROM base AS build
-RUN apt-get update \
-    && apt-get install -y --no-install-recommends python3 python3-venv \
-    && rm -rf /var/lib/apt/lists/*
 COPY . /src
 RUN python3 -m venv /opt/regnal \
     && /opt/regnal/bin/pip install --no-cache-dir --require-hashes --requirement /src/deploy/requirements.txt \
@@ -34,7 +31,7 @@ FROM base AS member
 RUN install -d /etc/postgresql-common \
     && echo "create_main_cluster = false" > /etc/postgresql-common/createcluster.conf \
     && apt-get update \
-    && apt-get install -y --no-install-recommends python3 postgresql-15 \
+    && apt-get install -y --no-install-recommends postgresql-15 \
     && rm -rf /var/lib/apt/lists/* \
     && install -d -o postgres -g postgres -m 700 /var/lib/regnal
 COPY --from=build /opt/regnal /opt/regnal

@@ -139,11 +139,11 @@ lock: venv  ## update the libraries of the packages to match pyproject.toml; ARG
 		$(addprefix --extra=,$(PACKAGED_EXTRAS)) --custom-compile-command "make lock" \
 		--output-file deploy/requirements.txt pyproject.toml $(ARGS)
 
-deb:  ## build a package of HEAD for this system in dist/
+deb:  ## build a package of HEAD for Debian and Ubuntu in dist/
 	@tools/build-packages dist
 
-packages:  ## build packages for Debian 12 and 13, Ubuntu 24.04 and Red Hat, and a single file, in dist/
-	@tools/build-packages dist debian12 debian13 ubuntu24.04 rpm file
+packages:  ## build packages for Debian, Ubuntu and Red Hat, and a single file, in dist/
+	@tools/build-packages dist deb rpm file
 
 bench: servers  ## compare outages and idle cost with the last release and Patroni (about 30 minutes)
 	$(BIN)/python -m benchmarks.compare_patroni --patroni $(VENV)-peer $(ARGS)

@@ -42,8 +42,15 @@ mkdir -p /etc/regnal /var/lib/postgresql/15/main
 echo "scope: mine" > /etc/regnal/regnal.yml
 echo 15 > /var/lib/postgresql/15/main/PG_VERSION
 
+: without Python 3.15, nothing is installed
+python=$(PATH=/usr/bin:/usr/local/bin command -v python3.15)
+mv "$python" "$python.away"
+dpkg --install regnal_*_amd64.deb 2>&1 | grep "needs Python 3.15"
+test ! -e /usr/lib/regnal
+mv "$python.away" "$python"
+
 dpkg --install regnal_*_amd64.deb
-regnal version | grep -x "regnal ${VERSION%+*}"
+regnal version | grep -x "regnal $VERSION"
 regnal generate-sample-config sample.yml
 regnalctl --help > /dev/null
 regnal manual docs/safety.md > /dev/null

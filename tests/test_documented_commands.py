@@ -209,6 +209,7 @@ PROGRAMS: dict[str, Callable[[list[str]], Any]] = {
     "uv": check_uv_tool,
     "python": check_module,
     "python3": check_module,
+    "python3.15": check_module,
     "systemctl": check_unit,
     "docker": check_compose_service,
 }

@@ -90,8 +90,7 @@ def test_the_demo_and_the_manual_work_after_an_installation(
     home: Path, installer: str, source: str
 ) -> None:
     (wheel,) = home.glob("dist/*.whl")
-    host = "localhost" if installer == "pip" else ""  # pip 23.0 requires a host
-    url = wheel.as_uri() if source == "wheel" else f"git+file://{host}{home}/regnal"
+    url = wheel.as_uri() if source == "wheel" else f"git+file://{home}/regnal"
     target = home / f"{installer}-{source}"
     requirement = shlex.quote(f"regnal[demo] @ {url}")
     run_as_user(home, f"TARGET={target}; {INSTALLERS[installer]} {requirement}")

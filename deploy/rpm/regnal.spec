@@ -10,7 +10,7 @@ Release: 1
 Summary: PostgreSQL high availability with a journal of every decision
 License: MIT
 AutoReqProv: no
-Requires: /usr/bin/python3.12
+Requires(pre): procps-ng
 
 %description
 Regnal runs next to each PostgreSQL server and manages automatic failover
@@ -31,7 +31,7 @@ Conflicts: patroni
 For scripts and configurations that call patroni, patronictl and related tools.
 
 %install
-tools/install-program 3.12 %{buildroot}
+tools/install-program %{buildroot}
 uv run --quiet --no-project --with ".[raft,aws]" regnal manual --man %{buildroot}/usr/share/man
 mkdir -p %{buildroot}/etc/regnal %{buildroot}/usr/bin
 mv %{buildroot}/lib/systemd %{buildroot}/usr/lib
@@ -53,16 +53,18 @@ while read -r target link; do ln -s "../${target#usr/}" "%{buildroot}/$link"; do
 %files patroni-names
 /usr/bin/patroni*
 
-# Precompile the bytecode, because the daemon's user cannot write to this directory. Do it last,
-# because the replaced package deletes all bytecode. Services are not started on installation or
-# stopped on upgrade. A new version takes effect at the next restart.
+%pre -f deploy/debian/regnal.preinst
+
+# Do this last, because the replaced package deletes all bytecode. Services are not started on
+# installation or stopped on upgrade. A new version takes effect at the next restart.
 %posttrans
-/usr/lib/regnal/bin/python -m compileall -q /usr/lib/regnal/lib || :
+/usr/lib/regnal/link-python
 systemctl daemon-reload >/dev/null 2>&1 || :
 
 %preun
 if [ "$1" -eq 0 ]; then
     systemctl disable --now regnal regnal-observe regnal-pooler regnal-verify-backup.timer >/dev/null 2>&1 || :
     systemctl stop 'regnal@*.service' regnal-verify-backup.service >/dev/null 2>&1 || :
+    rm -f /usr/lib/regnal/bin/python /usr/lib/regnal/pyvenv.cfg
 fi
 find /usr/lib/regnal -name __pycache__ -prune -exec rm -r {} +

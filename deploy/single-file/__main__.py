@@ -1,4 +1,4 @@
-"""Entry point of the single-file distribution, for any Linux with Python and glibc.
+"""Entry point of the single-file distribution, for any Linux with Python 3.15 and glibc.
 
 The first run unpacks the archive into a virtual environment in the user's cache directory.
 Every run then executes the program from there. When invoked through a link named after
@@ -18,14 +18,11 @@ ARCHIVE = Path(__file__).parent
 
 
 def main() -> None:
+    if VERSION != "3.15":
+        sys.exit(f"{ARCHIVE.name} runs on Python 3.15; this is {VERSION}")
     with zipfile.ZipFile(ARCHIVE) as archive:
-        pythons = archive.read("pythons").decode().split()
-        if VERSION not in pythons:
-            sys.exit(
-                f"{ARCHIVE.name} runs on Python {', '.join(pythons)}; this is {VERSION}"
-            )
         cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
-        target = cache / "regnal" / f"{archive.comment.decode()}-{VERSION}"
+        target = cache / "regnal" / archive.comment.decode()
         try:
             if not target.exists():
                 unpack(archive, target)
@@ -47,17 +44,13 @@ def unpack(archive: zipfile.ZipFile, target: Path) -> None:
     staging = Path(tempfile.mkdtemp(dir=target.parent))
     try:
         venv.create(staging, symlinks=True)
-        libraries = staging / "lib" / f"python{VERSION}" / "site-packages"
         for name in archive.namelist():
-            part, _, path = name.partition("/")
-            if part == "bin":
+            if name.startswith("bin/"):
                 text = archive.read(name).decode().partition("\n")[2]
                 (staging / name).write_text(f"#!{target}/bin/python\n{text}")
                 (staging / name).chmod(0o755)
-            elif part in {"any", VERSION}:
-                file = libraries / path
-                file.parent.mkdir(parents=True, exist_ok=True)
-                file.write_bytes(archive.read(name))
+            elif name.startswith("lib/"):
+                archive.extract(name, staging)
         staging.rename(target)
     except OSError:
         shutil.rmtree(staging)

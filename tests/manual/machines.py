@@ -9,6 +9,7 @@ import os
 import shutil
 import signal
 import subprocess
+import sys
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -68,7 +69,8 @@ class Machine:
         self._host.heal(())
         read_only_mounts = (f"--bind-ro={path}" for path in self._read_only_mounts)
         shared = f"--bind={self._shared}:/srv"
-        settings = (self._group, str(self.root), shared, *read_only_mounts)
+        python = f"--bind-ro={sys.base_prefix}:/opt/python"
+        settings = (self._group, str(self.root), shared, python, *read_only_mounts)
         with self._console.open("ab") as console:
             self._process = subprocess.Popen(
                 [*self._host.enter(), "sh", "-c", BOOT, "sh", *settings],
@@ -186,6 +188,8 @@ def site(
             disks.enter_context(_mounted("overlay", disk / "root", layers))
             machines.append(Machine(name, network.add(name), disk, read_only_mounts))
             machines[-1].write("/etc/hostname", name)
+            python = disk / "root/usr/local/bin/python3.15"
+            python.symlink_to("/opt/python/bin/python3.15")
         try:
             on_all(machines, Machine.switch_on)
             yield MachineGroup(network, machines)

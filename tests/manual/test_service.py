@@ -25,6 +25,9 @@ from tests.waiting import wait_for
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(1500), *needs_machines]
 
 PROCESSES = "systemctl show -P MainPID regnal; head -1 /var/lib/postgresql/15/main/postmaster.pid"
+INSTALL = "dpkg -i /tmp/regnal_*.deb"
+"""Unlike apt-get, dpkg also installs a package whose version is not raised yet."""
+
 GET = "curl --silent --fail --cacert /etc/regnal/tls/authority.crt --cert /etc/regnal/tls/host.pem"
 
 
@@ -49,16 +52,32 @@ def client(group, tmp_path_factory):
     client.stop()
 
 
-def test_daemons_of_the_last_release_keep_working_while_the_package_is_upgraded(
+def test_an_upgrade_to_another_python_needs_stopped_daemons_but_no_stopped_postgresql(
     group, client, tmp_path
 ):
     package = build_package(ROOT, tmp_path)
-    before = {member: member.run(PROCESSES) for member in members(group)}
+    (steps,) = blocks_under("operate.md", "Upgrade to another Python version")
+    first = leader(group)
+    before = {member: member.run(PROCESSES).split() for member in members(group)}
     for member in members(group):
         member.run("rm /tmp/regnal_*.deb")
         member.receive(package)
-    # Unlike apt-get, dpkg also installs a package whose version is not raised yet.
-    on_all(members(group), lambda member: member.run("dpkg -i /tmp/regnal_*.deb"))
+    assert "running on another Python version" in first.run(f"! {INSTALL}")
+    assert first.run(PROCESSES).split() == before[first]
+
+    first.run(with_exports("regnalctl pause --wait"))
+    steps = steps.replace("apt-get install --yes /tmp/regnal_*.deb", INSTALL)
+    on_all(members(group), lambda member: member.run(steps))
+    wait_until_complete(group)
+    first.run(with_exports("regnalctl resume --wait"))
+    for member, (_, postmaster) in before.items():
+        assert member.run(PROCESSES).split()[1] == postmaster
+    client.is_writing(to=first)
+
+
+def test_daemons_keep_working_while_the_package_is_replaced(group, client):
+    before = {member: member.run(PROCESSES) for member in members(group)}
+    on_all(members(group), lambda member: member.run(INSTALL))
 
     for member in members(group):
         member.run("test -e /usr/share/regnal/alerts.yml; systemctl is-enabled regnal")
