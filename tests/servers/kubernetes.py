@@ -6,7 +6,6 @@ service account of deploy/kubernetes/account.yml, with exactly its permissions.
 
 import contextlib
 import json
-import ssl
 import subprocess
 import time
 import urllib.error
@@ -19,6 +18,7 @@ from typing import Any, Self
 import pytest
 import yaml
 
+from regnal.bridges.tls_client import create_client_context
 from tests.servers.certificates import make_certificates
 from tests.servers.etcd import BINARY as ETCD
 from tests.servers.etcd import EtcdCluster
@@ -71,7 +71,7 @@ class KubernetesCluster(ServerProcess):
         self._command_prefix, self._etcd_urls = command_prefix, etcd_urls
         self._folder = folder
         self._etcd = EtcdCluster(folder, size=1)
-        self._tls = ssl.create_default_context(cafile=self.certificates.ca)
+        self._tls = create_client_context(str(self.certificates.ca))
 
     def __enter__(self) -> Self:
         with contextlib.ExitStack() as cleanup:
