@@ -638,6 +638,9 @@ class CheckClone(Command):
     diverged_wal: DivergedWal | None = None
     """If given, the check passes only when this WAL is kept."""
 
+    spares_kept_wal: bool = False
+    """True if the check must fail for a method that could delete a copy of diverged WAL."""
+
 
 class RemoveDataDirectory(Command):
     """Remove the data directory or, if `move_aside` is set, rename it with the suffix

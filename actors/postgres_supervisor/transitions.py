@@ -297,15 +297,18 @@ def clone_over_invalid(supervisor: Supervisor) -> Command:
 def check_clone(supervisor: Supervisor) -> Command:
     planned, cluster = clone(supervisor), supervisor.cluster
     identifier = cluster.initialize if cluster is not None else None
-    is_automatic = (
-        isinstance(supervisor.intent, FollowLeader) and not supervisor.rewind_broke
+    is_automatic, wal = (
+        isinstance(supervisor.intent, FollowLeader),
+        wal_to_keep(supervisor),
     )
-    end = current_bootstrap_end(cluster) if is_automatic else None
+    is_comparable = is_automatic and not supervisor.rewind_broke
+    end = current_bootstrap_end(cluster) if is_comparable else None
     return CheckClone(
         diverged_from=None if end is None else history_source(supervisor),
         bootstrap_end=end,
         is_fork_recorded=end is None or not supervisor.rewind_failed,
-        diverged_wal=wal_to_keep(supervisor),
+        diverged_wal=wal,
+        spares_kept_wal=is_automatic or wal is not None,
         source=planned.source,
         remote=planned.remote,
         system_identifier=identifier if identifier and identifier.isdigit() else None,

@@ -184,8 +184,12 @@ class KubernetesCluster(ServerProcess):
             request.data = json.dumps(body).encode()
             kind = "merge-patch+json" if method == "PATCH" else "json"
             request.add_header("Content-Type", f"application/{kind}")
-        with urllib.request.urlopen(request, timeout=10, context=self._tls) as response:
-            text = response.read()
+        try:
+            with urllib.request.urlopen(request, timeout=10, context=self._tls) as body:
+                text = body.read()
+        except urllib.error.HTTPError as error:
+            error.close()
+            raise
         return json.loads(text) if text.startswith(b"{") else text.decode()
 
 

@@ -102,7 +102,7 @@ def check_clone(operation: OperationContext, command: CheckClone) -> CloneChecke
     failure: OperationError | None = None
     for method in usable_methods(options, command):
         try:
-            if command.diverged_wal is not None and method.is_custom:
+            if command.spares_kept_wal and method.is_custom:
                 _check_kept_wal_is_outside(options, method)
             check_method(operation, command, method)
         except OperationError as error:

@@ -69,7 +69,9 @@ class Divergence:
     @property
     def check_clone(self) -> CheckClone:
         source = upstream_of(self.leader)
-        return CheckClone(source=source, diverged_wal=self.checked.diverged_wal)
+        return CheckClone(
+            source=source, diverged_wal=self.checked.diverged_wal, spares_kept_wal=True
+        )
 
     def count_kept_commits(self) -> int:
         records = read_complete_records(self.kept, 1, self.checked.switch_lsn or 0)
