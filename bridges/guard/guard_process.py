@@ -421,7 +421,7 @@ def open_process(pid: int) -> int:
     to raw system calls.
     """
     if hasattr(os, "pidfd_open"):
-        return os.pidfd_open(pid)
+        return os.pidfd_open(pid)  # noqa: TID251 - it exists
     return _call(PIDFD_OPEN, pid, 0)
 
 

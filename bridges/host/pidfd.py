@@ -19,7 +19,7 @@ def open_process(pid: int) -> int:
     failure.
     """
     if hasattr(os, "pidfd_open"):
-        return os.pidfd_open(pid)
+        return os.pidfd_open(pid)  # noqa: TID251 - it exists
     return _check_result(_libc().syscall(PIDFD_OPEN, pid, 0))
 
 

@@ -6,7 +6,6 @@ which Linux allows a process of the same user to do unless tracing is restricted
 """
 
 import contextlib
-import ctypes
 import errno
 import os
 import socket
@@ -14,10 +13,8 @@ from collections.abc import Sequence
 
 import psutil
 
+from regnal.bridges.host.pidfd import copy_descriptor, open_process
 from regnal.bridges.pgbouncer.console import Console, ConsoleFailed, Row
-
-PIDFD_GETFD = 438
-"""The number of the system call, which is the same on all common architectures."""
 
 CLIENT_IS_GONE = "client not found"
 
@@ -60,17 +57,15 @@ def _endpoints(row: Row) -> tuple[str | None, ...]:
 
 
 def _shut_down(pid: int, descriptor: int, endpoints: tuple[str, ...]) -> None:
-    process = os.pidfd_open(pid)
+    process = open_process(pid)
     try:
-        libc = ctypes.CDLL(None, use_errno=True)
-        duplicate = libc.syscall(PIDFD_GETFD, process, descriptor, 0)
-        error = ctypes.get_errno()
+        duplicate = copy_descriptor(process, descriptor)
+    except OSError as error:
+        if error.errno == errno.EBADF:
+            return
+        raise
     finally:
         os.close(process)
-    if duplicate < 0:
-        if error == errno.EBADF:
-            return
-        raise OSError(error, os.strerror(error))
     # PgBouncer may have closed the connection meanwhile, and reused its descriptor.
     with contextlib.suppress(OSError), socket.socket(fileno=duplicate) as link:
         found = (*link.getsockname()[:2], *link.getpeername()[:2])

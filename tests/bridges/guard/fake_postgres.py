@@ -9,6 +9,7 @@ import time
 from pathlib import Path
 
 from regnal.bridges.guard.bridge import GuardBridge
+from regnal.bridges.host.pidfd import open_process
 from regnal.journal.hlc import HostClocks, MessageStamper, boot_clock
 from regnal.messages.base import Command, Message
 from regnal.messages.envelope import Envelope
@@ -66,7 +67,7 @@ def write_pid_file(data: Path, pid: int) -> None:
 
 def exits_within(process: subprocess.Popen[bytes], seconds: float) -> bool:
     """Return True if the process exits within the time. A zombie counts as exited."""
-    pidfd = os.pidfd_open(process.pid)
+    pidfd = open_process(process.pid)
     try:
         poll = select.poll()
         poll.register(pidfd, select.POLLIN)
