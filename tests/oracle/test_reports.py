@@ -8,18 +8,19 @@ from regnal.replay.explain.investigation import Investigation
 from regnal.replay.simulation.faults import KINDS, parse_fault
 from regnal.replay.simulation.run import RunSpec
 from tests.oracle.checks import check_run, check_views
-from tests.oracle.runs import MODES, NAMES, View, draw_run, parse_run
+from tests.oracle.runs import MODES, NAMES, View, draw_run, format_run, parse_run
 from tests.oracle.truth import LastingFault, Period, observe
 
 pytestmark = pytest.mark.heavy
-
-SEEDS = range(200)
 
 ONCE_FAILED = [
     line
     for line in Path(__file__).with_name("failed.txt").read_text().splitlines()
     if not line.startswith("#")
 ]
+
+LISTED = {line.partition(" | ")[0] for line in ONCE_FAILED}
+SEEDS = [one for one in range(200) if format_run(draw_run(one, most=2)) not in LISTED]
 
 
 def run_of(settings, *faults):

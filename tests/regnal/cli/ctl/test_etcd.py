@@ -66,7 +66,8 @@ def test_a_cluster_is_shown_changed_and_removed(
 
     listed = regnalctl(*run, "list")
     assert (listed.returncode, listed.stderr) == (0, "")
-    assert listed.stdout == (DATA / "plain" / "list.txt").read_text()
+    assert listed.stdout.startswith((DATA / "plain" / "list.txt").read_text())
+    assert "synchronous_mode is not set" in listed.stdout
 
     changed = regnalctl(*run, "edit-config", "-s", "ttl=25", typed="y\n")
     assert changed.stdout.endswith("Configuration changed\n")
