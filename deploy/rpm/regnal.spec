@@ -53,13 +53,13 @@ while read -r target link; do ln -s "../${target#usr/}" "%{buildroot}/$link"; do
 %files patroni-names
 /usr/bin/patroni*
 
-%pre -f deploy/debian/regnal.preinst
-
 # Do this last, because the replaced package deletes all bytecode. Services are not started on
 # installation or stopped on upgrade. A new version takes effect at the next restart.
 %posttrans
 /usr/lib/regnal/link-python
 systemctl daemon-reload >/dev/null 2>&1 || :
+
+%pre -f deploy/debian/regnal.preinst
 
 %preun
 if [ "$1" -eq 0 ]; then
