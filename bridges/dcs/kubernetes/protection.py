@@ -3,7 +3,7 @@
 Whenever it starts, it deletes every Endpoints object without a Service of the same name, unless
 the object has the annotation of a leader election. That annotation also stops the object's
 addresses from being mirrored to EndpointSlices, through which clients reach the primary. The
-leader object therefore has it only while its Service does not exist.
+leader object therefore has it only while its Service is known to be missing.
 """
 
 import logging
@@ -11,7 +11,7 @@ from collections.abc import Mapping
 from math import inf
 
 from regnal.bridges.dcs.interface import DCSDenied, DCSUnavailable
-from regnal.bridges.dcs.kubernetes.client import CONFLICT, KubernetesClient, Object
+from regnal.bridges.dcs.kubernetes.client import KubernetesClient, Object
 from regnal.bridges.dcs.kubernetes.objects import ObjectNames, annotations_of
 from regnal.bridges.interface import Clock
 from regnal.messages.base import Instant, Seconds
@@ -47,8 +47,8 @@ class EndpointsProtection:
         self._names = names
         self._clock = clock
         self._retry_at: Instant = -inf
-        self._uid_with_service: str | None = None
-        """The leader object whose Service was found. The two are deleted together."""
+        self._routable_uid: str | None = None
+        """The leader object that may have a Service. The two are deleted together."""
 
     def update(self, objects: Mapping[str, Object], deadline: Instant) -> None:
         """Correct the annotation of these objects. A failure is logged, and retried later."""
@@ -62,7 +62,7 @@ class EndpointsProtection:
                 continue
             try:
                 found = objects[name]
-                is_needed = name != leader or not self._has_service(found, deadline)
+                is_needed = name != leader or self._lacks_service(found, deadline)
                 if is_needed != (SPARED in annotations_of(found)):
                     annotations = PROTECTION if is_needed else {SPARED: None}
                     change = {"metadata": {"annotations": annotations}}
@@ -71,16 +71,29 @@ class EndpointsProtection:
                 self._note_failure(name, error)
                 return
 
-    def _has_service(self, leader: Object, deadline: Instant) -> bool:
-        """Try to create the Service in a dry run, which needs no permission to read Services."""
-        uid = str(leader["metadata"].get("uid"))
-        if uid != self._uid_with_service:
-            service = headless_service(self._names.name_for("leader"), self._names)
-            url = self._client.url("services", dryRun="All")
-            if self._client.request("POST", url, deadline, service).status != CONFLICT:
-                return False
-            self._uid_with_service = uid
-        return True
+    def _lacks_service(self, leader: Object, deadline: Instant) -> bool:
+        """Try to create the Service in a dry run, which needs no permission to read Services.
+
+        A quota or a policy can reject that although the Service exists.
+        """
+        uid, name = str(leader["metadata"].get("uid")), self._names.name_for("leader")
+        if uid == self._routable_uid:
+            return False
+        url = self._client.url("services", dryRun="All")
+        service = headless_service(name, self._names)
+        deadline = min(deadline, self._clock() + TIMEOUT / 2)
+        try:
+            if self._client.request("POST", url, deadline, service).is_applied:
+                return True
+        except (DCSDenied, DCSUnavailable) as error:
+            logger.warning(
+                "Could not check whether the Service %s exists; create it if it does not, or "
+                "kube-controller-manager can delete its Endpoints: %s",
+                name,
+                error,
+            )
+        self._routable_uid = uid
+        return False
 
     def _note_failure(self, name: str, error: Exception) -> None:
         logger.log(

@@ -392,22 +392,30 @@ def test_lock_survives_a_transient_permission_error(api: KubernetesApi) -> None:
     assert dcs.renew_leader("pg-0", TTL, deadline_in()).granted
 
 
-def test_leader_object_stays_routable_if_its_service_is_unknown(
-    api: KubernetesApi, caplog: pytest.LogCaptureFixture
+@pytest.mark.parametrize("was_missing", [False, True])
+def test_leader_object_is_routable_if_its_service_is_unknown(
+    api: KubernetesApi, caplog: pytest.LogCaptureFixture, was_missing: bool
 ) -> None:
-    """Covers requirement DCS-K8S-13."""
+    """DCS-K8S-13: a Service that fills the quota makes the API server reject the dry run."""
     dcs = open_dcs_for(use_endpoints=True, pod_ip="10.0.0.7")
-    api.injected_status = lambda method, path: (
-        403 if path.endswith("/services") else None
-    )
+
+    def is_protected() -> bool:
+        assert dcs.touch_member("pg-0", "{}", TTL, deadline_in()).written
+        return SPARED in metadata_of(api, "endpoints", "demo")["annotations"]
+
     with BackgroundWatch(dcs) as watching:
         assert dcs.acquire_leader("pg-0", TTL, deadline_in()).granted
         watching.until(lambda view: view.leader_name == "pg-0")
-        for _ in range(2):
-            assert dcs.touch_member("pg-0", "{}", TTL, deadline_in()).written
-    assert SPARED not in metadata_of(api, "endpoints", "demo")["annotations"]
-    assert caplog.text.count("Could not protect endpoints/demo,") == 1
-    assert api.requests.count("POST /api/v1/namespaces/default/services") == 1
+        if was_missing:
+            wait_for("the protection", is_protected)
+        api.injected_status = lambda method, path: (
+            403 if path.endswith("/services") else None
+        )
+        wait_for("the end of the protection", lambda: not is_protected())
+        api.requests.clear()
+        assert not is_protected()
+    assert caplog.text.count("Could not check whether the Service demo exists") == 1
+    assert "POST /api/v1/namespaces/default/services" not in api.requests
 
 
 def test_cluster_is_removed_even_if_its_service_cannot_be_deleted(
