@@ -366,12 +366,15 @@ def with_vanished_members(
     """Return the members in `cluster`, plus the `known` ones that vanished without a
     leader.
 
-    The leader is also kept, because its member key can expire shortly before its lease.
+    The leader is also kept, because its member key can expire shortly before its lease. So is
+    the holder of the term, whose primary may run although a restored key names another leader.
     """
     present = {member.name for member in cluster.members}
+    holder = cluster.term.holder if cluster.term else None
     gone = [
         member
         for member in known
-        if member.name not in present and cluster.leader_name in (None, member.name)
+        if member.name not in present
+        and (cluster.leader_name in (None, member.name) or member.name == holder)
     ]
     return tuple(sorted((*cluster.members, *gone), key=lambda member: member.name))

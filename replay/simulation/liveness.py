@@ -6,6 +6,7 @@ healthy, the DCS responds, and its data is eligible. Its lag must be within the 
 In synchronous mode, the `sync` key and the votes of other healthy members must also
 allow it. There are some special cases:
 
+- A member with the data of a drill has no vote, because they do not show which commits it confirmed.
 - If the `sync` key is lost, all members must be healthy.
 - A `sync` key restored from a backup can name a member that lacks acknowledged rows.
   That member is not able to lead.
@@ -336,6 +337,7 @@ def _may_lead(
     behind = sum(
         one.lower() in voters and cluster.postgres[one].lsn <= server.lsn
         for one in others
+        if not cluster.postgres[one].has_drill_rows
     )
     return behind >= _votes_needed(sync, is_voter=name.lower() in voters)
 
