@@ -600,7 +600,7 @@ SENTENCES = {
     "SLOT_NOT_SYNCHRONISED": "PostgreSQL has not synchronized it yet, and will once its consumer has advanced",
     # Reasons to drop an undeclared logical slot.
     "SLOT_INVALIDATED": "PostgreSQL has invalidated it",
-    "SLOT_FILLS_DISK": "it retains {retained} MB of WAL, and {directory} has only {free} MB left",
+    "SLOT_FILLS_DISK": "it retains {retained} MB of WAL, and {directory} has only {free} MB left for WAL",
     "SLOT_LEFT_ON_STANDBY": "it belongs to a primary, and this member is a standby",
     # Citus.
     "CITUS_SETUP_FAILED": "could not set up Citus in the database {database}: {error}",

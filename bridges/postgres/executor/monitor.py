@@ -33,7 +33,11 @@ from regnal.bridges.postgres.pgdata.controlled_parameters import (
 from regnal.bridges.postgres.pgdata.divergence_marker import read_divergence_marker
 from regnal.bridges.postgres.pgdata.rewind_marker import has_rewind_marker
 from regnal.bridges.postgres.pgdata.timeline_history import read_history
-from regnal.bridges.postgres.pgdata.wal import lacks_space_for_segment, wal_directory
+from regnal.bridges.postgres.pgdata.wal import (
+    lacks_space_for_segment,
+    measure_room,
+    wal_directory,
+)
 from regnal.bridges.postgres.pgdata.wal_end_scanner import WalEndScanner
 from regnal.bridges.postgres.process.pid_file import read_pid_file
 from regnal.bridges.postgres.replication.standby_timeline import StandbyTimeline
@@ -406,7 +410,7 @@ class Monitor:
         }
         if any(slot.type == "logical" for slot in status.slots):
             wal = wal_directory(self._server.options.data_dir)
-            changes["wal_disk"] = next(measure_free_space([wal]), None)
+            changes["wal_disk"] = measure_room(wal, status.position)
         if result.is_archiver_idle and not status.unarchived:
             file = find_overdue_wal_file(self._server.options)
             changes["unarchived"] = file or ""

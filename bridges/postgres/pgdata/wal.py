@@ -15,6 +15,7 @@ from regnal.bridges.host.disks import measure_free_space
 from regnal.bridges.host.files import is_directory, path_exists
 from regnal.messages.base import LSN, Bytes, Timeline, format_lsn
 from regnal.messages.frozen import frozen
+from regnal.messages.host import DiskSpace
 
 SHORT_PAGE_HEADER = 24
 LONG_PAGE_HEADER = 40
@@ -124,6 +125,20 @@ def lacks_space_for_segment(wal: Path) -> bool:
             with contextlib.suppress(OSError):
                 return disk.free < (segment_size(wal) or 0)
     return False
+
+
+def measure_room(wal: Path, position: LSN) -> DiskSpace | None:
+    """Return the space for the WAL after `position`, or None if it is unknown. The segments that
+    PostgreSQL has recycled for that WAL count as free.
+    """
+    for disk in measure_free_space([wal]):
+        with contextlib.suppress(OSError):
+            size = segment_size(wal) or MIN_SEGMENT_SIZE
+            current = segment_name(0, position, size)[8:]
+            names = (one.name for one in wal.iterdir() if SEGMENT.fullmatch(one.name))
+            recycled = len({name[8:] for name in names if name[8:] > current})
+            return disk.model_copy(update={"free": disk.free + recycled * size})
+    return None
 
 
 def segments_by_timeline(wal: Path) -> dict[Timeline, list[Path]]:

@@ -7,7 +7,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from regnal.bridges.host.disks import measure_free_space
 from regnal.bridges.postgres.pgdata.wal import (
+    measure_room,
     parse_lsn,
     read_record_length,
     record_end,
@@ -83,3 +85,16 @@ def test_the_length_of_a_record_is_its_first_word(
 
 def test_a_record_whose_file_is_gone_has_no_length(tmp_path: Path) -> None:
     assert read_record_length(tmp_path, 1, 0x3000028, SEGMENT) is None
+
+
+def test_recycled_segments_count_as_room(tmp_path: Path) -> None:
+    """SLOT-11: the files are sparse, and so large that other writers cannot change the result."""
+    size = 1 << 30
+    for number in range(1, 40):
+        with (tmp_path / segment_name(2, number * size, size)).open("wb") as file:
+            file.truncate(size)
+    (disk,) = measure_free_space([tmp_path])
+
+    room = measure_room(tmp_path, 9 * size + 100)
+
+    assert room.free - disk.free == pytest.approx(30 * size, abs=size / 2)
