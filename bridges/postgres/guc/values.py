@@ -142,7 +142,8 @@ def _check_choice(rule: ParameterRule, text: str) -> CheckedValue:
     for choice in rule.choices:
         if choice.lower() == word.lower():
             return CheckedValue(choice)
-    allowed = ", ".join(choice or "''" for choice in rule.choices)
+    booleans = ("on", "off") if rule.type == "enumbool" else ()
+    allowed = ", ".join(choice or "''" for choice in (*booleans, *rule.choices))
     return CheckedValue(None, f"is {text!r}, but must be one of {allowed}")
 
 

@@ -159,6 +159,7 @@ def test_wal_level_aliases_are_normalized(value: str, written: str) -> None:
         ("checkpoint_segments", 10, "is not a parameter"),
         ("autovacuum", "maybe", "is not a boolean"),
         ("log_statement", "some", "must be one of"),
+        ("archive_mode", "onn", "must be one of on, off, always"),
         ("work_mem", "10s", "is not a number"),
         ("bad name", 1, "is not a parameter"),
     ],
