@@ -258,8 +258,8 @@ class PostgresStatus(Value):
     """
 
     wal_disk: DiskSpace | None = None
-    """The space on the WAL volume. None if the server has no logical slot, or if it could
-    not be measured.
+    """The space on the WAL volume, where recycled segments count as free. None if the server
+    has no logical slot, or if it could not be measured.
     """
 
     lacks_promotion_space: bool = False
@@ -615,6 +615,9 @@ class ClonePostgres(Command):
     with `keep_data`, or files that are not a valid data directory.
     """
 
+    is_requested: bool = False
+    """True for an administrator's reinitialization, whose method may delete kept WAL."""
+
 
 class CheckClone(Command):
     """Verify, without changing the data, that `ClonePostgres` with the same `source` and
@@ -638,8 +641,8 @@ class CheckClone(Command):
     diverged_wal: DivergedWal | None = None
     """If given, the check passes only when this WAL is kept."""
 
-    spares_kept_wal: bool = False
-    """True if the check must fail for a method that could delete a copy of diverged WAL."""
+    is_requested: bool = False
+    """As in `ClonePostgres`."""
 
 
 class RemoveDataDirectory(Command):

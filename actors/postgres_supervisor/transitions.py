@@ -274,14 +274,19 @@ ends it.
 def clone(supervisor: Supervisor) -> ClonePostgres:
     source, remote = source_of(supervisor), _settings(supervisor).standby_cluster
     if remote is None:
-        return ClonePostgres(source=source)
-    if source is None:
+        use_remote_methods = False
+    elif source is None:
         # No member can be cloned, so use a method that needs no source server (SBY-06).
         use_remote_methods = (
             upstream_of(supervisor) is None or remote.can_do_without_source
         )
-        return ClonePostgres(source=None, remote=use_remote_methods)
-    return ClonePostgres(source=source, remote=source.member is None)
+    else:
+        use_remote_methods = source.member is None
+    intent = supervisor.intent
+    is_requested = isinstance(intent, ReinitializeMember) and intent.request is not None
+    return ClonePostgres(
+        source=source, remote=use_remote_methods, is_requested=is_requested
+    )
 
 
 def clone_over_data(supervisor: Supervisor) -> Command:
@@ -297,18 +302,16 @@ def clone_over_invalid(supervisor: Supervisor) -> Command:
 def check_clone(supervisor: Supervisor) -> Command:
     planned, cluster = clone(supervisor), supervisor.cluster
     identifier = cluster.initialize if cluster is not None else None
-    is_automatic, wal = (
-        isinstance(supervisor.intent, FollowLeader),
-        wal_to_keep(supervisor),
+    is_automatic = (
+        isinstance(supervisor.intent, FollowLeader) and not supervisor.rewind_broke
     )
-    is_comparable = is_automatic and not supervisor.rewind_broke
-    end = current_bootstrap_end(cluster) if is_comparable else None
+    end = current_bootstrap_end(cluster) if is_automatic else None
     return CheckClone(
         diverged_from=None if end is None else history_source(supervisor),
         bootstrap_end=end,
         is_fork_recorded=end is None or not supervisor.rewind_failed,
-        diverged_wal=wal,
-        spares_kept_wal=is_automatic or wal is not None,
+        diverged_wal=wal_to_keep(supervisor),
+        is_requested=planned.is_requested,
         source=planned.source,
         remote=planned.remote,
         system_identifier=identifier if identifier and identifier.isdigit() else None,

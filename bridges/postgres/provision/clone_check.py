@@ -17,7 +17,6 @@ from regnal.bridges.postgres.pgdata.linked_directories import (
     links,
 )
 from regnal.bridges.postgres.pgdata.staging import foreign_volumes
-from regnal.bridges.postgres.pgdata.unarchived_wal import diverged_directories
 from regnal.bridges.postgres.pgdata.volumes import is_writable
 from regnal.bridges.postgres.process.run import (
     clean_environment,
@@ -102,8 +101,6 @@ def check_clone(operation: OperationContext, command: CheckClone) -> CloneChecke
     failure: OperationError | None = None
     for method in usable_methods(options, command):
         try:
-            if command.spares_kept_wal and method.is_custom:
-                _check_kept_wal_is_outside(options, method)
             check_method(operation, command, method)
         except OperationError as error:
             failure = failure or error
@@ -176,19 +173,6 @@ def check_volumes(
             raise OperationError(
                 because("DIRECTORY_IS_MOUNTED", directory=str(mounted[0]))
             )
-
-
-def _check_kept_wal_is_outside(options: PostgresOptions, method: CloneMethod) -> None:
-    """Raise OperationError if the custom method could delete diverged WAL, which is kept inside
-    a data directory that is a mount point.
-    """
-    with data_directory.reporting_errors(options.data_dir):
-        for kept in diverged_directories(options.data_dir):
-            if _is_in_data_directory(options, str(kept)):
-                error = f"the method {method.name} could delete it there"
-                raise OperationError(
-                    because("WAL_NOT_KEPT", directory=str(kept), error=error)
-                )
 
 
 def _check_program(options: PostgresOptions, method: CloneMethod) -> None:

@@ -6,6 +6,7 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, TypeAlias
 
+from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.binary_version import binary_version
 from regnal.bridges.postgres.pgdata.data_directory import reporting_errors
@@ -17,10 +18,12 @@ from regnal.bridges.postgres.pgdata.tool_options import (
     is_true,
     read_tool_options,
 )
+from regnal.bridges.postgres.pgdata.unarchived_wal import diverged_directories
 from regnal.bridges.postgres.pgdata.volumes import VOLUME_ENTRIES, entries
 from regnal.bridges.postgres.pgdata.wal import wal_directory
 from regnal.messages.frozen import frozen
 from regnal.messages.postgres import CheckClone, ClonePostgres
+from regnal.messages.reasons import because
 
 BASEBACKUP = "basebackup"
 
@@ -90,7 +93,8 @@ def usable_methods(
     names = options.create_replica_methods
     if command.remote and options.remote is not None:
         names = options.remote.create_replica_methods
-    for name in _sparing_kept_data(options, names or (BASEBACKUP,)):
+    usable = _sparing_kept_data(options, names or (BASEBACKUP,))
+    for name in usable if command.is_requested else _sparing_kept_wal(options, usable):
         section: object = options.replica_methods.get(name)
         method = CloneMethod(
             name, section if isinstance(section, Mapping | list | tuple) else {}
@@ -127,6 +131,20 @@ def _sparing_kept_data(options: PostgresOptions, names: Sequence[str]) -> Sequen
         kept[0],
     )
     return (BASEBACKUP,)
+
+
+def _sparing_kept_wal(options: PostgresOptions, names: Sequence[str]) -> Sequence[str]:
+    """Return only `basebackup` if diverged WAL is kept inside the data directory, where a custom
+    method could delete it. Raise OperationError if that method is not listed.
+    """
+    with reporting_errors(options.data_dir):
+        kept = diverged_directories(options.data_dir)
+        if not kept or not kept[0].resolve().is_relative_to(options.data_dir.resolve()):
+            return names
+    if BASEBACKUP in names:
+        return (BASEBACKUP,)
+    error = f"the method {names[0]} could delete it there"
+    raise OperationError(because("WAL_NOT_KEPT", directory=str(kept[0]), error=error))
 
 
 def base_backup_options(

@@ -82,7 +82,7 @@ def test_rebuild_after_a_failed_rewind_keeps_the_wal_unless_it_was_overwritten(
     server.receive(OperationFailed(command=server.queue.pop().kind, reason=reason))
 
     assert kept_by_next_command(server) == kept
-    assert only_command(server).spares_kept_wal
+    assert not only_command(server).is_requested
 
 
 def test_requested_reinitialization_needs_no_room() -> None:
@@ -91,7 +91,7 @@ def test_requested_reinitialization_needs_no_room() -> None:
     server.receive(REBUILD)
 
     assert kept_by_next_command(server) is None
-    assert not only_command(server).spares_kept_wal
+    assert only_command(server).is_requested
 
 
 @pytest.mark.parametrize("was_primary", [True, False])

@@ -21,6 +21,7 @@ from regnal.messages.postgres import (
     CheckClone,
     CheckpointDone,
     CloneChecked,
+    ClonePostgres,
     DataDirectoryRemoved,
     DivergenceChecked,
     OperationFailed,
@@ -69,9 +70,7 @@ class Divergence:
     @property
     def check_clone(self) -> CheckClone:
         source = upstream_of(self.leader)
-        return CheckClone(
-            source=source, diverged_wal=self.checked.diverged_wal, spares_kept_wal=True
-        )
+        return CheckClone(source=source, diverged_wal=self.checked.diverged_wal)
 
     def count_kept_commits(self) -> int:
         records = read_complete_records(self.kept, 1, self.checked.switch_lsn or 0)
@@ -153,9 +152,13 @@ def test_no_automatic_rebuild_with_a_method_that_could_delete_the_copy(
         )
     )
 
-    failed = member.do(diverged.check_clone, OperationFailed)
+    checked = member.do(diverged.check_clone, OperationFailed)
+    # After an interrupted rewind, the clone starts without a check.
+    clone = ClonePostgres(source=upstream_of(diverged.leader), replace_data=True)
+    cloned = member.do(clone, OperationFailed)
 
-    assert failed.reason.code == "WAL_NOT_KEPT"
+    assert checked.reason.code == cloned.reason.code == "WAL_NOT_KEPT"
+    member.do(CheckClone(source=clone.source, is_requested=True), CloneChecked)
 
 
 @needs_every_program
