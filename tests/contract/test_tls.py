@@ -29,7 +29,7 @@ NO_CONNECTION = "no connection"
 
 @pytest.fixture(scope="module")
 def signer(environment: Path) -> CertificateAuthority:
-    return create_ca(_folder(environment / "trusted"))
+    return create_ca(_folder(environment / "trusted"), is_strict=True)
 
 
 @pytest.fixture(scope="module")

@@ -11,6 +11,17 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
 DAY = datetime.timedelta(days=1)
+SIGNS_CERTIFICATES = x509.KeyUsage(
+    digital_signature=False,
+    content_commitment=False,
+    key_encipherment=False,
+    data_encipherment=False,
+    key_agreement=False,
+    key_cert_sign=True,
+    crl_sign=True,
+    encipher_only=False,
+    decipher_only=False,
+)
 
 
 @dataclass(frozen=True)
@@ -21,6 +32,8 @@ class CertificateAuthority:
     key: ec.EllipticCurvePrivateKey
     certificate: Path
     name: x509.Name
+    is_strict: bool = False
+    """True if the certificates have the extensions of RFC 5280, which Patroni needs and Regnal does not."""
 
     def issue(self, name: str, password: str | None = None) -> tuple[Path, Path]:
         """Issue a certificate for `name` on 127.0.0.1, and return its file and its key
@@ -29,16 +42,16 @@ class CertificateAuthority:
         Issuing it again overwrites the same files.
         """
         key = ec.generate_private_key(ec.SECP256R1())
-        certificate = (
-            _builder(_name(name), self.name, key)
-            .add_extension(
-                x509.SubjectAlternativeName(
-                    [x509.IPAddress(ipaddress.ip_address("127.0.0.1"))]
-                ),
-                critical=False,
-            )
-            .sign(self.key, hashes.SHA256())
+        address = x509.IPAddress(ipaddress.ip_address("127.0.0.1"))
+        builder = _builder(_name(name), self.name, key).add_extension(
+            x509.SubjectAlternativeName([address]), critical=False
         )
+        if self.is_strict:
+            issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(
+                self.key.public_key()
+            )
+            builder = builder.add_extension(issuer, critical=False)
+        certificate = builder.sign(self.key, hashes.SHA256())
         certfile = self.directory / f"{name}.crt"
         keyfile = self.directory / f"{name}.key"
         certfile.write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
@@ -46,17 +59,22 @@ class CertificateAuthority:
         return certfile, keyfile
 
 
-def create_ca(directory: Path, name: str = "authority") -> CertificateAuthority:
+def create_ca(
+    directory: Path, name: str = "authority", *, is_strict: bool = False
+) -> CertificateAuthority:
     key = ec.generate_private_key(ec.SECP256R1())
     subject = _name(name)
-    certificate = (
-        _builder(subject, subject, key)
-        .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
-        .sign(key, hashes.SHA256())
+    builder = _builder(subject, subject, key).add_extension(
+        x509.BasicConstraints(ca=True, path_length=None), critical=True
     )
+    if is_strict:
+        identifier = x509.SubjectKeyIdentifier.from_public_key(key.public_key())
+        builder = builder.add_extension(identifier, critical=False)
+        builder = builder.add_extension(SIGNS_CERTIFICATES, critical=True)
+    certificate = builder.sign(key, hashes.SHA256())
     path = directory / f"{name}.crt"
     path.write_bytes(certificate.public_bytes(serialization.Encoding.PEM))
-    return CertificateAuthority(directory, key, path, subject)
+    return CertificateAuthority(directory, key, path, subject, is_strict)
 
 
 def _name(name: str) -> x509.Name:
