@@ -14,7 +14,8 @@ allow it. There are some special cases:
   No member is while a restarted daemon may have allowed the leader to continue before
   its restart.
 - A member whose promotion is bound to fail is not able to lead, and its claim of `sync` does not
-  count against the others. In asynchronous mode, they must not discard its WAL.
+  count against the others. In asynchronous mode, they must not discard its WAL, nor that of a
+  member that responds to them but cannot reach the DCS.
 - In synchronous mode, a majority must be healthy after the DCS has lost its data, and no member
   that `sync` omits may have more WAL.
 - A member whose data are obsolete after a major version upgrade is not able to lead.
@@ -314,7 +315,10 @@ def _may_lead(
     ]
     if not settings.is_synchronous:
         return not any(
-            cluster.hosts[one].has_failing_hook
+            (
+                cluster.hosts[one].has_failing_hook
+                or not _can_communicate(cluster, one, DCS_ENDPOINT)
+            )
             and cluster.postgres[one].lsn > server.lsn
             and cluster.is_caught_up(one)
             and _can_communicate(cluster, name, one)
