@@ -18,7 +18,7 @@ from tests.applications.clients import Clients
 from tests.faults.certificates import Certificates
 from tests.faults.lab import Lab
 from tests.pages import blocks_under
-from tests.servers.haproxy import CONFIGURATION, HAPROXY
+from tests.servers.haproxy import CONFIGURATION, HAPROXY, read_servers
 from tests.servers.pgbouncer import PGBOUNCER
 from tests.waiting import wait_for
 
@@ -99,6 +99,11 @@ class ApplicationHost:
         script = script.replace("/etc/haproxy/haproxy.cfg", file)
         subprocess.run(["sh", "-ec", script], check=True)
         return self._start("haproxy", str(HAPROXY), "-W", "-db", "-f", file)
+
+    def has_failed_check(self) -> bool:
+        """Return True if HAProxy's tolerant check of the primary has failed, but not yet too often."""
+        rows = read_servers(self._host.address, "recent")
+        return any(row["status"].startswith("UP ") for row in rows)
 
     def start_pgbouncer(self) -> None:
         heading, user = "Connection pooling with PgBouncer", unprivileged_user()

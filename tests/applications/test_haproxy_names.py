@@ -1,17 +1,15 @@
 """The shipped HAProxy configuration finds members by name, and follows DNS if asked to."""
 
 import contextlib
-import csv
 import shutil
 import signal
 import subprocess
-import urllib.request
 
 import pytest
 
 from tests.faults.lab import hold_for
 from tests.faults.network import Network, needs_namespaces
-from tests.servers.haproxy import CONFIGURATION, HAPROXY
+from tests.servers.haproxy import CONFIGURATION, HAPROXY, read_servers
 from tests.waiting import wait_for
 
 pytestmark = [
@@ -53,19 +51,10 @@ def test_names_from_any_name_server_or_the_hosts_file_stay_in_use(tmp_path, foll
 
         def addresses():
             """Return those of the servers that are not disabled."""
-            opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-            with (
-                contextlib.suppress(OSError),
-                opener.open(f"http://{host.address}:7000/;csv") as response,
-            ):
-                return [
-                    row["addr"]
-                    for row in csv.DictReader(response.read().decode().splitlines())
-                    if row["# pxname"] == "primary"
-                    and row["svname"].startswith("member")
-                    and not row["status"].startswith("MAINT")
-                ]
-            return []
+            rows = read_servers(host.address, "primary")
+            return [
+                row["addr"] for row in rows if not row["status"].startswith("MAINT")
+            ]
 
         options = ("--no-daemon", "--no-resolv", "--no-hosts", "--local=//")
         names = start("dnsmasq", *options, "--conf-file=", f"--addn-hosts={zone}")

@@ -142,7 +142,7 @@ def test_sessions_survive_a_restart_of_the_leaders_daemon(applications):
     leader = scenario.leader()
     scenario.ctl("pause", "--wait")
     scenario.cluster.stop_daemon(leader)
-    hold_for(3)
+    wait_for("a failed health check", applications.host.has_failed_check)
     scenario.cluster.start(leader)
     assert scenario.leader() is leader
     scenario.ctl("resume", "--wait")
