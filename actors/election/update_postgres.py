@@ -137,7 +137,10 @@ def update_from_postgres(
                 service=replace(
                     state.service, replaced="no" if runs else state.service.replaced
                 ),
-                shutdown_lsn=None if runs else state.shutdown_lsn,
+                # An interrupted start can accept writes without reaching a running phase.
+                shutdown_lsn=None
+                if runs or phase == "starting"
+                else state.shutdown_lsn,
                 starting_since=None if runs else state.starting_since,
             )
         case ShutdownCheckpointed(control=control) | PostgresStopped(control=control):
