@@ -14,8 +14,8 @@ allow it. There are some special cases:
   No member is while a restarted daemon may have allowed the leader to continue before
   its restart.
 - A member whose promotion is bound to fail is not able to lead, and its claim of `sync` does not
-  count against the others. In asynchronous mode, they must not discard its WAL, nor that of a
-  member that responds to them but cannot reach the DCS.
+  count against the others. In asynchronous mode, they must not discard its WAL.
+- No member is able to lead while one with later WAL responds to it, but cannot reach the DCS.
 - In synchronous mode, a majority must be healthy after the DCS has lost its data, and no member
   that `sync` omits may have more WAL.
 - A member whose data are obsolete after a major version upgrade is not able to lead.
@@ -160,12 +160,15 @@ class LeaderlessCheck:
         )
 
     def _has_holder_failed(self) -> bool:
-        """Return True if the lease holder has become unresponsive since the last check.
+        """Return True if the lease holder has become unresponsive, or lost the DCS, since the last check.
 
         Between two checks, it may have recovered, renewed the lease and failed again.
         """
-        lock = self._cluster.dcs.keys.lock
-        if lock is None or self._cluster.is_caught_up(lock.name):
+        cluster, lock = self._cluster, self._cluster.dcs.keys.lock
+        if lock is None or (
+            cluster.is_caught_up(lock.name)
+            and _can_communicate(cluster, lock.name, DCS_ENDPOINT)
+        ):
             self._failed_holder = None
             return False
         before, self._failed_holder = self._failed_holder, (lock.name, lock.ends_at)
@@ -313,15 +316,11 @@ def _may_lead(
     others = [
         one for one in healthy if one != name and _can_communicate(cluster, name, one)
     ]
+    if _awaits_member_without_dcs(cluster, name, others):
+        return False
     if not settings.is_synchronous:
         return not any(
-            (
-                cluster.hosts[one].has_failing_hook
-                or not _can_communicate(cluster, one, DCS_ENDPOINT)
-            )
-            and cluster.postgres[one].lsn > server.lsn
-            and cluster.is_caught_up(one)
-            and _can_communicate(cluster, name, one)
+            cluster.hosts[one].has_failing_hook and _is_ahead(cluster, one, name)
             for one in cluster.members
         )
     if not cluster.has_all_acknowledged(name):
@@ -344,6 +343,29 @@ def _may_lead(
         if not cluster.postgres[one].has_drill_rows
     )
     return behind >= _votes_needed(sync, is_voter=name.lower() in voters)
+
+
+def _awaits_member_without_dcs(
+    cluster: LivenessState, name: MemberName, others: list[MemberName]
+) -> bool:
+    """Return True if this member waits for such a one, or for a better member that does."""
+    waiting = (name, *(one for one in others if _is_ahead(cluster, one, name)))
+    return any(
+        _is_ahead(cluster, one, waiter)
+        for one in cluster.members
+        if not _can_communicate(cluster, one, DCS_ENDPOINT)
+        for waiter in waiting
+    )
+
+
+def _is_ahead(cluster: LivenessState, one: MemberName, other: MemberName) -> bool:
+    """Return True if `one` responds to `other`, and has later WAL."""
+    first, second = cluster.postgres[one], cluster.postgres[other]
+    return (
+        (first.timeline, first.lsn) > (second.timeline, second.lsn)
+        and cluster.is_caught_up(one)
+        and _can_communicate(cluster, one, other)
+    )
 
 
 def _votes_needed(sync: SyncState, *, is_voter: bool) -> int:
