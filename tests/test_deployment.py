@@ -259,7 +259,7 @@ def test_compose_file_uses_the_shipped_haproxy_configuration(
 def test_rpm_lists_the_shipped_haproxy_configuration() -> None:
     """No suite builds the RPM, and rpmbuild rejects an installed file that is not listed."""
     script = (ROOT / "tools" / "install-program").read_text()
-    (directory,) = re.findall(r'"\$2(\S+)/haproxy\.cfg"', script)
+    (directory,) = re.findall(r'"\$1(\S+)/haproxy\.cfg"', script)
     spec = (ROOT / "deploy" / "rpm" / "regnal.spec").read_text()
     assert directory in spec.partition("\n%files\n")[2].partition("\n\n")[0].split()
 
