@@ -74,8 +74,12 @@ def running(path: Path, account: BasicCredentials | None = None) -> Iterator[Con
         members["n2"].responses |= status("replica", received_location=LSN - 8)
         streams = {"replication_state": "streaming"}
         stores = {
-            "demo": dcs_with(members, config={"ttl": 45}, n2=streams),
-            HOSTILE: dcs_with(members, config={"pause": True}, n2=streams),
+            "demo": dcs_with(
+                members, config={"ttl": 45, "synchronous_mode": False}, n2=streams
+            ),
+            HOSTILE: dcs_with(
+                members, config={"pause": True, "synchronous_mode": False}, n2=streams
+            ),
         }
         stores["demo"].scopes = set(stores)
         (path / "ctl.yml").write_text(yaml.safe_dump(CONFIGURATION))
