@@ -143,7 +143,7 @@ def _suggest_regnal_command(name: str) -> str | None:
     "--dcs-url",
     "--dcs",
     "-d",
-    envvar=["DCS_URL", "DCS"],
+    envvar="DCS_URL",
     help="The DCS connect url, such as etcd3://host:2379/namespace",
 )
 @click.option(

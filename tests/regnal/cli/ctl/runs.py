@@ -62,7 +62,7 @@ class Ctl:
 @pytest.fixture
 def clean_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     """Unset the host's environment variables that affect regnalctl."""
-    for name in ("PATRONICTL_CONFIG_FILE", "DCS_URL", "DCS", "EDITOR", "PAGER"):
+    for name in ("PATRONICTL_CONFIG_FILE", "DCS_URL", "EDITOR", "PAGER"):
         monkeypatch.delenv(name, raising=False)
 
 

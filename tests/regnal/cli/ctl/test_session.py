@@ -24,7 +24,7 @@ pytestmark = pytest.mark.usefixtures("clean_environment")
 @pytest.fixture
 def clean_environment(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     """Isolate the test from the user's environment variables and configuration file."""
-    for name in ("PATRONICTL_CONFIG_FILE", "DCS_URL", "DCS"):
+    for name in ("PATRONICTL_CONFIG_FILE", "DCS_URL"):
         monkeypatch.delenv(name, raising=False)
     monkeypatch.setattr(ctl_session, "DEFAULT_CONFIG_FILE", tmp_path / "default.yml")
     monkeypatch.setattr(ctl_session, "DAEMON_CONFIG_FILE", tmp_path / "daemon.yml")
@@ -81,14 +81,24 @@ def test_dcs_url_overrides_the_configuration_file(tmp_path: Path) -> None:
     assert (options.namespace, options.scope) == ("ns", "demo")
 
 
-@pytest.mark.parametrize("variable", ["DCS_URL", "DCS"])
 def test_the_url_can_come_from_a_variable(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, variable: str
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setenv(variable, "etcd3://h")
+    monkeypatch.setenv("DCS_URL", "etcd3://h")
     ctl = Ctl(tmp_path, MemoryDCS({}))
 
     assert ctl.bare("list", "demo").exit_code == 0
+    assert ctl.opened[0].section == "etcd3"
+
+
+def test_a_variable_named_dcs_does_not_replace_the_files_dcs(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """CTL-01: deployment scripts use that name for their own purposes."""
+    monkeypatch.setenv("DCS", "consul://h")
+    ctl = Ctl(tmp_path, MemoryDCS({}))
+
+    assert ctl("list").exit_code == 0
     assert ctl.opened[0].section == "etcd3"
 
 
