@@ -43,6 +43,9 @@ x-member-environment: &member-environment
   PATRONI_SUPERUSER_PASSWORD: demo-superuser
   PATRONI_REPLICATION_PASSWORD: demo-replication
   PATRONI_REWIND_PASSWORD: demo-rewind
+  REGNAL_NATS_SERVERS: nats://nats:4222
+  REGNAL_NATS_JOURNAL: "on"
+  REGNAL_OTEL_ENDPOINT: http://otel-collector:4318
 
 services:
   etcd1:
@@ -112,7 +115,7 @@ services:
     restart: unless-stopped
     networks: [cluster]
     depends_on: [member1, member2, member3]
-    environment: {FOLLOW_DNS: "1"}
+    environment: {FOLLOW_DNS: "1", PUBLISH_STATISTICS: "1"}
     volumes:
       - ./deploy/haproxy/haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro
     ports:

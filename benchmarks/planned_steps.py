@@ -154,7 +154,7 @@ def configure_haproxy(members: BenchmarkCluster, port: int) -> str:
         CONFIGURATION.read_text()
         .replace("*:5000", f"127.0.0.1:{port}")
         .replace("*:5001", f"127.0.0.1:{replicas}")
-        .replace("*:7000", f"127.0.0.1:{statistics_port}")
+        .replace(":7000", f":{statistics_port}")
         .replace(":7001", f":{role}")
         .replace("port 7001", f"port {role}")
     )

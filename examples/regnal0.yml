@@ -39,6 +39,8 @@ postgresql:
   data_dir: data/regnal0
   # bin_dir: /usr/lib/postgresql/15/bin      when the binaries are not in the PATH
   pgpass: /tmp/pgpass0
+  # Every local user can log in with these public passwords, and use the REST API. On a shared
+  # machine, run `regnal demo --keep` instead, which is private.
   authentication:
     superuser:
       username: postgres
@@ -52,7 +54,7 @@ postgresql:
   parameters:
     unix_socket_directories: /tmp
   pg_hba:
-    - local all all trust
+    - local all all scram-sha-256
     - host replication replicator 127.0.0.1/32 scram-sha-256
     - host all all 127.0.0.1/32 scram-sha-256
 

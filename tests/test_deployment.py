@@ -19,10 +19,14 @@ import yaml
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
+from regnal.configuration.local import LocalSource
 from regnal.configuration.source import ConfigurationSource
 from regnal.runtime.client_options import dcs_options
+from tests.faults.network import Network, needs_namespaces
 from tests.libraries import LOCK_FILE, declared, locked_versions
 from tests.servers.haproxy import CONFIGURATION, HAPROXY
+from tests.servers.sockets import listening_sockets
+from tests.waiting import wait_for
 
 ROOT = Path(__file__).parent.parent
 EXAMPLES = ("regnal0.yml", "regnal1.yml", "regnal2.yml")
@@ -123,6 +127,25 @@ def test_image_reads_dcs_and_name_from_the_environment(
     assert effective.settings.name == "member1"
     assert dcs_options(effective).section == dcs
     assert dcs in packaged_extras()
+
+
+def test_only_the_compose_file_publishes_the_journal_and_traces(compose):
+    """A host name in the image could belong to anybody on the user's network."""
+    file = ROOT / "deploy" / "docker" / "regnal.yml"
+    assert "://" not in file.read_text()
+
+    environment = dict(compose["services"]["member1"]["environment"])
+    document = LocalSource(file, environment).read().document
+    assert document["nats"] == {"servers": ["nats://nats:4222"], "journal": "on"}
+    assert document["otel"] == {"endpoint": "http://otel-collector:4318"}
+
+
+@pytest.mark.parametrize(
+    "name", ["deploy/docker/regnal.yml", *(f"examples/{one}" for one in EXAMPLES)]
+)
+def test_shipped_configurations_trust_no_local_user(name):
+    postgresql = yaml.safe_load((ROOT / name).read_text())["postgresql"]
+    assert [line for line in postgresql["pg_hba"] if line.endswith("trust")] == []
 
 
 def packaged_extras():
@@ -270,3 +293,29 @@ def test_haproxy_accepts_the_shipped_configuration() -> None:
     command = [HAPROXY, "-c", "-f", str(CONFIGURATION)]
     checked = subprocess.run(command, capture_output=True, text=True, check=False)
     assert checked.returncode == 0, checked.stdout + checked.stderr
+
+
+@pytest.mark.server
+@needs_namespaces
+@pytest.mark.parametrize(
+    ("in_compose", "statistics"), [(False, "127.0.0.1"), (True, "0.0.0.0")]
+)
+def test_haproxy_statistics_are_on_loopback_except_in_a_container(
+    compose, tmp_path, in_compose, statistics
+):
+    environment = compose["services"]["haproxy"]["environment"] if in_compose else {}
+    variables = [f"{name}={value}" for name, value in environment.items()]
+    file = tmp_path / "haproxy.cfg"
+    file.write_text(re.sub(r"member(\d):", r"127.0.0.\1:", CONFIGURATION.read_text()))
+    with Network() as network:
+        host = network.add("app")
+        command = [*host.enter(), "env", *variables, HAPROXY, "-db", "-q", "-f", file]
+        with subprocess.Popen(command) as haproxy:
+            try:
+                wait_for("HAProxy", lambda: len(listening_sockets(host, "tcp")) == 4)
+                found = listening_sockets(host, "tcp")
+            finally:
+                haproxy.terminate()
+
+    clients = {"0.0.0.0:5000", "0.0.0.0:5001"}
+    assert found == {*clients, f"{statistics}:7000", "127.0.0.1:7001"}

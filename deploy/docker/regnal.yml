@@ -40,18 +40,9 @@ postgresql:
   parameters:
     unix_socket_directories: /tmp
   pg_hba:
-    - local all all trust
+    - local all all peer
     - host replication replicator all scram-sha-256
     - host all all all scram-sha-256
 
 journal:
   dir: /var/lib/regnal/journal
-
-# regnal events -f nats://127.0.0.1:4222/demo; regnal explain nats://127.0.0.1:4222/demo
-nats:
-  servers: [nats://nats:4222]
-  journal: true
-
-# View the traces at http://127.0.0.1:16686
-otel:
-  endpoint: http://otel-collector:4318

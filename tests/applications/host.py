@@ -18,7 +18,7 @@ from tests.applications.clients import Clients
 from tests.faults.certificates import Certificates
 from tests.faults.lab import Lab
 from tests.pages import blocks_under
-from tests.servers.haproxy import CONFIGURATION, HAPROXY, read_servers
+from tests.servers.haproxy import CONFIGURATION, OBSERVABLE_HAPROXY, read_servers
 from tests.servers.pgbouncer import PGBOUNCER
 from tests.waiting import wait_for
 
@@ -98,7 +98,7 @@ class ApplicationHost:
         script = "\n".join(install).replace("/tmp/haproxy.cfg", str(shipped))
         script = script.replace("/etc/haproxy/haproxy.cfg", file)
         subprocess.run(["sh", "-ec", script], check=True)
-        return self._start("haproxy", str(HAPROXY), "-W", "-db", "-f", file)
+        return self._start("haproxy", *OBSERVABLE_HAPROXY, "-W", "-db", "-f", file)
 
     def has_failed_check(self) -> bool:
         """Return True if HAProxy's tolerant check of the primary has failed, but not yet too often."""

@@ -9,7 +9,7 @@ import pytest
 
 from tests.faults.lab import hold_for
 from tests.faults.network import Network, needs_namespaces
-from tests.servers.haproxy import CONFIGURATION, HAPROXY, read_servers
+from tests.servers.haproxy import CONFIGURATION, OBSERVABLE_HAPROXY, read_servers
 from tests.waiting import wait_for
 
 pytestmark = [
@@ -58,7 +58,15 @@ def test_names_from_any_name_server_or_the_hosts_file_stay_in_use(tmp_path, foll
 
         options = ("--no-daemon", "--no-resolv", "--no-hosts", "--local=//")
         names = start("dnsmasq", *options, "--conf-file=", f"--addn-hosts={zone}")
-        start("env", *["FOLLOW_DNS=1"] * follows, HAPROXY, "-db", "-q", "-f", file)
+        start(
+            "env",
+            *["FOLLOW_DNS=1"] * follows,
+            *OBSERVABLE_HAPROXY,
+            "-db",
+            "-q",
+            "-f",
+            file,
+        )
         wait_for(
             "HAProxy", lambda: addresses() == ["127.0.0.21:5432", "127.0.0.22:5432"]
         )

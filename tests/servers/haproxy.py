@@ -10,6 +10,8 @@ from tests.pages import ROOT
 
 HAPROXY = shutil.which("haproxy", path=f"{os.environ['PATH']}:/usr/sbin")
 CONFIGURATION = ROOT / "deploy" / "haproxy" / "haproxy.cfg"
+OBSERVABLE_HAPROXY = ("env", "PUBLISH_STATISTICS=1", str(HAPROXY))
+"""The command for an HAProxy whose statistics `read_servers` can reach on a test host."""
 
 
 def read_servers(address, section):
