@@ -29,6 +29,8 @@ from regnal.bridges.postgres.process.run import (
     find_binary,
     run_program,
 )
+from regnal.bridges.postgres.server.password_secrets import scram_secret
+from regnal.bridges.postgres.server.pgpass import has_line_break
 from regnal.messages.frozen import frozen
 from regnal.messages.reasons import because
 
@@ -188,6 +190,8 @@ def _password_file(password: str | None) -> Iterator[tuple[str, ...]]:
     if not password:
         yield ()
         return
+    if has_line_break(password):
+        password = scram_secret(password)  # initdb reads only one line
     descriptor, name = tempfile.mkstemp(prefix="regnal-initdb-")
     try:
         with os.fdopen(descriptor, "w") as file:

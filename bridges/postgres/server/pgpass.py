@@ -86,6 +86,9 @@ def write_passfile(
             text = _merge_with_existing(options, passfile_text(entries))
             replace_file(options.pgpass, text, OWNER_ONLY)
         environment["PGPASSFILE"] = str(options.pgpass)
+    password = credentials_of(options, account).password
+    if password and has_line_break(password):
+        environment["PGPASSWORD"] = password
     sslpassword = sslpassword_of(credentials_of(options, account))
     if sslpassword and binary_version(options) >= KEYWORD_MIN_VERSIONS["sslpassword"]:
         # libpq has no password file or environment variable for sslpassword, but reads
@@ -178,14 +181,9 @@ def local_entries(options: PostgresOptions) -> tuple[PassfileEntry, ...]:
 def passfile_text(entries: Sequence[PassfileEntry]) -> str:
     lines: dict[str, None] = {}
     for entry in entries:
-        if _has_line_break(entry.username, entry.password):
-            logger.error(
-                "The password of user %s contains a line break, which a password file "
-                "cannot hold. Choose another password.",
-                entry.username,
-            )
-            continue
-        if _has_line_break(entry.host, entry.port):
+        if has_line_break(entry.password):
+            continue  # passed in the environment instead
+        if has_line_break(entry.host + entry.port):
             # A member's address comes from the DCS and is untrusted. It must not be
             # able to inject a line that sends passwords to another host.
             logger.error(
@@ -201,8 +199,9 @@ def passfile_text(entries: Sequence[PassfileEntry]) -> str:
     return "".join(f"{line}\n" for line in lines)
 
 
-def _has_line_break(*values: str) -> bool:
-    return any("\n" in value or "\r" in value for value in values)
+def has_line_break(text: str) -> bool:
+    """Return True if the password files of libpq and initdb cannot hold the text."""
+    return "\n" in text or "\r" in text
 
 
 def _host_aliases(host: str) -> tuple[str, ...]:

@@ -69,13 +69,9 @@ def test_a_socket_directory_gets_a_line_for_localhost() -> None:
     assert text == "/run/pg:5432:*:u:p\nlocalhost:5432:*:u:p\n"
 
 
-def test_password_with_a_line_break_is_omitted(
-    caplog: pytest.LogCaptureFixture,
-) -> None:
+def test_password_with_a_line_break_is_omitted() -> None:
     """SEC-05: the password must not inject another line."""
     assert passfile_text([PassfileEntry("h", "1", "u", "a\nh:1:*:root:b")]) == ""
-    assert "line break" in caplog.text
-    assert "root" not in caplog.text
 
 
 def test_the_file_is_private_and_has_a_line_for_each_host(
