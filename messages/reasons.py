@@ -5,6 +5,7 @@ The log, REST error bodies, `regnalctl` and `regnal explain` all format a reason
 this module, so they print the same sentence.
 """
 
+import shlex
 from collections.abc import Mapping
 from typing import TypeAlias
 
@@ -45,6 +46,7 @@ def because(code: str, **parameters: ParameterValue) -> Reason:
 def format_reason(code: str, values: Mapping[str, object]) -> str:
     """Format the sentence for a reason code. A parameter named `lsn` is shown in
     PostgreSQL's notation, and `signal` and `status` together are available as `exit`.
+    Values between backticks are quoted for a shell.
 
     Raise KeyError, ValueError or TypeError if the values do not fit the code.
     """
@@ -56,7 +58,14 @@ def format_reason(code: str, values: Mapping[str, object]) -> str:
     }
     if "signal" in values and "status" in values:
         formatted["exit"] = _format_exit(values["signal"], values["status"])
-    return SENTENCES[code].format(**formatted)
+    quoted = {
+        name: shlex.quote(value) if isinstance(value, str) else value
+        for name, value in formatted.items()
+    }
+    return "`".join(
+        part.format(**(quoted if number % 2 else formatted))
+        for number, part in enumerate(SENTENCES[code].split("`"))
+    )
 
 
 def _format_exit(signal: object, status: object) -> str:

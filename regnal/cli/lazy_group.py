@@ -13,6 +13,7 @@ import click
 from click.shell_completion import CompletionItem
 
 from regnal.bridges.error_text import without_errno
+from regnal.cli.terminal import escaping_output
 
 ARGUMENTS_KEY = "regnal.arguments"
 """The key in click's `Context.meta` of the program's arguments, as they were typed."""
@@ -56,6 +57,10 @@ class LazyGroup(click.Group):
         super().__init__(**options)
         self._lazy_commands = lazy_commands
         self._suggest_elsewhere = suggest_elsewhere
+
+    def main(self, *arguments: Any, **options: Any) -> Any:
+        with escaping_output():
+            return super().main(*arguments, **options)
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
         ctx.meta.setdefault(ARGUMENTS_KEY, tuple(args))

@@ -14,6 +14,7 @@ import click
 from regnal.cli.colors import apply_no_color
 from regnal.cli.lazy_group import LazyCommand, LazyGroup, suggest_command
 from regnal.cli.quickstart_text import FIRST_STEPS
+from regnal.cli.terminal import escaping_output
 
 
 def _command(module: str, name: str, summary: str) -> LazyCommand:
@@ -147,7 +148,8 @@ def _run_as_patroni_program(program: str) -> None:
         error.show()
         sys.exit(error.exit_code)
     assert command is not None
-    command(prog_name=program, **regnal.context_settings)
+    with escaping_output():
+        command(prog_name=program, **regnal.context_settings)
 
 
 def normalize_arguments(arguments: Sequence[str]) -> list[str]:

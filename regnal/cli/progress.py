@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import TextIO
 
+from regnal.cli.terminal import CLEAR_LINE
 from regnal.journal.progress import Progress, ignore_progress
 from regnal.messages.base import Bytes, Seconds
 
@@ -19,8 +20,6 @@ _BAR_WIDTH = 30
 """Width of the progress bar, in characters."""
 
 _MEBIBYTE: Bytes = 1024 * 1024
-
-_CLEAR = "\r\x1b[K"
 
 
 def format_mebibytes(count: int) -> str:
@@ -60,13 +59,13 @@ class _ProgressLine:
             return
         self._what, self._next_at = what, now + REDRAW_INTERVAL
         self._stream.write(
-            f"{_CLEAR}{format_progress(what, done, total, self._format_count)}"
+            f"{CLEAR_LINE}{format_progress(what, done, total, self._format_count)}"
         )
         self._stream.flush()
 
     def clear(self) -> None:
         if self._what:
-            self._stream.write(_CLEAR)
+            self._stream.write(CLEAR_LINE)
             self._stream.flush()
 
 

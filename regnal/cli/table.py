@@ -12,6 +12,8 @@ from unicodedata import combining, east_asian_width
 import click
 import yaml
 
+from regnal.messages.control_characters import escape_controls
+
 Format = Literal["pretty", "tsv", "json", "yaml", "yml"]
 FORMATS: tuple[Format, ...] = ("pretty", "tsv", "json", "yaml", "yml")
 
@@ -106,10 +108,10 @@ def yaml_flow(value: Any) -> str:
 
 
 def format_tsv(columns: Sequence[Column], rows: Sequence[Row]) -> str:
-    """Format the rows as TSV with a heading line. Tabs in a value become spaces, and
-    newlines become commas.
+    """Format the rows as TSV with a heading line. Newlines in a value become commas, and
+    other control characters are escaped.
     """
-    lines = ["\t".join(one.heading for one in columns)]
+    lines = ["\t".join(_one_line(one.heading) for one in columns)]
     lines += ["\t".join(_one_line(row.get(one.key)) for one in columns) for row in rows]
     return "\n".join(lines)
 
@@ -117,12 +119,11 @@ def format_tsv(columns: Sequence[Column], rows: Sequence[Row]) -> str:
 def _one_line(value: Any) -> str:
     if isinstance(value, Mapping):
         value = yaml_flow(dict(value))
-    text = _cell_text(value).replace("\n", ", ")
-    return text.replace("\t", " ")
+    return _cell_text(value).replace("\n", ", ")
 
 
 def _cell_text(value: Any) -> str:
-    return "" if value is None else str(value)
+    return "" if value is None else escape_controls(str(value), keep="\n")
 
 
 def format_bordered(
@@ -132,16 +133,15 @@ def format_bordered(
 
     If any cell has several lines, a horizontal rule follows every row.
     """
+    titles = [escape_controls(one.title) for one in columns]
     cells = [[_lines(row.get(one.key)) for one in columns] for row in rows]
     widths = [
-        max(
-            [_width(one.title)] + [_width(line) for row in cells for line in row[index]]
-        )
-        for index, one in enumerate(columns)
+        max([_width(heading)] + [_width(line) for row in cells for line in row[index]])
+        for index, heading in enumerate(titles)
     ]
     rule = "+" + "+".join("-" * (width + 2) for width in widths) + "+"
     ruled = any(len(cell) > 1 for row in cells for cell in row)
-    text = [_top_border(rule, title), _line(widths, columns, _titles(columns)), rule]
+    text = [_top_border(rule, title), _line(widths, columns, titles), rule]
     for number, row in enumerate(cells):
         text += _row_lines(widths, columns, row)
         if ruled or number == len(cells) - 1:
@@ -151,21 +151,17 @@ def format_bordered(
     return "\n".join(text)
 
 
-def _titles(columns: Sequence[Column]) -> list[str]:
-    return [one.title for one in columns]
-
-
 def _top_border(rule: str, title: str | None) -> str:
     """Return the top border with the title embedded, truncated to fit."""
     if title is None:
         return rule
-    inner = f" {title} "[: len(rule) - 2]
+    inner = f" {escape_controls(title)} "[: len(rule) - 2]
     return "+" + inner + rule[len(inner) + 1 :]
 
 
 def _lines(value: Any) -> list[str]:
     if isinstance(value, Mapping):
-        return yaml_text(dict(value)).strip().splitlines()
+        value = yaml_text(dict(value)).strip()
     return _cell_text(value).splitlines() or [""]
 
 

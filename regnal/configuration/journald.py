@@ -4,6 +4,8 @@ import logging
 import os
 import sys
 
+from regnal.messages.control_characters import escape_controls
+
 _PRIORITIES = (
     (logging.CRITICAL, 2),
     (logging.ERROR, 3),
@@ -27,6 +29,7 @@ def with_priority(text: str, level: int) -> str:
 
 def print_error(text: str) -> None:
     """Write the error that ends a service to standard error, bypassing the log."""
+    text = escape_controls(text, keep="\n")
     sys.stderr.write(with_priority(text, logging.ERROR) + "\n")
     sys.stderr.flush()
 

@@ -1,7 +1,8 @@
 """Log formatters for plain text and JSON.
 
 A record can carry additional fields (`extra`). Plain text appends them to the message
-as `name=value`, and JSON adds them as keys.
+as `name=value`, and JSON adds them as keys. Control characters are escaped, so that text from a
+request or the DCS cannot forge a record.
 """
 
 import json
@@ -10,6 +11,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from regnal.messages.control_characters import escape_controls
 from regnal.messages.frozen import frozen
 from regnal.messages.masking import masked_text
 
@@ -58,19 +60,20 @@ class PlainFormatter(logging.Formatter):
         self._show_tracebacks = formats.show_tracebacks
 
     def formatMessage(self, record: logging.LogRecord) -> str:  # noqa: N802 - its name
-        record.message = masked_text(record.message)
+        record.message = escape_controls(masked_text(record.message).rstrip("\n"))
         line = super().formatMessage(record)
         if str(record.name).startswith("regnal"):
             for name, value in extra_fields(record).items():
-                line += f" {name}={value}"
+                line += escape_controls(f" {name}={value}")
         if not self._show_tracebacks:
-            line += _exception_summary(record)
+            line += escape_controls(_exception_summary(record))
         return line
 
     def formatException(self, exc_info: Any) -> str:  # noqa: N802 - its name
         if not self._show_tracebacks:
             return ""
-        return masked_text(super().formatException(exc_info))
+        text = masked_text(super().formatException(exc_info))
+        return escape_controls(text, keep="\n")
 
 
 class JsonFormatter(logging.Formatter):
@@ -93,7 +96,8 @@ class JsonFormatter(logging.Formatter):
         line |= extra_fields(record)
         if record.exc_info and self._show_tracebacks:
             line["exc_info"] = masked_text(self.formatException(record.exc_info))
-        return json.dumps(self._static | line, default=str, ensure_ascii=False)
+        text = json.dumps(self._static | line, default=str, ensure_ascii=False)
+        return escape_controls(text)
 
 
 def extra_fields(record: logging.LogRecord) -> dict[str, Any]:

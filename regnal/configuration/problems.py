@@ -2,6 +2,7 @@
 
 from typing import TypeAlias
 
+from regnal.messages.control_characters import escape_controls
 from regnal.messages.frozen import frozen
 from regnal.messages.masking import masked_text
 
@@ -63,7 +64,7 @@ class ConfigurationProblem:
     def __str__(self) -> str:
         text = f"{self.path}: {self.reason}; {self.remedy}"
         text = f"{text} ({self.origin})" if self.origin else text
-        return text.replace("\n", "\\n")  # a file name can contain a line break
+        return escape_controls(text)  # a key or a file name can contain a line break
 
 
 class ConfigurationError(Exception):

@@ -3,6 +3,7 @@
 import re
 from collections.abc import Iterator
 
+from regnal.messages.control_characters import escape_controls
 from regnal.replay.explain.causes import CAUSES
 from regnal.replay.explain.report import Story
 from regnal.replay.rendering.outline import ReportSection, Table
@@ -55,10 +56,10 @@ def _render_table(table: Table) -> Iterator[str]:
 
 
 def _escape(text: str) -> str:
-    """Escape Markdown syntax in journal text. An underscore inside a word needs no
-    escape.
+    """Escape Markdown syntax and control characters in journal text. An underscore inside
+    a word needs no escape.
     """
-    return _MARKUP.sub(r"\\\g<0>", " ".join(text.split()))
+    return _MARKUP.sub(r"\\\g<0>", escape_controls(" ".join(text.split())))
 
 
 _MARKUP = re.compile(r"[\\`*\[\]<>|~$]|^[#+-]|(?<![^\W_])_|_(?![^\W_])")

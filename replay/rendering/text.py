@@ -2,7 +2,9 @@
 
 import textwrap
 from collections.abc import Callable, Iterator, Sequence
+from typing import Any
 
+from regnal.messages.control_characters import escape_controls
 from regnal.messages.incidents import format_outage_duration
 from regnal.replay.evidence.wall_clock import format_clock
 from regnal.replay.explain.report import IncidentTold, Story
@@ -33,11 +35,11 @@ def render_text(
     content = build_outline(report, is_full=True) if is_full else build_summary(report)
     width = min(width, MAX_WIDTH)
     kind = "bad" if report.weight == "outage" else "heading"
-    when = (style(line, "dim") for line in textwrap.wrap(content.when, width))
-    lines = [style(content.title, kind), *when, ""]
-    lines += [style(line, kind) for line in textwrap.wrap(content.verdict, width)]
+    when = (style(line, "dim") for line in _wrap(content.when, width))
+    lines = [style(escape_controls(content.title), kind), *when, ""]
+    lines += [style(line, kind) for line in _wrap(content.verdict, width)]
     for section in content.sections:
-        lines += ["", style(section.title.upper(), "heading")]
+        lines += ["", style(escape_controls(section.title.upper()), "heading")]
         lines += _render_section(section, width, style)
     return "\n".join(lines)
 
@@ -92,11 +94,11 @@ def _render_entry(
     started = one.began if one.outage_began is None else one.outage_began
     yield (
         f"{number:4}  {format_clock(started, with_date=True)[:-4]}  {group}"
-        + style(f"{one.name:<22} {one.cause:<24}", kind)
+        + style(escape_controls(f"{one.name:<22} {one.cause:<24}"), kind)
         + f" {KINDS.get(one.kind, one.kind)}{outage}{state}"
     )
     others = ", ".join(name for name in one.recorded_as if name != one.name)
-    yield from textwrap.wrap(
+    yield from _wrap(
         f"{one.sentence} (recorded as {others})" if others else one.sentence,
         min(width, MAX_WIDTH),
         initial_indent=" " * 6,
@@ -107,18 +109,20 @@ def _render_entry(
 
 def _render_section(section: ReportSection, width: int, style: Style) -> Iterator[str]:
     for line in section.lines:
-        yield from textwrap.wrap(
-            line, width, initial_indent="  ", subsequent_indent="    "
-        )
+        yield from _wrap(line, width, initial_indent="  ", subsequent_indent="    ")
     if section.table is not None:
         yield from _render_table(section.table, width, style)
     if section.more:
-        yield style(f"  {section.more}", "dim")
+        yield style(f"  {escape_controls(section.more)}", "dim")
 
 
 def _render_table(table: Table, width: int, style: Style) -> Iterator[str]:
     """Yield the table's lines with aligned columns, wrapping the last column."""
-    rows = [*([table.heading] if table.heading else []), *table.rows]
+    headings = [table.heading] if table.heading else []
+    rows = [
+        [escape_controls(cell.replace("\n", " ")) for cell in row]
+        for row in (*headings, *table.rows)
+    ]
     if not rows:
         return
     widths = [max(len(row[index]) for row in rows) for index in range(len(rows[0]) - 1)]
@@ -128,9 +132,13 @@ def _render_table(table: Table, width: int, style: Style) -> Iterator[str]:
             f"{cell:<{size}}  " for cell, size in zip(cells, widths, strict=True)
         )
         available = max(width - len(head), 30)
-        wrapped = textwrap.wrap(last, available) or [""]
+        wrapped = _wrap(last, available) or [""]
         first = f"{head}{wrapped[0]}".rstrip()
         is_heading = bool(table.heading) and number == 0
         yield style(first, "dim") if is_heading else first
         for line in wrapped[1:]:
             yield " " * len(head) + line
+
+
+def _wrap(text: str, width: int, **options: Any) -> list[str]:
+    return textwrap.wrap(escape_controls(text, keep="\n"), width, **options)

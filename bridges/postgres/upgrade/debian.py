@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import shlex
 from pathlib import Path
 
 from regnal.bridges.postgres.pgdata.conf_syntax import parse_assignments
@@ -19,7 +20,7 @@ def find_uninstall_hazard(data_dir: Path, new_version: int) -> str | None:
         if version != str(new_version) and _has_data_in(cluster, data_dir.resolve()):
             return (
                 f"Debian knows the data directory as the cluster {version}/{name}, so "
-                f"`pg_dropcluster {version} {name}` and purging postgresql-{version} would "
+                f"`pg_dropcluster {version} {shlex.quote(name)}` and purging postgresql-{version} would "
                 "delete the upgraded data. First move that cluster's configuration on "
                 "every member (docs/upgrade.md#removing-the-old-version)"
             )

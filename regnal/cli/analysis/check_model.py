@@ -3,6 +3,7 @@ order of events.
 """
 
 import json
+import shlex
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -143,7 +144,8 @@ def _write_counterexample(
 def _journal_hint(directory: Path | None) -> list[str]:
     if directory is None:
         return []
-    return [f"Its journals are in {directory}:", f"  regnal explain {directory}", ""]
+    command = shlex.join(["regnal", "explain", str(directory)])
+    return [f"Its journals are in {directory}:", f"  {command}", ""]
 
 
 def _list(worlds: Sequence[ModelScenario], form: str) -> None:

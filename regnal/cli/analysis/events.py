@@ -34,6 +34,7 @@ from regnal.cli.analysis.sources import (
     sources_argument,
     until_option,
 )
+from regnal.cli.terminal import styled
 from regnal.events.cloudevents import CloudEvent
 from regnal.events.patterns import describe_unknown_patterns
 from regnal.events.text import EventSeverity, format_values, severity_of
@@ -263,8 +264,8 @@ def format_event(event: CloudEvent) -> str:
     name = short_event_name(event.type)
     details = " ".join(format_values(event.data, event.subject))
     if event.reporter != event.subject:
-        details += click.style(f"  (reported by {event.reporter})", dim=True)
-    padded = click.style(f"{name:<28}", fg=_COLORS.get(severity_of(name)))
+        details += styled(f"  (reported by {event.reporter})", dim=True)
+    padded = styled(f"{name:<28}", fg=_COLORS.get(severity_of(name)))
     subject = event.subject
     if event.citusgroup is not None:
         subject = f"{event.citusgroup}/{subject}"

@@ -12,6 +12,7 @@ from pydantic_core import to_json
 
 from regnal.bridges.error_text import without_errno
 from regnal.cli.progress import show_progress
+from regnal.cli.terminal import styled
 from regnal.journal.progress import Progress
 from regnal.messages.frozen import frozen
 from regnal.messages.settings import COORDINATOR_GROUP
@@ -300,4 +301,4 @@ def colorize(text: str, kind: str) -> str:
     """Apply the terminal style for `kind`. `click.echo` removes it if the output is not
     a terminal.
     """
-    return click.style(text, **STYLES[kind])
+    return styled(text, **STYLES[kind])

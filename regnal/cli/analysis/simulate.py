@@ -18,6 +18,7 @@ import click
 from regnal.cli.analysis.explain_options import STYLES
 from regnal.cli.analysis.simulated_cluster import build_simulated_cluster
 from regnal.cli.progress import show_progress
+from regnal.cli.terminal import styled
 from regnal.replay.explain.investigation import Investigation
 from regnal.replay.rendering.text import render_text
 from regnal.replay.simulation.campaign import (
@@ -328,7 +329,8 @@ def _print_failures(
         click.echo(f"\nTo repeat it:\n  {options.command(run)}")
         directory = journals or Path(tempfile.mkdtemp(prefix="regnal-simulated-"))
         simulate(run, directory)
-        click.echo(f"\nIts journals are in {directory}:\n  regnal explain {directory}")
+        command = shlex.join(["regnal", "explain", str(directory)])
+        click.echo(f"\nIts journals are in {directory}:\n  {command}")
 
 
 def _last_line(outcome: CampaignEpisode) -> str:
@@ -339,4 +341,4 @@ def _style(text: str, kind: str) -> str:
     """Apply the terminal style for `kind`. `click.echo` removes it if the output is not
     a terminal.
     """
-    return click.style(text, **STYLES[kind])
+    return styled(text, **STYLES[kind])

@@ -37,11 +37,11 @@ from regnal.cli.ctl.verdict_lines import (
     judge,
 )
 from regnal.cli.table import FORMATS, Format, print_table
+from regnal.cli.terminal import CLEAR_SCREEN
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView
 
 DEFAULT_REFRESH: Seconds = 2.0
-_CLEAR_SCREEN = "\x1b[2J\x1b[1;1H"
 
 format_option = click.option(
     "--format",
@@ -89,7 +89,7 @@ def repeat(
     sleeper = threading.Event()
     while True:
         if sys.stdout.isatty():
-            click.echo(_CLEAR_SCREEN, nl=False)
+            click.echo(CLEAR_SCREEN, nl=False)
         show()
         sleeper.wait(interval)
 

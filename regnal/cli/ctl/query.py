@@ -1,6 +1,8 @@
 """`query` runs SQL on a member, and `dsn` prints a member's connection string."""
 
 import json
+import os
+import sys
 from collections.abc import Sequence
 from datetime import datetime
 from typing import Any, TextIO
@@ -231,9 +233,9 @@ def _print_rows(
 ) -> None:
     if output == "tsv":
         # Print values verbatim, because scripts fetch SQL statements and function
-        # bodies this way.
-        for row in (names, *rows):
-            click.echo(delimiter.join(map(str, row)))
+        # bodies this way. Only text, not bytes, is escaped for a terminal.
+        text = "\n".join(delimiter.join(map(str, row)) for row in (names, *rows))
+        click.echo(text if sys.stdout.isatty() else os.fsencode(text))
         return
     if output == "pretty":
         # Key the columns by position, because two can have the same name.

@@ -13,7 +13,7 @@ import click
 
 from regnal.actors.shared.upgrade import is_held_back
 from regnal.bridges.error_text import without_errno
-from regnal.cli.ctl.backups.progress import CLEAR_LINE, LINE_INTERVAL, format_bar
+from regnal.cli.ctl.backups.progress import LINE_INTERVAL, format_bar
 from regnal.cli.ctl.copy_progress import ask_copy_status
 from regnal.cli.ctl.groups import GroupMember, Groups
 from regnal.cli.ctl.invocation import failures, is_patronictl, print_hint
@@ -29,6 +29,7 @@ from regnal.cli.ctl.member_selection import (
 from regnal.cli.ctl.rest import CtlMemberClient, report_rejection, report_response
 from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.cli.rest_client import MemberUnreachable, RestResponse
+from regnal.cli.terminal import CLEAR_LINE
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import MemberView
 

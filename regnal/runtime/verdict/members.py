@@ -1,6 +1,10 @@
 """The findings about single members, including those that are absent."""
 
+import shlex
 from collections.abc import Iterator, Mapping
+from math import inf
+
+import yaml
 
 from regnal.actors.shared.roster import updated_roster
 from regnal.actors.shared.slot_names import slot_name
@@ -30,13 +34,20 @@ def absence_findings(
     view: ClusterView, settings: Settings, absent: tuple[KnownMember, ...]
 ) -> Iterator[Finding]:
     for one in absent:
+        names = yaml.safe_dump(
+            [one.name],
+            default_flow_style=True,
+            allow_unicode=one.name.isprintable(),
+            width=inf,
+        )
+        assignment = shlex.quote(f"retired_members={names.strip()}")
         yield Finding(
             "MEMBER_ABSENT",
             "warning",
             one.name,
             "is absent",
             "start its host and its daemon; if it is gone for good, run "
-            f"regnalctl edit-config{_group(settings)} -s 'retired_members=[{one.name}]'",
+            f"regnalctl edit-config{_group(settings)} -s {assignment}",
         )
     for name in filter(view.member, settings.retired_members):
         yield Finding(
@@ -85,8 +96,8 @@ def member_findings(
                 "note",
                 name,
                 "has changed settings that require a restart",
-                f"regnalctl restart {settings.scope} {name}{_group(settings)} --pending, "
-                "at a quiet time",
+                f"regnalctl restart {shlex.join([settings.scope, name])}"
+                f"{_group(settings)} --pending, at a quiet time",
             )
     for problem in view.leader_member.citus_problems if view.leader_member else ():
         yield Finding(CITUS_PROBLEM, "warning", "Citus", problem, "see docs/citus.md")

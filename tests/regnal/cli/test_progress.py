@@ -7,6 +7,7 @@ import pytest
 
 from regnal.cli import progress
 from regnal.cli.progress import format_progress, show_progress
+from regnal.cli.terminal import CLEAR_LINE
 
 
 class Terminal(io.StringIO):
@@ -23,7 +24,7 @@ def test_on_a_terminal_a_line_is_drawn_and_cleared(
         report_progress("packing pg1", 0, 4_194_304)
         report_progress("packing pg1", 2_097_152, 4_194_304)
         report_progress("checking pg1", 1_048_576, None)
-    drawn = stream.getvalue().split("\r\x1b[K")
+    drawn = stream.getvalue().split(CLEAR_LINE)
     assert drawn == [
         "",
         f"packing pg1  [{'-' * 30}]    0%  0 MiB",
@@ -60,7 +61,7 @@ def test_line_is_cleared_on_an_exception() -> None:
 
     with pytest.raises(RuntimeError):
         fail()
-    assert stream.getvalue().endswith("\r\x1b[K")
+    assert stream.getvalue().endswith(CLEAR_LINE)
 
 
 def test_progress_is_capped_at_100_percent() -> None:

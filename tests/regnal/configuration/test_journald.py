@@ -15,18 +15,18 @@ logs = LogSystem()
 logs.install()
 logs.configure(LogOptions(logging.DEBUG, LogFormatOptions(format="%(message)s")))
 for level in ("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL"):
-    logging.log(getattr(logging, level), "first\\nsecond" if level == "ERROR" else level)
+    logging.log(getattr(logging, level), level)
 logs.close()
-print_error("last")
+print_error("first\\nsecond")
 """
 LINES = [
     "<7>DEBUG",
     "<6>INFO",
     "<4>WARNING",
+    "<3>ERROR",
+    "<2>CRITICAL",
     "<3>first",
     "<3>second",
-    "<2>CRITICAL",
-    "<3>last",
 ]
 
 

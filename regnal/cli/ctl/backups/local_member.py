@@ -176,7 +176,7 @@ class LocalMember:
         conflict = (
             "Another `regnalctl restore` or `backup --verify`, or a backup tool that it started, "
             f"is using {folder}. Nothing was changed. Wait until it has finished, or terminate "
-            f"it; `fuser {folder}.lock` lists the processes"
+            f"it; `fuser {shlex.quote(f'{folder}.lock')}` lists the processes"
         )
         with ExitStack() as stack:
             lock = lock_directory(folder, stack, conflict)

@@ -10,6 +10,7 @@ import click
 
 from regnal.bridges.postgres.restore.progress import STALL_TIME, Reporter
 from regnal.cli.ctl.invocation import suggested_command
+from regnal.cli.terminal import CLEAR_LINE
 from regnal.messages.base import Bytes, Seconds
 
 BAR_INTERVAL: Seconds = 1.0
@@ -17,8 +18,6 @@ LINE_INTERVAL: Seconds = 30.0
 BAR_WIDTH = 20
 MEASURING_SHARE = 0.1
 """The largest share of the time that is spent on measuring, which can visit many files."""
-
-CLEAR_LINE = "\r\x1b[K"
 
 
 @contextmanager
@@ -54,7 +53,9 @@ def showing_progress(
                     text += f", no progress for {stalled:.0f} s"
                 if is_terminal:
                     click.echo(
-                        f"{CLEAR_LINE}  {format_bar(done, total)}{text}", nl=False
+                        f"{CLEAR_LINE}  {format_bar(done, total)}{text}",
+                        nl=False,
+                        color=True,
                     )
                 else:
                     click.echo(f"  {text}")
@@ -67,7 +68,7 @@ def showing_progress(
         finished.set()
         thread.join()
         if is_terminal:
-            click.echo(CLEAR_LINE, nl=False)
+            click.echo(CLEAR_LINE, nl=False, color=True)
 
 
 def describe_progress(
