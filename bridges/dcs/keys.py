@@ -203,7 +203,7 @@ def sync_document(draft: SyncDraft) -> JsonText:
     fields: dict[str, Any] = {
         "leader": draft.leader,
         "quorum": draft.quorum if draft.leader else None,
-        "sync_standby": ",".join(sorted(draft.standbys)) or None,
+        "sync_standby": standby_list(sorted(draft.standbys)) or None,
     }
     if draft.takeover_after is not None:
         fields["takeover_after"] = draft.takeover_after
@@ -212,6 +212,18 @@ def sync_document(draft: SyncDraft) -> JsonText:
     if draft.term is not None:
         fields["term"] = draft.term.model_dump(exclude_defaults=True)
     return compact_json(fields)
+
+
+def standby_list(names: Iterable[MemberName]) -> str:
+    """Join names for `sync_standby`.
+
+    Readers split the list at commas and strip each name, and could then mistake another member
+    for a synchronous standby. Such characters are escaped with a slash, which no name contains.
+    """
+    return ",".join(
+        re.sub(r",|\A\s|\s\Z", lambda found: f"/{ord(found[0]):04X}", name)
+        for name in names
+    )
 
 
 def history_document(lines: tuple[HistoryLine, ...]) -> JsonText:
@@ -282,13 +294,21 @@ def _parse_sync(key: StoredKey | None) -> SyncState | None:
     names = (as_text(data.get("sync_standby")) or "").split(",")
     return SyncState(
         leader=leader,
-        standbys=tuple(name.strip() for name in names if name.strip()),
+        standbys=tuple(_unescape_name(name.strip()) for name in names if name.strip()),
         quorum=(as_unsigned(data.get("quorum")) or 0) if leader else 0,
         revision=key.revision,
         takeover_after=_parse_takeover_after(data.get("takeover_after")),
         first_standbys=_parse_first_standbys(data.get("first_standbys")),
         term=parse_term(data.get("term")),
     )
+
+
+def _unescape_name(name: str) -> MemberName:
+    def unescape(found: re.Match[str]) -> str:
+        character = chr(int(found[1], 16))
+        return character if character == "," or character.isspace() else found[0]
+
+    return re.sub(r"/([0-9A-F]{4})", unescape, name)
 
 
 def _parse_first_standbys(value: Any) -> FirstStandbys | None:

@@ -16,6 +16,7 @@ from regnal.bridges.dcs.json_values import (
     parse_object,
     replace_surrogates,
 )
+from regnal.bridges.schema.addresses import HostPort, postgres_url
 from regnal.messages.base import MemberName
 from regnal.messages.cluster import MemberRisk, MemberView, SlotAtRisk, Tags
 
@@ -118,11 +119,9 @@ def _conn_url(data: dict[str, Any]) -> str | None:
     host = as_text(keywords.get("host"))
     if not host:
         return None
-    # An IPv6 address needs brackets in a URL.
-    url_host = f"[{host}]" if ":" in host else host
     port = as_unsigned(keywords.get("port")) or 5432
     database = as_text(keywords.get("dbname")) or "postgres"
-    return f"postgres://{url_host}:{port}/{database}"
+    return postgres_url(HostPort(host, port), database)
 
 
 def _parse_legacy_format(text: str) -> dict[str, Any]:

@@ -24,6 +24,7 @@ from regnal.bridges.dcs.keys import (
     SYNC,
     StoredKey,
     cluster_view,
+    standby_list,
 )
 from regnal.bridges.http.member_client import MemberClient, MemberRequestFailed
 from regnal.bridges.http.options import ClientOptions
@@ -159,7 +160,7 @@ def reconstruct_keys(
         found[LEADER] = name
         if standbys:
             found[SYNC] = json.dumps(
-                {"leader": name, "sync_standby": ",".join(standbys)}
+                {"leader": name, "sync_standby": standby_list(standbys)}
             )
     revisions = {} if term is None else {LEADER: str(term[1])}
     return {

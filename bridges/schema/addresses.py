@@ -2,6 +2,9 @@
 brackets.
 """
 
+import re
+from urllib.parse import quote
+
 from regnal.messages.frozen import frozen
 
 
@@ -28,6 +31,14 @@ def bracket_ipv6(host: str) -> str:
     unchanged.
     """
     return f"[{host}]" if ":" in host else host
+
+
+def postgres_url(address: HostPort, database: str) -> str:
+    """Return a URL for a member key. Only the characters that would break the URL are
+    encoded, because Patroni's readers may take the name literally.
+    """
+    path = re.sub(r"[%?#\x00-\x1f]", lambda found: quote(found[0]), database)
+    return f"postgres://{address}/{path}"
 
 
 def parse_port(text: str) -> int:

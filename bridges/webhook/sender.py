@@ -12,7 +12,9 @@ import logging
 from collections.abc import Callable
 from contextvars import ContextVar
 from pathlib import Path
+from string import punctuation
 from typing import NamedTuple
+from urllib.parse import quote
 
 import urllib3
 
@@ -152,7 +154,8 @@ class WebhookSender:
 
     def _headers(self, letter: WebhookEvent) -> dict[str, str]:
         timestamp = str(int(self._wall()))
-        ident = letter.id.replace(".", "%2E")  # dots separate the signed fields
+        # An ID can contain a member's name. Dots separate the signed fields.
+        ident = quote(letter.id, safe=punctuation).replace(".", "%2E")
         headers = {
             "content-type": CONTENT_TYPE,
             "user-agent": "regnal",

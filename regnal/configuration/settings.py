@@ -4,7 +4,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
-from regnal.bridges.schema.addresses import parse_address
+from regnal.bridges.schema.addresses import parse_address, postgres_url
 from regnal.bridges.schema.types import Option, Section
 from regnal.configuration.connect_addresses import api_url, postgres_address
 from regnal.configuration.dcs_types import DCS_TYPES, selected_dcs
@@ -118,9 +118,9 @@ def _derived_fields(document: Document) -> dict[str, Any]:
     return {
         "name": document["name"],
         "scope": document["scope"],
-        "conn_url": f"postgres://{postgres_address(postgresql)}/{database}",
+        "conn_url": postgres_url(postgres_address(postgresql), database),
         "api_url": api_url(document["restapi"]),
-        "proxy_url": f"postgres://{parse_address(proxy, 5432)}/{database}"
+        "proxy_url": postgres_url(parse_address(proxy, 5432), database)
         if proxy
         else None,
         "site": document.get("site"),

@@ -11,6 +11,7 @@ from typing import Any
 
 import click
 
+from regnal.bridges.schema.addresses import postgres_url
 from regnal.cli.ctl.member_selection import group_option, one_cluster_argument
 from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.configuration.connect_addresses import api_url, postgres_address
@@ -70,7 +71,7 @@ def _external_member(document: dict[str, Any]) -> tuple[str, str]:
         )
     database = postgresql.get("database", "postgres")
     fields = {
-        "conn_url": f"postgres://{postgres_address(postgresql)}/{database}",
+        "conn_url": postgres_url(postgres_address(postgresql), database),
         "api_url": api_url(restapi),
         "state": "running",
         "role": "primary",

@@ -74,6 +74,16 @@ def test_request_is_signed(receiver: Receiver) -> None:
     assert request.headers["webhook-signature"] == expected
 
 
+def test_member_name_in_an_id_cannot_break_the_header(receiver: Receiver) -> None:
+    sender = WebhookSender(options(receiver.url), lambda: 0.0)
+    try:
+        sender.post(WebhookEvent("#member/東\r\nX: 1", DELIVERY.body))
+    finally:
+        sender.close()
+    (request,) = receiver.received
+    assert request.headers["webhook-id"] == "#member/%E6%9D%B1%0D%0AX:%201"
+
+
 def test_signature_matches_the_standard_webhooks_example() -> None:
     """The example of the specification (standard-webhooks, `spec/`)."""
     secret = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw"
