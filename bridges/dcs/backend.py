@@ -93,6 +93,15 @@ class BackendBehavior(NamedTuple):
     """True if a member key persists after its daemon has exited, and a lease after it has expired."""
 
 
+class InvalidPaths(NamedTuple):
+    """The key paths that a DCS cannot store or list."""
+
+    pattern: str
+    """A regular expression that is found in such a path, if a slash is appended."""
+
+    remedy: str
+
+
 @frozen
 class DCSBackend:
     """The static description of one DCS backend."""
@@ -128,6 +137,9 @@ class DCSBackend:
 
     namespace: str = "service"
     """The default value of `namespace`."""
+
+    invalid_paths: InvalidPaths | None = None
+    """None if a key can have any path."""
 
     variable_prefix: str = "PATRONI_"
     """Prefix of the backend's environment variables. It is `REGNAL_` if Patroni lacks

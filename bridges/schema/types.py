@@ -7,6 +7,7 @@ in the file, so that an unquoted `password: 0123` or `name: on` keeps its spelli
 
 import logging
 import math
+import re
 from collections.abc import Mapping
 from dataclasses import field
 from typing import Any, Protocol, TypeAlias
@@ -26,6 +27,8 @@ from regnal.bridges.schema.values import (
 from regnal.messages.base import Value
 from regnal.messages.frozen import frozen
 from regnal.messages.settings import Settings
+
+HEADER_NAME = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 
 _LARGEST_INTEGER = 2**31 - 1
 _ALL_PERMISSIONS = 0o777
@@ -72,6 +75,42 @@ class Text:
         if "\0" in text or any(character in text for character in self.forbidden):
             listed = " ".join(repr(character) for character in self.forbidden + "\0")
             raise InvalidValue("has a forbidden character", f"do not use {listed}")
+        return text
+
+
+@frozen
+class Line(Text):
+    """One line of text. A final line break, as a YAML block scalar has, is removed."""
+
+    def parse(self, value: object, written: str | None) -> str:
+        text = super().parse(value, written).removesuffix("\n").removesuffix("\r")
+        if "\n" in text or "\r" in text:
+            raise InvalidValue("has a line break", "write it on one line")
+        return text
+
+
+@frozen
+class HeaderValue(Line):
+    """The value of an HTTP header (RFC 9110, section 5.5)."""
+
+    def parse(self, value: object, written: str | None) -> str:
+        text = super().parse(value, written)
+        if not re.fullmatch(r"[\t -~\xa0-\xff]*", text):
+            raise InvalidValue(
+                "has a character that an HTTP header cannot contain",
+                "use only printable ASCII",
+            )
+        return text
+
+
+@frozen
+class HeaderName:
+    def parse(self, value: object, written: str | None) -> str:
+        text = str(value)
+        if not HEADER_NAME.fullmatch(text):
+            raise InvalidValue(
+                "is not a valid header name", "use only letters, digits and -"
+            )
         return text
 
 
@@ -375,6 +414,9 @@ class Section:
     """The schema for keys that are not in `entries`. If None, such keys are reported
     and dropped.
     """
+
+    other_names: OptionType | None = None
+    """The kind that validates the keys of `others`, or None to accept any key."""
 
     always: bool = False
     """True if the section exists, with its defaults, even if it is not in the

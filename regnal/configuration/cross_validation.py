@@ -8,7 +8,7 @@ from typing import Any
 from urllib.parse import urlsplit
 
 from regnal.bridges.schema.addresses import parse_address, parse_addresses
-from regnal.bridges.schema.types import Section
+from regnal.bridges.schema.types import HEADER_NAME, Section
 from regnal.configuration.dcs_types import DCS_TYPES, selected_dcs
 from regnal.configuration.merge import local_controlled_parameters
 from regnal.configuration.problems import ConfigurationProblem, format_path, quote_value
@@ -29,6 +29,7 @@ def daemon_problems(document: Document) -> list[ConfigurationProblem]:
     return [
         *missing_required_options(LOCAL_SCHEMA, document),
         *_check_dcs(document),
+        *_check_names(document),
         *_check_accounts(document),
         *_check_citus(document),
         *_check_certificates(document),
@@ -132,6 +133,23 @@ def _check_dcs(document: Document) -> Iterator[ConfigurationProblem]:
             "is missing",
             f"set {' or '.join(addresses)}",
         )
+
+
+def _check_names(document: Document) -> Iterator[ConfigurationProblem]:
+    if document.get("name") == "*":
+        yield ConfigurationProblem(
+            "name",
+            "'*' stands for every standby in synchronous_standby_names",
+            "choose another name",
+        )
+    section = selected_dcs(document)
+    if section is None or (invalid := DCS_TYPES[section].invalid_paths) is None:
+        return
+    for option, parent in (("namespace", ""), ("scope", ""), ("name", "members/")):
+        value = document.get(option, "")
+        if re.search(invalid.pattern, f"/{parent}{value}/"):
+            reason = f"{quote_value(value)} cannot be part of a key in {section}"
+            yield ConfigurationProblem(option, reason, invalid.remedy)
 
 
 def _check_accounts(document: Document) -> Iterator[ConfigurationProblem]:
@@ -295,7 +313,7 @@ def _check_otel(document: Document) -> Iterator[ConfigurationProblem]:
             "otel.certfile", "is missing, but keyfile is set", "set both or neither"
         )
     for name, value in otel.get("headers", {}).items():
-        if not _HEADER.fullmatch(name):
+        if not HEADER_NAME.fullmatch(name):
             yield ConfigurationProblem(
                 "otel.headers",
                 f"{quote_value(name)} is not a valid header name",
@@ -333,7 +351,6 @@ _ENDPOINT_REMEDY = (
     "http://10.0.0.9:4317); paths such as /v1/traces are appended"
 )
 _SIGNAL = re.compile(r"/v1/(traces|metrics|logs)/?$")
-_HEADER = re.compile(r"[A-Za-z0-9!#$%&'*+.^_`|~-]+")
 
 
 def _warn_empty_password(document: Document) -> Iterator[str]:

@@ -9,6 +9,7 @@ from regnal.bridges.schema.types import (
     Choice,
     Integer,
     Items,
+    Line,
     Node,
     Option,
     Section,
@@ -44,7 +45,7 @@ _SLOT_MATCHER = Section(
 _STANDBY_CLUSTER = Section(
     {
         "host": Option(
-            Text(),
+            Line(),
             description=(
                 "The remote server that this read-only cluster replicates from. With a "
                 "comma-separated list, the primary among them is used."

@@ -9,6 +9,8 @@ from regnal.bridges.schema.types import (
     Boolean,
     Choice,
     FileMode,
+    HeaderName,
+    HeaderValue,
     Integer,
     Items,
     LogFormat,
@@ -24,7 +26,9 @@ from regnal.bridges.schema.types import (
 from regnal.configuration.schema_publishing import ON_OFF_ALIASES
 
 _FREE_FORM = Section(others=Option(Scalar()))
-_TEXT_MAPPING = Section(others=Option(Text(may_be_empty=True)))
+_HEADERS = Section(
+    others=Option(HeaderValue(may_be_empty=True)), other_names=HeaderName()
+)
 SECURITY_OPTION = Option(Text(), is_critical=True)
 """A security option. An invalid value is fatal, because ignoring it could remove a
 protection.
@@ -109,10 +113,10 @@ RESTAPI = Section(
             description="Whether cluster members are added to the allowlist.",
         ),
         "http_extra_headers": replace(
-            _TEXT_MAPPING, description="Additional headers for every response."
+            _HEADERS, description="Additional headers for every response."
         ),
         "https_extra_headers": replace(
-            _TEXT_MAPPING, description="Additional headers for HTTPS responses."
+            _HEADERS, description="Additional headers for HTTPS responses."
         ),
         "handshake_timeout": Option(
             Time(minimum=1),

@@ -10,6 +10,7 @@ from regnal.bridges.schema.types import (
     Anything,
     Boolean,
     Items,
+    Line,
     Node,
     Option,
     Scalar,
@@ -59,9 +60,9 @@ _PARAMETERS = Section(others=Option(Scalar(), joins_list=True))
 
 ACCOUNT = Section(
     {
-        "username": _TEXT,
-        "password": Option(Text(), secret=True),
-        "sslpassword": Option(Text(), secret=True),
+        "username": Option(Line()),
+        "password": Option(Line(), secret=True),
+        "sslpassword": Option(Line(), secret=True),
         **dict.fromkeys(CONNECTION_PARAMETERS, _TEXT),
     },
     is_critical=True,
@@ -270,7 +271,7 @@ _LOCAL_ONLY: dict[str, Node] = {
         ),
     ),
     "data_dir": Option(
-        Text(),
+        Text(forbidden="\n"),  # it is one line of postmaster.pid
         required=True,
         description="The data directory. On a new member, it is empty or does not exist.",
     ),
@@ -304,6 +305,8 @@ _LOCAL_ONLY: dict[str, Node] = {
         {
             "superuser": replace(
                 ACCOUNT,
+                # This password can have line breaks, because it needs no password file.
+                entries={**ACCOUNT.entries, "password": Option(Text(), secret=True)},
                 description=(
                     "The account that the daemon uses. If unset, libpq's defaults "
                     "apply."

@@ -7,8 +7,10 @@ from dataclasses import replace
 from regnal.bridges.nats.options import AUTH_OPTIONS
 from regnal.bridges.schema.types import (
     Choice,
+    HeaderValue,
     Integer,
     Items,
+    Line,
     Option,
     Real,
     Scalar,
@@ -30,7 +32,6 @@ ON_OFF_ALIASES = {
 
 _ON = Option(Choice(("on", "off"), ON_OFF_ALIASES), default="on")
 _OFF = Option(Choice(("on", "off"), ON_OFF_ALIASES), default="off")
-_SECRET = Option(Text(), secret=True)
 
 NATS = Section(
     {
@@ -95,16 +96,20 @@ WEBHOOK = Section(
             ),
         ),
         "url": Option(
-            Text(),
+            Line(),
             description=(
                 "The `http://` or `https://` URL. Its path is masked when the "
                 "configuration is shown. Required."
             ),
         ),
-        "secret": replace(
-            _SECRET, description="The key with which requests are signed."
+        "secret": Option(
+            Text(), secret=True, description="The key with which requests are signed."
         ),
-        "token": replace(_SECRET, description="The token for `Authorization: Bearer`."),
+        "token": Option(
+            HeaderValue(),
+            secret=True,
+            description="The token for `Authorization: Bearer`.",
+        ),
         "events": Items(
             Option(Text()),
             from_text=True,
@@ -138,7 +143,7 @@ WEBHOOKS = Items(WEBHOOK)
 OTEL = Section(
     {
         "endpoint": Option(
-            Text(),
+            Line(),
             description=(
                 "The base URL of the collector. For HTTP, paths such as `/v1/traces` "
                 "are appended. Required."
@@ -150,7 +155,7 @@ OTEL = Section(
             description="The OTLP transport protocol.",
         ),
         "headers": Section(
-            others=_SECRET,
+            others=Option(Line(), secret=True),
             description="Headers for every request. Their values are never shown.",
         ),
         "cafile": Option(

@@ -73,8 +73,13 @@ class _Validator:
             if node is None:
                 continue
             parsed = self._value(node, item, (*path, name), is_critical)
-            if parsed is not _INVALID:
-                document[name] = parsed
+            if parsed is _INVALID:
+                continue
+            if schema.other_names is not None and node is schema.others:
+                key = Option(schema.other_names)
+                if self._option(key, name, (*path, name), is_critical) is _INVALID:
+                    continue
+            document[name] = parsed
         return document
 
     def _unlisted_node(

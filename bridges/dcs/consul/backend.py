@@ -1,22 +1,22 @@
 """Configuration options and properties of the Consul backend."""
 
 from collections.abc import Mapping
-from dataclasses import replace
 from typing import Any
 
 from regnal.bridges.dcs.backend import (
-    PASSWORD,
     TEXT,
     TLS,
     BackendBehavior,
     BackendModule,
     DCSBackend,
+    InvalidPaths,
     configured_servers,
 )
 from regnal.bridges.schema.addresses import HostPort
 from regnal.bridges.schema.types import (
     Boolean,
     Choice,
+    HeaderValue,
     Integer,
     Items,
     Option,
@@ -40,7 +40,9 @@ _OPTIONS = Section(
             default="http",
             description="The protocol, if the agent is not given as a URL.",
         ),
-        "token": replace(PASSWORD, description="The Consul ACL token."),
+        "token": Option(
+            HeaderValue(), secret=True, description="The Consul ACL token."
+        ),
         "verify": Option(Boolean(), description="Verify the agent's certificate."),
         **TLS,
         "dc": Option(
@@ -95,6 +97,7 @@ CONSUL = DCSBackend(
     supports_takeover=True,
     behavior=BackendBehavior(restarts_leases=True),
     port=8500,
+    invalid_paths=InvalidPaths(r"/\.\.?/", "do not use . or .. as a name"),
     servers=_servers,
     files=tuple(TLS),
     reloadable=frozenset(_OPTIONS.entries),

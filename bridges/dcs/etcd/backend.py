@@ -9,8 +9,11 @@ from regnal.bridges.dcs.backend import (
     BackendBehavior,
     BackendModule,
     DCSBackend,
+    InvalidPaths,
 )
 from regnal.bridges.schema.types import Boolean, Choice, Integer, Option, Section, Text
+
+_USERNAME = Option(Text(), description="The user name for authentication.")
 
 _OPTIONS = Section(
     {
@@ -44,7 +47,7 @@ _OPTIONS = Section(
             default="http",
             description="The protocol for servers that are not given as URLs.",
         ),
-        "username": Option(Text(), description="The user name for authentication."),
+        "username": _USERNAME,
         "password": replace(PASSWORD, description="The password for authentication."),
         **TLS,
     }
@@ -68,8 +71,20 @@ def _build_backend(bridge: BackendModule) -> DCSBackend:
     )
 
 
-ETCD = _build_backend(
-    BackendModule("regnal.bridges.dcs.etcd2.store", "etcd", required_modules=("etcd",))
+# API v2 uses basic authentication, in which a colon ends the user name.
+_BASIC_USERNAME = replace(_USERNAME, kind=Text(forbidden=":"))
+
+ETCD = replace(
+    _build_backend(
+        BackendModule(
+            "regnal.bridges.dcs.etcd2.store", "etcd", required_modules=("etcd",)
+        )
+    ),
+    section=Section({**_OPTIONS.entries, "username": _BASIC_USERNAME}),
+    invalid_paths=InvalidPaths(
+        r"/\.\.?/|^/members/_",
+        "do not use . or .. as a name, and do not start a member's name with _",
+    ),
 )
 
 ETCD3 = replace(

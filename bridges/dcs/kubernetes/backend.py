@@ -11,6 +11,7 @@ from regnal.bridges.dcs.backend import (
     BackendBehavior,
     BackendModule,
     DCSBackend,
+    InvalidPaths,
 )
 from regnal.bridges.schema.addresses import HostPort
 from regnal.bridges.schema.types import (
@@ -135,6 +136,7 @@ KUBERNETES = DCSBackend(
     servers=_servers,
     files=("cacert",),
     namespace="default",
+    invalid_paths=InvalidPaths(r"[^A-Za-z0-9/._-]", "use only letters, digits and ._-"),
     supports_takeover=True,
     takeover_protocol=6,
     new_cluster_mode="on",  # operators parse the option as a Boolean

@@ -9,6 +9,7 @@ from regnal.bridges.dcs.backend import (
     BackendBehavior,
     BackendModule,
     DCSBackend,
+    InvalidPaths,
 )
 from regnal.bridges.schema.types import Boolean, Integer, Option, Section
 
@@ -56,6 +57,11 @@ _EXHIBITOR = Section(
 )
 
 
+_INVALID_PATHS = InvalidPaths(
+    r"/\.\.?/|[^ -~\xa0-\ud7ff\uf900-\uffef]",
+    "do not use control characters or emoji, or . or .. as a name",
+)
+
 ZOOKEEPER = DCSBackend(
     _ZOOKEEPER,
     BackendModule(
@@ -66,6 +72,7 @@ ZOOKEEPER = DCSBackend(
     supports_takeover=True,
     addresses=("hosts",),
     port=2181,
+    invalid_paths=_INVALID_PATHS,
     options_from_url=lambda url: {"hosts": [str(url)]},
     files=tuple(TLS),
     reloadable=frozenset(
@@ -84,5 +91,6 @@ EXHIBITOR = DCSBackend(
     supports_takeover=True,
     addresses=("hosts",),
     port=8181,
+    invalid_paths=_INVALID_PATHS,
     options_from_url=lambda url: {"hosts": [url.host], "port": url.port},
 )

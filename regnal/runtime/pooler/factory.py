@@ -128,7 +128,15 @@ def _database(name: str, values: Mapping[str, Any]) -> PoolerDatabase:
             )
     others = {key: str(value) for key, value in values.items() if key != "check"}
     for option, value in others.items():
-        if not value or "\n" in value:
+        if not option.isidentifier():
+            raise ConfigurationError(
+                ConfigurationProblem(
+                    f"pooler.databases.{name}.{option}",
+                    "is not the name of a PgBouncer parameter",
+                    "use only letters, digits and _",
+                )
+            )
+        if value.splitlines() != [value]:
             raise ConfigurationError(
                 ConfigurationProblem(
                     f"pooler.databases.{name}.{option}",

@@ -132,7 +132,7 @@ def test_standard_otel_variables_fill_in_unset_options(
             "not a valid header name",
         ),
         (
-            {"endpoint": ENDPOINT, "headers": {"a": "b\nc"}},
+            {"endpoint": ENDPOINT, "headers": {"a": "b\x07c"}},
             {},
             "not allowed in a header",
         ),

@@ -36,6 +36,14 @@ MEMBERS = {"members": ["http://10.0.0.1:8008"]}
             "pooler.databases.app.connect_query",
         ),
         (
+            {"pooler": {**MEMBERS, "databases": {"app": {"user": "a\rb"}}}},
+            "pooler.databases.app.user",
+        ),
+        (
+            {"pooler": {**MEMBERS, "databases": {"app": {"host=a user": "b"}}}},
+            "pooler.databases.app.host=a user",
+        ),
+        (
             {"pooler": {**MEMBERS, **APP, "console": "postgres"}},
             "pooler.console",
         ),
