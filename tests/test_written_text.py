@@ -2,8 +2,12 @@
 
 import json
 import logging
+import os
+import pty
 import re
 import shlex
+import subprocess
+import sys
 from urllib.parse import urlsplit
 
 import click
@@ -190,6 +194,26 @@ def test_commands_print_only_their_own_control_sequences():
     escaped = "a\tb\\r\n\\u001b[2J\\u001b]0;c\\u0007\\u009b\\u007f"
     assert result.stdout == f"\x1b[G\x1b[K\x1b[31m{escaped}\x1b[0m\n"
     assert result.stderr == "Error: a\\rb\\u001bc\n"
+
+
+@pytest.mark.heavy
+def test_prompt_on_a_terminal_is_escaped():
+    program = (
+        "import click; from regnal.cli.terminal import escaping_output\n"
+        "with escaping_output(): click.confirm('Restart a\\x07b?')"
+    )
+    controller, terminal = pty.openpty()
+    with (
+        os.fdopen(controller, "r+b", buffering=0) as user,
+        os.fdopen(terminal) as device,
+    ):
+        user.write(b"y\n")
+        streams = dict.fromkeys(("stdin", "stdout", "stderr"), device)
+        subprocess.run([sys.executable, "-c", program], check=True, **streams)
+        shown = b""
+        while b"[y/N]" not in shown:
+            shown += user.read(1024)
+    assert b"Restart a\\u0007b?" in shown
 
 
 @given(NAMES.filter(lambda name: "`" not in name))

@@ -13,9 +13,11 @@ from contextlib import contextmanager, redirect_stderr, redirect_stdout
 from typing import Any, TextIO
 
 import click
+from click import termui
 
 from regnal.messages.control_characters import escape_controls
 
+_LAYOUT = "\n\t"
 _INTRODUCER = "\x1b["
 _OWN_INTRODUCER = f"{_INTRODUCER}{int.from_bytes(os.urandom(8))};"
 
@@ -31,14 +33,20 @@ def styled(text: str, **style: Any) -> str:
 
 @contextmanager
 def escaping_output() -> Iterator[None]:
-    with (
-        redirect_stdout(sys.stdout and EscapingStream(sys.stdout)),
-        redirect_stderr(sys.stderr and EscapingStream(sys.stderr)),
-    ):
-        yield
+    # On a terminal, `input` does not write its prompt through sys.stdout.
+    ask = termui.visible_prompt_func
+    termui.visible_prompt_func = lambda text: ask(escape_controls(text, keep=_LAYOUT))
+    try:
+        with (
+            redirect_stdout(sys.stdout and _EscapingStream(sys.stdout)),
+            redirect_stderr(sys.stderr and _EscapingStream(sys.stderr)),
+        ):
+            yield
+    finally:
+        termui.visible_prompt_func = ask
 
 
-class EscapingStream:
+class _EscapingStream:
     """A text stream that passes only the commands' own control sequences to `stream`."""
 
     def __init__(self, stream: TextIO) -> None:
@@ -46,12 +54,9 @@ class EscapingStream:
 
     def write(self, text: str) -> int:
         parts = text.split(_OWN_INTRODUCER)
-        escaped = (escape_controls(part, keep="\n\t") for part in parts)
+        escaped = (escape_controls(part, keep=_LAYOUT) for part in parts)
         self._stream.write(_INTRODUCER.join(escaped))
         return len(text)
-
-    def flush(self) -> None:
-        self._stream.flush()
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._stream, name)
