@@ -8,7 +8,7 @@ changed.
 import hashlib
 import json
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import lru_cache
 from typing import Any
 
@@ -25,6 +25,9 @@ from regnal.messages.shell_commands import (
 )
 
 MASK = "***"
+
+_PROBE = "Probe0Probe0Probe0Probe0"
+"""A value that every rule for secrets accepts, including that for tokens in URLs."""
 
 _JSON_START = re.compile(r"\s*[{\[]")
 
@@ -77,6 +80,19 @@ def masked(value: Any) -> Any:
     if isinstance(value, str):
         return masked_text(value)
     return value
+
+
+def find_masks(document: Any, path: str = "") -> Iterator[str]:
+    """Yield the paths of the options that have a mask in the place of a secret. Asterisks
+    anywhere else are ordinary text.
+    """
+    for name, value in document.items() if isinstance(document, dict) else ():
+        probed = json.dumps({name: value}).replace(MASK, _PROBE)
+        if _PROBE not in probed:
+            continue
+        if json.dumps(masked(json.loads(probed))).count(_PROBE) < probed.count(_PROBE):
+            inner = list(find_masks(value, f"{path}{name}."))
+            yield from inner or [f"{path}{name}"]
 
 
 def masked_command(command: str, mask: Masking = lambda secret: MASK) -> str:

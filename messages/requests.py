@@ -196,6 +196,8 @@ class RequestAnswered(Command):
     status: int
     body: str
     content_type: str = "text/html"
+    """The type that Patroni would send. Any body except JSON is sent as plain text."""
+
     headers: tuple[ResponseHeader, ...] = ()
 
 

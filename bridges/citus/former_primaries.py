@@ -9,10 +9,10 @@ from math import inf
 from pathlib import Path
 
 from regnal.bridges.citus.authinfo import Query
+from regnal.bridges.dns import cached_addresses
 from regnal.bridges.host.sockets import shut_down_connections
 from regnal.bridges.postgres.process.pid_file import find_postmaster
 from regnal.bridges.postgres.process.processes import child_pids
-from regnal.bridges.postgres.server.resolver import cached_addresses
 from regnal.messages.base import Seconds
 from regnal.messages.citus import CitusNode, DisconnectNode, NodeDisconnected
 

@@ -1,23 +1,33 @@
 """Read the groups of a Citus cluster from the DCS."""
 
 import json
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Mapping
+from concurrent.futures import Future
 from contextlib import suppress
 
+from regnal.bridges.dcs.clock import boottime
 from regnal.bridges.dcs.interface import DCS, DCSUnavailable
 from regnal.bridges.schema.values import parse_boolean
-from regnal.messages.base import Instant
+from regnal.bridges.threads import try_start_thread
+from regnal.messages.base import Instant, Seconds
 from regnal.messages.citus import GroupMember, GroupStatus
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.settings import COORDINATOR_GROUP
 
+REFRESH_INTERVAL: Seconds = 1.0
+"""Minimum time between two reads that clients of the REST API cause."""
+
+REFRESH_TIMEOUT: Seconds = 5.0
+
 
 class GroupDirectory:
-    """The groups as they were last read. All methods are thread-safe."""
+    """The groups as they were last read. Any thread may read them."""
 
     def __init__(self, dcs: DCS) -> None:
         self._dcs = dcs
         self._views: Mapping[int, ClusterView] = {}
+        self._refresh: Future[None] | None = None
+        self._refreshed_at = 0.0
 
     def read(self, deadline: Instant) -> tuple[GroupStatus, ...]:
         """Read the groups again. Raises DCSUnavailable."""
@@ -48,10 +58,32 @@ class GroupDirectory:
         urls = [member.api_url or "" for member in view.members] if view else []
         return [url for url in urls if url.startswith(("http://", "https://"))]
 
-    def api_urls(self) -> Iterator[str]:
-        """Yield the REST API address of each member of each group."""
-        for view in self._views.values():
-            yield from (member.api_url for member in view.members if member.api_url)
+    def views(self) -> Iterable[ClusterView]:
+        return self._views.values()
+
+    def refresh(self) -> Future[None]:
+        """Read the groups in a thread, unless such a read is running or began a moment ago.
+        Only one thread may call this.
+        """
+        now = boottime()
+        if self._refresh is not None and (
+            not self._refresh.done() or now < self._refreshed_at + REFRESH_INTERVAL
+        ):
+            return self._refresh
+        refresh: Future[None] = Future()
+        self._refresh, self._refreshed_at = refresh, now
+        refresh.set_running_or_notify_cancel()
+
+        def read() -> None:
+            try:
+                with suppress(DCSUnavailable):
+                    self.read(now + REFRESH_TIMEOUT)
+            finally:
+                refresh.set_result(None)
+
+        if not try_start_thread("citus-groups", read):
+            refresh.set_result(None)
+        return refresh
 
 
 def _lacks_required_standby(view: ClusterView) -> bool:

@@ -18,6 +18,7 @@ from regnal.bridges.citus.recovery import (
 )
 from regnal.bridges.citus.shard_locks import lock_shards
 from regnal.bridges.citus.statements import execute, observe, read_nodes
+from regnal.bridges.dns import start_lookup
 from regnal.bridges.interface import Clock
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.binary_version import major_version
@@ -32,7 +33,6 @@ from regnal.bridges.postgres.server.connections import (
     connect,
     libpq_version,
 )
-from regnal.bridges.postgres.server.resolver import refresh_addresses
 from regnal.bridges.postgres.server.roles import no_logging_options
 from regnal.messages.base import Instant, Seconds
 from regnal.messages.citus import (
@@ -138,7 +138,7 @@ class MetadataSession:
             )
         for node in observed.nodes:
             if node.role == "primary":
-                refresh_addresses(node.address.host)  # for `DisconnectNode`
+                start_lookup(node.address.host)  # for `DisconnectNode`
         return observed
 
     def close(self) -> None:

@@ -1,86 +1,186 @@
-"""Authorize protected REST requests by allowlist, client certificate, browser origin
-and basic authentication.
+"""Authorize protected REST requests by address, client certificate, browser origin and
+basic authentication.
 
-The checks run in this order (docs/wire-contract.md, section 4.1), and the first that fails
-determines the response.
+The checks run in this order (docs/api.md), and the first that fails determines the response.
 """
 
 import asyncio
 import base64
 import binascii
-import contextlib
 import hmac
-import ipaddress
-import json
-import socket
-from collections.abc import Iterable, Sequence
-from urllib.parse import urlsplit
+import logging
+from collections.abc import Callable, Iterable
+from concurrent.futures import Future
+from enum import Enum, auto
+from typing import Protocol
 
+from regnal.bridges.dns import start_lookup
+from regnal.bridges.http.browsers import (
+    has_foreign_host,
+    is_cross_origin,
+    is_from_browser,
+)
+from regnal.bridges.http.callers import (
+    is_listed,
+    member_hosts,
+    parse_network,
+)
 from regnal.bridges.http.http1 import HttpRequest
 from regnal.bridges.http.options import RestOptions
 from regnal.bridges.http.responses import Response, text
-from regnal.messages.base import JsonText
+from regnal.messages.base import Seconds
+from regnal.messages.cluster import ClusterView
 
-RESOLVE_TIMEOUT = 2.0
-"""Timeout in seconds for resolving a host name in the allowlist. A name that times out
-allows no address.
-"""
+logger = logging.getLogger(__name__)
+
+LOOKUP_TIMEOUT: Seconds = 2.0
+"""Time for which a request waits for DNS, or for the DCS to list the Citus groups."""
+
+MEMBER_LOOKUP_TIMEOUT: Seconds = 0.3
+"""The same for a request between members, whose sender waits for only 2 s."""
+
+MAX_LOGGED_ADDRESSES = 20
+"""Number of rejected addresses that get a log line, so that a scan cannot flood the log."""
 
 AUTHENTICATE = (("WWW-Authenticate", 'Basic realm="Patroni"'),)
 
-_CORS = "access-control-allow-origin"
+MEMBERS_ONLY = (
+    "restapi has no password, client certificate or allowlist, so it accepts changes and "
+    "requests for the journal only from the members' hosts"
+)
+MEMBERS_ONLY_REMEDY = (
+    "set restapi.authentication on every member, or list the client, 127.0.0.1 and the "
+    "members in restapi.allowlist"
+)
 
-IPAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
+
+class CitusGroups(Protocol):
+    """The groups of a Citus cluster. Both methods are fast."""
+
+    def views(self) -> Iterable[ClusterView]:
+        """Return the groups as they were last read."""
+        ...
+
+    def refresh(self) -> Future[None]:
+        """Start to read the groups, unless that was done a moment ago."""
+        ...
 
 
-async def check_access(
-    options: RestOptions,
-    request: HttpRequest,
-    cluster: JsonText,
-    *,
-    include_members: bool,
-    other_members: Iterable[str] = (),
-) -> Response | None:
-    """Return the response that rejects the request, or None if the request is allowed.
+class Purpose(Enum):
+    """The kinds of protected requests, which differ in the addresses that may send them."""
 
-    `cluster` is the body of GET /cluster, which provides the members' hosts. Their use
-    is optional, because POST /failsafe is sent precisely when the member list is
-    unavailable. `other_members` has the `api_url` of further members, in other Citus groups.
+    ADMINISTRATION = auto()
+    COORDINATION = auto()
+    """A request between members. An allowlist need not name them."""
+
+    AVAILABILITY = auto()
+    """A request between members whose rejection would cause or extend an outage. Only an
+    allowlist can reject its address, which a second network or address translation may
+    have made unrecognizable.
     """
-    if not await _is_allowlisted(
-        options, request, cluster, other_members, include_members=include_members
-    ):
-        return text(403, "Access is denied")
-    tls = options.tls
-    if tls and tls.verify_client != "none" and not request.has_certificate:
+
+
+class AccessControl:
+    """The access checks of one server. Only its thread may call the coroutines."""
+
+    def __init__(
+        self, options: RestOptions, view: Callable[[], ClusterView | None]
+    ) -> None:
+        """`view` is a fast function that returns the last snapshot of the DCS."""
+        self._view = view
+        self._logged: set[str] = set()
+        self.citus_groups: CitusGroups | None = None
+        self.reconfigure(options)
+
+    def reconfigure(self, options: RestOptions) -> None:
+        """Use these options from now on. Any thread may call this."""
+        self._options = options
+        for entry in options.allowlist:
+            if parse_network(entry) is None:
+                start_lookup(entry)  # DNS may be down when the first request arrives.
+
+    async def check(
+        self, request: HttpRequest, purpose: Purpose = Purpose.ADMINISTRATION
+    ) -> Response | None:
+        """Return the response that rejects the request, or None if it is allowed."""
+        options = self._options
+        if not await self.allows_address(request, purpose):
+            if not options.is_members_only:
+                return text(403, "Access is denied")
+            self._log_rejection(request.address)
+            return text(
+                403,
+                f"Access is denied for {request.address}: {MEMBERS_ONLY}. "
+                f"To allow it, {MEMBERS_ONLY_REMEDY}.",
+            )
+        return _check_identity(options, request)
+
+    async def allows(self, request: HttpRequest) -> bool:
+        """Return True if the client could change the cluster, and log nothing."""
+        is_identified = _check_identity(self._options, request) is None
+        return is_identified and await self.allows_address(
+            request, Purpose.ADMINISTRATION
+        )
+
+    async def allows_address(self, request: HttpRequest, purpose: Purpose) -> bool:
+        options, address = self._options, request.address
+        is_between_members = purpose is not Purpose.ADMINISTRATION
+        timeout = MEMBER_LOOKUP_TIMEOUT if is_between_members else LOOKUP_TIMEOUT
+        if options.is_members_only:
+            if request.is_local:
+                return True
+        elif not options.allowlist and not options.allowlist_include_members:
+            return True
+        if purpose is Purpose.AVAILABILITY and not options.allowlist:
+            return True
+        with_absent = is_between_members or options.is_members_only
+        if not with_absent and not options.allowlist_include_members:
+            return await is_listed(address, options.allowlist, timeout)
+        entries = self._allowed_hosts(with_absent=with_absent)
+        if await is_listed(address, entries, timeout):
+            return True
+        if self.citus_groups is None:
+            return False
+        # Only the coordinator's leader reads the groups regularly.
+        refreshed = asyncio.wrap_future(self.citus_groups.refresh())
+        await asyncio.wait([refreshed], timeout=timeout)
+        added = self._allowed_hosts(with_absent=with_absent) - entries
+        return await is_listed(address, added, timeout)
+
+    def _allowed_hosts(self, *, with_absent: bool) -> set[str]:
+        groups = self.citus_groups.views() if self.citus_groups else ()
+        return set(self._options.allowlist).union(
+            *(
+                member_hosts(view, with_absent=with_absent)
+                for view in (self._view(), *groups)
+            )
+        )
+
+    def _log_rejection(self, address: str) -> None:
+        if address not in self._logged and len(self._logged) < MAX_LOGGED_ADDRESSES:
+            self._logged.add(address)
+            logger.warning(
+                "Rejected a request from %s: %s. To allow it, %s.",
+                address,
+                MEMBERS_ONLY,
+                MEMBERS_ONLY_REMEDY,
+            )
+
+
+def _check_identity(options: RestOptions, request: HttpRequest) -> Response | None:
+    if options.requires_certificate and not request.has_certificate:
         return text(403, "client certificate required")
-    if _is_cross_origin(options, request):
+    if is_cross_origin(options, request):
         return text(403, "this page may not ask for changes here")
-    return _check_authentication(options, request)
-
-
-def _is_cross_origin(options: RestOptions, request: HttpRequest) -> bool:
-    """Return True for a cross-origin browser request, which could act with the user's
-    credentials (CSRF).
-
-    Clients other than browsers send no `Origin` header. Origins permitted by
-    `Access-Control-Allow-Origin` in the configured extra headers are accepted.
-    """
-    origin = request.headers.get("origin")
-    if origin is None or request.headers.get("sec-fetch-site") == "same-origin":
-        return False
-    headers = {**options.http_extra_headers, **options.https_extra_headers}
-    allowed_origin = {k.lower(): v for k, v in headers.items()}.get(_CORS, "")
-    if allowed_origin in ("*", origin):
-        return False
-    host = request.headers.get("host", "")
-    return urlsplit(origin).netloc.lower() != host.lower()
-
-
-def _check_authentication(
-    options: RestOptions, request: HttpRequest
-) -> Response | None:
     if options.credentials is None:
+        # With TLS, a browser checks the name against the certificate.
+        is_unchecked = options.tls is None and is_from_browser(request)
+        if is_unchecked and has_foreign_host(options, request):
+            return text(
+                403,
+                "A browser must use this member's IP address or the host of its "
+                "restapi.connect_address, unless restapi.authentication is set",
+            )
         return None
     # The console has its own dialog, and a challenge would open the browser's.
     is_console = request.headers.get("x-requested-with") == "regnal-console"
@@ -115,90 +215,3 @@ def username_of(request: HttpRequest) -> str | None:
     if given is None:
         return None
     return given.partition(b":")[0].decode("utf-8", "replace")[:100] or None
-
-
-async def _is_allowlisted(
-    options: RestOptions,
-    request: HttpRequest,
-    cluster: JsonText,
-    other_members: Iterable[str],
-    *,
-    include_members: bool,
-) -> bool:
-    include_members = include_members and options.allowlist_include_members
-    if not options.allowlist and not include_members:
-        # If the allowlist consists only of the members, POST /failsafe is open to any
-        # address.
-        return True
-    caller = parse_address(request.address)
-    if caller is None:
-        return False
-    entries = [
-        *options.allowlist,
-        *(member_hosts(cluster, other_members) if include_members else ()),
-    ]
-    names: list[str] = []
-    for entry in entries:
-        network = parse_network(entry)
-        if network is None:
-            names.append(entry)
-        elif caller in network:
-            return True
-    return caller in await resolve(names)
-
-
-def parse_address(address: str) -> IPAddress | None:
-    """Parse an IP address without its zone, or return None. IPv4-mapped addresses from
-    a dual-stack listener become IPv4.
-    """
-    try:
-        parsed = ipaddress.ip_address(address.partition("%")[0])
-    except ValueError:
-        return None
-    if isinstance(parsed, ipaddress.IPv6Address) and parsed.ipv4_mapped is not None:
-        return parsed.ipv4_mapped
-    return parsed
-
-
-def is_loopback(host: str) -> bool:
-    address = parse_address(host)
-    return host == "localhost" or (address is not None and address.is_loopback)
-
-
-def parse_network(
-    entry: str,
-) -> ipaddress.IPv4Network | ipaddress.IPv6Network | None:
-    """Parse an address or network. Return None for anything else, such as a host name."""
-    try:
-        return ipaddress.ip_network(entry, strict=False)
-    except ValueError:
-        return None
-
-
-def member_hosts(cluster: JsonText, other_urls: Iterable[str] = ()) -> Iterable[str]:
-    """Yield the host of each member's `api_url`."""
-    members = json.loads(cluster).get("members", ())
-    for url in (*(member.get("api_url") or "" for member in members), *other_urls):
-        with contextlib.suppress(ValueError):
-            host = urlsplit(url).hostname
-            if host:
-                yield host
-
-
-async def resolve(names: Sequence[str]) -> frozenset[IPAddress]:
-    """Return the addresses of all names that can be resolved in time."""
-    if not names:
-        return frozenset()
-    results = await asyncio.gather(*(_resolve(name) for name in dict.fromkeys(names)))
-    return frozenset().union(*results)
-
-
-async def _resolve(name: str) -> frozenset[IPAddress]:
-    loop = asyncio.get_running_loop()
-    try:
-        async with asyncio.timeout(RESOLVE_TIMEOUT):
-            found = await loop.getaddrinfo(name, None, type=socket.SOCK_STREAM)
-    except OSError, UnicodeError, TimeoutError:
-        return frozenset()
-    addresses = (parse_address(str(entry[4][0])) for entry in found)
-    return frozenset(address for address in addresses if address is not None)

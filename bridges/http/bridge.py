@@ -5,8 +5,9 @@ import logging
 import math
 import platform
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Sequence
 
+from regnal.bridges.http.auth import AccessControl, CitusGroups
 from regnal.bridges.http.console_endpoint import ConsoleSource
 from regnal.bridges.http.event_stream import EventEndpoint, EventSource
 from regnal.bridges.http.explain_endpoint import Explain, ExplainEndpoint
@@ -26,7 +27,7 @@ from regnal.bridges.http.upgrade_endpoint import UpgradeEndpoint
 from regnal.bridges.interface import Clock, Emitter, HybridClock
 from regnal.bridges.metric import Measurement
 from regnal.messages.base import Command, MemberName, Message, Seconds
-from regnal.messages.cluster import KeyWritten
+from regnal.messages.cluster import ClusterView, KeyWritten
 from regnal.messages.envelope import Envelope, PartName
 from regnal.messages.poolers import PoolerConfirmation
 from regnal.messages.probes import AskFailsafe, ProbePeers
@@ -63,11 +64,12 @@ class HttpBridge:
         write_until: WriteUntil = lambda: math.inf,
         console: ConsoleSource | None = None,
         upgrade: UpgradeEndpoint | None = None,
+        view: Callable[[], ClusterView | None] = lambda: None,
     ) -> None:
         """Create the bridge. Raise UnusableOptions if the options are invalid.
 
         If `journal`, `explain` or `events` is None, the endpoint of that name returns
-        503.
+        503. `view` is a fast function that returns the last snapshot of the DCS.
         """
         self._emitter = emitter
         self._sender = MessageSender(emitter.emit)
@@ -75,6 +77,7 @@ class HttpBridge:
         self._explainer = ExplainEndpoint(explain) if explain else None
         self._events = EventEndpoint(events) if events else None
         self._poolers = PoolerEndpoint(member, query_transactions)
+        self._access = AccessControl(options, view)
         self._service = RestRouter(
             name=member,
             scope=scope,
@@ -96,6 +99,7 @@ class HttpBridge:
             write_until=write_until,
             console=console,
             upgrade=upgrade,
+            access=self._access,
         )
         self._server = HttpServer(self._service, options)
         self._prober = Prober(client, emitter, clock, hybrid_clock, check_postgres)
@@ -154,11 +158,9 @@ class HttpBridge:
         """
         return self._poolers.hold(wait, hold_for)
 
-    def set_citus_members(self, api_urls: Callable[[], Iterable[str]]) -> None:
-        """Register a fast function that returns the members of all Citus groups, whose notices
-        `allowlist_include_members` permits. Call this before `start`.
-        """
-        self._service.citus_members = api_urls
+    def set_citus_groups(self, groups: CitusGroups) -> None:
+        """Count the members of these groups as members. Call this before `start`."""
+        self._access.citus_groups = groups
 
     def start(self) -> None:
         """Start serving. Raise UnusableOptions, with a message for the administrator,
@@ -204,6 +206,7 @@ class HttpBridge:
                 error,
             )
         else:
+            self._access.reconfigure(options)
             self._service.reconfigure(options)
 
     def stop(self) -> None:

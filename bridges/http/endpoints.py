@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from regnal.bridges.http import health
 from regnal.bridges.http.explain_endpoint import CONTENT_TYPES
-from regnal.bridges.http.responses import HTML, JSON, TEXT
+from regnal.bridges.http.responses import JSON, METRICS
 from regnal.bridges.http.schemas import (
     BOOLEAN,
     STRING,
@@ -25,7 +25,7 @@ class Reply(NamedTuple):
     """A possible response of an endpoint."""
 
     description: str
-    content: Mapping[str, Schema] = MappingProxyType({HTML: STRING})
+    content: Mapping[str, Schema] = MappingProxyType({"text/plain": STRING})
     """The schema of the body by media type. The default is one line of text."""
 
 
@@ -133,14 +133,21 @@ _GET: Mapping[str, Endpoint] = {
     ),
     "config": Endpoint(
         "Get the dynamic configuration",
-        {200: _json("Configuration", "The configuration."), 502: "There is none."},
+        {
+            200: _json(
+                "Configuration",
+                "The configuration. Secrets are masked unless the client could change it.",
+            ),
+            502: "There is none.",
+        },
     ),
     "failsafe": Endpoint(
         "List the members that failsafe mode contacts",
         {200: _json("FailsafeMembers", "The members."), 502: "There is no such list."},
     ),
     "metrics": Endpoint(
-        "Get the metrics", {200: Reply("The Prometheus text format.", {TEXT: STRING})}
+        "Get the metrics",
+        {200: Reply("The Prometheus text format.", {METRICS: STRING})},
     ),
     "incidents": Endpoint(
         "List the incidents that the member observed",
@@ -154,7 +161,9 @@ _GET: Mapping[str, Endpoint] = {
         "Get the progress of the member's clone or rewind",
         {200: _json("Progress", "The progress, or an empty object if there is none.")},
     ),
-    "ui": Endpoint("Get the web interface", {200: "An HTML page."}),
+    "ui": Endpoint(
+        "Get the web interface", {200: Reply("The page.", {"text/html": STRING})}
+    ),
     "overview": Endpoint(
         "Get the data of the web interface", {200: _json("Overview", "The data.")}
     ),

@@ -14,7 +14,7 @@ from dataclasses import dataclass, replace
 from typing import Any, NamedTuple
 from urllib.parse import parse_qs
 
-from regnal.bridges.http.responses import Response, text
+from regnal.bridges.http.responses import HTML, INERT_POLICY, JSON, TEXT, Response, text
 from regnal.messages.base import JsonText, Seconds, WallTime
 
 logger = logging.getLogger("regnal.bridges.http.explaining")
@@ -31,12 +31,22 @@ REFRESH_INTERVAL = 15
 """Interval in seconds at which a browser reloads the report of an ongoing incident."""
 
 CONTENT_TYPES = {
-    "json": "application/json",
-    "text": "text/plain; charset=utf-8",
+    "json": JSON,
+    "text": TEXT,
     "markdown": "text/markdown; charset=utf-8",
-    "html": "text/html; charset=utf-8",
+    "html": HTML,
 }
 """The content type of each output format of `regnal explain`."""
+
+REPORT_POLICY = (
+    "connect-src 'none'; object-src 'none'; base-uri 'none'; form-action 'none'; "
+    "frame-ancestors 'none'"
+)
+"""The policy for an HTML report, in addition to the one inside it, which admits only the
+report's own script and style.
+"""
+
+DENIAL_POLICY = f"{INERT_POLICY}; style-src 'unsafe-inline'"
 
 
 class ExplainResult(NamedTuple):
@@ -169,7 +179,8 @@ async def explain(
     # Make a browser reload the page while the incident is ongoing.
     is_live = output_format == "html" and summary is not None and not summary["settled"]
     headers = (("Refresh", str(REFRESH_INTERVAL)),) if is_live else ()
-    return Response(200, result.body, CONTENT_TYPES[output_format], headers)
+    policy = REPORT_POLICY if output_format == "html" else INERT_POLICY
+    return Response(200, result.body, CONTENT_TYPES[output_format], headers, policy)
 
 
 DENIAL_PAGE = """<!doctype html>
@@ -193,6 +204,7 @@ tar -xf /root/certificates/ann.tar<br>
 openssl pkcs12 -export -in tls/host.pem -out ann.p12</code>
 <li>With <code>restapi.allowlist</code>, its address must be listed.
 <li>With <code>restapi.authentication</code>, it needs that user name and password.
+<li>With none of these, it must run on a member's host.
 </ul>
 """
 
@@ -202,7 +214,9 @@ def describe_denial(rejection: Response) -> Response:
     # Importing `html` for this would cost every daemon 0.5 MiB.
     text = rejection.body.decode().replace("&", "&amp;")
     page = DENIAL_PAGE.format(reason=text.replace("<", "&lt;").replace(">", "&gt;"))
-    return replace(rejection, body=page.encode(), content_type=CONTENT_TYPES["html"])
+    return replace(
+        rejection, body=page.encode(), content_type=HTML, policy=DENIAL_POLICY
+    )
 
 
 def _find_incident(incidents: JsonText, name: str) -> dict[str, Any] | None:

@@ -8,6 +8,7 @@ assignment, so readers need no lock.
 import json
 import time
 from collections.abc import Sequence
+from functools import lru_cache
 
 from regnal.bridges.http import health
 from regnal.bridges.http.console_endpoint import ConsoleSource, json_document
@@ -15,7 +16,7 @@ from regnal.bridges.http.health import HealthContext, HealthParameters
 from regnal.bridges.http.metrics import labels_of
 from regnal.bridges.http.responses import (
     JSON,
-    TEXT,
+    METRICS,
     RenderedResponse,
     Response,
     ResponseFormat,
@@ -25,6 +26,7 @@ from regnal.bridges.http.responses import (
 from regnal.bridges.metric import Measurement, render_prometheus
 from regnal.messages.base import Instant, JsonText, MemberName
 from regnal.messages.frozen import frozen
+from regnal.messages.masking import masked
 from regnal.messages.status import StatusSnapshot
 
 STATUS_LINE_CHECKS = {"liveness": health.is_alive, "readiness": health.is_ready}
@@ -146,6 +148,12 @@ def overview(
     return json_document(content)
 
 
+@lru_cache(maxsize=1)
+def masked_config(document: JsonText) -> Response:
+    """Return the response to `GET /config` for a client that could not change it."""
+    return Response(200, json.dumps(masked(json.loads(document))).encode(), JSON)
+
+
 def _age(unix_time: int) -> int | None:
     """Return the seconds since `unix_time`, or None if that is 0."""
     return max(0, int(time.time()) - unix_time) if unix_time else None
@@ -156,7 +164,7 @@ def metrics(
 ) -> Response:
     """Return the metrics in the Prometheus text format."""
     body = render_prometheus(labels_of(snapshot, group), values)
-    return Response(200, body.encode(), TEXT)
+    return Response(200, body.encode(), METRICS)
 
 
 def _document(

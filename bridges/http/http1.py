@@ -15,6 +15,7 @@ from typing import Any, Protocol
 import httptools
 
 from regnal.bridges.http.bodies import MAXIMUM_BYTES
+from regnal.bridges.http.callers import is_loopback
 from regnal.bridges.http.responses import (
     RenderedResponse,
     Response,
@@ -50,6 +51,9 @@ class HttpRequest:
     keep_alive: bool = False
     address: str = ""
     """The client's IP address."""
+
+    is_local: bool = False
+    """True if the client is on this host."""
 
     has_certificate: bool = False
     """True if the client presented a certificate that was verified."""
@@ -110,6 +114,7 @@ class HttpConnection(asyncio.Protocol):
         self._parser = httptools.HttpRequestParser(self)
         self._transport: asyncio.Transport | None = None
         self._address = ""
+        self._is_local = False
         self._has_certificate = False
         self._request = HttpRequest()
         self._url = b""
@@ -149,6 +154,10 @@ class HttpConnection(asyncio.Protocol):
         self._transport = transport  # type: ignore[assignment]  # uvloop's is no subclass
         peer = transport.get_extra_info("peername")
         self._address = str(peer[0]) if peer else ""
+        own = transport.get_extra_info("sockname")
+        # A local client that connects to another of the host's addresses gets it as its own.
+        is_same = bool(peer and own and peer[0] == own[0])
+        self._is_local = is_same or is_loopback(self._address)
         self._has_certificate = bool(transport.get_extra_info("peercert"))
         self.active_at = self._registry.now()
         self._registry.opened(self)
@@ -250,6 +259,7 @@ class HttpConnection(asyncio.Protocol):
         request.target = self._url.decode("latin-1")
         request.body = b"".join(self._body)
         request.address = self._address
+        request.is_local = self._is_local
         request.has_certificate = self._has_certificate
         request.keep_alive = (
             parser.should_keep_alive()

@@ -12,10 +12,9 @@ from urllib.parse import SplitResult, urlsplit
 
 import httptools
 
-from regnal.bridges.http.certificate_files import hash_files
+from regnal.bridges.http.certificate_files import hash_files, member_context
 from regnal.bridges.http.hlc_header import STAMP_HEADER
 from regnal.bridges.http.options import ClientOptions, UnusableOptions
-from regnal.bridges.tls_client import create_client_context
 from regnal.messages.base import Seconds
 
 logger = logging.getLogger("regnal.bridges.http.caller")
@@ -107,11 +106,9 @@ class MemberClient:
             ) from error
 
     def _reload_certificate(self) -> bool:
-        """Reload the client certificate if its files have changed, and return True if
+        """Reload the certificates if their files have changed, and return True if
         so. This blocks on file I/O.
         """
-        if self._options.certfile is None:
-            return False
         found = _digest(self._options)
         if found == self._files_digest:
             return False
@@ -216,26 +213,20 @@ def client_context(options: ClientOptions) -> ssl.SSLContext:
     """Build the TLS context for requests to other members. Raise UnusableOptions on
     failure.
 
-    As in Patroni, the server certificate is not verified, because members often use
-    self-signed certificates. If a client certificate is configured, the chain is
-    verified but the host name is not (docs/wire-contract.md, section 4.11).
+    The server's certificate chain is verified if a CA or a client certificate is configured.
+    As in Patroni, its host name is not, because members often publish addresses that their
+    certificates lack.
     """
-    context = create_client_context()
-    context.check_hostname = False
-    if options.certfile is None:
-        context.verify_mode = ssl.CERT_NONE
-        return context
     try:
-        context.load_cert_chain(
-            options.certfile, options.keyfile, password=options.keyfile_password or ""
-        )
-        if options.cacert is not None:
-            context.load_verify_locations(options.cacert)
+        context = member_context(options)
     except (OSError, ValueError) as error:
         raise UnusableOptions(
-            "ctl.certfile, ctl.keyfile or ctl.cacert cannot be used "
-            f"({options.certfile}, {options.keyfile}, {options.cacert}): {error}"
+            "ctl.certfile, ctl.keyfile or ctl.cacert (by default, restapi.cafile) cannot be "
+            f"used ({options.certfile}, {options.keyfile}, {options.cacert}): {error}"
         ) from error
+    context.check_hostname = False
+    if not options.has_certificates:
+        context.verify_mode = ssl.CERT_NONE
     return context
 
 

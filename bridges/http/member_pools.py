@@ -12,8 +12,8 @@ from typing import Any
 import urllib3
 
 from regnal.bridges.error_text import describe_exception
+from regnal.bridges.http.certificate_files import member_context
 from regnal.bridges.http.options import ClientOptions
-from regnal.bridges.tls_client import create_client_context
 from regnal.messages.base import Seconds
 
 CONNECT_TIMEOUT: Seconds = 5.0
@@ -22,8 +22,8 @@ X509_V_ERR_CERT_HAS_EXPIRED = 10
 
 ACCESS_REMEDIES = {
     401: "give the credentials in ctl.authentication of a configuration file",
-    403: "use a host in its restapi.allowlist, and ctl.certfile if it requires a "
-    "client certificate",
+    403: "use a member's host or one in its restapi.allowlist, and ctl.certfile if it "
+    "requires a client certificate",
 }
 """Advice for the user, keyed by the HTTP status with which a member denies access.
 
@@ -151,16 +151,10 @@ def describe_error(error: Exception) -> str:
 
 def _tls_keywords(options: ClientOptions) -> dict[str, Any]:
     """Return urllib3's TLS arguments. `insecure` disables all verification or, with a
-    client certificate, only the host name check.
+    CA or a client certificate, only the host name check.
     """
-    context = create_client_context()
     try:
-        if options.cacert is not None:
-            context.load_verify_locations(options.cacert)
-        if options.certfile is not None:
-            context.load_cert_chain(
-                options.certfile, options.keyfile, options.keyfile_password or ""
-            )
+        context = member_context(options)
     except OSError as error:  # includes ssl.SSLError
         raise CertificateUnusable(
             "The certificates of the ctl section cannot be used "
@@ -168,7 +162,7 @@ def _tls_keywords(options: ClientOptions) -> dict[str, Any]:
         ) from error
     if options.insecure:
         context.check_hostname = False
-        if options.certfile is None:
+        if not options.has_certificates:
             context.verify_mode = ssl.CERT_NONE
             urllib3.disable_warnings(urllib3.exceptions.InsecureRequestWarning)
     keywords: dict[str, Any] = {"ssl_context": context}

@@ -17,8 +17,7 @@ API_VERSION = "1"
 
 DESCRIPTION = (
     "The REST API of one member of a PostgreSQL cluster, which includes Patroni's. "
-    "Responses of type `text/html`, except those of `/ui` and `/explain`, are one line "
-    "of plain text. docs/api.md gives the details."
+    "docs/api.md gives the details."
 )
 
 _PROTECTED_REPLIES = {

@@ -87,9 +87,7 @@ class RestOptions:
     """Addresses, networks and host names that may send unsafe requests."""
 
     allowlist_include_members: bool
-    """True if the hosts in the members' `api_url` may also send unsafe requests. If
-    this is false and `allowlist` is empty, any address may.
-    """
+    """True if the hosts in the members' `api_url` may also send unsafe requests."""
 
     http_extra_headers: Mapping[str, str]
     https_extra_headers: Mapping[str, str]
@@ -107,6 +105,31 @@ class RestOptions:
     listen_option: str = "restapi.listen"
     """The option that sets the listen address, for use in error messages."""
 
+    @property
+    def requires_certificate(self) -> bool:
+        """True if protected requests need a client certificate."""
+        return self.tls is not None and self.tls.verify_client != "none"
+
+    @property
+    def is_members_only(self) -> bool:
+        """True if no access control is configured, so that only the local host and the
+        members may send protected requests.
+        """
+        return not (
+            self.credentials
+            or self.requires_certificate
+            or self.allowlist
+            or self.allowlist_include_members
+        )
+
+    @property
+    def extra_headers(self) -> Mapping[str, str]:
+        """The configured headers that every response has."""
+        return {
+            **self.http_extra_headers,
+            **(self.https_extra_headers if self.tls else {}),
+        }
+
 
 @frozen
 class ClientOptions:
@@ -116,8 +139,8 @@ class ClientOptions:
 
     credentials: BasicCredentials | None
     insecure: bool
-    """True to skip certificate verification. With a client certificate, only the host
-    name check is skipped.
+    """True to skip certificate verification. With a CA or a client certificate, only
+    the host name check is skipped.
     """
 
     cacert: Path | None
@@ -126,3 +149,8 @@ class ClientOptions:
     certfile: Path | None
     keyfile: Path | None
     keyfile_password: str | None = field(repr=False)
+
+    @property
+    def has_certificates(self) -> bool:
+        """True if a server's certificate chain is verified even with `insecure`."""
+        return self.cacert is not None or self.certfile is not None

@@ -7,8 +7,10 @@ decides whether to grant it. Start with ROUTES.
 
 import json
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import Literal, NamedTuple, get_args
 
+from regnal.bridges.http.auth import Purpose
 from regnal.bridges.http.bodies import (
     Document,
     InvalidBody,
@@ -163,6 +165,8 @@ def failsafe(source: RequestInput) -> Observation:
     )
 
 
+PROMOTION_NOTICES = ("before_promote", "after_promote")
+
 MAXIMUM_NOTICE_SECONDS = 86400
 """Maximum `timeout` and `cooldown` of a Citus notice."""
 
@@ -254,6 +258,23 @@ ROUTES: Mapping[tuple[str, str], Route] = {
 def route_of(request: HttpRequest) -> Route | None:
     """Return the request's route, or None if there is none."""
     return ROUTES.get((request.method, split_target(request.target)[0]))
+
+
+def purpose_of(request: HttpRequest) -> Purpose:
+    """Return the purpose of a protected request.
+
+    The coordinator checks each Citus notice against the DCS. Only `before_demote` makes it
+    stop clients, so that one needs a member's address.
+    """
+    route = route_of(request)
+    if route is None or route.build not in (failsafe, citus_notice):
+        return Purpose.ADMINISTRATION
+    if route.build is failsafe:
+        return Purpose.AVAILABILITY
+    with suppress(InvalidBody):
+        if parse_object(request.body).get("type") in PROMOTION_NOTICES:
+            return Purpose.AVAILABILITY
+    return Purpose.COORDINATION
 
 
 def build_message(

@@ -46,7 +46,6 @@ def check_recipient(
     for header, noun, own_names in expected:
         name = request.headers.get(header.lower())
         if name is not None and unquote(name.strip()) not in own_names:
-            # The header's value is not repeated, because the response's type is HTML.
             return text(
                 MISDIRECTED,
                 f"The request is for another {noun}, but reached {member} of {cluster}. "

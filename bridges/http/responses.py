@@ -1,15 +1,26 @@
-"""Serialize HTTP responses."""
+"""Serialize HTTP responses.
 
+Many responses quote the request. A body is therefore plain text by default, and a browser may
+neither guess its type nor run or load anything for it, unless the response has its own policy.
+"""
+
+import re
 import time
+from collections.abc import Mapping
 from email.utils import formatdate
 from functools import lru_cache
 from http import HTTPStatus
 
 from regnal.messages.frozen import frozen
 
-HTML = "text/html"
+HTML = "text/html; charset=utf-8"
 JSON = "application/json"
-TEXT = "text/plain"
+TEXT = "text/plain; charset=utf-8"
+METRICS = "text/plain"
+
+INERT_POLICY = "default-src 'none'; frame-ancestors 'none'"
+
+_UNSAFE_IN_HEADER = re.compile(r"[^\t\x20-\x7e\xa0-\xff]")
 
 WARNING_HEADER = "Regnal-Warning"
 
@@ -22,22 +33,27 @@ class Response:
 
     status: int
     body: bytes = b""
-    content_type: str = HTML
+    content_type: str = TEXT
     headers: tuple[tuple[str, str], ...] = ()
     """Headers in addition to those that every response has."""
+
+    policy: str = INERT_POLICY
+    """The content security policy."""
 
 
 def text(status: int, body: str, headers: tuple[tuple[str, str], ...] = ()) -> Response:
     """Return a response with a short text body."""
-    return Response(status, body.encode(), HTML, headers)
+    return Response(status, body.encode(errors="backslashreplace"), TEXT, headers)
 
 
 class ResponseFormat:
     """A response serializer that adds the headers common to all responses."""
 
-    def __init__(self, server: str, extra_headers: tuple[tuple[str, str], ...]) -> None:
-        self._common = f"Server: {server}\r\n" + "".join(
-            f"{name}: {value}\r\n" for name, value in extra_headers
+    def __init__(self, server: str, extra_headers: Mapping[str, str]) -> None:
+        headers = {"Server": server, "X-Content-Type-Options": "nosniff"}
+        self._common = "".join(
+            _header_line(*one)
+            for one in dict.fromkeys((*headers.items(), *extra_headers.items()))
         )
 
     def head(self, response: Response, length: int | None) -> bytes:
@@ -50,11 +66,12 @@ class ResponseFormat:
             f"HTTP/1.1 {response.status} {PHRASES.get(response.status, 'Unknown')}\r\n",
             self._common,
             f"Content-Type: {response.content_type}\r\n",
-            *(f"{name}: {value}\r\n" for name, value in response.headers),
+            f"Content-Security-Policy: {response.policy}\r\n",
+            *(_header_line(name, value) for name, value in response.headers),
         ]
         if length is not None:
             lines.append(f"Content-Length: {length}\r\n")
-        return "".join(lines).encode("latin-1", "replace")
+        return "".join(lines).encode("latin-1")
 
     def render(self, response: Response) -> RenderedResponse:
         head = self.head(response, len(response.body))
@@ -81,6 +98,14 @@ def status_line(status: int) -> bytes:
     closed (REST-30).
     """
     return f"HTTP/1.0 {status} {PHRASES.get(status, 'Unknown')}\r\n\r\n".encode()
+
+
+def _header_line(name: str, value: str) -> str:
+    """Return a header, with Python's escapes for the characters that it cannot carry."""
+    line = _UNSAFE_IN_HEADER.sub(
+        lambda found: found[0].encode("unicode_escape").decode(), f"{name}: {value}"
+    )
+    return f"{line}\r\n"
 
 
 def date_header() -> bytes:

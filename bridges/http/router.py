@@ -11,11 +11,12 @@ import logging
 import math
 import threading
 import time
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from dataclasses import replace
 from typing import Any
 
-from regnal.bridges.http import auth, post_handlers
+from regnal.bridges.http import post_handlers
+from regnal.bridges.http.auth import AccessControl, Purpose, username_of
 from regnal.bridges.http.bodies import InvalidBody, parse_object
 from regnal.bridges.http.console_endpoint import (
     CONSOLE_ENDPOINTS,
@@ -24,7 +25,7 @@ from regnal.bridges.http.console_endpoint import (
     respond_to_console,
 )
 from regnal.bridges.http.copy_progress import CopyProgress
-from regnal.bridges.http.endpoints import CITUS_ENDPOINTS, ENDPOINTS
+from regnal.bridges.http.endpoints import ENDPOINTS
 from regnal.bridges.http.event_stream import EventEndpoint
 from regnal.bridges.http.explain_endpoint import (
     ExplainEndpoint,
@@ -37,6 +38,7 @@ from regnal.bridges.http.get_handlers import (
     handle_get,
     initial_snapshot,
     is_flag,
+    masked_config,
     metrics,
     overview,
     render_incidents,
@@ -55,6 +57,7 @@ from regnal.bridges.http.pooler_endpoint import PoolerEndpoint
 from regnal.bridges.http.pooler_reports import InvalidPoolerReport
 from regnal.bridges.http.recipient import check_recipient
 from regnal.bridges.http.responses import (
+    JSON,
     WARNING_HEADER,
     RenderedResponse,
     Response,
@@ -78,6 +81,7 @@ from regnal.messages.requests import (
     CandidatesAsked,
     ConfigPatchRequested,
     ConfigReplaceRequested,
+    FailsafePosted,
     RequestAnswered,
     RequestRejected,
     StatusAsked,
@@ -161,7 +165,9 @@ class RestRouter:
         write_until: WriteUntil = lambda: math.inf,
         console: ConsoleSource | None = None,
         upgrade: UpgradeEndpoint | None = None,
+        access: AccessControl,
     ) -> None:
+        self._access = access
         self._upgrade = upgrade
         self._console = console
         self._name = name
@@ -180,16 +186,12 @@ class RestRouter:
         self._events = events
         self._poolers = poolers
         self.copy_progress = CopyProgress()
-        self.citus_members: Callable[[], Iterable[str]] = tuple
-        """A fast function that returns the `api_url` of the members of all Citus groups."""
-
         self._numbers = itertools.count(1)
         self._pending: dict[RequestId, asyncio.Future[RequestAnswered]] = {}
         self._update_lock = threading.Lock()
         """Lock that serializes updates. Readers never take it."""
 
         self._dcs_seen_at = 0
-        self._options = options
         self.format = _format(options, product)
         snapshot = initial_snapshot(name, scope, patroni_version, clock())
         incidents = render_incidents(NO_INCIDENTS, self.format)
@@ -241,7 +243,6 @@ class RestRouter:
 
     def reconfigure(self, options: RestOptions) -> None:
         with self._update_lock:
-            self._options = options
             self.format = _format(options, self._product)
             served = self._served
             self._served = render_status(
@@ -319,6 +320,8 @@ class RestRouter:
                 return self._authorized(
                     request, self._route_protected(name, query, request)
                 )
+            if name == "config" and request.method == "GET":
+                return self._read_config(request)
             if name == "overview" and request.method == "GET":
                 return self._overview()
             if name in CONSOLE_ENDPOINTS and request.method == "GET":
@@ -359,6 +362,17 @@ class RestRouter:
         route = post_handlers.route_of(request)
         assert route is not None, "every unsafe endpoint has a handler"
         return self._authorized(request, self._handle_unsafe(request, route))
+
+    async def _read_config(self, request: HttpRequest) -> AnyResponse:
+        try:
+            may_see_secrets = await self._access.allows(request)
+            served = self._served
+            if may_see_secrets or served.snapshot.config is None:
+                return served.documents["config"]
+            return masked_config(served.snapshot.config)
+        except Exception:  # no request may crash the server
+            logger.exception("Could not handle GET /config.")
+            return text(500, "Internal error")
 
     async def _overview(self) -> AnyResponse:
         if self._console is not None:
@@ -402,14 +416,8 @@ class RestRouter:
         """
         try:
             endpoint, snapshot = split_target(request.target)[0], self._served.snapshot
-            rejection = await auth.check_access(
-                self._options,
-                request,
-                snapshot.cluster,
-                include_members=endpoint != "failsafe",
-                other_members=self.citus_members()
-                if endpoint in CITUS_ENDPOINTS
-                else (),
+            rejection = await self._access.check(
+                request, post_handlers.purpose_of(request)
             ) or check_recipient(
                 request,
                 endpoint,
@@ -446,14 +454,19 @@ class RestRouter:
         except post_handlers.InvalidRequest as invalid:
             self._reject(request, invalid.status, invalid.why)
             return text(invalid.status, invalid.why)
+        if (
+            isinstance(message, FailsafePosted)
+            and message.slots
+            and not await self._access.allows_address(request, Purpose.COORDINATION)
+        ):
+            # Any address can get consent, but advancing a slot cannot be undone.
+            message = message.model_copy(update={"slots": ()})
         warnings = self._build_warning_headers(message)
         response = await self._emit_and_wait(request_id, message)
         return replace(response, headers=(*response.headers, *warnings))
 
     def _build_warning_headers(self, message: Message) -> tuple[tuple[str, str], ...]:
-        """Return a header for each likely mistake in a configuration change. The text
-        is escaped, because it quotes the request.
-        """
+        """Return a header for each likely mistake in a configuration change."""
         if not isinstance(message, ConfigPatchRequested | ConfigReplaceRequested):
             return ()
         warnings = self._config_warnings(
@@ -461,10 +474,7 @@ class RestRouter:
             message.document,
             isinstance(message, ConfigPatchRequested),
         )
-        return tuple(
-            (WARNING_HEADER, one[:MAX_WARNING_LENGTH].encode("unicode_escape").decode())
-            for one in warnings
-        )
+        return tuple((WARNING_HEADER, one[:MAX_WARNING_LENGTH]) for one in warnings)
 
     async def _handle_drain(self, request: HttpRequest) -> AnyResponse:
         try:
@@ -514,7 +524,9 @@ class RestRouter:
         finally:
             self._pending.pop(request_id, None)
         headers = tuple((header.name, header.value) for header in reply.headers)
-        return Response(reply.status, reply.body.encode(), reply.content_type, headers)
+        response = text(reply.status, reply.body, headers)
+        is_json = reply.content_type == JSON
+        return replace(response, content_type=JSON) if is_json else response
 
     async def _read_journal(self, query: str) -> AnyResponse:
         if self._reader is None:
@@ -561,7 +573,7 @@ def caller_of(request: HttpRequest) -> Caller:
     agent = request.headers.get("user-agent")
     return Caller(
         address=request.address,
-        username=auth.username_of(request),
+        username=username_of(request),
         user_agent=agent[:200] if agent else None,
     )
 
@@ -577,7 +589,4 @@ def _format(options: RestOptions, product: str) -> ResponseFormat:
         "productonly": name,
         "minimal": f"{name}/{version}",
     }[options.server_tokens]
-    extra = dict(options.http_extra_headers)
-    if options.tls is not None:
-        extra.update(options.https_extra_headers)
-    return ResponseFormat(server, tuple(extra.items()))
+    return ResponseFormat(server, options.extra_headers)

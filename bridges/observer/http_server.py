@@ -8,7 +8,7 @@ import logging
 from collections.abc import Coroutine, Sequence
 from typing import Any, Protocol
 
-from regnal.bridges.http import auth
+from regnal.bridges.http.auth import AccessControl
 from regnal.bridges.http.console_endpoint import (
     CONSOLE_ENDPOINTS,
     ConsoleSource,
@@ -19,10 +19,11 @@ from regnal.bridges.http.explain_endpoint import Explain, ExplainEndpoint, expla
 from regnal.bridges.http.http1 import AnyResponse, HttpRequest
 from regnal.bridges.http.options import RestOptions
 from regnal.bridges.http.page import PAGE
-from regnal.bridges.http.responses import JSON, TEXT, Response, ResponseFormat, text
+from regnal.bridges.http.responses import JSON, METRICS, Response, ResponseFormat, text
 from regnal.bridges.http.server import HttpServer
 from regnal.bridges.metric import Measurement, render_prometheus
 from regnal.messages.base import Command, JsonText
+from regnal.messages.cluster import ClusterView
 from regnal.messages.envelope import Envelope, PartName
 from regnal.messages.identity import IdentityTuple, MemberIdentity
 
@@ -38,6 +39,10 @@ class ObserverStatus(Protocol):
 
     def overview(self) -> JsonText:
         """Return all data for the web page."""
+        ...
+
+    def view(self) -> ClusterView | None:
+        """Return the last snapshot of the DCS, if any."""
         ...
 
     def cluster(self) -> JsonText:
@@ -68,17 +73,14 @@ class ObserverHttpServer:
         sets the listen address and access control.
         """
         self._labels = MemberIdentity(*identity).labels
-        self._options = options
+        self._access = AccessControl(options, status.view)
         self._status = status
         self._console = console
         self._explainer = ExplainEndpoint(explain)
         self._events = EventEndpoint(events)
         self._server = HttpServer(self, options)
         version = importlib.metadata.version("regnal")
-        headers = dict(options.http_extra_headers)
-        if options.tls is not None:
-            headers |= options.https_extra_headers
-        self.format = ResponseFormat(f"Regnal/{version}", tuple(headers.items()))
+        self.format = ResponseFormat(f"Regnal/{version}", options.extra_headers)
 
     @property
     def port(self) -> int:
@@ -133,7 +135,7 @@ class ObserverHttpServer:
                 return _document(self._status.incidents())
             case "metrics":
                 body = render_prometheus(self._labels, self._status.measurements())
-                return Response(200, body.encode(), TEXT)
+                return Response(200, body.encode(), METRICS)
             case _:
                 return text(404, "An observer has /ui, /metrics, /cluster, /incidents")
 
@@ -141,10 +143,7 @@ class ObserverHttpServer:
         self, request: HttpRequest, name: str, query: str
     ) -> AnyResponse:
         try:
-            cluster = self._status.cluster()
-            rejection = await auth.check_access(
-                self._options, request, cluster, include_members=True
-            )
+            rejection = await self._access.check(request)
             if rejection is not None:
                 return rejection
             if name == "events":

@@ -2,6 +2,7 @@
 changing the cluster.
 """
 
+import logging
 import os
 import sys
 from pathlib import Path
@@ -9,6 +10,7 @@ from pathlib import Path
 import click
 
 from regnal.bridges.dcs.interface import DCSMisconfigured
+from regnal.bridges.http.auth import MEMBERS_ONLY, MEMBERS_ONLY_REMEDY
 from regnal.bridges.http.options import UnusableOptions
 from regnal.bridges.schema.addresses import HostPort
 from regnal.cli.listen_address import parse_listen_address
@@ -18,7 +20,9 @@ from regnal.configuration.problems import ConfigurationError
 from regnal.configuration.source import ConfigurationSource
 from regnal.journal.paths import JournalUnusable
 from regnal.runtime.observer import Observer
-from regnal.runtime.options import observer_journal_directories
+from regnal.runtime.options import observer_journal_directories, rest_options
+
+logger = logging.getLogger(__name__)
 
 
 @click.command(
@@ -54,6 +58,12 @@ def observe_command(
         source = ConfigurationSource(config, os.environ)
         effective = source.load()
         logs.configure(log_options(effective.document))
+        if rest_options(effective).is_members_only:
+            logger.warning(
+                "After a migration to Regnal: %s. For any other client, %s.",
+                MEMBERS_ONLY,
+                MEMBERS_ONLY_REMEDY,
+            )
         directory = journal or observer_journal_directories(effective)[0]
         Observer(source, effective, directory.absolute(), listen).run()
     except (

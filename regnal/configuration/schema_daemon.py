@@ -103,7 +103,7 @@ RESTAPI = Section(
             is_critical=True,
             description=(
                 "The addresses, networks and host names that may make changes. If "
-                "unset, there is no restriction."
+                "no access control is configured, only the members' hosts may."
             ),
         ),
         "allowlist_include_members": Option(
@@ -164,7 +164,10 @@ CTL = Section(
         "insecure": Option(
             Boolean(),
             default=False,
-            description="Whether `regnalctl` skips the verification of server certificates.",
+            description=(
+                "Whether `regnalctl` skips the verification of the members' host names "
+                "and, without a CA or a client certificate, of their certificates."
+            ),
         ),
         "cacert": replace(
             SECURITY_OPTION,

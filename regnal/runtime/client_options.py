@@ -61,16 +61,23 @@ def dcs_options(configuration: HasConfiguration) -> DCSOptions:
     return DCSOptions(section, options, namespace.strip("/"), document["scope"], group)
 
 
-def ctl_options(configuration: HasConfiguration) -> ClientOptions:
+def ctl_options(
+    configuration: HasConfiguration, *, skip_verification: bool = False
+) -> ClientOptions:
     """Return the options with which `regnalctl` and the daemon call the members' REST
     APIs.
+
+    `skip_verification` is `--insecure`. Unlike `ctl.insecure`, it also overrides a configured
+    CA, unless there is a client certificate.
     """
     ctl = configuration.document.get("ctl", {})
     restapi = configuration.document.get("restapi", {})
+    cacert = ctl.get("cacert") or restapi.get("cafile")
+    ignores_ca = skip_verification and not ctl.get("certfile")
     return ClientOptions(
         credentials=basic_credentials(ctl) or basic_credentials(restapi),
-        insecure=ctl.get("insecure", False),
-        cacert=optional_path(ctl.get("cacert") or restapi.get("cafile")),
+        insecure=skip_verification or ctl.get("insecure", False),
+        cacert=None if ignores_ca else optional_path(cacert),
         certfile=optional_path(ctl.get("certfile")),
         keyfile=optional_path(ctl.get("keyfile")),
         keyfile_password=ctl.get("keyfile_password"),

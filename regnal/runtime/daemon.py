@@ -423,7 +423,7 @@ class Daemon:
             self._bus.emitter(CitusBridge.name),
         )
         self._postgres.set_notify_coordinator(bridge.notify_before_stop)
-        self._http.set_citus_members(groups.api_urls)
+        self._http.set_citus_groups(groups)
         if not self._settings.is_citus_coordinator:
             self._explainer.set_citus_worker(
                 self._settings.citus.group,
@@ -467,6 +467,7 @@ class Daemon:
                 self._postgres.check_upgrade,
                 lambda: self._bus.facts.cluster,
             ),
+            view=lambda: self._bus.facts.cluster,
             validate_config=dynamic_configuration_error,
             config_warnings=dynamic_configuration_warnings,
             write_until=self._guard.write_until,

@@ -2,9 +2,12 @@
 apply are rejected up front.
 """
 
+import json
+
 from regnal.configuration.dynamic import check_dynamic, parameter_problems
 from regnal.configuration.problems import ConfigurationError, ConfigurationProblem
 from regnal.messages.base import JsonText
+from regnal.messages.masking import MASK, find_masks
 
 
 def dynamic_configuration_problems(document: JsonText) -> list[ConfigurationProblem]:
@@ -13,7 +16,16 @@ def dynamic_configuration_problems(document: JsonText) -> list[ConfigurationProb
         result = check_dynamic(document)
     except ConfigurationError as error:
         return list(error.problems)
-    return [*result.problems, *parameter_problems(result.document).values()]
+    masks = [
+        ConfigurationProblem(
+            path,
+            f"has the mask {MASK} in the place of a secret",
+            "give the real value; `regnalctl show-config` has it, and so has GET /config "
+            "for a client that may change the configuration",
+        )
+        for path in find_masks(json.loads(document))
+    ]
+    return [*masks, *result.problems, *parameter_problems(result.document).values()]
 
 
 def dynamic_configuration_error(document: JsonText) -> str | None:

@@ -9,6 +9,7 @@ from regnal.actors.rest.cluster import cluster_document
 from regnal.bridges.metric import Measurement, Metric, Sample
 from regnal.journal.hlc import format_wall_time
 from regnal.messages.base import JsonText, MemberName, Message
+from regnal.messages.cluster import ClusterView
 from regnal.messages.envelope import Envelope, PartName
 from regnal.messages.observer import DaemonResponse, DaemonsAsked
 from regnal.messages.postgres import PostgresStatus
@@ -104,8 +105,11 @@ class ObserverStatusSource:
             }
         )
 
+    def view(self) -> ClusterView | None:
+        return self._facts().cluster
+
     def cluster(self) -> JsonText:
-        view = self._facts().cluster
+        view = self.view()
         if view is None:
             return json.dumps({"members": [], "scope": self._settings.scope})
         return cluster_document(view, self._settings)

@@ -72,7 +72,9 @@ def request_both(
         return NormalizedResponse(regnal_result.status, {}, ""), NormalizedResponse(
             patroni_result.status, {}, ""
         )
-    return _normalize_response(regnal_result), _normalize_response(patroni_result)
+    return _normalize_response(regnal_result), _normalize_response(
+        patroni_result, is_patroni=True
+    )
 
 
 def run_both(
@@ -119,12 +121,17 @@ def normalize(text: str) -> str:
     return text
 
 
-def _normalize_response(response: ContractResponse) -> NormalizedResponse:
+def _normalize_response(
+    response: ContractResponse, *, is_patroni: bool = False
+) -> NormalizedResponse:
     headers = {
         name: response.headers[name]
         for name in COMPARED_HEADERS
         if name in response.headers
     }
+    # Patroni labels one-line texts as HTML, although they can quote the request.
+    if headers.get("content-type") == "text/html" and is_patroni:
+        headers["content-type"] = "text/plain; charset=utf-8"
     try:
         body = normalize_json(json.loads(response.body))
     except ValueError:

@@ -14,7 +14,8 @@ from hypothesis import strategies as st
 
 from regnal.actors.rest.actor import REST
 from regnal.bridges.http import explain_endpoint, health, journal_stream, post_handlers
-from regnal.bridges.http.auth import decode_basic, parse_address, parse_network
+from regnal.bridges.http.auth import decode_basic
+from regnal.bridges.http.callers import parse_address, parse_network
 from regnal.bridges.http.get_handlers import split_target
 from regnal.bridges.http.http1 import HttpRequest
 from regnal.messages.requests import Caller, RequestAnswered

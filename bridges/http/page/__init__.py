@@ -9,7 +9,7 @@ import base64
 import hashlib
 from importlib.resources import files
 
-from regnal.bridges.http.responses import Response
+from regnal.bridges.http.responses import HTML, Response
 
 SCRIPTS = (
     "format.js",
@@ -49,13 +49,9 @@ def build_page(template: str, scripts: tuple[str, ...]) -> Response:
     return Response(
         200,
         body.encode(),
-        "text/html; charset=utf-8",
-        (
-            ("Content-Security-Policy", policy),
-            ("Cache-Control", "no-cache"),
-            ("X-Content-Type-Options", "nosniff"),
-            ("Referrer-Policy", "no-referrer"),
-        ),
+        HTML,
+        (("Cache-Control", "no-cache"), ("Referrer-Policy", "no-referrer")),
+        policy,
     )
 
 

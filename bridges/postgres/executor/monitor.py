@@ -12,7 +12,7 @@ import math
 import queue
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -70,6 +70,7 @@ from regnal.bridges.postgres.upgrade.swap import identify_half_replaced_data
 from regnal.messages.base import LSN, Command, Instant, Seconds, Timeline
 from regnal.messages.envelope import Envelope
 from regnal.messages.frozen import frozen
+from regnal.messages.masking import masked
 from regnal.messages.postgres import (
     BackendCrashSurvived,
     PostgresObserved,
@@ -444,7 +445,7 @@ class Monitor:
                 for name in reported
                 if name not in intent.arguments
             }
-            reason = others | pending
+            reason = _without_secrets(others | pending)
             changes["pending_restart"] = bool(reason)
             changes["pending_restart_reason"] = (
                 json.dumps(reason, sort_keys=True) if reason else None
@@ -603,3 +604,11 @@ class Monitor:
         if self._state.session is not None:
             self._state.session.close()
         self._state = _MonitorState(StandbyTimeline(self._server))
+
+
+def _without_secrets(changes: Mapping[str, Any]) -> dict[str, Any]:
+    """Mask the old and new values of parameters, which any client of the REST API can read."""
+    return {
+        name: {age: masked({name: value})[name] for age, value in change.items()}
+        for name, change in changes.items()
+    }

@@ -7,52 +7,22 @@ file use it.
 """
 
 import contextlib
-import ipaddress
-import socket
-import threading
 import time
 from collections.abc import Iterator, Mapping
 
+from regnal.bridges.dns import cached_addresses, start_lookup
 from regnal.bridges.postgres.pgdata.connection_string import (
     DEFAULTS,
     Parameters,
     is_socket_directory,
     split_hosts,
 )
-from regnal.bridges.threads import try_start_thread
 from regnal.messages.base import Seconds
 
 CACHED_LOOKUP_TIMEOUT: Seconds = 1.0
 """Time to wait for DNS if a previous result is cached. A lookup normally takes
 milliseconds.
 """
-
-
-class _Lookup:
-    """A DNS lookup of one name. It runs in its own thread because it can block
-    indefinitely.
-    """
-
-    def __init__(self, host: str) -> None:
-        self.host = host
-        self.addresses: tuple[str, ...] = ()
-        self.problem: OSError | None = None
-        self.is_done = threading.Event()
-
-    def run(self) -> None:
-        try:
-            found = socket.getaddrinfo(self.host, None, type=socket.SOCK_STREAM)
-            self.addresses = tuple(dict.fromkeys(str(each[4][0]) for each in found))
-            _cache[self.host] = self.addresses
-        except (OSError, UnicodeError) as error:
-            self.problem = OSError(f"{self.host}: {error}")
-        self.is_done.set()
-
-
-_lock = threading.Lock()
-_pending: dict[str, _Lookup] = {}
-_cache: dict[str, tuple[str, ...]] = {}
-"""The most recent addresses of each host name."""
 
 
 def with_addresses(parameters: Mapping[str, str], timeout: Seconds) -> Parameters:
@@ -78,20 +48,6 @@ def with_addresses(parameters: Mapping[str, str], timeout: Seconds) -> Parameter
     }
 
 
-def refresh_addresses(host: str) -> None:
-    """Start a lookup for `cached_addresses`, without waiting for it."""
-    with contextlib.suppress(OSError):
-        _resolve(host, deadline=0.0)
-
-
-def cached_addresses(host: str) -> tuple[str, ...]:
-    """Return the last known addresses of a host, whose name may have disappeared since."""
-    with contextlib.suppress(ValueError):
-        ipaddress.ip_address(host)
-        return (host,)
-    return _cache.get(host, ())
-
-
 def _resolve_servers(
     servers: tuple[tuple[str, str], ...], deadline: float
 ) -> Iterator[tuple[str, str, str]]:
@@ -114,30 +70,15 @@ def _resolve_servers(
 
 
 def _resolve(host: str, deadline: float) -> tuple[str, ...]:
-    """Resolve a host name, and use the cached addresses if DNS does not respond or no thread
-    can be started. Raises OSError.
+    """Resolve a host name, and use the cached addresses if DNS does not respond. Raises
+    OSError.
     """
-    with contextlib.suppress(ValueError):
-        ipaddress.ip_address(host)
-        return (host,)
-    with _lock:
-        lookup, cached = _pending.get(host), _cache.get(host)
-        if lookup is None or lookup.is_done.is_set():
-            lookup = _Lookup(host)
-            if not try_start_thread("postgres-name", lookup.run):
-                if cached is None:
-                    raise OSError(
-                        f"{host}: could not start a thread for the DNS lookup"
-                    )
-                return cached
-            _pending[host] = lookup
-    remaining = max(0.0, deadline - time.monotonic())
-    if not lookup.is_done.wait(
-        remaining if cached is None else min(remaining, CACHED_LOOKUP_TIMEOUT)
-    ):
-        if cached is None:
-            raise OSError(f"{host}: the DNS lookup timed out")
-        return cached
-    if lookup.problem is not None:
-        raise lookup.problem
-    return lookup.addresses
+    timeout = max(0.0, deadline - time.monotonic())
+    if cached_addresses(host):
+        timeout = min(timeout, CACHED_LOOKUP_TIMEOUT)
+    with contextlib.suppress(TimeoutError):
+        if problem := start_lookup(host).result(timeout):
+            raise problem
+    if not (addresses := cached_addresses(host)):
+        raise OSError(f"{host}: the DNS lookup timed out")
+    return addresses

@@ -207,7 +207,7 @@ def print_source_warnings(case: JournalSet) -> None:
         click.echo(f"Warning: {problem}", err=True)
 
 
-class _Overridden(NamedTuple):
+class _Configuration(NamedTuple):
     document: Document
 
 
@@ -217,10 +217,8 @@ def client_options(options: SourceOptions) -> ClientOptions | None:
     """
     if options.config_file is None and not options.insecure:
         return None
-    document = _read_configuration(options)
-    ctl = document.get("ctl", {})
-    insecure = options.insecure or ctl.get("insecure", False)
-    return ctl_options(_Overridden({**document, "ctl": {**ctl, "insecure": insecure}}))
+    configuration = _Configuration(_read_configuration(options))
+    return ctl_options(configuration, skip_verification=options.insecure)
 
 
 def nats_options_of_sources(options: SourceOptions) -> NatsOptions | None:

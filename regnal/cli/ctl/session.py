@@ -3,7 +3,7 @@ each loaded on first use.
 """
 
 import os
-from collections.abc import Callable, Mapping, MutableMapping
+from collections.abc import Callable, MutableMapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property, update_wrapper
@@ -185,11 +185,7 @@ class CtlSession:
     @property
     def client(self) -> ClientOptions:
         """Return the options for connecting to the members' REST API."""
-        ctl: Mapping[str, Any] = self.document.get("ctl", {})
-        insecure = self.invocation.insecure or ctl.get("insecure", False)
-        return ctl_options(
-            _Overridden({**self.document, "ctl": {**ctl, "insecure": insecure}})
-        )
+        return ctl_options(self, skip_verification=self.invocation.insecure)
 
 
 class ClusterHandle(NamedTuple):

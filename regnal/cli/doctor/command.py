@@ -34,7 +34,12 @@ from regnal.cli.doctor.cluster import (
     check_verdict,
 )
 from regnal.cli.doctor.findings import EXIT_STATUS, DoctorFinding, exit_status
-from regnal.cli.doctor.members import check_dcs_servers, check_members, running_daemon
+from regnal.cli.doctor.members import (
+    check_access,
+    check_dcs_servers,
+    check_members,
+    running_daemon,
+)
 from regnal.cli.doctor.stalls import check_lease_length, read_pauses
 from regnal.cli.doctor.time_limit import within_time_limit
 from regnal.configuration.connect_addresses import api_url
@@ -45,7 +50,7 @@ from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.runtime.client_options import ctl_options, dcs_options
 from regnal.runtime.dcs_servers import dcs_layout
-from regnal.runtime.options import journal_options, postgres_options
+from regnal.runtime.options import journal_options, postgres_options, rest_options
 from regnal.runtime.preflight import validation_problems
 
 _SEVERITIES = sorted(EXIT_STATUS, key=EXIT_STATUS.__getitem__, reverse=True)
@@ -111,6 +116,7 @@ def _run_checks(
     yield from within_time_limit(
         "configuration", _check_configuration(effective, may_be_running=may_be_running)
     )
+    yield from check_access(rest_options(effective))
     options = postgres_options(effective)
     yield from doctor_host.check_clock()
     yield from within_time_limit("disk", doctor_host.check_disks(effective))

@@ -8,6 +8,8 @@ from contextlib import suppress
 from email.utils import parsedate_to_datetime
 from urllib.parse import urlsplit
 
+from regnal.bridges.http.auth import MEMBERS_ONLY, MEMBERS_ONLY_REMEDY
+from regnal.bridges.http.callers import is_loopback
 from regnal.bridges.http.member_pools import (
     CertificateExpired,
     CertificateUnusable,
@@ -15,7 +17,7 @@ from regnal.bridges.http.member_pools import (
     NoMemberResponse,
     read_some,
 )
-from regnal.bridges.http.options import ClientOptions
+from regnal.bridges.http.options import ClientOptions, RestOptions
 from regnal.bridges.schema.addresses import HostPort
 from regnal.cli.doctor.findings import DoctorFinding
 from regnal.cli.rest_client import api_base
@@ -28,6 +30,18 @@ PROBE_TIMEOUT: Seconds = 3.0
 MAX_STATUS_SIZE: Bytes = 1 << 20
 MAXIMUM_CLOCK_SKEW: Seconds = 1.0
 """The maximum tolerated clock skew between two hosts."""
+
+
+def check_access(options: RestOptions) -> Iterator[DoctorFinding]:
+    """Point out that other hosts may do less than with Patroni."""
+    if options.is_members_only and not is_loopback(options.listen_host):
+        yield DoctorFinding(
+            "note",
+            "configuration",
+            f"{MEMBERS_ONLY}; Patroni accepts them from any host",
+            "for a Kubernetes operator, a pooler agent or regnalctl on another host, "
+            + MEMBERS_ONLY_REMEDY,
+        )
 
 
 def check_members(view: ClusterView, options: ClientOptions) -> Iterator[DoctorFinding]:

@@ -24,6 +24,7 @@ from regnal.bridges.http.prober import CheckPostgres
 from regnal.bridges.http.router import MoreMetrics, ValidateConfig
 from regnal.journal.hlc import HostClocks, MessageStamper
 from regnal.messages.base import Command, Instant, Message
+from regnal.messages.cluster import ClusterView
 from regnal.messages.envelope import Envelope, HybridTime
 from regnal.messages.requests import RequestAnswered, StatusAsked
 from regnal.messages.status import PublishStatus, StatusSnapshot, WithdrawPrimary
@@ -183,6 +184,9 @@ class RunningApi:
         self.bridge = bridge
         self.daemon = daemon
         self.tls: ssl.SSLContext | None = None
+        self.address = "127.0.0.1"
+        self.client_address = ""
+        """The source address of requests. If it is empty, the kernel chooses one."""
 
     @property
     def port(self) -> int:
@@ -196,11 +200,11 @@ class RunningApi:
         self.daemon.perform(WithdrawPrimary())
 
     def connect(self) -> http.client.HTTPConnection:
+        ends = self.address, self.port
+        options = {"timeout": TIMEOUT, "source_address": (self.client_address, 0)}
         if self.tls is not None:
-            return http.client.HTTPSConnection(
-                "127.0.0.1", self.port, timeout=TIMEOUT, context=self.tls
-            )
-        return http.client.HTTPConnection("127.0.0.1", self.port, timeout=TIMEOUT)
+            return http.client.HTTPSConnection(*ends, **options, context=self.tls)
+        return http.client.HTTPConnection(*ends, **options)
 
     def request(
         self,
@@ -257,6 +261,7 @@ def serving(
     query_transactions: QueryTransactions = lambda: None,
     refuse_config: ValidateConfig = lambda document: None,
     console: ConsoleSource | None = None,
+    view: ClusterView | None = None,
 ) -> Iterator[RunningApi]:
     """Run the API. By default the member has no peers and PostgreSQL does not respond."""
     daemon = FakeDaemon(responder)
@@ -279,6 +284,7 @@ def serving(
         validate_config=refuse_config,
         config_warnings=dynamic_configuration_warnings,
         console=console,
+        view=lambda: view,
     )
     daemon.bridge = bridge
     bridge.start()

@@ -1,7 +1,5 @@
 """`POST /citus` and `POST /mpp` (P-REST-23)."""
 
-from dataclasses import replace
-
 import pytest
 
 from regnal.messages.citus import CitusNotice
@@ -46,12 +44,3 @@ def test_invalid_field_is_named(name, value):
     with serving(PLAIN) as running:
         response = running.request("POST", "/citus", {**NOTICE, name: value})
     assert (response.status, response.text.split()[0]) == (400, name)
-
-
-def test_members_of_other_groups_may_send_notices_but_nothing_else():
-    options = replace(PLAIN, allowlist_include_members=True)
-    with serving(options, responder=respond_with(200, "OK")) as running:
-        assert running.request("POST", "/citus", NOTICE).status == 403
-        running.bridge.set_citus_members(lambda: ["http://127.0.0.1:8008/patroni"])
-        assert running.request("POST", "/citus", NOTICE).status == 200
-        assert running.request("POST", "/reload").status == 403

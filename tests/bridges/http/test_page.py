@@ -125,7 +125,7 @@ def publish_cluster(api: RunningApi, **fields: Any) -> None:
     ("headers", "status"),
     [
         ({}, 200),
-        ({"Origin": "http://db:8008", "Host": "db:8008"}, 200),
+        ({"Origin": "http://localhost:8008", "Host": "localhost:8008"}, 200),
         ({"Origin": "https://db", "Sec-Fetch-Site": "same-origin"}, 200),
         ({"Origin": "http://elsewhere", "Host": "db:8008"}, 403),
         ({"Origin": "null"}, 403),
@@ -139,9 +139,8 @@ def test_cross_origin_requests_are_rejected(
         assert api.request("POST", "/switchover", SWITCHOVER, headers).status == status
 
 
-@pytest.mark.parametrize("accepted_value", ["*", "https://dashboard"])
-def test_configured_origin_is_allowed(accepted_value: str) -> None:
-    extra = {"Access-Control-Allow-Origin": accepted_value}
+def test_configured_origin_is_allowed() -> None:
+    extra = {"Access-Control-Allow-Origin": "https://dashboard"}
     options = replace(PLAIN, http_extra_headers=extra)
     with serving(options, responder=respond_with(200, "done")) as api:
         origin = {"Origin": "https://dashboard"}

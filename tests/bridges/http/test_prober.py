@@ -20,6 +20,7 @@ from hypothesis import strategies as st
 
 from regnal.bridges.http.get_handlers import initial_snapshot
 from regnal.bridges.http.member_client import MemberClient
+from regnal.bridges.http.member_pools import CertificateRejected, MemberPools
 from regnal.bridges.http.options import BasicCredentials, UnusableOptions
 from regnal.bridges.http.prober import is_running_at
 from regnal.bridges.http.status_document import parse_status
@@ -521,14 +522,40 @@ def test_credentials_are_sent_with_unsafe_requests() -> None:
         assert probe(api, url(other)).peers[0].answered
 
 
-def test_certificates_of_members_are_not_verified(tmp_path: Path) -> None:
-    """docs/wire-contract.md 4.11: probes behave as if the `insecure` option were set."""
+def test_certificates_of_members_are_not_verified_without_a_ca(tmp_path: Path) -> None:
     certfile, keyfile = create_ca(tmp_path).issue("pg2")
     secure = replace(PLAIN, tls=certificate(certfile, keyfile))
     with serving(secure) as other, serving() as api:
         other.publish(primary())
         (peer,) = probe(api, url(other).replace("http:", "https:")).peers
         assert peer.answered, peer.error
+
+
+@pytest.mark.parametrize("insecure", [False, True])
+def test_password_goes_only_to_a_server_that_the_configured_ca_has_signed(
+    tmp_path, monkeypatch, insecure
+):
+    signer, public_ca = create_ca(tmp_path), create_ca(tmp_path, "public")
+    monkeypatch.setenv("SSL_CERT_FILE", str(public_ca.certificate))
+    account = BasicCredentials("admin", "secret")
+    client = replace(
+        CLIENT, credentials=account, cacert=signer.certificate, insecure=insecure
+    )
+    for issuer in (signer, public_ca, create_ca(tmp_path, "other")):
+        server = replace(PLAIN, tls=certificate(*issuer.issue("pg2")))
+        with (
+            serving(server, responder=respond_with(200, "Accepted")) as other,
+            serving(client=client) as api,
+            contextlib.closing(MemberPools(client, "test")) as pools,
+        ):
+            address = url(other).replace("http:", "https:")
+            assert request_failsafe(api, address).votes[0].accepted is (
+                issuer is signer
+            )
+            assert other.daemon.emitted.empty() is (issuer is not signer)
+            if issuer is not signer:
+                with pytest.raises(CertificateRejected):
+                    pools.request("GET", address, read_timeout=TIMEOUT)
 
 
 @pytest.fixture

@@ -1,6 +1,5 @@
 """Tests for unsafe requests: access control, parsing and responses."""
 
-import asyncio
 import base64
 import json
 import re
@@ -12,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from regnal.bridges.http import auth, router
+from regnal.bridges.http import router
 from regnal.bridges.http.options import BasicCredentials
 from regnal.messages.base import Message
 from regnal.messages.requests import (
@@ -37,7 +36,6 @@ from tests.bridges.http.api_harness import (
     read_response,
     respond_with,
     serving,
-    snapshot,
 )
 from tests.waiting import TIMEOUT
 
@@ -318,7 +316,7 @@ def test_response_has_its_content_type_and_headers() -> None:
         reply = running.request("POST", "/failsafe", FAILSAFE)
         assert (reply.status, reply.text) == (200, "Accepted")
         assert reply.headers["lsn"] == "900"
-        assert reply.headers["content-type"] == "text/html"
+        assert reply.headers["content-type"] == "text/plain; charset=utf-8"
     with serving(
         responder=respond_with(200, "{}", content_type="application/json")
     ) as running:
@@ -470,42 +468,6 @@ def test_ipv4_through_a_dual_stack_listener_is_ipv4() -> None:
         assert running.request("POST", "/reload").status == 200
 
 
-@pytest.mark.parametrize(
-    ("allowlist", "api_url", "path", "status"),
-    [
-        pytest.param(
-            (), "http://127.0.0.1:8008/patroni", "/reload", 200, id="a member"
-        ),
-        pytest.param((), "http://localhost:8008/patroni", "/reload", 200, id="by name"),
-        pytest.param(
-            (), "http://10.9.9.9:8008/patroni", "/reload", 403, id="no member"
-        ),
-        pytest.param((), "nonsense", "/reload", 403, id="no URL"),
-        pytest.param((), None, "/reload", 403, id="no api_url"),
-        pytest.param(("127.0.0.1",), None, "/reload", 200, id="listed"),
-        pytest.param(
-            (), "http://10.9.9.9:8008/patroni", "/failsafe", 200, id="failsafe"
-        ),
-        pytest.param(
-            ("10.0.0.1",),
-            "http://127.0.0.1:8008/patroni",
-            "/failsafe",
-            403,
-            id="failsafe, with a list",
-        ),
-    ],
-)
-def test_allowlist_can_include_cluster_members(
-    allowlist: tuple[str, ...], api_url: str | None, path: str, status: int
-) -> None:
-    """REST-40, P-FSAFE-09: POST /failsafe never consults the member list."""
-    options = replace(PLAIN, allowlist=allowlist, allowlist_include_members=True)
-    cluster = json.dumps({"members": [{"name": "pg2", "api_url": api_url}]})
-    with serving(options, responder=respond_with(200, "done")) as running:
-        running.publish(snapshot(cluster=cluster))
-        assert running.request("POST", path, FAILSAFE).status == status
-
-
 def test_allowlist_is_checked_before_the_password() -> None:
     """Covers docs/wire-contract.md 4.1."""
     with serving(replace(WITH_PASSWORD, allowlist=("10.0.0.1",))) as running:
@@ -518,12 +480,18 @@ def test_slow_dns_delays_only_requests_that_need_it(
     """REST-29: health checks continue while a name in the allowlist is resolved."""
     resolved = threading.Event()
 
-    async def look_up(name: str) -> frozenset[auth.IPAddress]:
-        while not resolved.is_set():
-            await asyncio.sleep(0.01)
-        return frozenset()
+    def look_up(*arguments, **options):
+        resolved.wait(TIMEOUT)
+        raise socket.gaierror(socket.EAI_AGAIN, "Temporary failure")
 
-    monkeypatch.setattr(auth, "_resolve", look_up)
+    resolve = socket.getaddrinfo
+    monkeypatch.setattr(
+        socket,
+        "getaddrinfo",
+        lambda host, *rest, **options: (look_up if host == "slow.invalid" else resolve)(
+            host, *rest, **options
+        ),
+    )
     with serving(replace(PLAIN, allowlist=("slow.invalid",))) as running:
         pending = running.connect()
         pending.request("POST", "/reload")

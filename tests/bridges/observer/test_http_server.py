@@ -59,6 +59,9 @@ class FakeObserverStatus:
             }
         )
 
+    def view(self) -> None:
+        return None
+
     def cluster(self) -> str:
         return json.dumps({"members": [MEMBER], "scope": "shop"})
 

@@ -8,7 +8,7 @@ from contextlib import ExitStack, contextmanager
 
 import click
 
-from regnal.bridges.http.auth import is_loopback
+from regnal.bridges.http.callers import is_loopback
 from regnal.bridges.http.options import BasicCredentials, RestOptions, UnusableOptions
 from regnal.bridges.http.server import HttpServer
 from regnal.bridges.schema.addresses import HostPort

@@ -12,11 +12,13 @@ import logging
 import time
 from collections.abc import Coroutine
 from typing import Any
-from urllib.parse import unquote, urlsplit
+from urllib.parse import unquote
 
-from regnal.bridges.http import auth
+from regnal.bridges.http.auth import AccessControl
 from regnal.bridges.http.bodies import InvalidBody, parse_object
 from regnal.bridges.http.bridge import server_header
+from regnal.bridges.http.browsers import has_foreign_host
+from regnal.bridges.http.callers import is_loopback
 from regnal.bridges.http.console_endpoint import (
     await_incidents,
     json_document,
@@ -26,7 +28,7 @@ from regnal.bridges.http.http1 import HttpRequest
 from regnal.bridges.http.member_pools import CertificateUnusable
 from regnal.bridges.http.options import RestOptions
 from regnal.bridges.http.page import CLUSTER_LIST_SCRIPTS, PAGE, build_page
-from regnal.bridges.http.responses import Response, ResponseFormat
+from regnal.bridges.http.responses import Response, ResponseFormat, text
 from regnal.cli.ctl.ui.monitor import ClusterMonitor
 from regnal.cli.ctl.ui.namespace import Namespace
 from regnal.cli.rest_client import MemberUnreachable, Method, RestClient
@@ -55,9 +57,10 @@ class ConsoleApplication:
         assert members is None or options.credentials is not None
         self._namespace = namespace
         self._options = options
+        self._access = AccessControl(options, lambda: None)
         self._members = members
         self._cluster_list = build_page("clusters.html", CLUSTER_LIST_SCRIPTS)
-        self.format = ResponseFormat(server_header(), ())
+        self.format = ResponseFormat(server_header(), {})
 
     def respond(self, request: HttpRequest) -> Coroutine[Any, Any, Response]:
         return self._respond(request)
@@ -67,12 +70,12 @@ class ConsoleApplication:
             return await self._route(request)
         except Exception:  # no request may crash the server
             logger.exception("Could not handle %s %s.", request.method, request.target)
-            return _plain(500, "Internal error")
+            return text(500, "Internal error")
 
     async def _route(self, request: HttpRequest) -> Response:
-        if auth.is_loopback(self._options.listen_host) and not _has_local_host(request):
-            # A site can make its own name resolve to this address (DNS rebinding).
-            return _plain(403, "Open this console as localhost or by its IP address")
+        options = self._options
+        if is_loopback(options.listen_host) and has_foreign_host(options, request):
+            return text(403, "Open this console as localhost or by its IP address")
         path, _, query = request.target.partition("?")
         is_safe = request.method in ("GET", "HEAD")
         match [unquote(part) for part in path.strip("/").split("/")]:
@@ -83,12 +86,12 @@ class ConsoleApplication:
             case ["clusters", scope, name]:
                 monitor = self._namespace.monitors.get(scope)
                 if monitor is None:
-                    return _plain(404, "There is no such cluster; / lists the clusters")
+                    return text(404, "There is no such cluster; / lists the clusters")
                 if is_safe and name != "candidates":
                     return await self._read(monitor, name, query)
                 return await self._act(monitor, name, request)
             case _:
-                return _plain(404, "Not found; / lists the clusters")
+                return text(404, "Not found; / lists the clusters")
 
     async def _list_clusters(self) -> Response:
         monitors = list(self._namespace.monitors.values())
@@ -131,36 +134,34 @@ class ConsoleApplication:
                 )
                 return response
             case _:
-                return _plain(404, "Not found; the cluster's page is at ui")
+                return text(404, "Not found; the cluster's page is at ui")
 
     async def _act(
         self, monitor: ClusterMonitor, name: str, request: HttpRequest
     ) -> Response:
         if self._members is None:
-            return _plain(403, READ_ONLY)
-        rejection = await auth.check_access(
-            self._options, request, "{}", include_members=False
-        )
+            return text(403, READ_ONLY)
+        rejection = await self._access.check(request)
         if rejection is not None:
             return rejection
         if (request.method, name) == ("GET", "candidates"):
             return json_document(await monitor.console.candidates())
         method = ACTIONS.get((request.method, name))
         if method is None:
-            return _plain(405, "The actions are switchover, failover, pause and resume")
+            return text(405, "The actions are switchover, failover, pause and resume")
         try:
             body = parse_object(request.body)
         except InvalidBody as error:
-            return _plain(400, f"Bad request: {error}")
+            return text(400, f"Bad request: {error}")
         if name == "config" and set(body) != {"pause"}:
-            return _plain(400, "Bad request: only pause can be changed here")
+            return text(400, "Bad request: only pause can be changed here")
         view = monitor.facts.cluster
         member = view and (
             view.leader_member or view.member(str(body.get("candidate")))
         )
         member = member or next(iter(view.members if view else ()), None)
         if member is None:
-            return _plain(503, "The cluster has no member to send the request to")
+            return text(503, "The cluster has no member to send the request to")
         try:
             response = await asyncio.to_thread(
                 self._members.request,
@@ -171,27 +172,11 @@ class ConsoleApplication:
                 timeout=ACTION_TIMEOUT,
             )
         except MemberUnreachable as error:
-            return _plain(
-                504, f"The action may or may not have been performed: {error}"
-            )
+            return text(504, f"The action may or may not have been performed: {error}")
         except CertificateUnusable as error:
-            return _plain(502, str(error))
+            return text(502, str(error))
         if response.status == 401:
-            return _plain(502, f"{member.name} rejected the credentials of regnalctl")
+            return text(502, f"{member.name} rejected the credentials of regnalctl")
         # The response to PATCH is the configuration, which can contain secrets.
         is_config = name == "config" and response.status == 200
-        return _plain(response.status, "" if is_config else response.text)
-
-
-def _has_local_host(request: HttpRequest) -> bool:
-    try:
-        host = urlsplit(f"//{request.headers.get('host', '')}").hostname
-    except ValueError:
-        return False
-    return auth.is_loopback(host or "")
-
-
-def _plain(status: int, body: str) -> Response:
-    """Return a response that a browser does not interpret as HTML."""
-    headers = (("X-Content-Type-Options", "nosniff"),)
-    return Response(status, body.encode(), "text/plain; charset=utf-8", headers)
+        return text(response.status, "" if is_config else response.text)

@@ -491,6 +491,13 @@ def test_parameter_that_is_removed_again_needs_no_restart(
 
 
 @pytest.mark.server
+def test_pending_value_is_published_without_its_secret(primary: MemberHarness) -> None:
+    primary.bridge.reconfigure(primary.with_parameters(bonjour_name="a password=x"))
+    reason = json.loads(primary.observe_after_reload().pending_restart_reason or "{}")
+    assert reason == {"bonjour_name": {"old_value": "", "new_value": "a password=***"}}
+
+
+@pytest.mark.server
 def test_the_size_that_the_server_chose_for_wal_buffers_is_no_change(
     primary: MemberHarness,
 ) -> None:
