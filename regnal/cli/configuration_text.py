@@ -1,6 +1,9 @@
 """YAML output for `validate-config --print` and the configuration generators."""
 
 import os
+import stat
+import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
@@ -30,6 +33,7 @@ def write_configuration(text: str, file: Path | None) -> None:
     An existing file is saved first, because it can be a member's live configuration.
     """
     if file is None:
+        _make_redirected_output_private()
         click.echo(text, nl=False)
         return
     try:
@@ -43,3 +47,13 @@ def write_configuration(text: str, file: Path | None) -> None:
             stream.write(text)
     except OSError as error:
         raise click.ClickException(f"{file}: {error.strerror}") from error
+
+
+def _make_redirected_output_private() -> None:
+    """Restrict the file that a shell has created for `> FILE`. A file with content is a log or
+    similar, whose mode is not this command's to change.
+    """
+    with suppress(OSError):  # the output has no descriptor, or another user owns it
+        status = os.fstat(sys.stdout.fileno())
+        if stat.S_ISREG(status.st_mode) and not status.st_size:
+            os.fchmod(sys.stdout.fileno(), OWNER_ONLY)

@@ -24,20 +24,19 @@ from regnal.bridges.postgres.server.introspection import (
     ServerInventory,
     inspect_server,
 )
+from regnal.bridges.postgres.server.roles import PLACEHOLDER
 from regnal.bridges.schema.addresses import HostPort, bracket_ipv6
 from regnal.cli.configuration_text import format_configuration, write_configuration
-from regnal.cli.sample import (
-    LAG_LIMIT_COMMENT,
-    PLACEHOLDER,
-    sample_document,
-    with_variables,
-)
+from regnal.cli.sample import LAG_LIMIT_COMMENT, sample_document, with_variables
 from regnal.configuration.schema_postgresql import CONNECTION_PARAMETERS
 from regnal.messages.masking import masked_text
 
 _HEADER = f"""\
 # Generated from the running server. Replace every {PLACEHOLDER}. The roles in
 # postgresql.authentication must exist, and pg_hba must allow the other members to connect.
+#
+# The password in restapi.authentication is random. All members need the same one, so copy it
+# into their files, or replace it with theirs.
 {LAG_LIMIT_COMMENT}"""
 
 _FILES = frozenset({"hba_file", "ident_file"})
@@ -141,9 +140,11 @@ def build_configuration(
         "username": inventory.user,
         "password": inventory.password or PLACEHOLDER,
     }
-    authentication["replication"]["username"] = (
-        inventory.replication_user or PLACEHOLDER
-    )
+    # Nothing creates this role in an existing cluster, so a random password would be wrong.
+    authentication["replication"] = {
+        "username": inventory.replication_user or PLACEHOLDER,
+        "password": PLACEHOLDER,
+    }
     # Without a dedicated role, pg_rewind connects as the superuser.
     del authentication["rewind"]
     if inventory.uses_socket:

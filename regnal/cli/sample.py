@@ -1,9 +1,10 @@
 """`regnal generate-sample-config`: generate a sample configuration (P-CFG-04)."""
 
 import os
+import secrets
 import shutil
 import socket
-from collections.abc import Iterator, Mapping
+from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
@@ -13,12 +14,9 @@ from regnal.cli.configuration_text import format_configuration, write_configurat
 from regnal.configuration.dcs_types import DCS_TYPES, selected_dcs
 from regnal.configuration.environment import consume_environment
 from regnal.configuration.legacy_names import convert_legacy_local
-from regnal.configuration.problems import ConfigurationError, OptionPath, format_path
+from regnal.configuration.problems import ConfigurationError
 from regnal.configuration.tree import ConfigurationTree, overlay
 from regnal.demo.binaries import newest_debian_bin_dir
-
-PLACEHOLDER = "#FIXME"
-"""The placeholder for values that the administrator must supply."""
 
 LAG_LIMIT_COMMENT = """\
 #
@@ -29,8 +27,11 @@ LAG_LIMIT_COMMENT = """\
 """
 
 _HEADER = f"""\
-# Sample configuration. Replace every {PLACEHOLDER}. docs/options.md describes all options,
-# and `regnal validate-config FILE` checks the result.
+# Sample configuration. docs/options.md describes all options, and
+# `regnal validate-config FILE` checks the result.
+#
+# The passwords are random. All members need the same ones, so copy this file to the other hosts,
+# and change name and both connect_address values there. Keep every copy private.
 #
 # max_slot_wal_keep_size limits the WAL that a replication slot retains. A member that falls
 # further behind needs the archive or a new copy, and a logical consumer must be resynchronized.
@@ -62,6 +63,7 @@ load.
 def generate_sample_config_command(file: Path | None) -> None:
     """Write a sample configuration to FILE, or to standard output.
 
+    Its passwords are random. All members need the same ones, so generate it once and copy it.
     Any PATRONI_* environment variables are merged into it.
     """
     write_configuration(_HEADER + format_configuration(sample()), file)
@@ -100,7 +102,11 @@ def sample_document(host: str) -> dict[str, Any]:
     return {
         "scope": "demo",
         "name": host,
-        "restapi": {"listen": "0.0.0.0:8008", "connect_address": f"{host}:8008"},
+        "restapi": {
+            "listen": "0.0.0.0:8008",
+            "connect_address": f"{host}:8008",
+            "authentication": _new_account("admin"),
+        },
         _DEFAULT_DCS: {"host": "127.0.0.1:2379"},
         "bootstrap": {
             "dcs": {
@@ -122,12 +128,9 @@ def sample_document(host: str) -> dict[str, Any]:
             "data_dir": "/var/lib/postgresql/data",
             "bin_dir": _default_bin_dir(),
             "authentication": {
-                name: {"username": username, "password": PLACEHOLDER}
-                for name, username in (
-                    ("superuser", "postgres"),
-                    ("replication", "replicator"),
-                    ("rewind", "rewind_user"),
-                )
+                "superuser": _new_account("postgres"),
+                "replication": _new_account("replicator"),
+                "rewind": _new_account("rewind_user"),
             },
             "pg_hba": [
                 "local all all peer",
@@ -138,14 +141,8 @@ def sample_document(host: str) -> dict[str, Any]:
     }
 
 
-def find_placeholders(value: Any, path: OptionPath = ()) -> Iterator[str]:
-    """Yield the paths of the options that still contain the `#FIXME` placeholder."""
-    if value == PLACEHOLDER:
-        yield format_path(path)
-    elif isinstance(value, dict | list):
-        inner = value.items() if isinstance(value, dict) else enumerate(value)
-        for name, one in inner:
-            yield from find_placeholders(one, (*path, name))
+def _new_account(username: str) -> dict[str, str]:
+    return {"username": username, "password": secrets.token_hex(16)}
 
 
 def _default_bin_dir() -> str:

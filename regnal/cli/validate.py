@@ -1,7 +1,7 @@
 """`regnal validate-config`: report the problems in a configuration.
 
 Each problem is one line on standard error. The exit status is 1 if the daemon would not
-start, and 0 otherwise.
+start or a value is still a placeholder, and 0 otherwise.
 """
 
 import os
@@ -12,7 +12,6 @@ import click
 
 from regnal.cli.configuration_argument import configuration_argument
 from regnal.cli.configuration_text import format_configuration
-from regnal.cli.sample import PLACEHOLDER, find_placeholders
 from regnal.configuration.problems import ConfigurationError
 from regnal.configuration.source import ConfigurationSource
 from regnal.runtime.preflight import validation_problems
@@ -49,11 +48,6 @@ def validate_config_command(
         sys.exit(1)
     for warning in effective.warnings:
         click.echo(f"warning: {warning}", err=True)
-    for path in find_placeholders(source.local_document):
-        click.echo(
-            f"warning: {path}: contains {PLACEHOLDER}; replace it with a real value",
-            err=True,
-        )
     problems = validation_problems(effective, with_ports=not ignore_listen_port)
     for problem in problems:
         click.echo(f"{'' if problem.is_fatal else 'warning: '}{problem}", err=True)

@@ -39,6 +39,7 @@ from regnal.bridges.postgres.server.pgpass import needs_passfile
 from regnal.bridges.watchdog.device import DeviceUnusable, check_device
 from regnal.configuration.dcs_types import DCS_TYPES
 from regnal.configuration.log_setup import FILE_NAME as LOG_FILE_NAME
+from regnal.configuration.placeholders import placeholder_problems
 from regnal.configuration.problems import ConfigurationProblem
 from regnal.configuration.schema_cluster import (
     MIN_LOOP_WAIT,
@@ -95,7 +96,12 @@ def startup_problems(effective: HasConfiguration) -> list[ConfigurationProblem]:
 
 def startup_warnings(effective: HasConfiguration) -> list[str]:
     """Return warnings about problems that need attention but do not prevent startup."""
-    problems = [*_check_host(effective), *_check_ports(effective)]
+    problems = [
+        *_check_host(effective),
+        *_check_ports(effective),
+        # An existing cluster may depend on such a password. Only a bootstrap is refused.
+        *_as_warnings(placeholder_problems(effective.document)),
+    ]
     return [str(problem) for problem in problems if not problem.is_fatal]
 
 
@@ -157,7 +163,7 @@ def validation_problems(
     to schema errors.
 
     A problem is marked as fatal if it prevents the daemon from running, or PostgreSQL
-    from listening on any address.
+    from listening on any address, or if it is a placeholder.
     """
     at_startup = list(_check_host(effective))
     if with_ports:
@@ -172,6 +178,7 @@ def validation_problems(
         *_check_watchdog(effective.document["watchdog"]),
     ]
     return [
+        *placeholder_problems(effective.document),
         *at_startup,
         *_as_warnings(others),
         *dcs_connection_problems(dcs_options(effective)),

@@ -58,7 +58,7 @@ from regnal.bridges.postgres.server.postmaster import (
     describe_exit,
     kill_orphans,
 )
-from regnal.bridges.postgres.server.roles import create_accounts
+from regnal.bridges.postgres.server.roles import create_accounts, reject_placeholder
 from regnal.messages.base import Seconds
 from regnal.messages.postgres import (
     CustomBootstrapProgressed,
@@ -116,6 +116,8 @@ def initialize_database(operation: OperationContext) -> DatabaseInitialised:
 
 def _initialize(operation: OperationContext) -> DatabaseInitialised:
     options, cancel = operation.options, operation.cancel
+    for account in (options.superuser, options.replication, options.rewind):
+        reject_placeholder(account.username, account.password)
     method = custom_method(options)
     if method is None:
         prepare_for_clone(options)

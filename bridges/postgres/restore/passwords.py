@@ -9,6 +9,7 @@ from typing import Any
 
 import psycopg2
 
+from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.restore.errors import (
     RestoreError,
 )
@@ -69,7 +70,12 @@ def update_roles(
             is_usable = role.password is None or not has_expired
             if row is not None and is_usable and has_password(role, secret):
                 continue
-            statement = role_statement(role, exists=row is not None)
+            try:
+                statement = role_statement(role, exists=row is not None)
+            except OperationError as error:
+                raise RestoreError(
+                    f"Cannot set a password in the restored data: {error}"
+                ) from error
             statements = [
                 f"{statement} VALID UNTIL 'infinity'" if expires else statement
             ]

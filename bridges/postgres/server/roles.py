@@ -31,6 +31,11 @@ from regnal.messages.reasons import because
 
 logger = logging.getLogger("regnal.bridges.postgres.server.accounts")
 
+PLACEHOLDER = "#FIXME"
+"""The value that Regnal's and Patroni's generators write where the administrator must supply
+one. It is public, so it must never become a password.
+"""
+
 CONNECT_TIMEOUT = 30.0
 """Connection timeout, in seconds. A server that has just started can be busy."""
 
@@ -110,13 +115,29 @@ def required_roles(
     yield from _legacy_users(options)
 
 
+def reject_placeholder(name: str | None, password: str | None) -> None:
+    """Raise OperationError if an account's name or password is the placeholder."""
+    if PLACEHOLDER in (name, password):
+        part = "name" if name == PLACEHOLDER else "password"
+        raise OperationError(
+            because(
+                "OPTION_INVALID",
+                option=f"the {part} of the account {name or 'in postgresql.authentication'}",
+                error=f"is the placeholder {PLACEHOLDER}; replace it in the configuration",
+            )
+        )
+
+
 def requires_scram(options: PostgresOptions) -> bool:
     """Return True if a configured pg_hba.conf line uses scram-sha-256 authentication."""
-    added = options.bootstrap.get("pg_hba") or ()
-    lines = options_for_role(options, "primary", None).pg_hba or (
-        (added,) if isinstance(added, str) else added
-    )
-    return has_scram_rule(lines)
+    lines = options_for_role(options, "primary", None).pg_hba
+    return has_scram_rule(lines or bootstrap_hba_lines(options))
+
+
+def bootstrap_hba_lines(options: PostgresOptions) -> tuple[str, ...]:
+    """Return the lines of `bootstrap.pg_hba`."""
+    lines = options.bootstrap.get("pg_hba") or ()
+    return (lines,) if isinstance(lines, str) else tuple(map(str, lines))
 
 
 def has_scram_rule(lines: Iterable[object]) -> bool:
@@ -228,7 +249,10 @@ def no_logging_options(server_version: int) -> str:
 
 
 def role_statement(account: RoleDefinition, *, exists: bool) -> str:
-    """Return a CREATE ROLE statement, or ALTER ROLE if the role exists."""
+    """Return a CREATE ROLE statement, or ALTER ROLE if the role exists. Raises OperationError
+    for a placeholder.
+    """
+    reject_placeholder(account.name, account.password)
     verb = "ALTER" if exists else "CREATE"
     words = [f"{verb} ROLE {quote_identifier(account.name)} WITH", *account.attributes]
     if account.password:

@@ -17,7 +17,7 @@ from click.testing import CliRunner
 
 from regnal.cli.generate import generate_config_command
 from tests.bridges.postgres.conftest import sandbox, template  # noqa: F401
-from tests.bridges.postgres.servers import BIN_DIR, SUPERUSER
+from tests.bridges.postgres.servers import BIN_DIR, REPLICATION, SUPERUSER
 from tests.servers.etcd import EtcdCluster, needs_etcd
 from tests.servers.ports import free_port
 from tests.waiting import TIMEOUT, wait_for
@@ -79,7 +79,11 @@ def test_configuration_contains_the_running_servers_settings(
         "password": SUPERUSER.password,
         "sslmode": "disable",
     }
-    assert postgresql["authentication"]["replication"]["username"] == "replicator"
+    assert postgresql["authentication"]["replication"] == {
+        "username": "replicator",
+        "password": "#FIXME",
+    }
+    assert len(document["restapi"]["authentication"]["password"]) >= 32
     assert postgresql["pg_hba"][0] == "local all all trust"
     parameters = postgresql["parameters"]
     assert parameters["work_mem"] == "8MB"
@@ -119,6 +123,7 @@ def test_the_configuration_is_valid_and_takes_the_server_over(
             "PATRONI_RESTAPI_LISTEN": api,
             "PATRONI_RESTAPI_CONNECT_ADDRESS": api,
             "PATRONI_POSTGRESQL_PGPASS": str(sandbox / "pgpass"),
+            "PATRONI_REPLICATION_PASSWORD": str(REPLICATION.password),
         }
         arguments = ["--dsn", dsn_of(server), str(file)]
         generated = CliRunner().invoke(

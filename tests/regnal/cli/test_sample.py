@@ -1,5 +1,7 @@
 """`regnal generate-sample-config` (P-CFG-04, P-CFG-35)."""
 
+import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -18,6 +20,45 @@ def test_sample_loads_without_warnings(tmp_path: Path) -> None:
     effective = ConfigurationSource(file, {}).load()
     assert effective.warnings == ()
     assert effective.settings.use_pg_rewind
+
+
+def passwords() -> list[str]:
+    document = sample({})
+    accounts = document["postgresql"]["authentication"].values()
+    return [
+        one["password"] for one in (*accounts, document["restapi"]["authentication"])
+    ]
+
+
+def test_every_password_is_long_and_new() -> None:
+    found = {*passwords(), *passwords()}
+    assert len(found) == 8
+    assert all(len(password) >= 32 for password in found)
+
+
+def test_sample_says_that_members_share_the_passwords() -> None:
+    text = CliRunner().invoke(generate_sample_config_command).stdout
+    assert "All members need the same" in text
+    assert "#FIXME" not in text
+
+
+@pytest.mark.heavy
+def test_redirected_sample_is_private(tmp_path: Path) -> None:
+    file = tmp_path / "sample.yml"
+    with file.open("w") as output:
+        file.chmod(0o644)
+        command = [sys.executable, "-m", "regnal", "--generate-sample-config"]
+        subprocess.run(command, stdout=output, check=True, timeout=60)
+    assert "password" in file.read_text()
+    assert file.stat().st_mode & 0o777 == 0o600
+
+
+def test_secrets_from_the_environment_replace_the_random_ones() -> None:
+    config = sample(
+        {"PATRONI_SUPERUSER_PASSWORD": "mine", "PATRONI_RESTAPI_PASSWORD_FILE": "/rest"}
+    )
+    assert config["postgresql"]["authentication"]["superuser"]["password"] == "mine"
+    assert config["restapi"]["authentication"].keys() == {"username", "password_file"}
 
 
 def test_sample_sets_bin_dir_if_postgres_is_not_on_the_path(

@@ -175,14 +175,13 @@ def test_usage_error_exits_with_status_2() -> None:
     assert regnal("validate-config", "--nonsense").returncode == 2
 
 
-def test_fixme_placeholder_causes_a_warning(
+def test_placeholder_fails_the_validation(
     valid: dict[str, Any], tmp_path: Path
 ) -> None:
     valid["postgresql"]["authentication"]["superuser"]["password"] = "#FIXME"
     done = regnal("validate-config", write_config(tmp_path, valid))
-    path = "postgresql.authentication.superuser.password"
     assert (
-        f"warning: {path}: contains #FIXME; replace it with a real value\n"
-        in done.stderr
-    )
-    assert done.returncode == 0
+        "postgresql.authentication.superuser.password: is the placeholder #FIXME; "
+        "replace it with a real value"
+    ) in done.stderr.splitlines()
+    assert done.returncode == 1

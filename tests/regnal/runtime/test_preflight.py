@@ -116,6 +116,19 @@ def test_a_good_host_has_no_problem(base: dict[str, Any], tmp_path: Path) -> Non
     assert sorted(tmp_path.rglob("*")) == before
 
 
+@pytest.mark.parametrize("has_data", [False, True])
+def test_placeholder_keeps_no_member_of_an_existing_cluster_from_starting(
+    base: dict[str, Any], tmp_path: Path, has_data: bool
+) -> None:
+    """A member without data must still be able to clone the leader."""
+    if has_data:
+        data_directory(tmp_path)
+    base["postgresql"]["authentication"]["replication"]["password"] = "#FIXME"
+    assert problems_at_startup(base, tmp_path) == []
+    (warning,) = startup_warnings(effective_of(base, tmp_path))
+    assert warning.startswith("postgresql.authentication.replication.password: ")
+
+
 def test_running_as_root_is_rejected(base: dict[str, Any], tmp_path: Path) -> None:
     problems = startup_problems(effective_of(base, tmp_path))
     if os.geteuid() == 0:

@@ -11,6 +11,7 @@ from typing import Any
 import psycopg2
 import pytest
 
+from regnal.bridges.postgres.options import AccountCredentials
 from regnal.bridges.postgres.pgdata.data_directory import examine
 from regnal.bridges.postgres.provision import bootstrap
 from regnal.messages.postgres import (
@@ -128,6 +129,32 @@ def test_accounts_exist_and_need_their_passwords(new_cluster: NewCluster) -> Non
             password="wrong",
             dbname="postgres",
         )
+
+
+@pytest.mark.parametrize(
+    ("section", "changes"),
+    [
+        ({}, {"superuser": AccountCredentials("postgres", "#FIXME")}),
+        ({}, {"replication": AccountCredentials("replicator", "#FIXME")}),
+        ({}, {"replication": AccountCredentials("#FIXME", "secret")}),
+        ({}, {"rewind": AccountCredentials("rewinder", "#FIXME")}),
+        ({"users": {"legacy": {"password": "#FIXME"}}}, {}),
+        (
+            {"method": "mine", "mine": {"command": "false"}},
+            {"superuser": AccountCredentials("postgres", "#FIXME")},
+        ),
+    ],
+)
+def test_no_cluster_is_created_with_a_placeholder(
+    new_cluster: NewCluster, section: dict[str, Any], changes: dict[str, Any]
+) -> None:
+    """Covers requirement BOOT-16."""
+    member = new_cluster(section, **changes)
+
+    outcome = member.do(CREATE, OperationFailed)
+
+    assert "placeholder #FIXME; replace it" in str(outcome.reason)
+    assert member.observe().process == "absent"
 
 
 def test_no_password_reaches_the_servers_log(

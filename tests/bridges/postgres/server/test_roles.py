@@ -1,6 +1,7 @@
 """Tests for the roles of a new cluster and the statements that create them."""
 
 import dataclasses
+from contextlib import closing
 from pathlib import Path
 from typing import Any
 
@@ -10,16 +11,18 @@ from hypothesis import strategies as st
 
 from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.options import AccountCredentials, PostgresOptions
+from regnal.bridges.postgres.process.run import CancelToken
 from regnal.bridges.postgres.server.roles import (
     RoleDefinition,
     no_logging_options,
     quote_identifier,
     quote_literal,
     required_roles,
+    reset_changed_passwords,
     role_statement,
 )
 from tests.bridges.postgres.recorder import MemberHarness
-from tests.bridges.postgres.servers import SUPERUSER, connect, options_for
+from tests.bridges.postgres.servers import SUPERUSER, connect, options_for, sql
 from tests.servers.postgres import postgres_major
 
 PLAIN = options_for(Path("/nowhere"))
@@ -126,3 +129,24 @@ def test_the_server_reads_what_was_quoted(primary: MemberHarness) -> None:
 
     holds()
     session.close()
+
+
+@pytest.mark.server
+def test_password_is_kept_as_a_placeholder_but_never_reset_to_one(
+    primary: MemberHarness,
+) -> None:
+    rewind = AccountCredentials("rewinder", "#FIXME")
+    options = dataclasses.replace(primary.options, rewind=rewind)
+    version, secrets = postgres_major() * 10000, "SELECT rolpassword FROM pg_authid"
+    before = sql(options, secrets)
+    with closing(CancelToken()) as cancel:
+        with pytest.raises(OperationError, match="placeholder #FIXME"):
+            reset_changed_passwords(options, version, cancel)
+        assert sql(options, secrets) == before
+
+        sql(
+            options,
+            "SET password_encryption = 'scram-sha-256'; "
+            "ALTER ROLE rewinder PASSWORD '#FIXME'",
+        )
+        assert reset_changed_passwords(options, version, cancel) == []

@@ -283,6 +283,12 @@ def test_restored_roles_have_the_configured_passwords(
     secret = query_value(archived.folder / "data.restored", query)
     assert has_password(list(configured_roles(accounts))[1], secret)
 
+    accounts["replication"]["password"] = "#FIXME"
+    ctl.configure(document)
+    with pytest.raises(RestoreError, match="placeholder #FIXME"):
+        host_of(ctl).server.refresh_passwords()
+    assert query_value(archived.folder / "data.restored", query) == secret
+
 
 @pytest.mark.slow
 def test_latest_includes_the_commits_up_to_the_stop(tmp_path: Path) -> None:
