@@ -8,6 +8,7 @@ docs/upgrade.md on Regnal's daemons, scripted, with the standbys cloned afterwar
 """
 
 import argparse
+import os
 import shutil
 import subprocess
 import sys
@@ -140,8 +141,11 @@ def upgrade_by_hand(site: UpgradeSite) -> Seconds:
 
 def _run(member: DemoMember, *argv: str | Path, answers: str = "") -> None:
     user = unprivileged_user()
+    postgresql = yaml.safe_load(member.configuration.read_text())["postgresql"]
+    password = postgresql["authentication"]["superuser"]["password"]
     subprocess.run(
         argv,
+        env={**os.environ, "PGPASSWORD": password},
         check=True,
         input=answers,
         text=True,

@@ -157,9 +157,8 @@ _BOOTSTRAP = Section(
             Option(Text()),
             is_critical=True,
             description=(
-                "Lines to append to the `pg_hba.conf` of a new cluster. The rules of initdb "
-                "come first, and trust local clients by default. Ignored if "
-                "`postgresql.pg_hba` is set."
+                "Lines to append to the `pg_hba.conf` of a new cluster, after the rules for "
+                "local clients. Ignored if `postgresql.pg_hba` is set."
             ),
         ),
         "post_bootstrap": replace(

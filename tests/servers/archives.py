@@ -72,7 +72,7 @@ class PgBackRestArchive:
             "archive_mode": "on",
             "archive_command": f"{self.program(member)} archive-push %p",
         }
-        document["bootstrap"]["pg_hba"].append("local all postgres trust")
+        _admit_backup_tool(document)
 
     def initialize(self, leader: DemoMember) -> None:
         self._run(leader, "stanza-create")
@@ -130,10 +130,7 @@ class BarmanArchive:
             "tool": "barman",
             "config_file": str(self._file),
         }
-        document["bootstrap"]["pg_hba"] += [
-            "local all postgres trust",
-            "local replication postgres trust",
-        ]
+        _admit_backup_tool(document)
 
     def initialize(self, leader: DemoMember) -> None:
         # Barman splits a connection string at spaces, even inside quotes.
@@ -193,3 +190,9 @@ def archive(tool: str) -> Iterator[Archive]:
         yield instance
     finally:
         shutil.rmtree(folder, ignore_errors=True)
+
+
+def _admit_backup_tool(document: Document) -> None:
+    """Admit the tool on the socket, also where this list replaces the default rules."""
+    method = "peer" if unprivileged_user().name == "postgres" else "trust"
+    document["bootstrap"]["pg_hba"].append(f"local all,replication postgres {method}")

@@ -8,6 +8,8 @@ not monitor the server (WAIT-07). This parser never decides whether a line is va
 import contextlib
 import getpass
 import ipaddress
+import os
+import pwd
 import re
 import socket
 from collections.abc import Iterator, Sequence
@@ -43,6 +45,7 @@ METHODS = frozenset(
         "oauth",
     ]
 )
+LOOPBACK_NETWORKS = ("127.0.0.1/32", "::1/128")
 REPLICATION = "replication"
 ACCOUNTS: tuple[Account, ...] = ("superuser", "replication")
 
@@ -165,6 +168,19 @@ def without_trust(records: Sequence[str], unless_in: Sequence[str]) -> tuple[str
         or line.method != "trust"
         or line in allowed
     )
+
+
+def trusts_local_clients(rule: HbaRule) -> bool:
+    """Return True for a `trust` rule that covers the Unix socket or a loopback address."""
+    return rule.method == "trust" and (
+        rule.kind == "local"
+        or any(_matches_address(host, rule.address) for host in ("localhost", "::1"))
+    )
+
+
+def operating_system_user() -> str:
+    """Return the user name that libpq uses by default, and that peer authentication sees."""
+    return pwd.getpwuid(os.geteuid()).pw_name
 
 
 def add_daemon_rules(

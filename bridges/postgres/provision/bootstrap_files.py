@@ -1,8 +1,6 @@
 """Write the temporary PostgreSQL configuration that is used during a bootstrap."""
 
 import logging
-import os
-import pwd
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import replace
@@ -29,6 +27,7 @@ from regnal.bridges.postgres.pgdata.config_paths import (
     read_file,
     restore_missing_files,
 )
+from regnal.bridges.postgres.pgdata.hba import operating_system_user
 from regnal.bridges.postgres.pgdata.parameters import (
     EffectiveParameters,
     effective_parameters,
@@ -44,6 +43,7 @@ from regnal.bridges.postgres.pgdata.recovery_settings import (
 from regnal.bridges.postgres.pgdata.role_settings import options_for_role
 from regnal.bridges.postgres.server.config_files import ConfigFileContents, write_files
 from regnal.bridges.postgres.server.initdb import CustomMethod
+from regnal.bridges.postgres.server.roles import bootstrap_hba_lines
 from regnal.messages.frozen import frozen
 from regnal.messages.reasons import because
 
@@ -153,8 +153,8 @@ def trust_lines(options: PostgresOptions) -> Iterator[str]:
     """Yield pg_hba.conf lines that admit only Regnal's accounts, and only from this
     host.
     """
-    superuser = _quote(options.superuser.username or _operating_system_user())
-    replication = _quote(options.replication.username or _operating_system_user())
+    superuser = _quote(options.superuser.username or operating_system_user())
+    replication = _quote(options.replication.username or operating_system_user())
     for kind, addresses in (("local", ("",)), ("host", LOCAL_ADDRESSES)):
         for address in addresses:
             yield f"{kind} all {superuser} {address} trust"
@@ -175,12 +175,9 @@ def current_pg_hba(options: PostgresOptions) -> str:
     if text is None:
         logger.warning("The restored data directory has no pg_hba.conf.")
         text = "".join(f"{line}\n" for line in _default_hba_lines())
-    lines = options.bootstrap.get("pg_hba") or ()
-    if isinstance(lines, str):
-        lines = (lines,)
     if text and not text.endswith("\n"):
         text += "\n"
-    return text + "".join(f"{line}\n" for line in lines)
+    return text + "".join(f"{line}\n" for line in bootstrap_hba_lines(options))
 
 
 def write_pg_hba(options: PostgresOptions, text: str) -> None:
@@ -272,11 +269,6 @@ def _default_hba_lines() -> Iterator[str]:
 
 def _quote(name: str) -> str:
     return '"' + name.replace('"', '""') + '"'
-
-
-def _operating_system_user() -> str:
-    """Return the user name that libpq uses by default."""
-    return pwd.getpwuid(os.geteuid()).pw_name
 
 
 @contextmanager

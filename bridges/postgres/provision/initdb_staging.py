@@ -11,15 +11,26 @@ from regnal.bridges.postgres.pgdata.tool_options import read_tool_options
 from regnal.bridges.postgres.process.run import CancelToken
 from regnal.bridges.postgres.provision.clone_check import check_destination
 from regnal.bridges.postgres.provision.destinations import read_destinations
+from regnal.bridges.postgres.provision.initial_hba import (
+    demand_passwords,
+    types_to_protect,
+)
 from regnal.bridges.postgres.server.initdb import initdb_arguments, run_initdb
 from regnal.messages.reasons import because
 
 
 def create_cluster(options: PostgresOptions, cancel: CancelToken) -> None:
-    """Run initdb, in staging directories if necessary.
+    """Run initdb, and protect the local connections. Raises OperationError and Cancelled."""
+    configured = initdb_arguments(options)
+    kinds = types_to_protect(options, read_tool_options(configured))
+    arguments = [*configured, *(f"--auth-{kind}=reject" for kind in kinds)]
+    bootstrap = {**options.bootstrap, "initdb": arguments}
+    _run_staged_if_needed(dataclasses.replace(options, bootstrap=bootstrap), cancel)
+    with reporting_errors(options.data_dir):
+        demand_passwords(options, kinds)
 
-    Raises OperationError and Cancelled.
-    """
+
+def _run_staged_if_needed(options: PostgresOptions, cancel: CancelToken) -> None:
     data_dir = options.data_dir
     tool_options = read_tool_options(initdb_arguments(options))
     destinations = read_destinations(data_dir, tool_options)
