@@ -231,7 +231,9 @@ def running_lab(
         clocks = {name: directory / f"{name}.clock" for name in hosts}
 
         def amend_all(member: DemoMember, document: Document) -> None:
-            if servers is not None:
+            if servers is None:
+                document["raft"]["password"] = "secret"  # regnalctl is on another host
+            else:
                 del document["raft"]
                 document[servers.section_name] = servers.section(member)
             if sites:

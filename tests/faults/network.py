@@ -63,6 +63,7 @@ class NetworkHost:
         self.name = name
         self.address = address
         self._namespace = namespace
+        self.namespace_file = Path("/run/netns", namespace)
         self._outside = outside
         """The bridge's end of the veth pair."""
 
@@ -78,7 +79,7 @@ class NetworkHost:
         user_options: tuple[str, ...] = ()
         if user is not None and user.uid is not None:
             user_options = ("--setuid", str(user.uid), "--setgid", str(user.gid))
-        return ("nsenter", f"--net=/run/netns/{self._namespace}", *user_options, "--")
+        return ("nsenter", f"--net={self.namespace_file}", *user_options, "--")
 
     def drop_packets_to(self, *others: NetworkHost) -> None:
         """Drop all packets from this host to the given hosts."""

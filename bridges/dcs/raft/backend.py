@@ -23,7 +23,10 @@ _OPTIONS = Section(
         ),
         "bind_addr": Option(
             Text(),
-            description="The address to listen on, if it differs from `self_addr`.",
+            description=(
+                "The address to listen on. Defaults to a loopback `self_addr`, or else to "
+                "its port on all addresses."
+            ),
         ),
         "data_dir": Option(
             Text(),
@@ -34,7 +37,10 @@ _OPTIONS = Section(
         ),
         "password": replace(
             PASSWORD,
-            description="The password that encrypts Raft traffic. It must be the same on all nodes.",
+            description=(
+                "The password that encrypts Raft traffic. It must be the same on all nodes. "
+                "Without it, a node accepts only the hosts of known nodes."
+            ),
         ),
         "min_timeout": replace(
             _SECONDS,

@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future
 from contextvars import ContextVar
 from pathlib import Path
+from typing import IO
 
 from regnal.messages.base import Bytes, Seconds
 
@@ -138,6 +139,21 @@ def close_when_written(descriptor: int) -> None:
         os.close(descriptor)
     else:
         disk.submit(lambda: os.close(descriptor))
+
+
+def open_private(path: str | Path, mode: str) -> IO[bytes]:
+    """Open a binary file, which only its owner can read if it is new. A snapshot contains the
+    dynamic configuration, with any secrets in it.
+    """
+    return open(path, mode, opener=functools.partial(os.open, mode=0o600))
+
+
+def write_durably(path: Path, content: bytes) -> None:
+    """Replace the file's content atomically and durably."""
+    temporary = path.with_name(f"{path.name}.tmp")
+    with open_private(temporary, "wb") as file:
+        file.write(content)
+    replace_durably(temporary, path)
 
 
 def replace_durably(new: str | Path, old: str | Path) -> None:

@@ -30,7 +30,9 @@ from regnal.bridges.dcs.raft.disk import (
     DiskFailed,
     close_when_written,
     on_disk_thread,
+    open_private,
     replace_durably,
+    write_durably,
 )
 
 _FIELD_SIZE = 4
@@ -45,6 +47,7 @@ def use_durable_storage() -> None:
     pysyncobj.syncobj.Serializer = open_serializer
     pysyncobj.journal.ResizableFile = DurableFile
     pysyncobj.serializer.atomicReplace = replace_durably
+    pysyncobj.serializer.open = open_private
 
 
 def open_journal(file: str | None) -> Any:
@@ -189,9 +192,7 @@ class MetadataStorage:
 
     @on_disk_thread
     def storeMeta(self, meta: dict[str, Any]) -> None:  # noqa: N802  # the library's name
-        written = self._path.with_name(f"{self._path.name}.tmp")
-        written.write_bytes(pysyncobj.pickle.dumps(meta))
-        replace_durably(written, self._path)
+        write_durably(self._path, pysyncobj.pickle.dumps(meta))
 
 
 class DurableSerializer(Serializer):  # type: ignore[misc]  # untyped library

@@ -9,14 +9,14 @@ import json
 import logging
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
 from pysyncobj import SyncObj
 from pysyncobj.utility import TcpUtility, UtilityException
 
-from regnal.bridges.dcs.raft.disk import on_disk_thread, replace_durably
+from regnal.bridges.dcs.raft.disk import on_disk_thread, write_durably
 from regnal.bridges.dcs.raft.pysyncobj_patches import ReplicatedMap
 from regnal.bridges.dcs.raft.replicated_map import Change, Condition, RaftMap
 from regnal.bridges.dcs.raft.settings import RaftSettings, node_address
@@ -294,7 +294,9 @@ class AdmissionRequest:
         return send_utility_message(partner, message, self._settings.password)
 
 
-def send_utility_message(address: str, message: list[Any], password: str | None) -> Any:
+def send_utility_message(
+    address: str, message: Sequence[Any], password: str | None
+) -> Any:
     """Send a utility message to a node. Return its response, or None on failure."""
     utility = TcpUtility(password, QUERY_TIMEOUT)
     with contextlib.suppress(UtilityException, OSError):
@@ -383,6 +385,4 @@ def _load_voters(file: Path) -> VoterList | None:
 @on_disk_thread
 def _save_voters(file: Path, voters: VoterList) -> None:
     document = {"voters": sorted(voters.addresses), "revision": voters.revision}
-    temporary = file.with_name(f"{file.name}.tmp")
-    temporary.write_text(json.dumps(document))
-    replace_durably(temporary, file)
+    write_durably(file, json.dumps(document).encode())

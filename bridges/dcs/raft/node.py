@@ -11,6 +11,7 @@ import threading
 import time
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from typing import NamedTuple
 
 from pysyncobj import FAIL_REASON, SyncObj, SyncObjException
@@ -19,6 +20,7 @@ from regnal.bridges.dcs.http.resolver import HostResolver
 from regnal.bridges.dcs.interface import DCSUnavailable
 from regnal.bridges.dcs.raft.demote_voter import VoteSuspension, others_have_quorum
 from regnal.bridges.dcs.raft.disk import DiskFailed, DiskWorker
+from regnal.bridges.dcs.raft.host_filter import FilteringTransport
 from regnal.bridges.dcs.raft.log_storage import finish_compaction, use_durable_storage
 from regnal.bridges.dcs.raft.membership import (
     FIRST_ELECTION_DELAY,
@@ -227,12 +229,13 @@ class RaftNode:
         self.map = RaftMap(self._clock, self._on_change)
         replica = ReplicatedMap(self.map)
         self._membership = Membership(settings, self._clock, replica, self.map)
+        filtering = partial(FilteringTransport, settings, self._resolver)
         raft = SyncObj(
             settings.self_addr,
             self._membership.partners,
             configuration,
             consumers=[replica],
-            transportClass=RaftTransport,
+            transportClass=filtering if settings.filters_hosts else RaftTransport,
         )
         close_pipe_when_unused(raft)
         try:

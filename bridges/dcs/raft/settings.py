@@ -1,5 +1,6 @@
 """Parse the `raft` section: node addresses, data directory and timings."""
 
+import ipaddress
 import os
 from collections.abc import Mapping
 from dataclasses import field
@@ -60,6 +61,16 @@ class RaftSettings:
     def voters_file(self) -> Path:
         return self.data_dir / f"{self.self_addr}.voters"
 
+    @property
+    def sources_file(self) -> Path:
+        return self.data_dir / f"{self.self_addr}.sources"
+
+    @property
+    def filters_hosts(self) -> bool:
+        """True if other hosts can reach this node, and no password keeps them out."""
+        address = self.self_addr and (self.bind_addr or self.self_addr)
+        return self.password is None and bool(address and not _is_loopback(address))
+
 
 def raft_settings(options: Mapping[str, Any], observer: bool) -> RaftSettings:
     """Parse the section. An `observer`, such as `regnalctl`, treats `self_addr` as
@@ -79,6 +90,8 @@ def raft_settings(options: Mapping[str, Any], observer: bool) -> RaftSettings:
                 "raft: neither self_addr nor partner_addrs is set: list the Raft nodes"
             )
     bind_addr = section.text("bind_addr")
+    if not bind_addr and self_addr is not None and _is_loopback(self_addr):
+        bind_addr = self_addr
     settings = RaftSettings(
         self_addr=self_addr,
         bind_addr=bind_addr and _address(section, "bind_addr", bind_addr),
@@ -90,6 +103,15 @@ def raft_settings(options: Mapping[str, Any], observer: bool) -> RaftSettings:
     if settings.self_addr is not None:
         _prepare(settings.data_dir)
     return settings
+
+
+def _is_loopback(address: str) -> bool:
+    """Names are not resolved: Debian maps a host's own name to loopback, but only locally."""
+    host = address.rpartition(":")[0]
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host == "localhost"
 
 
 def _partners(section: DCSSection) -> tuple[str, ...]:
