@@ -1,13 +1,17 @@
 """`regnal demo`: demonstrate a failover on the local machine in about two minutes."""
 
+import os
+import secrets
 import shutil
 import signal
 import sys
 import tempfile
+from functools import partial
 from pathlib import Path
 from types import FrameType
 
 import click
+from psycopg2.extensions import make_dsn, parse_dsn
 
 from regnal.cli.sample import RECOMMENDED_SETTINGS
 from regnal.demo.binaries import (
@@ -15,14 +19,10 @@ from regnal.demo.binaries import (
     postgres_directory,
     unprivileged_user,
 )
-from regnal.demo.cluster import (
-    ClusterPlan,
-    DemoCluster,
-    DemoMember,
-    Document,
-    leave_unchanged,
-)
+from regnal.demo.cluster import ClusterPlan, DemoCluster, DemoMember, Document
 from regnal.demo.scenario import Demonstration, DemoReport, format_summary
+
+_REST_USER = "admin"
 
 _NEXT_STEPS = """
 To keep the cluster running afterward:  {regnal} demo --keep
@@ -51,15 +51,16 @@ def demo_command(sync: bool, keep: bool, ttl: int) -> None:
     """Demonstrate a failover and a switchover of a real cluster under load.
 
     The demo starts three members with the embedded Raft, on free loopback ports and in
-    a temporary directory, while a client commits rows continuously. It kills the
+    a private temporary directory, while a client commits rows continuously. It kills the
     primary's daemon and PostgreSQL, lets the former primary rejoin, and then performs a
     switchover. Finally it reports lost rows and write outages, and explains the
-    journals.
+    journals. A random password keeps other users out.
 
     Ctrl-C stops the demo and cleans up. The exit status is 0 only if every step
     succeeded.
     """
     signal.signal(signal.SIGTERM, _interrupt)
+    os.umask(0o077)  # the members inherit it
     directory = Path(tempfile.mkdtemp(prefix="regnal-demo-"))
     cluster = None
     kept, failed = False, True
@@ -91,7 +92,7 @@ def _create_cluster(directory: Path, *, sync: bool, ttl: int) -> DemoCluster:
     bin_dir = postgres_directory()
     user = unprivileged_user()
     click.echo(f"PostgreSQL from {bin_dir}, as the user {user.name}, in {directory}")
-    directory.chmod(0o755)
+    password = secrets.token_hex(16)
     return DemoCluster(
         ClusterPlan(
             directory=directory,
@@ -101,13 +102,21 @@ def _create_cluster(directory: Path, *, sync: bool, ttl: int) -> DemoCluster:
             ttl=ttl,
             loop_wait=max(1, ttl // 4),
             retry_timeout=max(3, ttl // 4),
+            password=password,
         ),
-        amend=_enable_early_takeover if sync else leave_unchanged,
+        amend=partial(_amend, password=password, sync=sync),
     )
 
 
-def _enable_early_takeover(_: DemoMember, document: Document) -> None:
-    document["bootstrap"]["dcs"] |= RECOMMENDED_SETTINGS
+def _amend(_: DemoMember, document: Document, *, password: str, sync: bool) -> None:
+    """Require the password on every port, because all local users can reach loopback."""
+    credentials = {"username": _REST_USER, "password": password}
+    document["restapi"]["authentication"] = credentials
+    document["raft"]["password"] = password
+    # These lines replace those of initdb, instead of following them.
+    document["postgresql"]["pg_hba"] = document["bootstrap"].pop("pg_hba")
+    if sync:
+        document["bootstrap"]["dcs"] |= RECOMMENDED_SETTINGS
 
 
 def _clean_up(cluster: DemoCluster | None, directory: Path, *, failed: bool) -> None:
@@ -135,12 +144,15 @@ def _usage_hints(cluster: DemoCluster, directory: Path) -> str:
     journals = " ".join(str(member.journal) for member in cluster.members)
     daemons = " ".join(str(pid) for pid in cluster.daemon_pids())
     page = cluster.url(cluster.members[0], "ui")
+    connection = parse_dsn(cluster.connection_string())
+    password = connection.pop("password")  # every user can read a command line
     return f"""
 The cluster is still running: {page}
+To see its incidents there, log in as {_REST_USER} with the password {password}
 Try:
   {_program_path("regnal")} explain {journals}
   {_program_path("regnalctl")} -c {config} switchover --force
-  psql "{cluster.connection_string()}"
+  PGPASSWORD={password} psql "{make_dsn(**connection)}"
 Stop it with:
   kill {daemons}; sleep 5; rm -r {directory}"""
 

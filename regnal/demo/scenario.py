@@ -145,7 +145,8 @@ class Demonstration:
         self._announce("Requesting a switchover with regnalctl")
         result = self._cluster.ctl("switchover", "--force")
         if result.returncode != 0:
-            raise DemoFailed(f"regnalctl switchover failed: {result.stderr.strip()}")
+            reason = (result.stderr or result.stdout).strip()
+            raise DemoFailed(f"regnalctl switchover failed: {reason}")
         self._cluster.wait(
             "the switchover",
             SWITCHOVER_TIMEOUT,
