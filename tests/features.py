@@ -50,6 +50,11 @@ PAGES_BY_TEST = {
     "scenarios/test_events.py": {
         "test_nothing_is_lost_while_everything_is_killed": "events",
     },
+    "scenarios/test_default_access.py": {
+        "test_demo_is_private_and_its_hints_work": "install",
+        "test_sample_exposes_only_its_two_ports": "configuration",
+        "test_tutorial_exposes_only_the_ports_that_it_lists": "start",
+    },
     "contract/test_observing.py": {"test_crash_under_patroni_is_explained": "migrate"},
     "contract/test_tls.py": {
         "test_ctl_presents_its_client_certificate[required]": "start"
