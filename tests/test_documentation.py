@@ -45,7 +45,7 @@ def test_a_configuration_that_a_page_shows_is_valid(
         known = whole.get(section)
         whole[section] = known | options if isinstance(known, dict) else options
     file = tmp_path / "regnal.yml"
-    text = yaml.safe_dump(whole)
+    text = yaml.safe_dump(whole).replace("#FIXME", "secret")
     file.write_text(text, encoding="utf-8")
     for credential in re.findall(r"password_file: (\w+)$", text, re.M):
         (tmp_path / credential).write_text("secret")

@@ -27,6 +27,8 @@ def set_up(group: MachineGroup) -> None:
     restart, health = blocks_under("start.md", "2. The etcd cluster")
     (etcd,) = blocks_under("start.md", "2. The etcd cluster", "ini")
     (file,) = blocks_under("start.md", "3. The configuration", "yaml")
+    for password in ("change-me-1", "change-me-2"):
+        file = file.replace("#FIXME", password, 1)
     owner, check = blocks_under("start.md", "3. The configuration")
     first, *others = members(group)
     on_all(members(group), lambda member: member.run(packages))

@@ -212,6 +212,7 @@ def test_tutorial_exposes_only_the_ports_that_it_lists(host):
         text = blocks_under("start.md", heading, language)[number]
         return (
             re.sub(r",? ?(pg\d=)?(https://)?10\.0\.0\.1[23](:\d+)?", "", text)
+            .replace("#FIXME", "chosen-password")
             .replace("10.0.0.", "SUBNET.")
             .replace("SUBNET.11", host.address)
             .replace("SUBNET", host.address.rpartition(".")[0])
