@@ -128,7 +128,6 @@ conformance: servers  ## run the same tests of keys, leases and watches on every
 
 lists: venv  ## regenerate the parts of docs/ that are derived from the code and the tests
 	$(BIN)/python tools/write-lists
-	$(BIN)/python -m tests.catalogue
 	$(BIN)/python -m tests.option_list
 
 demo: $(VENV)/.stamp-demo  ## start three members, fail over under load, and explain the failover

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any, NamedTuple, Self, TypeAlias
 
-logger = logging.getLogger("regnal.bridges.renewed_context")
+logger = logging.getLogger(__name__)
 
 File: TypeAlias = str | os.PathLike[str]
 

@@ -55,8 +55,6 @@ class _IsolatedFinder:
         name: str, path: Sequence[str] | None, target: ModuleType | None = None
     ) -> ModuleSpec | None:
         if name == ISOLATED_PACKAGE:
-            # `regnal/__init__.py` is skipped, because it would install the finder for
-            # former names in the old process.
             root = ModuleSpec(name, None)
             root.submodule_search_locations = [str(Path(__file__).parent)]
             return root

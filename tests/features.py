@@ -40,7 +40,7 @@ PAGES_BY_TEST = {
         "test_a_cluster_is_taken_over_member_by_member_and_given_back[etcd3]": "migrate",
     },
     "scenarios/test_package_upgrade.py": {
-        "test_a_cluster_stays_available_during_an_upgrade_in_place[last]": (
+        "test_a_cluster_stays_available_during_an_upgrade_in_place": (
             "install contracts wire-contract explain"
         ),
     },

@@ -197,7 +197,7 @@ TABLES = (
     _section_table(
         "otel",
         "`otel`",
-        "These options send [telemetry](events.md#telemetry) to an "
+        "These options send [telemetry](events.md#opentelemetry) to an "
         "OpenTelemetry collector.",
     ),
     *(

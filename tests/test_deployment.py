@@ -64,7 +64,6 @@ def test_every_image_has_a_fixed_version(compose: dict[str, Any]) -> None:
 
 
 def test_the_images_can_be_built_on_any_architecture() -> None:
-    """Covers requirement P-OPS-09."""
     for name in ("Dockerfile", "docker-compose.yml"):
         text = (ROOT / name).read_text()
         assert re.findall(r"amd64|x86[-_]64|arm64|aarch64|platform", text) == []
@@ -115,7 +114,6 @@ def test_the_operator_image_installs_only_what_the_build_context_has() -> None:
 def test_image_reads_dcs_and_name_from_the_environment(
     dcs: str,
 ) -> None:
-    """Covers requirement OPS-07."""
     environment = {
         "PATRONI_NAME": "member1",
         "PATRONI_RESTAPI_CONNECT_ADDRESS": "member1:8008",

@@ -9,7 +9,6 @@ import yaml
 
 from regnal.configuration.dcs_types import DCS_TYPES
 from regnal.configuration.source import ConfigurationSource
-from tests.catalogue import PAGE, page
 from tests.pages import PAGES, REFERENCE_PAGES, ROOT, configurations
 
 LINK = re.compile(r"\[[^\]]+\]\((?!https?://)([^)#]+)(?:#[^)]*)?\)")
@@ -54,7 +53,6 @@ def test_a_configuration_that_a_page_shows_is_valid(
 
 
 def test_the_readme_and_the_index_link_to_every_page() -> None:
-    """Covers requirement OPS-12."""
     readme = ROOT / "README.md"
     linked = {
         (page.parent / link).resolve()
@@ -65,7 +63,6 @@ def test_the_readme_and_the_index_link_to_every_page() -> None:
 
 
 def test_the_readme_has_the_figures_of_the_page_that_it_names() -> None:
-    """Covers requirement OPS-12."""
     readme = (ROOT / "README.md").read_text(encoding="utf-8")
     (table,) = re.findall(r"\| Event \|.*?\[The full comparison", readme, re.S)
     pages = (ROOT / "docs" / name for name in ("compare.md", "applications.md"))
@@ -93,10 +90,6 @@ def test_every_behaviour_that_a_test_names_is_listed() -> None:
         if name not in rows
     ]
     assert unknown == []
-
-
-def test_requirement_coverage_page_is_up_to_date() -> None:
-    assert PAGE.read_text(encoding="utf-8") == page(), "run `make lists`"
 
 
 def behaviours() -> tuple[str, ...]:

@@ -48,7 +48,6 @@ def exported_metrics() -> set[str]:
 
 @pytest.mark.parametrize("file", [ALERTS, DASHBOARD], ids=["alerts", "dashboard"])
 def test_every_referenced_metric_exists(file: Path) -> None:
-    """Covers requirement METRICS-02."""
     used = set(re.findall(r"\b(?:patroni|regnal)_[a-z_]+\b", file.read_text()))
     assert len(used) > 10
     assert used <= exported_metrics()

@@ -1,4 +1,4 @@
-"""MkDocs hooks for links to moved pages and to files outside docs/, and for the search.
+"""MkDocs hooks for links to files outside docs/, and for the search.
 
 The manual links to source files, tests and deployment examples by relative path, which
 works in a checkout. For the site, each such file is copied to `repository/` as plain
@@ -15,17 +15,9 @@ from mkdocs.config.defaults import MkDocsConfig
 from mkdocs.exceptions import PluginError
 from mkdocs.structure.files import File, Files
 
-from regnal.cli.manual import MOVED_PAGES
-
 ROOT = Path(__file__).resolve().parent.parent
-FORMER_REFERENCE = ROOT / "tests" / "reference"
 INLINE_CODE = re.compile(r"`[^`\n]+`")
 OUTSIDE_LINK = re.compile(r"\]\(\.\./([^)#\s]+)(?:#[^)\s]*)?\)")
-REDIRECT = (
-    '<!doctype html><meta charset="utf-8"><title>Moved</title>'
-    '<script>location.replace("{0}.html" + location.hash)</script>'
-    'This page is now part of <a href="{0}.html">{0}</a>.'
-)
 WORKER_CHANGES = {
     "index.search(query)": "searchWords(query)",
     "this.field('title');": "this.field('title'); this.field('keywords');",
@@ -35,23 +27,15 @@ SEARCH_SCRIPT = ROOT / "tools" / "manual_search.js"
 
 
 def on_files(files: Files, config: MkDocsConfig) -> Files:
-    """Add a copy of every linked file to the site, and a redirect for every moved page."""
+    """Add a copy of every linked file to the site."""
     linked = {
         path
         for page in files.documentation_pages()
         for path in OUTSIDE_LINK.findall(page.content_string)
         if (ROOT / path).is_file()
     }
-    # Earlier releases linked to these files, which are now symbolic links.
-    linked |= {f"tests/reference/{one.name}" for one in FORMER_REFERENCE.iterdir()}
     for path in sorted(linked):
         files.append(File.generated(config, _copy(path), abs_src_path=str(ROOT / path)))
-    changelog = str(ROOT / "docs" / "changelog.md")
-    files.append(File.generated(config, _copy("CHANGELOG.md"), abs_src_path=changelog))
-    for old, new in MOVED_PAGES.items():
-        files.append(
-            File.generated(config, f"{old}.html", content=REDIRECT.format(new))
-        )
     return files
 
 

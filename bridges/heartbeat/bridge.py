@@ -56,7 +56,7 @@ from regnal.messages.takeover import (
 REOPEN_INTERVAL: Seconds = 1.0
 """Time between attempts to bind the UDP port."""
 
-logger = logging.getLogger("regnal.bridges.beats.bridge")
+logger = logging.getLogger(__name__)
 
 STALL_FRACTION = 1 / 4
 """Fraction of the heartbeat timeout. A wakeup that is later than this counts as a stall

@@ -17,7 +17,7 @@ from regnal.messages.base import Command, Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.messages.envelope import Envelope, PartName
 
-logger = logging.getLogger("regnal.bridges.beats.key_sharing")
+logger = logging.getLogger(__name__)
 
 REQUEST_TIMEOUT: Seconds = 3.0
 RETRY_AFTER: Seconds = 1.0

@@ -17,7 +17,7 @@ from urllib.parse import parse_qs
 from regnal.bridges.http.responses import HTML, INERT_POLICY, JSON, TEXT, Response, text
 from regnal.messages.base import JsonText, Seconds, WallTime
 
-logger = logging.getLogger("regnal.bridges.http.explaining")
+logger = logging.getLogger(__name__)
 
 LATEST = "latest"
 """The default incident name."""

@@ -17,7 +17,7 @@ from regnal.bridges.http.hlc_header import STAMP_HEADER
 from regnal.bridges.http.options import ClientOptions, UnusableOptions
 from regnal.messages.base import Seconds
 
-logger = logging.getLogger("regnal.bridges.http.caller")
+logger = logging.getLogger(__name__)
 
 MAX_RESPONSE_SIZE = 1 << 20
 """Maximum response size in bytes. A status document takes 1 to 2 kB."""

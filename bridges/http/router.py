@@ -88,7 +88,7 @@ from regnal.messages.requests import (
 )
 from regnal.messages.status import StatusSnapshot
 
-logger = logging.getLogger("regnal.bridges.http.service")
+logger = logging.getLogger(__name__)
 
 RESPONSE_TIMEOUT: Seconds = 3600
 """Timeout for an actor's response. It is long because a restart can take up to

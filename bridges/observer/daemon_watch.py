@@ -13,7 +13,7 @@ from regnal.messages.base import Command, MemberName, Seconds
 from regnal.messages.envelope import Envelope, PartName
 from regnal.messages.observer import DaemonResponse, DaemonsAsked
 
-logger = logging.getLogger("regnal.bridges.observing.daemon_watch")
+logger = logging.getLogger(__name__)
 
 POLL_INTERVAL: Seconds = 2.0
 REQUEST_TIMEOUT: Seconds = 2.0

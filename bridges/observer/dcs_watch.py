@@ -13,7 +13,7 @@ from regnal.messages.cluster import ClusterView
 from regnal.messages.envelope import Envelope, PartName
 from regnal.messages.observer import StoreDelayed
 
-logger = logging.getLogger("regnal.bridges.observing.store_watch")
+logger = logging.getLogger(__name__)
 
 PROBE_INTERVAL: Seconds = 5.0
 """Interval between latency probes. The load is negligible, since each daemon sends a

@@ -27,7 +27,7 @@ from regnal.messages.cluster import ClusterView
 from regnal.messages.envelope import Envelope, PartName
 from regnal.messages.identity import IdentityTuple, MemberIdentity
 
-logger = logging.getLogger("regnal.bridges.observing.window")
+logger = logging.getLogger(__name__)
 
 NO_STORE = (("Cache-Control", "no-store"),)
 PROTECTED_ENDPOINTS = ("events", "explain")

@@ -52,7 +52,7 @@ from regnal.messages.postgres import (
     ReplicationEnded,
 )
 
-logger = logging.getLogger("regnal.bridges.observing.server_watch")
+logger = logging.getLogger(__name__)
 
 FAST_POLL_INTERVAL: Seconds = 0.1
 """Polling interval while the server's state is changing, so that the start and end of

@@ -1,6 +1,5 @@
 """`regnal manual`: print a page of the installed manual, or write the man pages."""
 
-import re
 import sys
 from importlib.resources import files
 from pathlib import Path
@@ -12,37 +11,6 @@ from regnal.cli.lazy_group import suggest_command
 from regnal.cli.main import regnal
 from regnal.cli.man_pages import render_man_page
 from regnal.cli.wide_tables import unfold_wide_tables
-
-MOVED_PAGES = {
-    "backup-tools": "backups",
-    "behaviours": "testing",
-    "benchmarks": "compare",
-    "configuration-reference": "configuration",
-    "dcs": "dcs-notes",
-    "disaster-recovery": "restore",
-    "event-reference": "events",
-    "explain-reference": "explain",
-    "fencing": "safety",
-    "flows": "internals",
-    "house-style": "architecture",
-    "irreversible-actions": "safety",
-    "journal": "explain",
-    "observe": "migrate",
-    "operations-reference": "operate",
-    "operators": "install",
-    "python-api": "api",
-    "shown": "testing",
-    "store-promises": "stores",
-    "stored-names": "contracts",
-    "takeover": "safety",
-    "traces": "events",
-    "trials": "testing",
-    "upgrade-reference": "upgrade",
-}
-"""The pages of earlier releases, and the pages that replace them."""
-
-FORMER_ANCHOR = re.compile(r'^(?:<a id="[\w-]+"></a>\n+)+', re.MULTILINE)
-"""Pattern for the lines that keep old links working in a browser."""
 
 
 @click.command(
@@ -73,12 +41,11 @@ def manual_command(page: str | None, man_directory: Path | None) -> None:
             click.echo(f"  {name:<26}{title.removeprefix('# ')}")
         return
     name = Path(page.partition("#")[0]).name.removesuffix(".md").lower()
-    name = MOVED_PAGES.get(name, name)
     if name not in pages:
         close = suggest_command(name, pages)
         remedy = f"did you mean {close!r}?" if close else "`regnal manual` lists them"
         raise click.ClickException(f"the manual has no page {name!r}; {remedy}")
-    text = FORMER_ANCHOR.sub("", pages[name].read_text(encoding="utf-8"))
+    text = pages[name].read_text(encoding="utf-8")
     if sys.stdout.isatty():
         click.echo_via_pager(unfold_wide_tables(text))
     else:

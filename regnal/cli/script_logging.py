@@ -2,7 +2,7 @@
 
 import logging
 
-logger = logging.getLogger("regnal.cli.program_log")
+logger = logging.getLogger(__name__)
 
 
 def configure_script_logging(file: str | None = None) -> None:

@@ -18,7 +18,7 @@ from regnal.messages.cluster import ClusterView
 
 FILE_NAME = "regnal.cluster.json"
 
-logger = logging.getLogger("regnal.configuration.cluster_copy")
+logger = logging.getLogger(__name__)
 
 
 class ClusterCacheFile:

@@ -1,17 +1,11 @@
-"""Map the names in `log.loggers` to Regnal's loggers (LOG-01).
-
-A logger keeps its name when its module is renamed, because log filters match that name.
-`log.loggers` accepts every present or former name of the module, and Patroni's names.
-"""
+"""Map Patroni's names in `log.loggers` to Regnal's loggers (LOG-01)."""
 
 from collections.abc import Iterable, Mapping
 
-from regnal.renames import current_module, former_modules
-
 _PATRONI_LOGGERS = {
     "patroni": "regnal",
-    "patroni.__main__": "regnal.runtime.narrator",
-    "patroni.ha": "regnal.runtime.narrator",
+    "patroni.__main__": "regnal.runtime.decision_log",
+    "patroni.ha": "regnal.runtime.decision_log",
     "patroni.daemon": "regnal.runtime.daemon",
     "patroni.config": "regnal.configuration",
     "patroni.api": "regnal.bridges.http",
@@ -20,16 +14,17 @@ _PATRONI_LOGGERS = {
     "patroni.watchdog": "regnal.bridges.watchdog",
     "patroni.postmaster": "regnal.bridges.postgres.lifecycle",
     "patroni.postgresql": "regnal.bridges.postgres",
-    "patroni.postgresql.callback_executor": "regnal.bridges.postgres.callbacks",
-    "patroni.postgresql.config": "regnal.bridges.postgres.config_files",
+    "patroni.postgresql.bootstrap": "regnal.bridges.postgres.provision.bootstrap",
+    "patroni.postgresql.callback_executor": "regnal.bridges.postgres.server.callbacks",
+    "patroni.postgresql.config": "regnal.bridges.postgres.server.config_files",
     "patroni.postgresql.postmaster": "regnal.bridges.postgres.lifecycle",
+    "patroni.postgresql.rewind": "regnal.bridges.postgres.provision.rewind",
+    "patroni.postgresql.slots": "regnal.bridges.postgres.server.slots",
+    "patroni.postgresql.sync": "regnal.bridges.postgres.replication.synchronous",
 }
 """Regnal's equivalent of each Patroni logger. An entry also covers that logger's
 children.
 """
-
-_PATRONI_POSTGRESQL = "patroni.postgresql"
-"""The Patroni logger whose children have Regnal modules with the same names."""
 
 
 def resolve_logger_levels(levels: Iterable[tuple[str, int]]) -> Mapping[str, int]:
@@ -38,9 +33,8 @@ def resolve_logger_levels(levels: Iterable[tuple[str, int]]) -> Mapping[str, int
     """
     found: dict[str, int] = {}
     for name, level in levels:
-        module = current_module(_translate_patroni_name(name))
-        for logger in (module, *former_modules(module)):
-            found[logger] = min(level, found.get(logger, level))
+        logger = _translate_patroni_name(name)
+        found[logger] = min(level, found.get(logger, level))
     return found
 
 
@@ -48,9 +42,7 @@ def _translate_patroni_name(name: str) -> str:
     """Return Regnal's equivalent of a Patroni logger, and any other name unchanged."""
     ancestor = name
     while ancestor not in _PATRONI_LOGGERS:
-        ancestor, _, child = ancestor.rpartition(".")
+        ancestor = ancestor.rpartition(".")[0]
         if not ancestor:
             return name
-        if ancestor == _PATRONI_POSTGRESQL:
-            return f"{_PATRONI_LOGGERS[ancestor]}.{child}"
     return _PATRONI_LOGGERS[ancestor]

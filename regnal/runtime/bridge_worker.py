@@ -12,7 +12,7 @@ from regnal.bridges.interface import Bridge
 from regnal.messages.base import Command, Seconds
 from regnal.messages.envelope import Envelope, PartName
 
-logger = logging.getLogger("regnal.runtime.lane")
+logger = logging.getLogger(__name__)
 
 DRAIN_TIMEOUT: Seconds = 5.0
 """Time allowed at shutdown for the remaining commands, such as disarming the guard."""

@@ -37,8 +37,6 @@ from regnal.messages.fencing import (
 from regnal.messages.operations import DemotePostgres, IntentFulfilled
 from regnal.messages.postgres import (
     PostgresObserved,
-    SlotChanged,
-    SlotRefused,
 )
 from regnal.messages.probes import PeersProbed
 from regnal.messages.reasons import Reason
@@ -47,19 +45,9 @@ from regnal.runtime.name_collision_log import NameConflictLogger
 from regnal.runtime.slot_log import SlotLogFilter
 from regnal.runtime.unreachable_member_log import UnreachableMemberLogger
 
-logger = logging.getLogger("regnal.runtime.narrator")
+logger = logging.getLogger(__name__)
 
 HEARTBEAT = "heartbeat"
-
-LOGGERS = {
-    "regnal.messages.fencing": "regnal.runtime.fencing_narrator",
-    "regnal.messages.host": "regnal.runtime.host_narrator",
-    "regnal.messages.incidents": "regnal.runtime.incident_narrator",
-    "regnal.messages.slots": "regnal.runtime.slot_narrator",
-}
-"""Logger name for each message module. Other messages use this module's logger. The
-names are stable, because users configure them in `log.loggers`.
-"""
 
 DEMOTED_TEXTS = {
     rule: f"demoted self because {reason}"
@@ -144,7 +132,7 @@ class DecisionLogger:
     def _log(self, message: Message) -> None:
         for line in message.log_lines():
             level = "debug" if self._is_irrelevant(message) else line.level
-            _logger_for(message).log(LEVELS[level.upper()], "%s", line.text)
+            logger.log(LEVELS[level.upper()], "%s", line.text)
 
     def _is_irrelevant(self, message: Message) -> bool:
         """Return True for a watchdog problem when the watchdog is not required, which
@@ -262,13 +250,6 @@ def _verdict(step: Step[object], member: MemberName) -> Reason | None:
     if not isinstance(candidates, tuple):
         return None
     return next((c.verdict for c in candidates if c.member == member), None)
-
-
-def _logger_for(message: Message) -> logging.Logger:
-    module = type(message).__module__
-    if isinstance(message, SlotChanged | SlotRefused):
-        module = "regnal.messages.slots"
-    return logging.getLogger(LOGGERS.get(module, __name__))
 
 
 LOGGED_IMMEDIATELY = names_of(

@@ -23,7 +23,7 @@ from regnal.messages.base import Seconds
 from regnal.messages.identity import IdentityTuple, MemberIdentity
 from regnal.runtime.consumers import matches_patterns
 
-logger = logging.getLogger("regnal.runtime.sse_source")
+logger = logging.getLogger(__name__)
 
 
 class ServedEvents:

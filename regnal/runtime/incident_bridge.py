@@ -30,7 +30,7 @@ from regnal.messages.incidents import (
 )
 from regnal.runtime.explain_process import Explainer, ExplainRequest
 
-logger = logging.getLogger("regnal.runtime.incident_keeper")
+logger = logging.getLogger(__name__)
 
 MAXIMUM_SENTENCE = 500
 """Maximum number of characters kept of a verdict's sentence. The report has the full

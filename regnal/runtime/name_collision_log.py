@@ -16,7 +16,7 @@ from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView
 from regnal.messages.postgres import PostgresStatus
 
-logger = logging.getLogger("regnal.runtime.name_narrator")
+logger = logging.getLogger(__name__)
 
 
 class NameConflictLogger:

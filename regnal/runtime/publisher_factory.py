@@ -38,7 +38,7 @@ from regnal.runtime.export_options import (
 from regnal.runtime.publisher import Consumer, Publisher
 from regnal.runtime.telemetry import otel_consumers
 
-logger = logging.getLogger("regnal.runtime.publishing")
+logger = logging.getLogger(__name__)
 
 LIBRARY = "nats"
 _SINK = "regnal.bridges.nats.publisher"

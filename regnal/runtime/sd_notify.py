@@ -10,7 +10,7 @@ from regnal.messages.base import Message, Seconds
 from regnal.messages.envelope import Envelope, PartName
 from regnal.messages.status import PublishStatus
 
-logger = logging.getLogger("regnal.runtime.service_manager")
+logger = logging.getLogger(__name__)
 
 
 class ServiceManager:

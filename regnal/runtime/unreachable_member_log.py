@@ -6,7 +6,7 @@ from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView
 from regnal.messages.probes import PeersProbed
 
-logger = logging.getLogger("regnal.runtime.peer_narrator")
+logger = logging.getLogger(__name__)
 
 
 class UnreachableMemberLogger:

@@ -60,7 +60,6 @@ def ran(harness: ActorHarness[CallbackState]) -> Sequence[tuple[str, str]]:
 
 
 def test_an_adopted_standby_is_started() -> None:
-    """Covers requirements CB-01, CB-02."""
     assert STANDBY.all_emitted == (
         RunCallback(action="on_start", role="replica", scope="demo"),
     )
@@ -97,7 +96,6 @@ def test_a_new_cluster_is_reported_when_it_has_a_leader() -> None:
 
 
 def test_a_promotion_is_one_change_of_role_to_primary() -> None:
-    """Covers requirements CB-03, P-NAMES-01, P-NAMES-04."""
     harness = STANDBY.receive(
         acquired(),
         phase("promoting", "standby", intent="become_primary"),
@@ -127,7 +125,6 @@ def test_a_demotion_is_a_stop_and_a_change_of_role(lease_ends: str) -> None:
 
 
 def test_the_end_of_the_daemon_is_a_stop_of_a_primary() -> None:
-    """Covers requirement CB-01."""
     harness = PRIMARY.receive(phase("stopping", "primary", "stopping"), STOPPED)
     assert ran(harness) == [("on_stop", "primary")]
 
@@ -203,7 +200,6 @@ def test_demoted_primary_runs_on_role_change_once() -> None:
 
 
 def test_becoming_standby_leader_runs_only_on_role_change() -> None:
-    """Covers requirements CB-03, CB-04."""
     harness = start_actor(CALLBACKS, REMOTE, phase("standby")).receive(
         acquired(), UpstreamFollowed(restarted=False)
     )
@@ -234,7 +230,6 @@ def test_a_crashed_primary_that_starts_again_is_a_start() -> None:
 
 
 def test_a_crashed_primary_that_becomes_a_standby_changes_its_role() -> None:
-    """Covers requirement CB-05."""
     harness = PRIMARY.receive(GONE, LeaderReleased(member="pg1"), STANDBY_RUNS)
     assert ran(harness) == [
         ("on_role_change", "demoted"),
@@ -243,7 +238,6 @@ def test_a_crashed_primary_that_becomes_a_standby_changes_its_role() -> None:
 
 
 def test_a_crashed_primary_that_does_not_start_changes_its_role_once() -> None:
-    """Covers requirements CB-05, ELEC-14, P-ELEC-12."""
     harness = PRIMARY.receive(
         GONE,
         IntentFailed(intent="start_as_primary", reason=REASON),
@@ -296,7 +290,6 @@ ANYTHING: tuple[Message, ...] = (
 def test_a_change_of_role_is_never_to_the_role_before(
     messages: Sequence[Message],
 ) -> None:
-    """Covers requirement CB-03."""
     harness = start_actor(CALLBACKS, SETTINGS)
     for message in messages:
         before = harness.state.reported

@@ -250,7 +250,6 @@ DELETED = NOW.model_copy(update={"leader": None, "sync": None})
 def test_deleted_sync_key_is_remembered_until_it_is_written(
     left: SyncState | None,
 ) -> None:
-    """Covers requirement KNOW-13."""
     shown = DELETED.model_copy(update={"sync": left})
     restarted = DCSMemory(past=snapshot_to_save(after(NOW)))
     for memory in (after(NOW, shown, shown), after(shown, shown, memory=restarted)):

@@ -19,7 +19,6 @@ pytestmark = pytest.mark.server
 def test_switchover_and_failover_match_patroni(
     regnal_cluster: ProductCluster, patroni_cluster: ProductCluster
 ) -> None:
-    """Covers requirements ELEC-25, CTL-12, CTL-13, REST-21, REST-22, P-COMPAT-03."""
     for command, leader in (
         ("switchover --leader a --candidate b --force", "b"),
         ("failover --candidate a --force", "a"),

@@ -106,7 +106,6 @@ def test_query_output_matches_patroni(
     patroni_cluster: ProductCluster,
     arguments: tuple[str, ...],
 ) -> None:
-    """Covers requirement CTL-17."""
     regnal_result, patroni_result = run_both(
         regnal_cluster, patroni_cluster, *QUERY, *arguments, PGPASSWORD="secret"
     )

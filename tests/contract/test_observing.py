@@ -124,7 +124,6 @@ def journal_bytes(journal: Path) -> bytes:
 @pytest.mark.slow
 @needs_strace
 def test_observer_writes_only_its_journal(patroni_cluster: ProductCluster) -> None:
-    """Covers requirement OBS-01."""
     trace = patroni_cluster.directory / "trace"
     port = free_port()
     tracer = ("strace", "-Dfe", MODIFYING_SYSCALLS, "-o", trace)
@@ -149,7 +148,6 @@ def has_listed(calls: str) -> bool:
 
 @pytest.mark.slow
 def test_crash_under_patroni_is_explained(patroni_cluster: ProductCluster) -> None:
-    """Covers requirement OBS-02."""
     with observed(patroni_cluster, "a") as journal:
         crash(patroni_cluster, "a")
         wait_for("the explanation", lambda: "a resumed" in explain_output(journal))
@@ -162,7 +160,6 @@ def test_crash_under_patroni_is_explained(patroni_cluster: ProductCluster) -> No
 def test_observer_publishes_crash_to_http_webhook_nats_and_otlp(
     patroni_cluster: ProductCluster, tmp_path: Path
 ) -> None:
-    """Covers requirements OBS-04, OBS-05."""
     port = free_port()
     with (
         NatsServer(tmp_path) as nats,
@@ -202,7 +199,6 @@ def test_observer_publishes_crash_to_http_webhook_nats_and_otlp(
 
 @pytest.mark.slow
 def test_doctor_checks_a_patroni_cluster(patroni_cluster: ProductCluster) -> None:
-    """Covers requirement OBS-05."""
     command = [REGNAL, "doctor", "-f", "json", "-c", patroni_cluster.members["a"].file]
     result = json.loads(
         subprocess.run(command, capture_output=True, check=False).stdout
@@ -215,7 +211,6 @@ def test_doctor_checks_a_patroni_cluster(patroni_cluster: ProductCluster) -> Non
 def test_daemon_explains_observed_incidents_after_migration(
     patroni_cluster: ProductCluster, environment: Path
 ) -> None:
-    """Covers requirement OBS-07."""
     with observed(patroni_cluster, "b") as journal:
         crash(patroni_cluster, "a")
         wait_for("the incident", lambda: list_incidents(journal))
@@ -276,7 +271,6 @@ def patroni_on_raft(environment: Path) -> Iterator[ProductCluster]:
 def test_patroni_cluster_on_raft_is_observed_through_its_members(
     patroni_on_raft: ProductCluster,
 ) -> None:
-    """Covers requirement OBS-06."""
     former, successor = sorted(NAMES, key=patroni_on_raft.is_healthy, reverse=True)
     with observed(patroni_on_raft, former) as journal:
         order = ("switchover", "--leader", former, "--candidate", successor, "--force")

@@ -132,7 +132,6 @@ def test_client_verification_matches_patroni(
 def test_ctl_presents_its_client_certificate(
     mode: str, regnal_cluster: ProductCluster, patroni_cluster: ProductCluster
 ) -> None:
-    """Covers requirement CTL-05."""
     for command in COMMANDS:
         regnal_result, patroni_result = run_both(
             regnal_cluster, patroni_cluster, *command.split()

@@ -130,7 +130,6 @@ def test_impossible_request_is_rejected(
 def test_scheduled_restart_can_be_created_and_deleted(
     regnal_cluster: ProductCluster, patroni_cluster: ProductCluster
 ) -> None:
-    """Covers requirements REST-19, SCHED-04."""
     for method, document, status in (
         ("POST", {"schedule": LATER}, 202),
         ("POST", {"schedule": LATER}, 409),

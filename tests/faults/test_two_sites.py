@@ -138,7 +138,6 @@ def test_paused_standby_cluster_keeps_its_upstreams(sites: SitePair) -> None:
 def test_site_switchover_and_back_needs_no_rewind_and_loses_no_rows(
     sites: SitePair,
 ) -> None:
-    """Covers requirements P-SBY-05, P-SBY-06, SBY-14."""
     for source, target in ((sites.east, sites.west), (sites.west, sites.east)):
         started = {m.name: last_record(m) for m in source.members}
         demote(source, target)

@@ -18,9 +18,6 @@ RUNS = 12
 @pytest.mark.slow
 @pytest.mark.parametrize("old", OLD_BEHAVIOURS, ids=lambda old: old.name)
 def test_simulator_detects_old_behavior(old: OldBehavior) -> None:
-    """Covers requirements KNOW-01, KNOW-02, KNOW-04, KNOW-06, KNOW-08, KNOW-09,
-    WAIT-01, WAIT-02, WAIT-05.
-    """
     for number in range(old.first, old.first + RUNS):
         for mode in old.modes:
             run = scenario_run(old.scenario, mode, number)

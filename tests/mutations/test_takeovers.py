@@ -130,7 +130,6 @@ def test_a_lost_host_is_replaced_long_before_its_lease_ends(
 @pytest.mark.slow
 @pytest.mark.parametrize("timestamp", ["stop_postgres", "hand_over_leader"])
 def test_leader_lost_during_switchover_is_replaced_quickly(timestamp: str) -> None:
-    """Covers requirement TAKE-11."""
     result = simulate_takeover(
         FaultSchedule(("100 switchover -", f"100:{timestamp} kill_host @sender 60"))
     )
@@ -199,7 +198,6 @@ def test_commits_resume_without_an_ha_cycle_after_the_lease_is_taken_back(
 
 @pytest.mark.slow
 def test_confirmed_primary_exit_skips_takeover_timeout() -> None:
-    """Covers requirement TAKE-15."""
     result = simulate_takeover(
         FaultSchedule(("44 kill_daemon @primary 30", "45 kill_postgres @primary"))
     )
@@ -209,7 +207,6 @@ def test_confirmed_primary_exit_skips_takeover_timeout() -> None:
 
 @pytest.mark.slow
 def test_standbys_can_take_over_from_a_new_leader_within_two_seconds() -> None:
-    """Covers requirement TAKE-09."""
     result = simulate_takeover(
         FaultSchedule(("100 switchover -", "103 kill_host @primary 60"))
     )

@@ -19,12 +19,6 @@ RELEASE = "ecd82c45"
 RELEASE_PROTOCOL = 6
 """Its `PROTOCOL`."""
 
-RELEASE_WITHOUT_TERMS = "0ef17483"
-"""The last release that writes no term record."""
-
-ADAPTED_RELEASE = "38cfe64e"
-"""The oldest release whose running daemons need modules in `UPGRADE_ADAPTERS`."""
-
 WORKING_TREE = "working-tree"
 """Stands for the next release."""
 

@@ -10,6 +10,9 @@ from tests.released.offer import offered
 RELEASED = Path(__file__).parents[1] / "data" / "released"
 RELEASES = sorted(path.parent.name for path in RELEASED.glob("*/offered.json"))
 
+WITHDRAWN = ("variables: DCS", "commands: regnal check-model")
+"""Interfaces that were removed on purpose, with their options. The changelog has the upgrade steps."""
+
 
 @pytest.fixture(scope="module")
 def today() -> dict[str, list[str]]:
@@ -25,6 +28,7 @@ def test_no_released_interface_was_removed(
         f"{kind}: {name}"
         for kind, names in released.items()
         for name in sorted(set(names) - set(today.get(kind, ())))
+        if not f"{kind}: {name} ".startswith(tuple(f"{one} " for one in WITHDRAWN))
     ]
     if gone:
         listed = "\n".join(gone)

@@ -8,15 +8,11 @@ import os
 import subprocess
 import sys
 import tarfile
-from importlib import import_module
 
 import pytest
 
 from regnal.bridges.postgres.guc.rules import load_rules
-from regnal.deprecated_imports import UPGRADE_ADAPTERS
-from regnal.renames import current_module
 from tests.released.installation import (
-    ADAPTED_RELEASE,
     RELEASE,
     ROOT,
     WORKING_TREE,
@@ -28,27 +24,16 @@ pytestmark = pytest.mark.heavy
 
 JOURNALS = ROOT / "tests" / "journals" / "38cfe64" / "switchover_rest.tar.gz"
 
-FORMER_IMPORTS = """
-from regnal.bridges.http.event_stream import EventQuestion as EventQuery, _pieces as _encode_frames
-from regnal.bridges.pgbouncer.keeper import Keeper as ResumeTimer
-from regnal.journal.serving import ServedJournal
-from regnal.runtime.deferred import DeferredEvents as LazyEventSource
-ResumeTimer.schedule, ResumeTimer.cancel = ResumeTimer.hold, ResumeTimer.let_go
-"""
-
-IMPORTS = """
-from regnal.bridges.http.event_stream import EventQuery, _encode_frames
-from regnal.bridges.pgbouncer.resume_timer import ResumeTimer
-from regnal.journal.http_source import ServedJournal
-from regnal.runtime.lazy_imports import LazyEventSource
-"""
-
 PROGRAM = """
 import io, json, sys, tarfile
 from pathlib import Path
 
 import regnal.cli.daemon, regnal.runtime.observer
+from regnal.bridges.http.event_stream import EventQuery, _encode_frames
+from regnal.bridges.pgbouncer.resume_timer import ResumeTimer
 from regnal.bridges.postgres.guc.rules import load_rules
+from regnal.journal.http_source import ServedJournal
+from regnal.runtime.lazy_imports import LazyEventSource
 
 def released_modules():
     return {name for name in sys.modules if name.partition(".")[0] == "regnal"}
@@ -91,7 +76,7 @@ print(json.dumps({
 after its own imports, as a daemon waits for the first request."""
 
 
-@pytest.fixture(scope="module", params=[ADAPTED_RELEASE, RELEASE, WORKING_TREE])
+@pytest.fixture(scope="module", params=[RELEASE, WORKING_TREE])
 def release(request):
     return request.param
 
@@ -103,18 +88,15 @@ def results(release, tmp_path_factory):
     with tarfile.open(JOURNALS) as archive:
         archive.extractall(directory)
     journal = min(path.parent for path in directory.rglob("*.jsonl*"))
-    program = (FORMER_IMPORTS if release == ADAPTED_RELEASE else IMPORTS) + PROGRAM
     with installed_release(release) as site_packages:
-        unchanged = run_program(program, site_packages, journal, lambda: None)
-        upgraded = run_program(
-            program, site_packages, journal, lambda: upgrade(site_packages)
-        )
+        unchanged = run_program(site_packages, journal, lambda: None)
+        upgraded = run_program(site_packages, journal, lambda: upgrade(site_packages))
     return unchanged, upgraded
 
 
-def run_program(program, site_packages, journal, after_start):
+def run_program(site_packages, journal, after_start):
     with subprocess.Popen(
-        [sys.executable, "-c", program, str(journal)],
+        [sys.executable, "-c", PROGRAM, str(journal)],
         stdin=subprocess.PIPE,
         stdout=subprocess.PIPE,
         text=True,
@@ -144,12 +126,10 @@ def test_the_upgrade_does_not_change_a_result(results, name):
 
 
 def test_the_release_reads_the_current_parameter_rules(results):
-    """The rules themselves change with PostgreSQL. 38cfe64 calls their class `Rule`."""
+    """The rules themselves change with PostgreSQL."""
     _, upgraded = results
-    read = json.dumps(upgraded["parameter rules"]).replace("ParameterRule(", "Rule(")
-    assert json.loads(read) == {
-        name: repr(rules).replace("ParameterRule(", "Rule(")
-        for name, rules in load_rules().items()
+    assert upgraded["parameter rules"] == {
+        name: repr(rules) for name, rules in load_rules().items()
     }
 
 
@@ -158,22 +138,6 @@ def test_the_pooler_agent_can_still_start_its_resume_timer(results):
     assert upgraded["resume timer"] == 0
 
 
-def test_current_modules_are_not_mixed_with_the_released_ones(release, results):
+def test_current_modules_are_not_mixed_with_the_released_ones(results):
     _, upgraded = results
-    expected = {
-        ADAPTED_RELEASE: [
-            "isolated_imports",
-            "journal.bundles",
-            "runtime.served_events",
-        ],
-        RELEASE: [],
-        WORKING_TREE: [],
-    }
-    assert upgraded["imported"] == [f"regnal.{name}" for name in expected[release]]
-
-
-@pytest.mark.parametrize("name", sorted(UPGRADE_ADAPTERS))
-def test_a_current_process_gets_a_warning_and_the_current_module(name, monkeypatch):
-    monkeypatch.delitem(sys.modules, name, raising=False)
-    with pytest.warns(DeprecationWarning, match=f"{name} is deprecated"):
-        assert import_module(name) is import_module(current_module(name))
+    assert upgraded["imported"] == []

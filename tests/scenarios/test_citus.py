@@ -82,7 +82,6 @@ def cluster(shared):
 
 @pytest.mark.parametrize("action", ["switch_over", "restart"])
 def test_planned_stop_of_a_worker_causes_no_write_error(cluster, bank, action):
-    """Covers requirement P-CITUS-03."""
     since = time.monotonic()
     getattr(cluster.groups[1], action)()
     bank.wait_for_commits()
@@ -129,7 +128,6 @@ def test_planned_stop_of_the_coordinator_loses_nothing(cluster, bank, action):
 def test_restart_does_not_complete_a_commit_that_no_standby_has_confirmed(
     cluster, number
 ):
-    """Covers requirement P-CITUS-07."""
     origin, other = cluster.groups[number], cluster.groups[2]
     cluster.coordinator.sql("CREATE TABLE rate AS SELECT 0 AS value")
     cluster.coordinator.sql("SELECT create_reference_table('rate')")
@@ -503,7 +501,6 @@ def test_transaction_on_another_worker_survives_a_change_of_primary(cluster):
 def test_hold_ends_at_its_deadline_if_no_other_notice_follows(
     cluster, bank, daemon_hangs
 ):
-    """Covers requirement P-CITUS-03."""
     coordinator, leader = cluster.coordinator, cluster.coordinator.primary()
     holds = len(journal_messages(leader, "citus_hold_ended"))
     sender = cluster.groups[1].primary().name
@@ -530,7 +527,6 @@ def test_hold_ends_at_its_deadline_if_no_other_notice_follows(
 
 @regnal_only
 def test_changed_password_reaches_pg_dist_authinfo_in_every_group(cluster, bank):
-    """Covers requirement P-CITUS-05."""
 
     def configure(password):
         for group in cluster.groups.values():
@@ -615,7 +611,6 @@ def test_copy_of_the_coordinator_leaves_the_workers_alone(cluster):
 
 @pytest.mark.parametrize("number", [0, 1])
 def test_former_primary_in_another_scope_leaves_the_cluster_alone(number):
-    """Covers requirement P-CITUS-06."""
     with running_citus(groups=(0, 1)) as cluster:
         group, other = cluster.groups[number], cluster.groups[1 - number]
         member, remaining = group.primary(), group.standby()

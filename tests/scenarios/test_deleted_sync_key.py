@@ -31,7 +31,6 @@ def dcs_name(request: pytest.FixtureRequest) -> str:
 def test_only_a_member_of_the_deleted_key_is_promoted(
     dcs: DCSControl, dcs_name: str
 ) -> None:
-    """Covers requirement KNOW-13."""
     with running_cluster(dcs, synchronous=True) as cluster:
         leader, replicas = cluster.leader(), cluster.replicas()
         cluster.wait("a standby in sync", lambda: bool(synchronous_standbys(cluster)))

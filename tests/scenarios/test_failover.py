@@ -45,7 +45,6 @@ def dcs_name(request: pytest.FixtureRequest) -> str:
 
 
 def test_three_members_make_one_cluster(cluster: ScenarioCluster) -> None:
-    """Covers requirements BOOT-01, BOOT-02, BOOT-16, CFG-10, REPL-06, REPL-14."""
     leader = cluster.leader()
     assert cluster.dynamic()["ttl"] == TTL
     created = {
@@ -236,7 +235,6 @@ def test_a_killed_host_is_replaced_and_rejoins_by_rewind(
 @pytest.mark.slow
 @on_etcd
 def test_a_second_daemon_of_the_same_name_is_refused(cluster: ScenarioCluster) -> None:
-    """Covers requirement P-ELEC-14."""
     member = cluster.replicas()[0]
     document = twin_configuration(member, "127.0.0.1")
     elsewhere = member.directory / "twin"

@@ -104,7 +104,6 @@ def test_incident_stays_open_until_acknowledged(
 
 @pytest.mark.slow
 def test_blocked_commits_are_an_incident(cluster: ScenarioCluster) -> None:
-    """Covers requirement SYNC-03."""
     strict = ("--set", "synchronous_mode=on", "--set", "synchronous_mode_strict=true")
     cluster.ctl("edit-config", *strict, "--force")
     cluster.wait("a synchronous standby", lambda: bool(synchronous_standbys(cluster)))

@@ -43,7 +43,6 @@ def test_suspended_daemon_records_the_stall(
 
 @pytest.mark.slow
 def test_a_replica_is_reinitialized_on_request(cluster: ScenarioCluster) -> None:
-    """Covers requirement BOOT-29."""
     replica = cluster.replicas()[0]
     (replica.data / "left-over").touch()
     cluster.ctl("reinit", "demo", replica.name, "--force", "--wait")
@@ -76,7 +75,6 @@ def test_a_replica_that_comes_back_without_data_is_rebuilt(
 def test_a_replica_whose_data_directory_was_removed_is_rebuilt(
     cluster: ScenarioCluster,
 ) -> None:
-    """Covers requirement BOOT-33."""
     replica = cluster.replicas()[0]
     lose_the_data(cluster, replica)
     cluster.wait_until_healthy()

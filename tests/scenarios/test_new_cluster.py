@@ -79,7 +79,6 @@ def query(cluster, statement):
 
 
 def test_new_cluster_is_synchronous_and_an_adopted_one_is_not(cluster, etcd):
-    """Covers requirements CFG-10, BOOT-25."""
     member = cluster.members[0]
     assert stored(etcd)["synchronous_mode"] == "quorum"
     assert query(cluster, "CREATE TABLE t (); SHOW data_checksums") == "on"
@@ -96,7 +95,6 @@ def test_new_cluster_is_synchronous_and_an_adopted_one_is_not(cluster, etcd):
 
 
 def test_last_valid_value_outlasts_a_restart(cluster, etcd):
-    """Covers requirements CFG-13, CFG-16."""
     member, config = cluster.members[0], stored(etcd)
     config["postgresql"]["parameters"]["max_connections"] = "fourty"
     etcd.post("/kv/put", {"key": encoded(KEY), "value": encoded(json.dumps(config))})

@@ -130,7 +130,6 @@ def doctor(member: DemoMember) -> tuple[int, str]:
 def test_a_parameter_that_needs_a_restart_waits_for_one(
     cluster: ScenarioCluster,
 ) -> None:
-    """Covers requirements CFG-09, CFG-11."""
     pids = {member.name: postmaster_pid(member) for member in cluster.members}
     value = 1 + int(cluster.sql(cluster.leader(), "SHOW max_connections")[0][0])
     cluster.ctl("edit-config", "--force", "-p", f"max_connections={value}")
@@ -154,7 +153,6 @@ def test_a_parameter_that_needs_a_restart_waits_for_one(
 
 
 def test_reload_applies_the_configuration_file(cluster: ScenarioCluster) -> None:
-    """Covers requirements CFG-12, CFG-13, CFG-39."""
     member = cluster.replicas()[0]
     document = yaml.safe_load(member.configuration.read_text())
     pid = postmaster_pid(member)

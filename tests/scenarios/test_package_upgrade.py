@@ -1,4 +1,4 @@
-"""A package upgrade replaces the files of a running cluster of an earlier release."""
+"""A package upgrade replaces the files of a running cluster of the last release."""
 
 import io
 import json
@@ -20,9 +20,6 @@ from regnal.demo.cluster import (
     member_pids,
 )
 from tests.released.installation import (
-    ADAPTED_RELEASE,
-    RELEASE,
-    RELEASE_WITHOUT_TERMS,
     installed_release,
     upgrade,
 )
@@ -50,13 +47,10 @@ journals, and some of their decisions have since been changed on purpose.
 """
 
 
-@pytest.mark.parametrize("release", [RELEASE, ADAPTED_RELEASE], ids=["last", "adapted"])
-def test_a_cluster_stays_available_during_an_upgrade_in_place(
-    tmp_path: Path, release: str
-) -> None:
+def test_a_cluster_stays_available_during_an_upgrade_in_place(tmp_path: Path) -> None:
     with (
         DCS_BACKENDS["etcd3"](tmp_path) as dcs,
-        installed_release(release) as site_packages,
+        installed_release() as site_packages,
         running_cluster(
             dcs, send_heartbeats, synchronous=True, kind=pair_from(site_packages)
         ) as cluster,
@@ -80,18 +74,12 @@ def test_a_cluster_stays_available_during_an_upgrade_in_place(
 
 
 @pytest.mark.parametrize("synchronous", [False, True])
-@pytest.mark.parametrize(
-    "release", [RELEASE, RELEASE_WITHOUT_TERMS], ids=["last", "without terms"]
-)
-def test_members_are_upgraded_and_downgraded_one_at_a_time(
-    tmp_path, release, synchronous
-):
-    """A switchover under a release without terms leaves the term record out of date."""
-    modify = send_heartbeats if synchronous and release == RELEASE else leave_unchanged
+def test_members_are_upgraded_and_downgraded_one_at_a_time(tmp_path, synchronous):
+    modify = send_heartbeats if synchronous else leave_unchanged
     upgraded = set()
     with (
         DCS_BACKENDS["etcd3"](tmp_path) as dcs,
-        installed_release(release) as site_packages,
+        installed_release() as site_packages,
     ):
 
         class RollingPair(pair_from(site_packages)):

@@ -52,7 +52,6 @@ def stop_the_standby(cluster: ScenarioCluster, standby: DemoMember) -> None:
 
 @pytest.mark.parametrize("step", [switch_over, stop_the_leader])
 def test_leader_hands_its_lease_to_the_synchronous_standby(cluster, step):
-    """Covers requirements SYNC-19, SYNC-20."""
     leader, standby = cluster.leader(), synchronous_standby(cluster)
     start = last_record(leader)
 
@@ -66,7 +65,6 @@ def test_leader_hands_its_lease_to_the_synchronous_standby(cluster, step):
 
 @pytest.mark.parametrize("step", [restart_the_standby, stop_the_standby])
 def test_synchronous_standby_is_replaced_before_it_stops(cluster, step):
-    """Covers requirements SYNC-13, P-SYNC-04."""
     leader, standby = cluster.leader(), synchronous_standby(cluster)
     leader_start, standby_start = last_record(leader), last_record(standby)
 

@@ -119,7 +119,6 @@ def test_paused_clients_resume_after_the_agent_is_killed(
 def test_paused_clients_resume_without_an_agent(
     cluster: ScenarioCluster, bouncer: Pooler
 ) -> None:
-    """Covers requirement POOL-04."""
     with bouncer.killed_on_hold(cluster, restart=False):
         cluster.ctl("switchover", "--force")
     cluster.wait("the keeper", lambda: not bouncer.is_paused("app"))
@@ -146,7 +145,6 @@ def test_clients_resume_after_a_failover(
 def test_reports_are_read_from_standbys(
     cluster: ScenarioCluster, bouncer: Pooler
 ) -> None:
-    """Covers requirement POOL-06."""
     standbys = {str(member.postgres_port) for member in cluster.replicas()}
     cluster.wait("a standby", lambda: bouncer.backend_port("reports") in standbys)
 
@@ -155,7 +153,6 @@ def test_reports_are_read_from_standbys(
 def test_all_members_are_restarted_and_no_client_notices(
     cluster: ScenarioCluster, bouncer: Pooler
 ) -> None:
-    """Covers requirement ROLL-01."""
     cluster.ctl("edit-config", "--force", "-p", "max_connections=60")
     cluster.wait(
         "the parameter", lambda: all(map(cluster.has_pending_restart, cluster.members))
@@ -272,7 +269,6 @@ def test_hold_must_fails_if_pgbouncer_does_not_follow_the_switchover(
 def test_hold_must_changes_nothing_if_the_include_file_cannot_be_replaced(
     cluster: ScenarioCluster, bouncer: Pooler
 ) -> None:
-    """Covers requirement POOL-03."""
     leader, mode = cluster.leader(), bouncer.folder.stat().st_mode
     bouncer.folder.chmod(0o555)
     try:

@@ -92,7 +92,6 @@ def test_resumed_former_leader_does_not_lead_during_a_pause(dcs):
 
 
 def test_successor_is_not_rewound_to_a_former_leader_that_has_the_key(dcs):
-    """Covers requirement PAUSE-03."""
     with running_cluster(dcs, synchronous=True) as cluster:
         former, successor, third = replace_the_leader(cluster)
         cluster.cluster.kill_daemon(former)
@@ -117,7 +116,6 @@ def test_successor_is_not_rewound_to_a_former_leader_that_has_the_key(dcs):
 
 
 def test_rebooted_former_leader_does_not_reuse_the_leader_key(dcs):
-    """Covers requirement PAUSE-03."""
     with running_cluster(dcs, synchronous=True) as cluster:
         former, successor, third = replace_the_leader(cluster)
         cluster.cluster.kill(former)

@@ -51,7 +51,6 @@ def modify(archived: Archive) -> Amend:
 
 @synchronous_with_pgbackrest
 def test_a_dropped_table_is_back_on_all_members(cluster: ScenarioCluster) -> None:
-    """Covers requirements BACK-11, BACK-12."""
     dropped, leader = DroppedTable(cluster), cluster.leader()
     plan = run_restore(leader, "--to", dropped.target_time, "--dry-run")
     assert "WAL files since then are available" in plan
@@ -86,7 +85,6 @@ def test_a_dropped_table_is_back_on_all_members(cluster: ScenarioCluster) -> Non
 def test_latest_keeps_what_was_written_during_the_inspection(
     cluster: ScenarioCluster,
 ) -> None:
-    """Covers requirement BACK-12."""
     leader, already_lost = cluster.leader(), set(cluster.writer.missing_rows())
     run_restore(leader, "--latest", "--force")
     cluster.wait_for_commits()
@@ -101,7 +99,6 @@ def test_latest_keeps_what_was_written_during_the_inspection(
 
 @synchronous_with_pgbackrest
 def test_undone_restore_changes_nothing(cluster: ScenarioCluster) -> None:
-    """Covers requirement BACK-12."""
     dropped, leader = DroppedTable(cluster), cluster.leader()
     before = preserved_directories(leader)
     run_restore(leader, "--to", dropped.target_time, "--force", "--stop-first")
@@ -155,7 +152,6 @@ def test_accepted_restore_can_be_undone(
 def test_killed_pgbackrest_restore_can_be_rerun(
     cluster: ScenarioCluster, step: str
 ) -> None:
-    """Covers requirement BACK-12."""
     kill_restore_and_rerun(cluster, step)
 
 
@@ -164,7 +160,6 @@ def test_killed_pgbackrest_restore_can_be_rerun(
 def test_killed_barman_restore_can_be_rerun(
     cluster: ScenarioCluster, step: str
 ) -> None:
-    """Covers requirement BACK-12."""
     kill_restore_and_rerun(cluster, step)
 
 
@@ -237,7 +232,6 @@ def test_restore_to_an_abandoned_timeline(cluster: ScenarioCluster) -> None:
 def test_successor_right_after_a_restore_has_the_restored_data(
     cluster: ScenarioCluster,
 ) -> None:
-    """Covers requirement BACK-13."""
     dropped, leader = DroppedTable(cluster), cluster.leader()
     run_restore(leader, "--to", dropped.target_time, "--force")
     run_restore(leader, "--accept")
@@ -253,7 +247,6 @@ def test_successor_right_after_a_restore_has_the_restored_data(
 def test_another_host_can_undo_the_restore_of_a_lost_host(
     cluster: ScenarioCluster,
 ) -> None:
-    """Covers requirement BACK-14."""
     dropped, lost = DroppedTable(cluster), cluster.leader()
     run_restore(lost, "--to", dropped.target_time, "--force", "--stop-first")
     other = next(one for one in cluster.members if one is not lost)

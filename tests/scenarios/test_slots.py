@@ -70,7 +70,6 @@ def consumer(cluster: ScenarioCluster) -> Iterator[Consumer]:
 def test_a_consumer_misses_nothing_through_two_switchovers(
     cluster: ScenarioCluster, consumer: Consumer
 ) -> None:
-    """Covers requirements SLOT-06, SLOT-08, P-SLOT-22."""
     for _ in range(2):
         change_leader(cluster, switch_over)
     assert_consumer_has_all(cluster, consumer)
@@ -90,9 +89,6 @@ def test_a_consumer_misses_nothing_through_ten_changes_of_the_leader(
 
 @pytest.mark.slow
 def test_only_required_slots_exist(cluster: ScenarioCluster) -> None:
-    """Covers requirements SLOT-01, SLOT-02, SLOT-06, SLOT-10, SLOT-11, P-SLOT-02,
-    P-SLOT-05, P-SLOT-07, P-SLOT-08, P-SLOT-23.
-    """
     leader = cluster.leader()
     cluster.ctl("edit-config", "--force", "-s", "ignore_slots=[{name: theirs}]")
     cluster.wait(
@@ -172,7 +168,6 @@ def at_risk(cluster: ScenarioCluster, member: DemoMember, slot: str) -> str:
 
 @pytest.mark.slow
 def test_in_pause_slots_are_left_alone(cluster: ScenarioCluster) -> None:
-    """Covers requirements SLOT-13, P-SLOT-18."""
     leader = cluster.leader()
     cluster.ctl("pause", "--wait")
     cluster.sql(leader, "SELECT pg_create_physical_replication_slot('unknown')")

@@ -72,7 +72,6 @@ def modify(environment: TakeoverSetup) -> Amend:
 def test_a_lost_leader_is_replaced_and_no_row_is_lost(
     cluster: ScenarioCluster, environment: TakeoverSetup
 ) -> None:
-    """Covers requirements TAKE-01 to TAKE-04."""
     for number in range(ROUNDS):
         victim = cluster.leader()
         wait_until_takeover_is_possible(cluster, victim)

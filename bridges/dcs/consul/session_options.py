@@ -30,7 +30,7 @@ from regnal.bridges.dcs.json_values import replace_surrogates
 from regnal.messages.base import Instant, Seconds
 from regnal.messages.frozen import frozen
 
-logger = logging.getLogger("regnal.bridges.dcs.consul.terms")
+logger = logging.getLogger(__name__)
 
 LEASE_NODE = "regnal-leases"
 """The catalog node shared by all clusters. Any member registers it if it is missing."""

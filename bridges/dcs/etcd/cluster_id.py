@@ -22,7 +22,7 @@ from regnal.bridges.dcs.http.retry import ForeignServer, ServerFailed, Unconfirm
 from regnal.bridges.interface import Clock
 from regnal.messages.base import Instant, Seconds
 
-logger = logging.getLogger("regnal.bridges.dcs.etcd.identity")
+logger = logging.getLogger(__name__)
 
 FOREIGN_SERVER_ERROR = (
     "belongs to a different etcd cluster than the other servers; if those are "

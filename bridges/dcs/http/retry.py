@@ -37,7 +37,7 @@ from regnal.bridges.interface import Clock
 from regnal.messages.base import Instant, Seconds
 from regnal.messages.frozen import frozen
 
-logger = logging.getLogger("regnal.bridges.dcs.over_http.rounds")
+logger = logging.getLogger(__name__)
 
 TIMED_OUT_FRACTION = 0.9
 """Fraction of its time share after which a failed server counts as having timed out."""

@@ -21,7 +21,7 @@ from regnal.bridges.dcs.kubernetes.objects import (
 from regnal.bridges.dcs.kubernetes.protection import PROTECTION, headless_service
 from regnal.messages.base import Instant, MemberName
 
-logger = logging.getLogger("regnal.bridges.dcs.kubernetes.keeper")
+logger = logging.getLogger(__name__)
 
 DEFAULT_PORT = 5432
 

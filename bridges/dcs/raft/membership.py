@@ -36,7 +36,7 @@ from regnal.bridges.interface import Clock
 from regnal.bridges.threads import try_start_thread
 from regnal.messages.base import Instant, Seconds
 
-logger = logging.getLogger("regnal.bridges.dcs.raft.admission")
+logger = logging.getLogger(__name__)
 
 NO_CONTACT_TIMEOUT: Seconds = 1.0
 """Time without contact after which a node asks its partners whether they list it as a

@@ -69,7 +69,7 @@ from regnal.messages.upgrade import (
 
 POLL_INTERVAL: Seconds = 0.05
 
-logger = logging.getLogger("regnal.bridges.postgres.orders.operations")
+logger = logging.getLogger(__name__)
 
 
 def perform(

@@ -83,7 +83,7 @@ call.
 POLL_INTERVAL: Seconds = 0.02
 RELOADABLE_CONNINFO_SINCE = 130000
 
-logger = logging.getLogger("regnal.bridges.postgres.orders.following")
+logger = logging.getLogger(__name__)
 
 
 class ReceiverState(NamedTuple):

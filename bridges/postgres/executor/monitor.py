@@ -94,7 +94,7 @@ otherwise stay busy, and could not be replaced while the lock lasts.
 
 ROLES_BY_CONTROL_STATE = {"in production": "primary", "in archive recovery": "standby"}
 
-logger = logging.getLogger("regnal.bridges.postgres.orders.monitor")
+logger = logging.getLogger(__name__)
 
 Cause = Envelope[Command] | None
 

@@ -56,7 +56,7 @@ CLEANUP_DELAY: Seconds = 1.0
 rewrites the same files, and would have to wait for the cleanup.
 """
 
-logger = logging.getLogger("regnal.bridges.postgres.orders.operator")
+logger = logging.getLogger(__name__)
 
 OperationCommand = OperatorCommand | UpgradeCommand | CopyLogicalSlots
 OperationEnvelope = Envelope[OperationCommand]

@@ -66,7 +66,7 @@ from regnal.messages.takeover import ReceiveAgain, ReceivingGoesOn, StopReceivin
 
 QUERY_TIMEOUT: Seconds = 10.0
 
-logger = logging.getLogger("regnal.bridges.postgres.orders.tuner")
+logger = logging.getLogger(__name__)
 
 SqlCommand = (
     SetSynchronousStandbys

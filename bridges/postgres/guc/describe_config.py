@@ -20,7 +20,7 @@ from regnal.bridges.postgres.process.run import (
 )
 from regnal.messages.frozen import frozen
 
-logger = logging.getLogger("regnal.bridges.postgres.guc.description")
+logger = logging.getLogger(__name__)
 
 DESCRIBE_TIMEOUT = 10.0
 """Timeout for `postgres --describe-config`, in seconds. The call takes milliseconds

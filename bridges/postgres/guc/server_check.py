@@ -51,7 +51,7 @@ LOG_FORMAT_PARAMETERS = (
 They are therefore written last.
 """
 
-logger = logging.getLogger("regnal.bridges.postgres.guc.refused")
+logger = logging.getLogger(__name__)
 
 RejectedParameters = Mapping[str, str]
 """PostgreSQL's error message for each rejected parameter, by lowercase name."""

@@ -10,7 +10,7 @@ from pathlib import Path
 
 OWNER_ONLY = 0o600
 
-logger = logging.getLogger("regnal.bridges.postgres.disk.file_replacement")
+logger = logging.getLogger(__name__)
 
 
 def replace_file(path: Path, text: str, mode: int) -> bool:

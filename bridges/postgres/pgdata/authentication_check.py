@@ -87,7 +87,7 @@ _accepted: set[tuple[Path, int, FileName, str]] = set()
 binary's modification time, the file name and the file's text.
 """
 
-logger = logging.getLogger("regnal.bridges.postgres.disk.authentication_check")
+logger = logging.getLogger(__name__)
 
 
 def loading_errors(

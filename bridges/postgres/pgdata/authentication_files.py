@@ -53,7 +53,7 @@ that option, such as `_replica`, is appended to it.
 HOSTS_SINCE = 190000
 """The first version of PostgreSQL that reads pg_hosts.conf."""
 
-logger = logging.getLogger("regnal.bridges.postgres.disk.authentication_files")
+logger = logging.getLogger(__name__)
 
 
 def write_authentication(

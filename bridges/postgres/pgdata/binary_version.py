@@ -14,7 +14,7 @@ from regnal.bridges.postgres.process.run import (
     run_program,
 )
 
-logger = logging.getLogger("regnal.bridges.postgres.disk.binary_version")
+logger = logging.getLogger(__name__)
 
 OLDEST_SUPPORTED = 100000
 """Oldest supported version. Before 10, postmaster.pid does not show whether the server

@@ -44,7 +44,7 @@ CLONE_ID_VARIABLE = "CLONE_ID_OF_REGNAL"
 EXIT_TIMEOUT: Seconds = 5.0
 POLL_INTERVAL: Seconds = 0.05
 
-logger = logging.getLogger("regnal.bridges.postgres.disk.clone_mark")
+logger = logging.getLogger(__name__)
 
 
 @contextlib.contextmanager

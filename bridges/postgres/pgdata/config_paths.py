@@ -22,7 +22,7 @@ from regnal.bridges.postgres.pgdata.conf_syntax import (
 from regnal.bridges.postgres.pgdata.conninfo import sslpassword_of
 from regnal.messages.reasons import because
 
-logger = logging.getLogger("regnal.bridges.postgres.disk.config_paths")
+logger = logging.getLogger(__name__)
 
 
 def main_file(options: PostgresOptions) -> Path:

@@ -45,7 +45,7 @@ DB_SHUTDOWNED_IN_RECOVERY of catalog/pg_control.h.
 
 IN_PRODUCTION_STATE = 6
 
-logger = logging.getLogger("regnal.bridges.postgres.disk.control_data")
+logger = logging.getLogger(__name__)
 
 Fields = Mapping[str, str]
 """Output of pg_controldata, as a mapping from label to unparsed value."""

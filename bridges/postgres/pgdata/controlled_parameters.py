@@ -19,7 +19,7 @@ from regnal.bridges.postgres.guc.values import (
 )
 from regnal.messages.frozen import frozen
 
-logger = logging.getLogger("regnal.bridges.postgres.disk.controlled_parameters")
+logger = logging.getLogger(__name__)
 
 SEGMENT_MB = 16
 """Segment size assumed when converting between `wal_keep_segments` and `wal_keep_size`."""

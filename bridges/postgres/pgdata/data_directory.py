@@ -49,7 +49,7 @@ from regnal.bridges.postgres.process.pid_file import find_postmaster
 from regnal.bridges.postgres.process.processes import find_postmaster_by_directory
 from regnal.messages.reasons import because
 
-logger = logging.getLogger("regnal.bridges.postgres.disk.data_directory")
+logger = logging.getLogger(__name__)
 
 FAILED_SUFFIX = ".failed"
 COPYING_SUFFIX = ".copying"

@@ -17,7 +17,7 @@ from regnal.bridges.postgres.pgdata.atomic_write import (
 
 MARKER_NAME = "regnal.diverged"
 
-logger = logging.getLogger("regnal.bridges.postgres.disk.divergence_note")
+logger = logging.getLogger(__name__)
 
 
 def write_divergence_marker(options: PostgresOptions, explanation: str) -> None:

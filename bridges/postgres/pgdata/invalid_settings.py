@@ -20,7 +20,7 @@ from regnal.bridges.postgres.pgdata.config_paths import base_file, file_mode, re
 from regnal.bridges.postgres.pgdata.parameters import NOT_SETTABLE, exclude_names
 from regnal.bridges.postgres.server.recovery_files import AUTO_CONF
 
-logger = logging.getLogger("regnal.bridges.postgres.disk.kept_files")
+logger = logging.getLogger(__name__)
 
 
 def comment_out_invalid_settings(options: PostgresOptions) -> None:

@@ -39,7 +39,7 @@ from regnal.messages.masking import masked_command
 from regnal.messages.secret_patterns import is_secret_name
 from regnal.messages.shell_commands import is_command_option
 
-logger = logging.getLogger("regnal.bridges.postgres.disk.parameters")
+logger = logging.getLogger(__name__)
 
 NOT_SETTABLE = SET_BY_OPTIONS | {"data_directory", "config_file"}
 """Parameters that users cannot set, because they come from other options or would point

@@ -32,7 +32,7 @@ MARKER_PIPE = "regnal.rewinding"
 FINGERPRINT_FILE = "regnal.fingerprint"
 """A digest of the data files' sizes and modification times before pg_rewind started."""
 
-logger = logging.getLogger("regnal.bridges.postgres.disk.rewind_mark")
+logger = logging.getLogger(__name__)
 
 
 def has_rewind_marker(options: PostgresOptions) -> bool:

@@ -14,7 +14,7 @@ from regnal.bridges.postgres.pgdata.controlled_parameters import (
 )
 from regnal.messages.postgres import Upstream
 
-logger = logging.getLogger("regnal.bridges.postgres.disk.role_settings")
+logger = logging.getLogger(__name__)
 
 
 def options_for_role(

@@ -48,7 +48,7 @@ WALDUMP_TIMEOUT: Seconds = 60.0
 
 LAST_RECORD = re.compile(r"error in WAL record at ([0-9A-F]{1,8}/[0-9A-F]{1,8}): ")
 
-logger = logging.getLogger("regnal.bridges.postgres.disk.wal_end")
+logger = logging.getLogger(__name__)
 
 
 @frozen

@@ -31,7 +31,7 @@ PAUSE_FACTOR = 20
 pg_waldump, a scan takes one or two seconds of CPU time.
 """
 
-logger = logging.getLogger("regnal.bridges.postgres.disk.disk_look")
+logger = logging.getLogger(__name__)
 
 
 class WalEndScanner:

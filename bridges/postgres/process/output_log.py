@@ -13,7 +13,7 @@ disk.
 MAX_LINE_LENGTH = 1000
 """Maximum number of characters logged per line."""
 
-logger = logging.getLogger("regnal.bridges.postgres.programs.output_log")
+logger = logging.getLogger(__name__)
 
 
 class OutputLog:

@@ -15,7 +15,7 @@ PID_LIMIT = 1 << 31
 START_TIME_LIMIT = 1 << 40
 """Upper bound for a plausible start time, in seconds since the Unix epoch."""
 
-logger = logging.getLogger("regnal.bridges.postgres.programs.pid_file")
+logger = logging.getLogger(__name__)
 
 ServerPhase = Literal["starting", "stopping", "ready", "standby"]
 """Server status in the last line of postmaster.pid (PostgreSQL 10 and later). `standby`

@@ -67,7 +67,7 @@ from regnal.messages.postgres import (
 )
 from regnal.messages.reasons import because
 
-logger = logging.getLogger("regnal.bridges.postgres.copies.bootstrap")
+logger = logging.getLogger(__name__)
 
 HOOK_SETTINGS = "-c synchronous_commit=local -c statement_timeout=0"
 """Session options for the hook. In synchronous mode, its commits would otherwise wait

@@ -47,7 +47,7 @@ from regnal.bridges.postgres.server.roles import bootstrap_hba_lines
 from regnal.messages.frozen import frozen
 from regnal.messages.reasons import because
 
-logger = logging.getLogger("regnal.bridges.postgres.copies.bootstrap_files")
+logger = logging.getLogger(__name__)
 
 NO_ARCHIVING = {"archive_command": 0, "archive_library": 150000}
 """Archiving parameters, each with the first version that has it. Emptying them holds

@@ -112,7 +112,7 @@ MAX_ERROR_LENGTH = 300
 DYNAMIC_CONFIGURATION = "patroni.dynamic.json"
 """The daemon's copy of the dynamic configuration, in the data directory."""
 
-logger = logging.getLogger("regnal.bridges.postgres.copies.clone")
+logger = logging.getLogger(__name__)
 
 
 def clone(operation: OperationContext, command: ClonePostgres) -> PostgresCloned:

@@ -58,7 +58,7 @@ from regnal.messages.postgres import Upstream
 # Unused, like `clone_tablespaces`. Both were released and have no current equivalent.
 VERSION_DIRECTORY = re.compile(r"PG_[0-9.]+_[0-9]+")
 
-logger = logging.getLogger("regnal.bridges.postgres.copies.copy_leftovers")
+logger = logging.getLogger(__name__)
 
 
 class CloneLeftovers:

@@ -26,7 +26,7 @@ default segment size.
 START_SEGMENT = re.compile(r"^START WAL LOCATION: .* \(file ([0-9A-F]{24})\)$", re.M)
 
 
-logger = logging.getLogger("regnal.bridges.postgres.copies.common_wal")
+logger = logging.getLogger(__name__)
 
 
 @contextmanager

@@ -35,7 +35,7 @@ LOCATIONS_QUERY = (
     "SELECT pg_catalog.pg_tablespace_location(oid) FROM pg_catalog.pg_tablespace"
 )
 
-logger = logging.getLogger("regnal.bridges.postgres.copies.destinations")
+logger = logging.getLogger(__name__)
 
 
 @frozen

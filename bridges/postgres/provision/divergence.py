@@ -64,7 +64,7 @@ CATCH_UP_TIMEOUT: Seconds = 0.5
 
 CATCH_UP_POLL_INTERVAL: Seconds = 0.03
 
-logger = logging.getLogger("regnal.bridges.postgres.copies.divergence")
+logger = logging.getLogger(__name__)
 
 
 class HistoryNotVerified(OperationError):

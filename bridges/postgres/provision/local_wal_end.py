@@ -37,7 +37,7 @@ QUERY_TIMEOUT: Seconds = 5.0
 STANDBY_LOGIN_TIMEOUT: Seconds = 1.0
 """Timeout for the replication login to a standby, whose files also show its timeline."""
 
-logger = logging.getLogger("regnal.bridges.postgres.copies.own_end")
+logger = logging.getLogger(__name__)
 
 
 @frozen

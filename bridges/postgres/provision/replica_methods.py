@@ -41,7 +41,7 @@ RESERVED_KEYS = (
 
 Section: TypeAlias = Mapping[str, Any] | Sequence[Any]
 
-logger = logging.getLogger("regnal.bridges.postgres.copies.replica_methods")
+logger = logging.getLogger(__name__)
 
 
 @frozen

@@ -136,19 +136,12 @@ such a reason may still be intact.
 
 MAX_ERROR_LENGTH = 300
 
-# Released names that must stay importable.  They match English server messages only.
-LACKS_RIGHTS = "permission denied for function"
-REFUSED = re.compile(
-    rf"{LACKS_RIGHTS}.*|.*authentication failed.*|no pg_hba.conf entry.*"
-    r"|role .* does not exist|.* is not permitted to log in"
-)
-
 QUERY_TIMEOUT: Seconds = 5.0
 
 RESTORE_TARGET_WAL_MIN_VERSION = 130000
 CONFIG_FILE_MIN_VERSION = 150000
 
-logger = logging.getLogger("regnal.bridges.postgres.copies.rewind")
+logger = logging.getLogger(__name__)
 
 
 def rewind(operation: OperationContext, command: RewindPostgres) -> PostgresRewound:

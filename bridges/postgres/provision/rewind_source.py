@@ -36,7 +36,7 @@ SELECT timeline_id,
   FROM pg_control_checkpoint()
 """
 
-logger = logging.getLogger("regnal.bridges.postgres.copies.rewind_source")
+logger = logging.getLogger(__name__)
 
 
 @frozen

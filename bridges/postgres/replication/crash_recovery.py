@@ -49,7 +49,7 @@ had been (PG-33).
 BACKUP_LABEL_REJECTED_SINCE = 150000
 WAL_KEEP_SIZE_SINCE = 130000
 
-logger = logging.getLogger("regnal.bridges.postgres.standby.crash_recovery")
+logger = logging.getLogger(__name__)
 
 
 def recover_crashed(

@@ -96,7 +96,7 @@ END_TRANSACTIONS_SQL = """SELECT pg_terminate_backend(pid) FROM pg_stat_activity
  WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()
    AND xact_start < now() - interval '0.2 s'"""
 
-logger = logging.getLogger("regnal.bridges.postgres.standby.lifecycle")
+logger = logging.getLogger(__name__)
 
 LOG_DELAY: Seconds = 0.05
 

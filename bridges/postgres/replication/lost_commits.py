@@ -71,7 +71,7 @@ the WAL, since version 9.3.
 
 MISSING_FILE = re.compile(r'could not (?:find|open) file "([0-9A-F]{24})"')
 
-logger = logging.getLogger("regnal.bridges.postgres.standby.lost_commits")
+logger = logging.getLogger(__name__)
 
 
 @frozen

@@ -73,7 +73,7 @@ the server must first replay its WAL again. Only a request with a higher priorit
 cancels it.
 """
 
-logger = logging.getLogger("regnal.bridges.postgres.standby.promotion")
+logger = logging.getLogger(__name__)
 
 
 def promote(operation: OperationContext, command: PromotePostgres) -> PostgresPromoted:

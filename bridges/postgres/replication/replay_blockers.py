@@ -75,7 +75,7 @@ SELECT count(pg_terminate_backend(pid)) FROM (SELECT pid FROM pg_stat_get_activi
  AND pid <> pg_backend_pid() ORDER BY age(backend_xmin) DESC NULLS LAST, xact_start
  LIMIT %s) AS oldest"""
 
-logger = logging.getLogger("regnal.bridges.postgres.standby.held_replay")
+logger = logging.getLogger(__name__)
 
 
 class RestartRequired(Exception):

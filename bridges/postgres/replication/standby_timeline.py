@@ -24,7 +24,7 @@ RETRY_DELAY: Seconds = 10.0
 has to allow it.
 """
 
-logger = logging.getLogger("regnal.bridges.postgres.standby.standby_timeline")
+logger = logging.getLogger(__name__)
 
 
 class StandbyTimeline:

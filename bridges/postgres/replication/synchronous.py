@@ -31,7 +31,7 @@ POLL_INTERVAL: Seconds = 0.002
 QUERY_TIMEOUT: Seconds = 5.0
 ANY_STANDBY = "*"
 
-logger = logging.getLogger("regnal.bridges.postgres.standby.synchronous")
+logger = logging.getLogger(__name__)
 
 NAME = re.compile(r'"((?:[^"]|"")*)"|([^\s,()"]+)')
 

@@ -43,7 +43,7 @@ HISTORY_TIMEOUT: Seconds = 2.0
 COPY_TIMEOUT: Seconds = 30.0
 TEMPORARY = "regnal.fetched.tmp"
 
-logger = logging.getLogger("regnal.bridges.postgres.standby.timeline_switch")
+logger = logging.getLogger(__name__)
 
 
 def find_upstream_history(

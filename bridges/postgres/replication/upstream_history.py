@@ -22,7 +22,7 @@ from regnal.messages.cluster import HistoryLine
 from regnal.messages.frozen import frozen
 from regnal.messages.postgres import Upstream
 
-logger = logging.getLogger("regnal.bridges.postgres.standby.upstream_history")
+logger = logging.getLogger(__name__)
 
 
 @frozen

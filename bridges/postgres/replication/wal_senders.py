@@ -84,7 +84,7 @@ CLIENT_DESCRIPTIONS: Mapping[ReplicationClientKind, str] = {
     "standby": "standby",
 }
 
-logger = logging.getLogger("regnal.bridges.postgres.disk.wal_readers")
+logger = logging.getLogger(__name__)
 
 
 @frozen

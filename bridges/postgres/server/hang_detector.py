@@ -57,7 +57,7 @@ information.
 
 HEALTHY = ServiceObserved(silent_for=0.0, waits_for=None)
 
-logger = logging.getLogger("regnal.bridges.postgres.server.service_watch")
+logger = logging.getLogger(__name__)
 
 
 class PostmasterProbe:

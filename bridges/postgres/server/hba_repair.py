@@ -27,7 +27,7 @@ MIN_REPAIR_INTERVAL: Seconds = 10.0
 manual change, such as a password.
 """
 
-logger = logging.getLogger("regnal.bridges.postgres.server.access")
+logger = logging.getLogger(__name__)
 
 
 class HbaRepair:

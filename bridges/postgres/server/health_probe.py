@@ -80,7 +80,7 @@ PROBE_LOG = "DO $$BEGIN RAISE LOG 'checking whether the log is being read'; END$
 TIMED_OUT = "57014"
 """SQLSTATE of a canceled statement."""
 
-logger = logging.getLogger("regnal.bridges.postgres.server.client")
+logger = logging.getLogger(__name__)
 
 
 class HealthProbe:

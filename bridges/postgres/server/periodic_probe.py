@@ -10,7 +10,7 @@ from regnal.messages.base import Seconds
 
 STOP_TIMEOUT: Seconds = 1.0
 
-logger = logging.getLogger("regnal.bridges.postgres.server.service_watch")
+logger = logging.getLogger(__name__)
 
 
 class PeriodicProbe:

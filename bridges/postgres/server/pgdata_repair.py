@@ -41,7 +41,7 @@ OFTEN_EMPTY = (
     ALWAYS_EMPTY,
 )
 
-logger = logging.getLogger("regnal.bridges.postgres.server.preparation")
+logger = logging.getLogger(__name__)
 
 
 def prepare_data_directory(options: PostgresOptions) -> None:

@@ -29,7 +29,7 @@ from regnal.bridges.postgres.server.password_secrets import matches_secret
 from regnal.messages.frozen import frozen
 from regnal.messages.reasons import because
 
-logger = logging.getLogger("regnal.bridges.postgres.server.accounts")
+logger = logging.getLogger(__name__)
 
 PLACEHOLDER = "#FIXME"
 """The value that Regnal's and Patroni's generators write where the administrator must supply

@@ -20,7 +20,7 @@ from regnal.cli.scripts.barman_api import (
     RetryPolicy,
 )
 
-logger = logging.getLogger("regnal.cli.helpers.barman")
+logger = logging.getLogger(__name__)
 
 API_NOT_WORKING = 254
 NO_COMMAND = 255

@@ -22,7 +22,7 @@ from regnal.bridges.error_text import describe_exception
 from regnal.bridges.tls_client import create_client_context
 from regnal.messages.base import Seconds
 
-logger = logging.getLogger("regnal.cli.helpers.barman_api")
+logger = logging.getLogger(__name__)
 
 REQUEST_TIMEOUT = urllib3.Timeout(connect=10.0, read=60.0)
 

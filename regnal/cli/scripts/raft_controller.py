@@ -26,7 +26,7 @@ from regnal.configuration.tree import Document
 from regnal.messages.base import Seconds
 from regnal.runtime import sd_notify
 
-logger = logging.getLogger("regnal.cli.helpers.raft_controller")
+logger = logging.getLogger(__name__)
 
 SIGNALS = {signal.SIGTERM, signal.SIGINT, signal.SIGHUP}
 

@@ -21,7 +21,7 @@ import psycopg2
 from regnal.cli.script_logging import configure_script_logging
 from regnal.messages.base import LSN, Bytes, Seconds
 
-logger = logging.getLogger("regnal.cli.helpers.wale_restore")
+logger = logging.getLogger(__name__)
 
 EXIT_RETRY_LATER = 1
 EXIT_USE_OTHER_METHOD = 2

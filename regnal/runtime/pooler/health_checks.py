@@ -15,7 +15,7 @@ from regnal.bridges.pgbouncer.sessions import ServerAddress
 from regnal.messages.base import Seconds
 from regnal.runtime.pooler.routing import PRIMARY, MemberAddress, PassedCheck
 
-logger = logging.getLogger("regnal.runtime.pooler.agent")
+logger = logging.getLogger(__name__)
 
 CHECK_TIMEOUT: Seconds = 1.0
 

@@ -18,7 +18,7 @@ from regnal.messages.envelope import Envelope
 from regnal.messages.masking import masked_text
 from regnal.runtime.pooler.routing import MemberAddress
 
-logger = logging.getLogger("regnal.runtime.pooler.agent")
+logger = logging.getLogger(__name__)
 
 REQUEST_TIMEOUT: Seconds = 2.0
 DEFAULT_PORT = 5432

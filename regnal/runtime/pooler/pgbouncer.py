@@ -34,7 +34,7 @@ from regnal.bridges.pgbouncer.sessions import (
 from regnal.messages.base import Seconds
 from regnal.messages.frozen import frozen, replace
 
-logger = logging.getLogger("regnal.runtime.pooler.bouncer")
+logger = logging.getLogger(__name__)
 
 LOGIN_TIMEOUT: Seconds = 0.25
 """Time that server logins are given to finish before a command that interrupts them."""

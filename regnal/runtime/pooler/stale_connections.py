@@ -17,7 +17,7 @@ from regnal.messages.base import Seconds
 from regnal.runtime.pooler.health_checks import is_listening
 from regnal.runtime.pooler.routing import PRIMARY, MemberAddress, PoolerDatabase
 
-logger = logging.getLogger("regnal.runtime.pooler.agent")
+logger = logging.getLogger(__name__)
 
 SILENCE: Seconds = 3.5
 """Time for which a readers' server may ignore a connection request. TCP sends three in it."""

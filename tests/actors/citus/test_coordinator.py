@@ -146,7 +146,6 @@ def test_second_group_waits_for_its_hold_until_the_first_has_ended(world):
 
 @pytest.mark.parametrize("delay", [0, 2])
 def test_worker_outlasts_the_hold_of_a_stopped_group_and_gets_a_whole_one(world, delay):
-    """Covers requirement P-CITUS-03."""
     sent = Coordinator(GROUPS, own_group=1).state.build_notice("before_demote")
     assert sent.notice.timeout == HOLD_TIMEOUT
     world.notify("before_demote", 2, "b1")
@@ -556,7 +555,6 @@ def test_addition_that_fails_late_is_rarely_repeated_and_always_reported(world):
 
 
 def test_kept_commit_records_are_reported_unless_a_primary_has_just_changed(world):
-    """Covers requirement P-CITUS-06."""
     code = "CITUS_RECORDS_NEED_PRIMARY"
     world.kept_records = (because(code, group=2, database="app", address="b1:5432"),)
     world.notify("after_promote", 1, "a1")

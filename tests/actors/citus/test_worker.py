@@ -90,7 +90,6 @@ def test_only_the_leader_of_a_worker_announces_its_stop(citus, messages, is_anno
     ("citus", "responses"), [(None, 1), (WORKER, 1), (COORDINATOR, 0)]
 )
 def test_members_outside_the_coordinator_group_ignore_notices(citus, responses):
-    """Covers requirement P-REST-23."""
     caller = Caller(address="10.0.0.1", username=None, user_agent=None)
     posted = CitusNoticePosted(request="r1", caller=caller, notice=None)
     answers = start_actor(REST, configured(citus=citus), posted).of(RequestAnswered)

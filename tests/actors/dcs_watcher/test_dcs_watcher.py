@@ -135,7 +135,6 @@ def test_member_key_of_primary_has_expected_fields() -> None:
 
 
 def test_the_key_of_a_standby_has_both_positions() -> None:
-    """Covers requirements ELEC-22, P-REST-03."""
     harness = start_actor(
         DCS_WATCHER,
         configured("pg2", tags=tags(clonefrom=True, document='{"clonefrom":true}')),
@@ -280,7 +279,6 @@ def _has_fields(content: dict[str, Any], **expected: Any) -> bool:
 def test_important_changes_are_written_immediately(
     when: Message, expected: dict[str, Any]
 ) -> None:
-    """Covers requirements ELEC-17, PAUSE-04."""
     assert _has_fields(shown(LEADER.receive(when)), **expected)
 
 
@@ -365,7 +363,6 @@ def test_a_stopped_former_primary_is_demoted() -> None:
 
 
 def test_the_lock_holder_of_a_standby_cluster_is_standby_leader() -> None:
-    """Covers requirement SBY-12."""
     harness = start_actor(
         DCS_WATCHER,
         configured(standby_cluster={"host": "far"}),
@@ -377,7 +374,6 @@ def test_the_lock_holder_of_a_standby_cluster_is_standby_leader() -> None:
 
 
 def test_a_promotion_is_shown_until_its_checkpoint_is_done() -> None:
-    """Covers requirements RWD-06, RWD-07, P-ELEC-19."""
     promoting = STANDBY.receive(phase("promoting", "standby"))
     assert shown(promoting)["role"] == "promoted"
     promoted = promoting.receive(PROMOTED)
@@ -418,7 +414,6 @@ def test_history_is_postponed_while_the_first_commits_wait(
 
 
 def test_leaving_synchronous_standby_publishes_nosync() -> None:
-    """Covers requirements SYNC-13, P-SYNC-04."""
     given = start_actor(
         DCS_WATCHER,
         configured("pg2", synchronous_mode="on"),
@@ -445,7 +440,6 @@ def test_promotion_cancels_announced_leave() -> None:
 
 
 def test_last_published_state_is_stopped() -> None:
-    """Covers requirement ELEC-17."""
     harness = STANDBY.receive(
         ShutdownRequested(signal=15), phase("stopped", "stopping", "stopped")
     )
@@ -454,7 +448,6 @@ def test_last_published_state_is_stopped() -> None:
 
 
 def test_shutdown_while_paused_changes_no_key() -> None:
-    """Covers requirement PAUSE-16."""
     harness = start_actor(
         DCS_WATCHER, configured(paused=True), primary(), phase("primary"), acquired()
     )
@@ -466,7 +459,6 @@ def test_shutdown_while_paused_changes_no_key() -> None:
 
 
 def test_a_key_that_vanished_is_written_again_at_once() -> None:
-    """Covers requirement ELEC-21."""
     harness = LEADER.receive(cluster_observed("pg2"))
     assert len(harness.of(TouchMember)) == 1
     assert harness.receive(cluster_observed("pg2", "pg3")).of(TouchMember) == ()
@@ -490,7 +482,6 @@ def test_member_key_is_refreshed_when_dcs_recovers() -> None:
 
 
 def test_a_promotion_writes_the_history_with_time_and_name() -> None:
-    """Covers requirement ELEC-23."""
     stored = (
         HistoryLine(timeline=1, lsn=100, reason="x", at="2020-01-01", leader="pg9"),
     )
@@ -525,7 +516,6 @@ def test_unconfirmed_history_write_is_retried_in_next_cycle() -> None:
 
 
 def test_second_promotion_in_one_cycle_is_written_immediately() -> None:
-    """Covers requirement ELEC-23."""
     harness = LEADER.receive(PROMOTED, KeyWritten(key="history", revision=2))
     assert len(harness.receive(PROMOTED).of(WriteHistory)) == 1
 
@@ -546,13 +536,11 @@ def test_unwritten_history_is_discarded_when_term_ends() -> None:
 
 
 def test_the_history_is_cut_to_its_newest_lines() -> None:
-    """Covers requirement ELEC-24."""
     harness = LEADER.receive(configured(max_timelines_history=1), PROMOTED)
     assert [line.timeline for line in harness.of(WriteHistory)[0].lines] == [2]
 
 
 def test_a_wiped_history_is_written_again_by_the_lock_holder_alone() -> None:
-    """Covers requirement ELEC-21."""
     stored = (HistoryLine(timeline=1, lsn=100, reason="x"),)
     harness = LEADER.receive(
         primary(timeline=2), cluster_observed("pg1", history=stored)
@@ -568,7 +556,6 @@ def test_a_wiped_history_is_written_again_by_the_lock_holder_alone() -> None:
 
 
 def test_history_overwritten_by_former_leader_is_restored() -> None:
-    """Covers requirement ELEC-21."""
     own_history = PROMOTED.history
     harness = LEADER.receive(
         primary(timeline=3), cluster_observed("pg1", history=own_history)
@@ -595,7 +582,6 @@ def test_timeline_one_has_no_history() -> None:
 
 
 def test_a_lost_configuration_is_written_again() -> None:
-    """Covers requirement CFG-17."""
     harness = LEADER.receive(
         cluster_observed("pg1", config='{"pause":true}'),
         cluster_observed("pg1", config=None),
@@ -643,7 +629,6 @@ def test_the_history_does_not_wait_for_the_configuration() -> None:
 
 
 def test_only_leader_restores_config_and_initialize_keys() -> None:
-    """Covers requirements CFG-17, P-ELEC-13."""
     harness = STANDBY.receive(
         cluster_observed("pg1", "pg2"),
         cluster_observed("pg2", leader=None, config=None, initialize=None),
@@ -653,7 +638,6 @@ def test_only_leader_restores_config_and_initialize_keys() -> None:
 
 
 def test_the_primary_that_holds_the_lock_restores_initialize() -> None:
-    """Covers requirements ELEC-21, P-ELEC-13."""
     harness = LEADER.receive(cluster_observed("pg1", initialize=None))
     assert harness.of(TakeInitialize)[0].system_identifier == SYSTEM
     # Another member started a bootstrap after the DCS lost the cluster's keys.
@@ -664,7 +648,6 @@ def test_the_primary_that_holds_the_lock_restores_initialize() -> None:
 
 
 def test_the_failsafe_key_names_every_member() -> None:
-    """Covers requirement P-FSAFE-02."""
     harness = LEADER.receive(configured(failsafe_mode=True))
     (write,) = harness.of(WriteFailsafe)
     assert write.members == (
@@ -805,13 +788,11 @@ def test_primary_key_reports_backup_problems(
 
 
 def test_primary_key_reports_archiving_failure() -> None:
-    """Covers requirement BACK-05."""
     harness = LEADER.receive(primary(unarchived="0A"))
     assert shown(harness)["trouble"] == str(because("ARCHIVING_FAILS", file="0A"))
 
 
 def test_member_key_lists_logical_slots_at_risk() -> None:
-    """Covers requirement P-SLOT-22."""
     judged = LogicalSlotsJudged(
         slots=(
             SlotReadiness(name="cdc", reason=because("SLOT_TO_BE_COPIED")),

@@ -552,7 +552,6 @@ def after_initialize_was_written(given: Election) -> Election:
 
 
 def test_member_that_creates_initialize_key_bootstraps() -> None:
-    """Covers requirement BOOT-01."""
     assert after_initialize_was_written(FOUNDER).busy == "bootstrap_cluster"
 
 
@@ -609,7 +608,6 @@ def test_bootstrap_does_not_overwrite_existing_data() -> None:
 
 
 def test_a_new_cluster_publishes_its_identifier_and_takes_the_lease() -> None:
-    """Covers requirement BOOT-01."""
     result = replace(
         CREATED,
         creation=replace(CREATED.creation, initialize="ours", new_identifier=None),

@@ -206,12 +206,10 @@ def test_rule_does_not_fire(case: RuleCase) -> None:
 
 
 def test_after_the_lease_more_than_half_elect_a_leader() -> None:
-    """Covers requirement KNOW-04."""
     assert any(isinstance(m, AcquireLeader) for m in decide(LATER).emitted)
 
 
 def test_a_new_cluster_waits_for_no_more_than_a_second() -> None:
-    """Covers requirements KNOW-05, BOOT-01."""
     waiting = decide(AT_FIRST).state
     assert waiting.wake_at == NOW + 0.5
     reading = decide(waiting, at=NOW + 0.5)
@@ -223,7 +221,6 @@ def test_a_new_cluster_waits_for_no_more_than_a_second() -> None:
 
 
 def test_unreachable_dcs_is_not_treated_as_empty() -> None:
-    """Covers requirement KNOW-05."""
     reading = decide(decide(AT_FIRST).state, at=NOW + 0.5).state
     assert _command_types(decide(reading, at=NOW + 1)) == []
     assert _command_types(decide(reading, at=NOW + 0.5 + READ_TIMEOUT)) == [ReadCluster]

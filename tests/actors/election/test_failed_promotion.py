@@ -46,7 +46,6 @@ def promoting(candidate: str | None) -> ActorHarness[Election]:
 
 
 def test_failed_promotion_releases_lease_and_clears_own_request() -> None:
-    """Covers requirement CB-08."""
     harness = promoting("pg1").receive(REFUSED)
     assert harness.of(ReleaseLeader)
     (cleared,) = harness.of(WriteFailover)

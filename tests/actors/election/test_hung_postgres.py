@@ -199,7 +199,6 @@ def test_rule_fires(case: RuleCase) -> None:
 
 @pytest.mark.parametrize("case", NON_FIRING_CASES.values(), ids=NON_FIRING_CASES)
 def test_rule_does_not_fire(case: RuleCase) -> None:
-    """Covers requirement WAIT-05."""
     assert_rule_does_not_fire(case)
 
 

@@ -317,7 +317,6 @@ def test_unused_handover_is_withdrawn_before_the_daemon_exits(
 
 
 def test_daemon_exits_if_the_dcs_does_not_confirm_the_withdrawal() -> None:
-    """Covers requirement ELEC-18."""
     withdrawing = decide(HANDED_OVER, at=NOW + 1).state
     failure = LeaseUnconfirmed(action="withdraw", error="")
     retrying = decide(withdrawing, failure, at=NOW + 2).state

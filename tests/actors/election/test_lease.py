@@ -383,7 +383,6 @@ def test_demotion_reason_includes_remaining_lease_time() -> None:
 
 
 def test_a_refused_renewal_stops_the_primary_where_another_leads() -> None:
-    """Covers requirement ELEC-02."""
     step = decide(LEADER, LeaseRefused(action="renew", holder="pg2"))
     assert step.rule == "step_down_when_the_lease_is_refused"
 
@@ -503,7 +502,6 @@ def test_renewal_confirmed_after_expiry_does_not_restore_leadership() -> None:
 
 
 def test_a_primary_without_a_lease_has_retry_timeout_to_get_one() -> None:
-    """Covers requirement ELEC-03."""
     founding = replace(FOUND, cluster=view(leader=None, initialize=""))
     assert (
         decide(
@@ -563,7 +561,6 @@ def test_unanimous_failsafe_votes_extend_lease_by_ttl() -> None:
 
 
 def test_one_missing_vote_prevents_lease_extension() -> None:
-    """Covers requirement P-FSAFE-05."""
     given = replace(FAILSAFE, failsafe=replace(FAILSAFE.failsafe, asked=True))
     votes = (ACCEPTED[0], FailsafeVote(name="pg3", accepted=False))
     step = decide(given, FailsafeAnswered(votes=votes, asked_at=NOW - 2))
@@ -573,7 +570,6 @@ def test_one_missing_vote_prevents_lease_extension() -> None:
 
 
 def test_a_renewal_ends_failsafe_mode() -> None:
-    """Covers requirement P-FSAFE-07."""
     given = replace(
         FAILSAFE,
         failsafe=replace(FAILSAFE.failsafe, active=True),

@@ -222,7 +222,6 @@ DISCONNECTED = replace(STANDBY, postgres=standby(receiver=None).status)
 
 @pytest.mark.parametrize("down", ["crashed", "starting", "restarting", "stopped"])
 def test_a_standby_reconnects_once_when_its_upstream_runs_again(down: str) -> None:
-    """Covers requirement REPL-32."""
     snapshots = led_by_pg2(), led_by_pg2(pg2=down), led_by_pg2(), led_by_pg2()
     assert reconnections(DISCONNECTED, *snapshots) == [False, False, True, False]
 
@@ -238,7 +237,6 @@ def test_no_reconnection_while_streaming_or_after_the_restart_of_another_member(
 
 
 def test_only_timer_and_poll_are_emitted_at_startup() -> None:
-    """Covers requirement P-ELEC-15."""
     result = start_actor(ELECTION, configured())
     assert {type(m) for m in result.emitted} == {SetTimer, ObservePostgres}
     assert result.step.rule == "wait_to_be_informed"

@@ -53,7 +53,6 @@ def test_a_lost_lease_interrupts_nothing_in_pause(
 
 
 def test_after_pause_data_of_another_cluster_are_refused() -> None:
-    """Covers requirement PAUSE-12."""
     foreign = with_postgres(STANDBY, system_identifier="7999999999999999999")
     paused = with_settings(foreign, paused=True)
     assert ExitDaemon not in map(type, decide(paused).emitted)

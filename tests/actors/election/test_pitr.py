@@ -196,7 +196,6 @@ def test_member_that_missed_restore_cannot_win_race() -> None:
 
 
 def test_member_that_missed_restore_is_not_waited_for() -> None:
-    """Covers requirement BACK-13."""
     stale_member = peer("pg3", timeline=2, position=10**9)
     given = restored(with_postgres(RACER, timeline=4), ACCEPTED)
     given = replace(given, race=replace(given.race, peers=(stale_member,)))

@@ -382,7 +382,6 @@ def test_unconfirmed_acquisition_is_still_checked_against_sync_key() -> None:
 
 
 def test_a_failed_promotion_leaves_the_race_to_others_for_a_loop() -> None:
-    """Covers requirements CB-08, ELEC-14."""
     busy = replace(CHOSEN, busy="become_primary")
     result = decide(busy, IntentFailed(intent="become_primary", reason=FAILED)).state
     assert result.lease.asking == "release"

@@ -532,7 +532,6 @@ def test_rule_does_not_fire(case: RuleCase) -> None:
 
 
 def test_tie_is_won_by_member_at_site_of_last_leader() -> None:
-    """Covers requirement P-ELEC-24."""
     assert_rule_fires(RuleCase(rules.leave_the_race_to_a_better_one, FAR))
 
 
@@ -595,7 +594,6 @@ def test_member_records_reason_each_time_it_yields() -> None:
 
 
 def test_members_whose_keys_vanished_are_probed() -> None:
-    """Covers requirement ELEC-20."""
     result = decide(STANDBY, cluster_observed("pg1", leader=None)).state
     (probe,) = (
         m
@@ -686,7 +684,6 @@ def test_reason_names_writable_primary_without_daemon() -> None:
 
 
 def test_members_listed_only_in_failsafe_key_are_probed() -> None:
-    """Covers requirement P-FSAFE-03."""
     given = with_cluster(
         replace(FAILSAFE, race=replace(FAILSAFE.race, peers_at=NOW - 60)),
         failsafe=(FailsafeMember(name="pg9", api_url="http://pg9"),),
@@ -710,7 +707,6 @@ def test_nothing_is_acquired_on_suspicion() -> None:
 
 
 def test_the_loser_of_the_race_follows_the_winner() -> None:
-    """Covers requirement ELEC-07."""
     request_pending = replace(RACER, lease=replace(RACER.lease, asking="acquire"))
     refused = decide(
         request_pending, LeaseRefused(action="acquire", holder="pg3")
@@ -739,7 +735,6 @@ def test_a_running_primary_is_no_longer_reported_once_it_has_stopped() -> None:
 
 
 def test_failsafe_grant_blocks_race_for_ttl() -> None:
-    """Covers requirement P-FSAFE-06."""
     result = decide(FAILSAFE, posted()).state
     assert result.failsafe.promised_until == NOW + 30
     fresh = replace(result, race=replace(result.race, peers_at=NOW + 29))
@@ -966,7 +961,6 @@ def test_quorum_in_the_key_applies_after_the_mode_has_changed() -> None:
 def test_manual_failover_promotes_a_member_that_cannot_be_elected(
     given: Election,
 ) -> None:
-    """Covers requirements ELEC-25, P-SYNC-02."""
     assert not acquires(given)
     assert not acquires(with_request(given, leader="pg2", candidate="pg1"))
     assert not acquires(with_request(given, candidate="pg4"))

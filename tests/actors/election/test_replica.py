@@ -310,7 +310,6 @@ def test_intent_rejected_by_supervisor_is_retried() -> None:
 
 
 def test_a_leader_that_moved_is_followed_to_its_new_address() -> None:
-    """Covers requirement REPL-10."""
     moved = member("pg2", conn_url="postgres://elsewhere:5433/postgres")
     step = decide(
         STANDBY, ClusterObserved(view=cluster_observed("pg1", moved, leader="pg2").view)
@@ -332,7 +331,6 @@ def test_standby_polls_postgres_when_leader_position_advances() -> None:
 def test_primary_that_sync_excludes_is_followed_only_if_it_runs_patroni(
     hlc, is_followed
 ):
-    """Covers requirement PAUSE-03."""
     state = led_by_excluded_primary(hlc=hlc)
     assert (rules.desired_upstream(state) is not None) == is_followed
 

@@ -310,7 +310,6 @@ def test_failed_clone_is_retried_after_delay() -> None:
 
 
 def test_slow_start_is_not_treated_as_failed_clone() -> None:
-    """Covers requirement P-SBY-04."""
     late = because("START_TIMEOUT", seconds=300.0)
     given = replace(
         FAILED_CLONE,

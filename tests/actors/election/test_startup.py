@@ -414,7 +414,6 @@ def test_a_standby_is_not_started_as_primary_with_a_lease_that_was_handed_to_it(
 
 
 def test_failed_intent_is_not_retried_immediately() -> None:
-    """Covers requirement P-ELEC-08."""
     busy = replace(STOPPED, busy="follow_leader")
     result = decide(busy, IntentFailed(intent="follow_leader", reason=FAILED)).state
     assert result.failed.retry_at > NOW
@@ -429,7 +428,6 @@ def test_a_released_lease_is_not_taken_again_on_an_old_view() -> None:
 
 
 def test_only_synchronous_standbys_count_as_successors() -> None:
-    """Covers requirements ELEC-11, SYNC-01."""
     given = with_settings(CRASHED, primary_start_timeout=0, synchronous_mode="on")
     no_standby = with_cluster(given, sync=sync("pg1"))
     assert decide(no_standby).rule == "start_the_primary_again"
@@ -448,7 +446,6 @@ def test_a_crash_is_known_before_the_next_observation() -> None:
 
 
 def test_a_standby_leader_is_not_started_as_primary() -> None:
-    """Covers requirement SBY-07."""
     given = with_settings(CRASHED, standby_cluster=FAR)
     assert decide(given).rule == "start_the_standby_leader"
 
@@ -470,7 +467,6 @@ def test_start_aborted_for_failover_is_not_repeated() -> None:
 
 
 def test_slow_starting_leader_yields_once_a_candidate_appears() -> None:
-    """Covers requirements ELEC-11, PG-35."""
     alone = with_cluster(STARTING, "pg1")
     assert decide(alone).state.busy == "start_as_primary"
     observed = decide(alone, ClusterObserved(view=STARTING.cluster))  # type: ignore[arg-type]

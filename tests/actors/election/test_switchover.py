@@ -677,7 +677,6 @@ def test_a_standby_never_hands_over() -> None:
 
 
 def test_primary_stays_leader_if_switchover_cannot_stop_it() -> None:
-    """Covers requirement ELEC-27."""
     switching = replace(
         LEADER,
         busy="demote_postgres",

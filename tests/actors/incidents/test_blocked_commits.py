@@ -25,7 +25,6 @@ def blocked_since_200():
 
 
 def test_blocked_commits_are_one_outage_until_a_standby_confirms_them():
-    """Covers requirement SYNC-03."""
     harness = blocked_since_200()
     assert [one.at for one in harness.of(SetTimer)] == [205.0]
     harness = harness.receive(WAKE, at=205.0)

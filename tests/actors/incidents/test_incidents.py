@@ -193,7 +193,6 @@ def test_a_request_that_is_cleared_with_the_change_still_counts() -> None:
 
 @pytest.mark.parametrize("later", ['{"restore": {"step": "stopping"}}', "{}"])
 def test_cluster_restore_is_only_a_notice(later: str) -> None:
-    """Covers requirement BACK-12."""
     harness = standby(held_by(None, config='{"restore": {"step": "stopping"}}'))
     harness = harness.receive(held_by(None, config=later))
     harness = harness.receive(WAKE, at=100.0 + SAME_TERM_WINDOW)

@@ -566,9 +566,6 @@ SCENARIOS = {
 
 @pytest.mark.parametrize("scenario", SCENARIOS.values(), ids=list(SCENARIOS))
 def test_intent_produces_expected_command_sequence(scenario: Scenario) -> None:
-    """Covers requirements BOOT-19, BOOT-29, ELEC-11, ELEC-13, ELEC-15, PG-30, PG-31,
-    RWD-02, RWD-04, RWD-07, RWD-08, RWD-16, RWD-17, CB-08, P-ELEC-11.
-    """
     server = scenario.play()
     assert server.queue == []
     assert server.phase == scenario.phase
@@ -739,7 +736,6 @@ def only_command(server: FakeServer) -> Message:
 def test_a_graceful_stop_is_cut_short_only_where_nothing_can_be_lost(
     settings: dict[str, Any], kill_after: float | None
 ) -> None:
-    """Covers requirement PG-27."""
     server = machine(PRIMARY, **settings)
     server.receive(SWITCH_OVER)
     server.complete("well")
@@ -777,7 +773,6 @@ def test_a_restart_keeps_the_role(role: str) -> None:
 
 
 def test_a_standby_cluster_clones_from_its_remote() -> None:
-    """Covers requirement SBY-05."""
     remote = PG2.model_copy(update={"member": None, "host": "far", "is_leader": False})
     server = machine(ABSENT, standby_cluster=StandbyCluster(host="far"))
     server.receive(CloneMember(source=remote, upstream=remote, reason=REASON))
@@ -930,7 +925,6 @@ def test_immediate_demotion_silently_replaces_graceful_one() -> None:
 
 
 def test_rewind_failure_message_includes_remedy() -> None:
-    """Covers requirement RWD-16."""
     server = machine({**STOPPED, **DIVERGED}, use_pg_rewind=True)
     server.receive(COMPARE)
     server.complete("well")
@@ -952,7 +946,6 @@ def test_rewind_failure_message_includes_remedy() -> None:
 def test_divergence_message_warns_about_unreplicated_commits(
     commits: int | None, words: str
 ) -> None:
-    """Covers requirement RWD-16."""
     server = machine(STOPPED, use_pg_rewind=False)
     server.receive(COMPARE)
     server.queue.clear()
@@ -981,7 +974,6 @@ def test_a_rewind_is_not_cut_short_for_another_leader() -> None:
 
 
 def test_divergence_check_restarts_for_new_leader() -> None:
-    """Covers requirement RWD-04."""
     server = machine(STOPPED_STANDBY)
     server.receive(COMPARE)
     server.receive(COMPARE.model_copy(update={"upstream": PG3}))
@@ -1018,7 +1010,6 @@ def test_zero_primary_start_timeout_does_not_apply_to_standby() -> None:
 
 
 def test_an_upstream_that_is_not_ready_is_queried_again() -> None:
-    """Covers requirements RWD-05, RWD-06."""
     server = machine({**STOPPED_STANDBY, "verdict": "upstream_not_ready"})
     server.receive(COMPARE)
     server.complete("well")
@@ -1032,7 +1023,6 @@ def test_an_upstream_that_is_not_ready_is_queried_again() -> None:
 
 
 def test_divergence_check_stops_when_data_directory_is_gone() -> None:
-    """Covers requirement BOOT-33."""
     server = machine({**STOPPED_STANDBY, "verdict": "unknown"})
     server.receive(COMPARE)
     server.complete("well")
@@ -1091,7 +1081,6 @@ def test_histories_of_one_timeline_that_differ_are_not_rewound(
 
 
 def test_two_histories_of_one_timeline_are_a_divergence_without_a_rewind() -> None:
-    """Covers requirement RWD-17."""
     server = diverged_on_one_timeline(
         1000, remove_data_directory_on_diverged_timelines=True
     )
@@ -1127,7 +1116,6 @@ def test_supervisor_polls_before_first_command() -> None:
 
 
 def test_stronger_intent_replaces_one_waiting_for_first_poll() -> None:
-    """Covers requirement ELEC-16."""
     server = FakeServer(**PRIMARY)
     server.receive(configured("pg1"))
     server.receive(FOLLOW)
@@ -1151,7 +1139,6 @@ def test_a_postgres_that_is_found_is_adopted_as_it_is(
 
 
 def test_crash_is_reported_immediately() -> None:
-    """Covers requirement PG-14."""
     server = machine(PRIMARY)
     server.crash()
     (changed,) = server.harness.of(PhaseChanged)
@@ -1267,7 +1254,6 @@ def test_unexpected_outcome_is_ignored() -> None:
 
 
 def test_forced_reinitialization_replaces_a_running_one() -> None:
-    """Covers requirement BOOT-30."""
     server = machine(ABSENT)
     server.receive(REBUILD.model_copy(update={"force": True}))
     server.receive(REBUILD.model_copy(update={"request": "r3"}))

@@ -80,7 +80,6 @@ def test_stopped_member_starts_after_waiting_for_remote() -> None:
     "far", [STANDBY_CLUSTER, None], ids=["standby cluster", "another"]
 )
 def test_former_primary_archives_its_last_wal(far: StandbyCluster | None) -> None:
-    """Covers requirement P-SBY-05."""
     server = machine({"running": True, "role": "primary"}, standby_cluster=far)
     server.receive(DemotePostgres(mode="graceful", reason=because("STANDBY_CLUSTER")))
     server.complete("well")

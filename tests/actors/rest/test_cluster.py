@@ -91,7 +91,6 @@ def test_the_cluster_document() -> None:
     ],
 )
 def test_roles_of_standbys(fields: dict[str, Any], role: str) -> None:
-    """Covers requirement REST-14."""
     sync = None
     if fields:
         sync = SyncState(leader="pg1", standbys=("PG2",), quorum=0, revision=1)
@@ -100,7 +99,6 @@ def test_roles_of_standbys(fields: dict[str, Any], role: str) -> None:
 
 
 def test_the_leader_of_a_standby_cluster() -> None:
-    """Covers requirements REST-14, SBY-13."""
     shown = cluster(
         member("pg1", replication_state="streaming"), standby_cluster={"host": "remote"}
     )
@@ -138,7 +136,6 @@ def test_missing_member_positions_are_shown_as_unknown() -> None:
 
 
 def test_a_member_that_is_ahead_does_not_lag() -> None:
-    """Covers requirement P-REST-10."""
     shown = cluster(
         "pg1", member("pg2", xlog_location=2000), status=LeaderStatus(optime=1000)
     )
@@ -161,7 +158,6 @@ def test_host_and_port(conn_url: str, address: tuple[Any, Any]) -> None:
 
 
 def test_pause_schedules_and_problems_are_shown() -> None:
-    """Covers requirements REST-14, P-REST-04, SCHED-01, PAUSE-04, WAIT-13."""
     shown = cluster(
         member(
             "pg1",
@@ -191,7 +187,6 @@ def test_pause_schedules_and_problems_are_shown() -> None:
 
 
 def test_a_switchover_under_way_is_not_scheduled() -> None:
-    """Covers requirement REST-14."""
     failover = FailoverRequest(
         leader="pg1", candidate="pg2", scheduled_at=None, revision=1
     )
@@ -229,7 +224,6 @@ def test_history() -> None:
 
 
 def test_no_history_is_an_empty_one() -> None:
-    """Covers requirement REST-15."""
     assert snapshot(leader(seen=cluster_observed("pg1", history=None))).history == "[]"
 
 
@@ -264,7 +258,6 @@ def test_positions_are_written_as_postgresql_does() -> None:
 
 
 def test_logical_slots_that_a_failover_would_lose_are_shown() -> None:
-    """Covers requirement P-SLOT-22."""
     risk = SlotAtRisk(name="cdc", why="it is not copied yet")
     shown = cluster("pg1", member("pg2", slots_at_risk=(risk,)))
     assert [m.get("slots_at_risk") for m in shown["members"]] == [

@@ -49,7 +49,6 @@ def test_patch_is_merged_and_written_conditionally() -> None:
 
 
 def test_the_response_to_a_patch_is_the_new_configuration() -> None:
-    """Covers requirement REST-16."""
     harness = leader(patch('{"ttl": 20}'), seen=WITH_CONFIG).receive(WRITTEN)
     (response,) = harness.of(RequestAnswered)
     assert (response.status, response.content_type) == (200, "application/json")
@@ -58,7 +57,6 @@ def test_the_response_to_a_patch_is_the_new_configuration() -> None:
 
 
 def test_a_patch_that_changes_nothing_is_not_written() -> None:
-    """Covers requirement REST-16."""
     harness = leader(seen=WITH_CONFIG).receive(patch('{"ttl": 30, "pause": null}'))
     assert harness.of(ReadCluster)
     assert not responses(harness)
@@ -90,7 +88,6 @@ def test_there_is_nothing_to_patch_without_a_key() -> None:
     ],
 )
 def test_a_patch_that_was_not_written(outcome: Message, status: int) -> None:
-    """Covers requirement REST-16."""
     harness = leader(patch('{"ttl": 20}'), seen=WITH_CONFIG).receive(outcome)
     assert [status for status, _ in responses(harness)] == [status]
     assert not harness.state.pending
@@ -112,7 +109,6 @@ NEWER = cluster_observed(
 def test_patch_preserves_concurrent_change(
     change: str, written: dict[str, int]
 ) -> None:
-    """Covers requirements REST-16, DCS-12."""
     harness = leader(seen=WITH_CONFIG).receive(patch(change))
     if harness.of(WriteConfig):
         harness = harness.receive(REFUSED)
@@ -124,7 +120,6 @@ def test_patch_preserves_concurrent_change(
 
 
 def test_patch_fails_after_repeated_conflicts() -> None:
-    """Covers requirement REST-16."""
     harness = leader(patch('{"ttl": 20}'), seen=WITH_CONFIG)
     for _ in range(MAX_PATCH_RETRIES):
         harness = harness.receive(REFUSED, WITH_CONFIG)
@@ -133,7 +128,6 @@ def test_patch_fails_after_repeated_conflicts() -> None:
 
 
 def test_patch_fails_when_dcs_is_unreachable() -> None:
-    """Covers requirement REST-16."""
     harness = leader(patch('{"ttl": 30}'), seen=WITH_CONFIG)
     harness = harness.receive(StoreUnreachable(error="refused", unanswered_for=1.0))
     assert [status for status, _ in responses(harness)] == [503]
@@ -141,7 +135,6 @@ def test_patch_fails_when_dcs_is_unreachable() -> None:
 
 
 def test_put_replaces_whatever_is_there() -> None:
-    """Covers requirement REST-16."""
     harness = leader(seen=WITH_CONFIG).receive(put('{"ttl": 25}'))
     (write,) = harness.of(WriteConfig)
     assert (write.document, write.if_revision) == ('{"ttl":25}', None)
@@ -184,20 +177,17 @@ def test_pause_is_rejected_while_an_upgrade_stops_the_primary(
 
 
 def test_put_of_the_same_is_not_written() -> None:
-    """Covers requirement REST-16."""
     harness = leader(seen=WITH_CONFIG).receive(put(CONFIG))
     assert not harness.of(WriteConfig)
     assert responses(harness) == [(200, CONFIG)]
 
 
 def test_put_creates_the_key() -> None:
-    """Covers requirement REST-16."""
     assert leader(seen=WITHOUT_CONFIG).receive(put('{"ttl": 25}')).of(WriteConfig)
 
 
 @pytest.mark.parametrize("outcome", [REFUSED, UNCONFIRMED])
 def test_put_that_was_not_written(outcome: Message) -> None:
-    """Covers requirement REST-16."""
     harness = leader(put('{"ttl": 25}'), seen=WITH_CONFIG).receive(outcome)
     assert [status for status, _ in responses(harness)] == [502]
 
@@ -212,7 +202,6 @@ def test_unrelated_write_results_produce_no_response() -> None:
 
 
 def test_reload_is_requested_and_acknowledged() -> None:
-    """Covers requirement REST-17."""
     harness = leader().receive(RELOAD)
     assert responses(harness) == [(202, "reload scheduled")]
     assert harness.of(ReloadConfiguration)

@@ -36,7 +36,6 @@ GAVE_WAY = CandidacyJudged(reason=because("GAVE_WAY"))
 
 @pytest.mark.parametrize("then", [(REQUEST, GAVE_WAY), (GAVE_WAY, REQUEST)])
 def test_leader_that_stepped_down_responds_while_server_hangs(then) -> None:
-    """Covers requirement WAIT-05."""
     harness = leader(ENDING, *then)
     (response,) = [m for m in harness.emitted if isinstance(m, RequestAnswered)]
     status = json.loads(response.body)

@@ -67,17 +67,14 @@ def test_refusals(given: ActorHarness[RestState], text: str) -> None:
 
 @pytest.mark.parametrize("busy", ["cloning", "rewinding", "starting", "removing"])
 def test_forced_reinitialize_is_accepted_during_another_operation(busy: Phase) -> None:
-    """Covers requirement BOOT-30."""
     assert replica(phase(busy)).receive(reinitialize(force=True)).of(ReinitializeWanted)
 
 
 def test_reinitialize_is_accepted_during_upstream_change() -> None:
-    """Covers requirement REST-20."""
     assert replica(phase("following")).receive(reinitialize()).of(ReinitializeWanted)
 
 
 def test_the_supervisor_may_refuse() -> None:
-    """Covers requirement REST-20."""
     refused = IntentRefused(
         intent="reinitialize_member",
         reason=because("IN_PROGRESS", action="promote"),
@@ -101,7 +98,6 @@ def test_phase_of_another_intent_does_not_answer_reinitialize() -> None:
 
 
 def test_reinitialize_request_times_out() -> None:
-    """Covers requirement REST-20."""
     harness = replica().receive(reinitialize())
     (timer,) = harness.of(SetTimer)
     fired = harness.receive(TimerFired(name=timer.name, due_at=timer.at), at=timer.at)
@@ -112,7 +108,6 @@ def test_reinitialize_request_times_out() -> None:
 
 
 def test_replica_accepts_failsafe_request_and_reports_lsn() -> None:
-    """Covers requirements P-FSAFE-04, P-FSAFE-08, P-FSAFE-10."""
     harness = replica(failsafe_mode=True).receive(FAILSAFE)
     (response,) = harness.of(RequestAnswered)
     assert (response.status, response.body) == (200, "Accepted")
@@ -145,7 +140,6 @@ def test_failsafe_grant_expires_after_ttl() -> None:
 def test_failsafe_request_is_rejected_by_leader_or_when_disabled(
     given: ActorHarness[RestState], status: int, text: str
 ) -> None:
-    """Covers requirement P-FSAFE-04."""
     assert responses(given.receive(FAILSAFE)) == [(status, text)]
 
 

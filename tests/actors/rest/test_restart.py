@@ -72,7 +72,6 @@ def test_restart_of_a_held_back_member_gives_the_reason(paused: bool) -> None:
 
 
 def test_restart_request_responds_after_completion() -> None:
-    """Covers requirement REST-18."""
     harness = leader().receive(restart(timeout="90"))
     assert harness.of(RestartWanted) == (RestartWanted(request="r1", timeout=90.0),)
     assert not responses(harness)
@@ -105,7 +104,6 @@ def test_restart_request_responds_after_completion() -> None:
     ],
 )
 def test_failed_or_rejected_restart_returns_503(outcome: Message, text: str) -> None:
-    """Covers requirement REST-18."""
     assert responses(leader(restart()).receive(outcome)) == [(503, text)]
 
 
@@ -159,7 +157,6 @@ def test_filters(
 
 @pytest.mark.parametrize("version", ["15", "15.4.1", "9.6", "x.y", "", "15.-1"])
 def test_invalid_version_is_rejected(version: str) -> None:
-    """Covers requirement REST-18."""
     ((status, text),) = responses(leader().receive(restart(postgres_version=version)))
     assert status == 400
     assert "Invalid PostgreSQL version" in text
@@ -170,7 +167,6 @@ def test_invalid_version_is_rejected(version: str) -> None:
     [("90", 90.0), ("1.5", 1.5), ("500ms", 0.5), ("2 min", 120.0), ("1h", 3600.0)],
 )
 def test_a_timeout_may_have_a_unit(timeout: str, seconds: float) -> None:
-    """Covers requirement REST-18."""
     (request,) = leader().receive(restart(timeout=timeout)).of(RestartWanted)
     assert request.timeout == seconds
 
@@ -187,7 +183,6 @@ def test_a_timeout_may_have_a_unit(timeout: str, seconds: float) -> None:
 def test_restart_does_not_interrupt_running_operation(
     reached: Phase, text: str
 ) -> None:
-    """Covers requirement REST-18."""
     harness = start_actor(REST, configured(), primary(), phase(reached)).receive(
         restart()
     )
@@ -210,7 +205,6 @@ def test_restart_starts_server_stopped_during_pause() -> None:
 
 
 def test_one_restart_at_a_time() -> None:
-    """Covers requirement REST-18."""
     harness = leader(restart()).receive(restart(request="r2"))
     assert responses(harness) == [(503, "restart already in progress")]
 
@@ -228,7 +222,6 @@ def test_while_it_restarts_the_primary_takes_no_new_clients() -> None:
 
 
 def test_a_restart_is_kept_published_and_acknowledged() -> None:
-    """Covers requirement SCHED-04."""
     harness = leader().receive(
         primary(postmaster_started_at=STARTED),
         restart(schedule=AT, role="primary", restart_pending=True, timeout="60"),
@@ -256,7 +249,6 @@ def test_timer_is_set_to_scheduled_time() -> None:
 
 
 def test_only_one_restart_can_be_scheduled() -> None:
-    """Covers requirements SCHED-04, SCHED-05, REST-19."""
     harness = scheduled()
     again = harness.receive(restart(schedule=AT))
     assert responses(again) == [(409, "Another restart is already scheduled")]
@@ -271,7 +263,6 @@ def test_only_one_restart_can_be_scheduled() -> None:
 
 
 def test_cancel_without_scheduled_restart_returns_404() -> None:
-    """Covers requirement REST-19."""
     assert responses(leader().receive(CANCEL_RESTART)) == [
         (404, "no restarts are scheduled")
     ]
@@ -290,21 +281,18 @@ def test_cancel_without_scheduled_restart_returns_404() -> None:
 def test_schedules_that_are_refused(
     given: ActorHarness[RestState], fields: dict[str, Any], status: int
 ) -> None:
-    """Covers requirements REST-18, PAUSE-02."""
     harness = given.receive(restart(**fields))
     assert [status for status, _ in responses(harness)] == [status]
     assert not harness.of(ScheduledRestartChanged)
 
 
 def test_scheduling_while_paused_is_rejected_with_reason() -> None:
-    """Covers requirement PAUSE-02."""
     assert responses(leader(paused=True).receive(restart(schedule=AT))) == [
         (500, "Can't schedule restart in the paused state")
     ]
 
 
 def test_scheduled_restart_is_requested_when_due() -> None:
-    """Covers requirement SCHED-04."""
     harness = scheduled(timeout="60")
     fired = harness.receive(FIRED, at=due_at(harness))
     assert fired.of(RestartWanted) == (RestartWanted(request=None, timeout=60.0),)
@@ -340,7 +328,6 @@ def test_scheduled_restart_is_requested_when_due() -> None:
 def test_obsolete_scheduled_restart_is_dropped(
     update: tuple[Message, ...], late: float, reason: str
 ) -> None:
-    """Covers requirements SCHED-03, SCHED-04, PAUSE-02."""
     harness = scheduled(role="primary")
     dropped = harness.receive(*update, at=due_at(harness) + late)
     assert dropped.state.scheduled is None

@@ -28,7 +28,6 @@ UNREADABLE = (
     ],
 )
 def test_timestamp_with_time_zone_is_accepted(text: str, at: str) -> None:
-    """Covers requirements SCHED-01, SCHED-04."""
     schedule = parse_schedule(text, "restart", WALL)
     assert schedule.at == at
     assert schedule.due_us == datetime.fromisoformat(at).timestamp() * 1e6
@@ -62,7 +61,6 @@ def test_timestamp_with_time_zone_is_accepted(text: str, at: str) -> None:
     ],
 )
 def test_other_texts_are_refused(text: str, status: int, response: str) -> None:
-    """Covers requirements REST-18, REST-21."""
     with pytest.raises(BadSchedule) as refused:
         parse_schedule(text, "restart", WALL)
     assert (refused.value.status, refused.value.text) == (status, response)

@@ -84,7 +84,6 @@ def metrics(harness: ActorHarness[RestState]) -> dict[str, Any]:
 
 
 def test_the_document_of_a_primary() -> None:
-    """Covers requirements REST-01, REST-13, P-REST-02, P-NAMES-01."""
     harness = leader(
         primary(
             postmaster_started_at="2030-04-30T11:02:03.123456+00:00",
@@ -176,7 +175,6 @@ def test_unresponsive_server_shows_only_basic_status() -> None:
 def test_synchronous_standbys_are_shown(
     mode: str, standbys: tuple[str, ...], key: str | None
 ) -> None:
-    """Covers requirements REST-01, REST-07, P-QUORUM-10."""
     sync = SyncState(leader="pg1", standbys=standbys, quorum=0, revision=1)
     harness = replica(
         seen=cluster_observed("pg1", "pg2", "pg3", sync=sync), synchronous_mode=mode
@@ -204,7 +202,6 @@ def test_synchronous_standbys_are_shown(
 def test_a_cluster_without_leader_is_unlocked(
     reported: ActorHarness[RestState],
 ) -> None:
-    """Covers requirement REST-27."""
     assert document(reported)["cluster_unlocked"] is True
     assert metrics(reported)["patroni_cluster_unlocked"] == 1
 
@@ -223,7 +220,6 @@ def test_fencing_that_does_not_work_is_shown() -> None:
 
 
 def test_the_first_snapshot_has_all_metrics() -> None:
-    """Covers requirements P-REST-25, METRICS-02, P-REST-21."""
     values = metrics(start_actor(REST, configured(failsafe_mode=True)))
     assert values["patroni_version"] == "040105"
     assert values["patroni_postgres_running"] == 0
@@ -231,7 +227,6 @@ def test_the_first_snapshot_has_all_metrics() -> None:
 
 
 def test_metrics_of_a_primary_and_of_a_replica() -> None:
-    """Covers requirements METRICS-01, METRICS-02, P-REST-21, P-FSAFE-13."""
     listed = (FailsafeMember(name="pg1", api_url="http://pg1:8008/patroni"),)
     values = metrics(leader(cluster_observed("pg1", failsafe=listed)))
     assert values["patroni_primary"] == values["patroni_master"] == 1
@@ -274,7 +269,6 @@ def test_tags_are_converted_to_strings() -> None:
 def test_lag_counts_from_what_is_known_of_the_leader(
     stored: int, upstream: int, leader_lsn: int
 ) -> None:
-    """Covers requirements REST-06, P-REST-12."""
     receiver = WalReceiver(
         status="streaming",
         sender_host="pg1",
@@ -359,7 +353,6 @@ def test_the_primary_is_withdrawn_at_once(update: Message) -> None:
 def test_clients_are_served_during_the_checkpoint_of_a_planned_stop(
     update: Message, intent: str
 ) -> None:
-    """Covers requirement REST-47."""
     harness = leader().receive(update, phase("checkpointing", "primary", intent=intent))
     assert harness.state.serves_writes(100.0)
     assert WithdrawPrimary() not in harness.all_emitted
@@ -418,7 +411,6 @@ def test_a_candidate_with_much_to_replay_serves_reads() -> None:
 
 
 def test_a_standby_cluster_has_no_primary() -> None:
-    """Covers requirements REST-04, SBY-14."""
     harness = start_actor(
         REST,
         configured(standby_cluster={"host": "remote"}),
@@ -433,7 +425,6 @@ def test_a_standby_cluster_has_no_primary() -> None:
 
 
 def test_role_decides_when_paused_and_dcs_is_unreachable() -> None:
-    """Covers requirement PAUSE-14."""
     harness = leader(
         LeaderReleased(member="pg1"),
         StoreUnreachable(error="timeout", unanswered_for=11),
@@ -469,7 +460,6 @@ def test_a_key_that_is_gone_is_taken_again_without_a_gap() -> None:
 
 
 def test_unanimous_failsafe_votes_extend_published_leadership() -> None:
-    """Covers requirements P-FSAFE-01, P-FSAFE-10."""
     harness = leader(failsafe_mode=True).receive(AGREED, at=121.0)
     assert snapshot(harness).leader_until == 145.0
     assert document(harness)["failsafe_mode_is_active"] is True
@@ -504,7 +494,6 @@ def test_invalid_failsafe_votes_do_not_extend_lease(
 
 
 def test_a_restarted_server_is_not_unknown_for_long() -> None:
-    """Covers requirement P-REST-24."""
     silent = leader(primary(process="unresponsive"))
     assert document(silent)["state"] == "unknown"
     assert not snapshot(silent).is_running

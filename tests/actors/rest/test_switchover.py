@@ -80,7 +80,6 @@ SITES = cluster_observed(
 
 
 def test_a_switchover_to_a_site_goes_to_its_best_member() -> None:
-    """Covers requirement P-ELEC-24."""
     probing = leader(switchover(candidate=None, site="west"), seen=SITES)
 
     (requested,) = probing.of(ProbePeers)
@@ -314,7 +313,6 @@ def test_eligible_candidates_are_probed(
     requested: SwitchoverRequested,
     targets: tuple[str, ...],
 ) -> None:
-    """Covers requirements REST-21, ELEC-25, ELEC-26."""
     harness = given.receive(requested)
     (probe,) = harness.of(ProbePeers)
     assert tuple(target.name for target in probe.targets) == targets
@@ -333,7 +331,6 @@ def test_eligible_candidates_are_probed(
     ],
 )
 def test_a_candidate_that_cannot_lead(fields: dict[str, Any], reason: str) -> None:
-    """Covers requirements REST-21, ELEC-26, WDOG-04."""
     harness = leader(switchover()).receive(probed("pg2", **fields))
     status, text = rejection(harness)
     assert status == 412
@@ -352,7 +349,6 @@ def test_switchover_rejected_for_lag_reports_lag_and_limit() -> None:
 
 
 def test_a_good_candidate_gets_the_failover_key() -> None:
-    """Covers requirement REST-21."""
     harness = leader(switchover()).receive(probed("pg2"))
     (write,) = harness.of(WriteFailover)
     assert (write.leader, write.candidate, write.scheduled_at) == ("pg1", "pg2", None)
@@ -360,13 +356,11 @@ def test_a_good_candidate_gets_the_failover_key() -> None:
 
 
 def test_a_failover_names_no_leader() -> None:
-    """Covers requirement REST-22."""
     (write,) = leader(failover()).receive(probed("pg2")).of(WriteFailover)
     assert (write.leader, write.candidate) == (None, "pg2")
 
 
 def test_a_failover_with_a_leader_is_a_switchover() -> None:
-    """Covers requirement REST-22."""
     harness = leader(failover("pg2", "pg1")).receive(probed("pg2"))
     (write,) = harness.of(WriteFailover)
     assert write.leader == "pg1"
@@ -389,7 +383,6 @@ def test_unrelated_probe_results_are_ignored() -> None:
     ],
 )
 def test_failed_key_write_returns_503(outcome: KeyRefused | KeyUnconfirmed) -> None:
-    """Covers requirement REST-21."""
     harness = leader(switchover(), probed("pg2")).receive(outcome)
     assert responses(harness) == [(503, "failed to write failover key into DCS")]
 
@@ -416,7 +409,6 @@ def test_scheduled_switchover_is_written_without_probing() -> None:
 def test_success_is_a_new_leader(
     requested: SwitchoverRequested, new: str, text: str
 ) -> None:
-    """Covers requirements REST-21, REST-22, REST-24."""
     harness = waiting(requested).receive(cluster_observed(*MEMBERS, leader=new))
     assert responses(harness) == [(200, text)]
     assert harness.of(CancelTimer) == (CancelTimer(name="rest:change:r1"),)
@@ -436,7 +428,6 @@ def test_missing_leader_key_does_not_complete_request() -> None:
 
 
 def test_a_cleared_request_without_a_new_leader_has_failed() -> None:
-    """Covers requirement REST-21."""
     harness = waiting().receive(
         cluster_observed(*MEMBERS, failover=OWN_KEY), cluster_observed(*MEMBERS)
     )
@@ -494,7 +485,6 @@ def test_success_is_reported_only_after_the_promotion() -> None:
 
 
 def test_a_failover_without_a_leader_succeeds_with_any() -> None:
-    """Covers requirements REST-22, ELEC-25."""
     leaderless = cluster_observed(*MEMBERS, leader=None)
     harness = leader(leaderless, failover(), probed("pg2"), WRITTEN)
     assert responses(harness.receive(cluster_observed(*MEMBERS, leader="pg2"))) == [
@@ -504,7 +494,6 @@ def test_a_failover_without_a_leader_succeeds_with_any() -> None:
 
 @pytest.mark.parametrize(("loop_wait", "seconds"), [(10.0, 20), (1.0, 20), (30.0, 60)])
 def test_timeout_reports_unknown_status(loop_wait: float, seconds: int) -> None:
-    """Covers requirements REST-21, P-REST-20."""
     harness = leader(switchover(), probed("pg2"), WRITTEN, loop_wait=loop_wait)
     (timer,) = harness.of(SetTimer)
     assert timer == SetTimer(name="rest:change:r1", at=100.0 + seconds)
@@ -529,7 +518,6 @@ SCHEDULED = FailoverRequest(leader="pg1", candidate="pg2", scheduled_at=AT, revi
 
 
 def test_a_scheduled_switchover_is_removed_if_it_is_still_that_one() -> None:
-    """Covers requirements REST-23, SCHED-05."""
     harness = leader(cluster_observed(*MEMBERS, failover=SCHEDULED)).receive(
         CANCEL_SWITCHOVER
     )
@@ -542,7 +530,6 @@ def test_a_scheduled_switchover_is_removed_if_it_is_still_that_one() -> None:
 
 
 def test_cancel_of_changed_schedule_returns_409() -> None:
-    """Covers requirement REST-23."""
     harness = leader(cluster_observed(*MEMBERS, failover=SCHEDULED), CANCEL_SWITCHOVER)
     (response,) = responses(harness.receive(KeyRefused(key="failover", request="r1")))
     assert response[0] == 409

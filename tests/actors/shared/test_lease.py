@@ -46,7 +46,6 @@ def test_shorter_ttl_shortens_lease():
     ("votes", "until"), [((True, True), 110), ((True, False), None)]
 )
 def test_failsafe_extends_lease_only_if_all_members_accept(votes, until):
-    """Covers requirement P-FSAFE-01."""
     failsafe_votes = tuple(
         FailsafeVote(name=str(n), accepted=yes) for n, yes in enumerate(votes)
     )

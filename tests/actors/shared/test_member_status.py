@@ -54,7 +54,6 @@ def after(*messages: Message) -> MemberStatus:
 
 
 def test_frozen_standby_publishes_unknown_state() -> None:
-    """Covers requirement WAIT-05."""
     own = after(configured(), standby(), phase("standby"), FROZEN)
     assert own.published_state == "unknown"
     assert "commits do not complete" in (describe_problem(own) or "")

@@ -37,7 +37,6 @@ from regnal.actors.shared.synchronous_standby_names import (
     ],
 )
 def test_valid_values_are_parsed(text: str, meaning: StandbyNames) -> None:
-    """Covers requirements SYNC-09, SYNC-10."""
     assert parse_standby_names(text) == meaning
 
 

@@ -53,7 +53,6 @@ def leading_with(config: str | None) -> ActorHarness[SlotManager]:
 def test_no_slot_is_dropped_until_the_stored_configuration_is_applied(
     stored: str | None,
 ) -> None:
-    """Covers requirement SLOT-11."""
     harness = leading_with(stored).receive(primary(slots=(slot("cdc"),)))
     assert dropped(harness) == []
     assert dropped(
@@ -62,7 +61,6 @@ def test_no_slot_is_dropped_until_the_stored_configuration_is_applied(
 
 
 def test_no_slot_is_dropped_while_the_dcs_is_unreachable() -> None:
-    """Covers requirement SLOT-11."""
     harness = leading_with(OLD).receive(
         StoreUnreachable(error="timed out", unanswered_for=10.0),
         primary(slots=(slot("x"),)),
@@ -91,7 +89,6 @@ def test_a_restarted_leader_retains_member_slots_when_the_dcs_is_empty() -> None
 
 
 def test_retained_slots_survive_the_loss_of_the_status_key() -> None:
-    """Covers requirement P-SLOT-04."""
     status = LeaderStatus(optime=1000, retain_slots=("gone", "pg1"))
     harness = leader().receive(
         cluster_observed("pg1", status=status),
@@ -125,7 +122,6 @@ def test_the_slot_of_a_cascading_standby_survives_the_expiry_of_its_key(
 
 
 def test_a_dead_copy_is_not_overwritten_while_the_leader_cannot_be_queried() -> None:
-    """Covers requirement P-SLOT-14."""
     lost = slot(
         "cdc", type="logical", database="app", plugin="pgoutput", wal_status="lost"
     )

@@ -18,7 +18,6 @@ def failsafe_request(by: str = "pg1", **slots: int) -> FailsafePosted:
 
 
 def test_replica_advances_slots_from_failsafe_request() -> None:
-    """Covers requirement P-FSAFE-06."""
     harness = replica("pg3", held=HELD, positions={"pg3": 200}, failsafe_mode=True)
     assert advanced(harness) == {"pg3": 200}
     harness, held = harness.receive(DONE), (slot("pg3", 200),)

@@ -40,7 +40,6 @@ def test_the_leader_publishes_its_position_and_its_slots() -> None:
 
 
 def test_an_unchanged_status_is_not_written() -> None:
-    """Covers requirement P-DCS-20."""
     harness = leader()
     assert len(harness.of(WriteStatus)) == 1
     harness = next_cycle(harness, primary())
@@ -81,7 +80,6 @@ def test_new_leader_writes_status_immediately() -> None:
     ],
 )
 def test_only_a_healthy_leader_writes(when: Message) -> None:
-    """Covers requirement ELEC-05."""
     assert next_cycle(leader(), when).of(WriteStatus) == ()
 
 

@@ -95,7 +95,6 @@ def reasons(harness: ActorHarness[SlotManager]) -> dict[str, str | None]:
 
 
 def test_a_slot_is_copied_when_the_leader_has_it_and_its_wal_is_here() -> None:
-    """Covers requirement SLOT-08."""
     harness = with_permanent(CDC, positions=POSITIONS)
     request = CompareLogicalSlots(
         names=("cdc",), leader_conn_url=URL, feedback_slot="pg2"
@@ -151,7 +150,6 @@ def test_unusable_slot_is_reported_and_not_copied(
 
 
 def test_another_slot_of_the_name_is_not_replaced() -> None:
-    """Covers requirement P-SLOT-13."""
     other = copy(plugin="wal2json")
     harness = with_permanent(CDC, positions=POSITIONS, held=[other])
     harness = harness.receive(compared(leader_slot()))
@@ -190,7 +188,6 @@ def test_cancelled_copy_is_retried_in_next_cycle() -> None:
 
 
 def test_a_slot_that_was_lost_is_copied_once_more() -> None:
-    """Covers requirement P-SLOT-14."""
     lost = copy(wal_status="lost")
     harness = with_permanent(CDC, positions=POSITIONS, held=[lost])
     harness = harness.receive(compared(leader_slot()))
@@ -288,7 +285,6 @@ def test_cascading_replica_checks_feedback_of_top_upstream() -> None:
 
 
 def test_new_leader_reports_where_consumers_resume() -> None:
-    """Covers requirement P-SLOT-22."""
     harness = with_permanent(CDC, positions=POSITIONS, held=[copy()])
     harness = harness.receive(compared(leader_slot(), feedback=740), *PROMOTION)
     assert harness.of(LogicalSlotsInherited) == (
@@ -316,7 +312,6 @@ def test_slot_verdicts_survive_lease_transfer() -> None:
 
 
 def test_new_leader_reports_consumers_that_may_miss_changes() -> None:
-    """Covers requirement P-SLOT-22."""
     harness = with_permanent(CDC, positions=POSITIONS).receive(
         compared(leader_slot(), oldest=FAR), *PROMOTION
     )
@@ -353,7 +348,6 @@ def test_leader_reports_non_permanent_logical_slots() -> None:
 
 
 def test_nostream_replica_reports_slots_at_risk() -> None:
-    """Covers requirement P-SLOT-21."""
     harness = replica(positions=POSITIONS, slots=(CDC,), tags=tags(nostream=True))
     assert harness.of(CompareLogicalSlots) == ()
     assert reasons(harness) == {"cdc": "SLOT_NOT_STREAMED"}

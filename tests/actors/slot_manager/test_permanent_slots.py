@@ -42,7 +42,6 @@ from tests.actors.slot_manager.scenarios import (
 
 
 def test_permanent_slots_are_created_and_never_dropped() -> None:
-    """Covers requirement SLOT-06."""
     harness = leader().receive(configured(slots=(PermanentSlot(name="backup"), CDC)))
     assert harness.emitted == (
         CreateSlot(name="backup"),
@@ -54,7 +53,6 @@ def test_permanent_slots_are_created_and_never_dropped() -> None:
 
 
 def test_permanent_slots_exist_on_members_that_may_lead() -> None:
-    """Covers requirement P-SLOT-05."""
     backup = PermanentSlot(name="backup")
     harness = with_permanent(backup, positions={"backup": 100})
     assert created(harness) == ["backup"]
@@ -108,7 +106,6 @@ def test_a_permanent_slot_through_which_a_member_streams_is_left_to_it() -> None
 
 
 def test_a_slot_belongs_on_one_kind_of_cluster() -> None:
-    """Covers requirement P-SLOT-06."""
     primary_slot = PermanentSlot(name="here", cluster_type="primary")
     standby_slot = PermanentSlot(name="there", cluster_type="standby")
     harness = leader().receive(configured(slots=(primary_slot, standby_slot)))
@@ -121,7 +118,6 @@ def test_invalid_slot_name_is_skipped() -> None:
 
 
 def test_logical_slots_require_postgres_11() -> None:
-    """Covers requirement SLOT-09."""
     harness = start_actor(
         SLOT_MANAGER,
         configured(slots=(CDC,)),
@@ -138,7 +134,6 @@ def test_logical_slots_require_postgres_11() -> None:
 
 
 def test_another_slot_of_the_name_is_reported_and_left_alone() -> None:
-    """Covers requirement P-SLOT-13."""
     other = slot("cdc", type="logical", database="app", plugin="wal2json")
     harness = leader(held=[other], slots=(CDC,))
     assert harness.of(LogicalSlotMismatched) == (
@@ -153,7 +148,6 @@ def test_another_slot_of_the_name_is_reported_and_left_alone() -> None:
 
 
 def test_a_copied_slot_follows_the_leaders() -> None:
-    """Covers requirements SLOT-08, P-SLOT-12."""
     copy = slot(
         "cdc",
         type="logical",
@@ -171,7 +165,6 @@ def test_a_copied_slot_follows_the_leaders() -> None:
 
 
 def test_logical_slots_are_not_copied_where_they_would_be_too_old() -> None:
-    """Covers requirements P-SLOT-21, P-SLOT-17."""
     positions = {"cdc": 400}
     archive = member("pg3", tags=tags(nostream=True))
     behind = replica(
@@ -183,7 +176,6 @@ def test_logical_slots_are_not_copied_where_they_would_be_too_old() -> None:
 
 
 def test_slots_with_the_failover_flag_are_postgresqls_own() -> None:
-    """Covers requirement P-SLOT-15."""
     local_slot = slot("f", type="logical", failover=True, synced=True)
     left = slot("g", type="logical", failover=True, synced=False)
     harness = replica(held=[local_slot, left], server={"server_version": 170002})

@@ -56,7 +56,6 @@ from tests.actors.slot_manager.scenarios import (
 
 
 def test_the_leader_has_a_slot_for_each_member_but_itself() -> None:
-    """Covers requirements SLOT-01, SLOT-02."""
     assert created(leader("pg2", "pg-3.b")) == ["pg2", "pg_3_b"]
 
 
@@ -96,13 +95,11 @@ def test_a_list_of_slots_from_before_the_response_changes_nothing() -> None:
 
 
 def test_slot_command_is_repeated_after_postgres_restart() -> None:
-    """Covers requirement SLOT-12."""
     harness = leader("pg2").receive(PostgresStarted(role="primary", postmaster_pid=8))
     assert harness.of(CreateSlot) == (CreateSlot(name="pg2"),)
 
 
 def test_before_postgres_11_cascading_slot_is_only_on_upstream() -> None:
-    """Covers requirement SLOT-01."""
     cascading = member("pg3", tags=tags(replicatefrom="pg2"))
     assert created_on_postgres_9("pg2", cascading) == ["pg2"]
     assert created(replica(cascading, server=PG9)) == ["pg3"]
@@ -121,7 +118,6 @@ def created_on_postgres_9(*members: Any) -> list[str]:
 
 
 def test_member_with_absent_upstream_gets_slot_on_leader() -> None:
-    """Covers requirements REPL-10, SLOT-01."""
     lost = member("pg3", tags=tags(replicatefrom="pg9"))
     stopped = member("pg4", state="stopped")
     behind = member("pg5", tags=tags(replicatefrom="pg4"))
@@ -129,7 +125,6 @@ def test_member_with_absent_upstream_gets_slot_on_leader() -> None:
 
 
 def test_cyclic_tags_and_no_leader_are_survived() -> None:
-    """Covers requirement P-SLOT-20."""
     first = member("pg3", tags=tags(replicatefrom="pg4"))
     second = member("pg4", tags=tags(replicatefrom="pg3"))
     harness = replica(first, second, held=[slot("x")])
@@ -140,12 +135,10 @@ def test_cyclic_tags_and_no_leader_are_survived() -> None:
 
 
 def test_a_member_without_streaming_has_no_slot() -> None:
-    """Covers requirement P-SLOT-21."""
     assert created(leader(member("pg2", tags=tags(nostream=True)))) == []
 
 
 def test_no_member_has_a_slot_for_itself() -> None:
-    """Covers requirements SLOT-07, P-SLOT-23."""
     harness = start_actor(
         SLOT_MANAGER,
         configured("ABC-us.1", slots=(PermanentSlot(name="abc_us_1"),)),
@@ -165,7 +158,6 @@ def test_without_use_slots_nothing_is_touched() -> None:
 
 
 def test_two_members_with_one_slot_name_are_reported_once() -> None:
-    """Covers requirement SLOT-02."""
     harness = leader("pg-2", "pg.2")
     clash = SlotNameClash(slot="pg_2", members=("pg-2", "pg.2"))
     assert [m for m in harness.all_emitted if isinstance(m, SlotNamesClash)] == [
@@ -182,7 +174,6 @@ def test_two_members_with_one_slot_name_are_reported_once() -> None:
 
 
 def test_every_member_that_may_lead_keeps_slots_for_all_the_others() -> None:
-    """Covers requirement P-SLOT-02."""
     harness = replica("pg3", positions={"pg1": 4000, "pg3": 3000})
     assert created(harness) == ["pg1", "pg3"]
     assert created(replica("pg3", tags=tags(nofailover=True))) == []
@@ -202,7 +193,6 @@ def test_member_keys_supply_positions_missing_from_status() -> None:
 
 
 def test_unused_slots_advance_once_per_cycle_up_to_replay_lsn() -> None:
-    """Covers requirements P-SLOT-02, P-SLOT-12."""
     held = (slot("pg1", 100), slot("pg3", 100), slot("pg4", 100, active=True))
     harness = replica("pg3", "pg4", held=held, positions={"pg1": 4000, "pg3": 500})
     assert advanced(harness) == {"pg1": 890, "pg3": 500}
@@ -221,7 +211,6 @@ def test_the_leader_advances_slots_of_members_that_cascade() -> None:
 
 
 def test_the_slot_of_an_absent_member_is_kept_for_a_while() -> None:
-    """Covers requirements P-SLOT-01, P-SLOT-04."""
     held = (slot("pg2"),)
     harness = leader("pg2", held=held).receive(cluster_observed("pg1"), at=1000.0)
     harness = harness.receive(renewed(3000.0), primary(slots=held), at=2700.0)
@@ -242,7 +231,6 @@ def test_a_member_that_comes_back_starts_a_new_absence() -> None:
 
 
 def test_slot_is_dropped_immediately_without_retention() -> None:
-    """Covers requirement P-SLOT-01."""
     harness = leader("pg2", held=[slot("pg2")], member_slots_ttl=0).receive(
         cluster_observed("pg1")
     )
@@ -269,7 +257,6 @@ def test_the_former_leaders_slot_survives_a_failover() -> None:
 
 
 def test_standby_keeps_slots_retained_by_leader() -> None:
-    """Covers requirement P-SLOT-04."""
     harness = replica(held=[slot("gone"), slot("other")], retain=("gone", "pg1"))
     assert dropped(harness) == ["other"]
 
@@ -278,7 +265,6 @@ def test_standby_keeps_slots_retained_by_leader() -> None:
 
 
 def test_unknown_slots_are_dropped_active_ones_never() -> None:
-    """Covers requirements SLOT-03, SLOT-04, SLOT-11."""
     harness = leader(
         held=[slot("x"), slot("y", active=True), slot("l", type="logical")]
     )
@@ -299,7 +285,6 @@ def test_unknown_slots_are_dropped_active_ones_never() -> None:
     ],
 )
 def test_ignored_slots_stay(matcher: SlotMatcher) -> None:
-    """Covers requirement SLOT-10."""
     logical_slot = slot(
         "x", type="logical", database="app", plugin="wal2json", wal_status="lost"
     )
@@ -313,7 +298,6 @@ def test_a_slot_that_postgresql_has_made_for_itself_stays() -> None:
 
 
 def test_slots_are_dropped_only_after_pause_ends() -> None:
-    """Covers requirements P-SLOT-18, SLOT-13, PAUSE-12."""
     harness = leader("pg2", held=[slot("x")], paused=True)
     assert dropped(harness) == []
     assert created(harness) == ["pg2"]
@@ -360,7 +344,6 @@ def test_invalidated_slot_is_recreated(broken: Any) -> None:
 
 
 def test_unused_slot_with_xmin_is_recreated() -> None:
-    """Covers requirement P-SLOT-07."""
     held = slot("pg3", has_xmin=True)
     harness = replica("pg3", held=[held], positions={"pg3": 800})
     assert dropped(harness) == ["pg3"]

@@ -424,7 +424,6 @@ def test_a_leader_lost_in_the_middle_of_a_switchover_can_be_taken_over(
 
 
 def test_restarting_primary_disables_takeover() -> None:
-    """Covers requirement TAKE-11."""
     harness = armed().receive(
         phase("stopped"), phase("starting", intent="start_as_primary")
     )
@@ -443,7 +442,6 @@ def test_heartbeats_start_as_soon_as_standby_streams() -> None:
 
 
 def test_guard_receives_sync_key_revision() -> None:
-    """Covers requirement TAKE-15."""
     (command,) = armed().of(SendBeats)
     assert (command.binding, command.revision) == (True, 5)
 

@@ -166,7 +166,6 @@ def test_polling_stops_while_the_first_standbys_are_being_named() -> None:
 
 
 def test_a_first_standby_that_is_ahead_cannot_confirm_commits() -> None:
-    """Covers requirement SYNC-22."""
     ahead = primary(
         timeline_start=900,
         senders=(sender("pg3", 5000, sent_lsn=900),),

@@ -62,9 +62,6 @@ def simulate(seed: int) -> World:
 @example(23024).via("two shared names are each tolerable, but not together")
 @examples(60)
 def test_every_possible_winner_has_all_acknowledged_commits(seed: int) -> None:
-    """Covers requirements SYNC-01, SYNC-02, SYNC-17, P-SYNC-05, P-QUORUM-02,
-    P-QUORUM-08, P-QUORUM-09.
-    """
     simulate(seed)
 
 

@@ -38,7 +38,6 @@ from tests.actors.sync_standby_manager.scenarios import (
 
 
 def test_with_the_mode_off_the_key_goes_and_the_users_value_comes_back() -> None:
-    """Covers requirement P-SYNC-12."""
     harness = leading("pg2", sync=key("pg2"), value="pg2")
     harness = harness.receive(configured(synchronous_standby_names="reporting"))
     assert actions(harness) == (DeleteSync(if_revision=1, deadline=110.0),)
@@ -49,7 +48,6 @@ def test_with_the_mode_off_the_key_goes_and_the_users_value_comes_back() -> None
 
 
 def test_with_the_mode_always_off_nothing_is_touched() -> None:
-    """Covers requirement P-SYNC-12."""
     harness = leading("pg2", value="whatever", settings=configured())
     harness = harness.receive(
         HEARTBEAT, streams("pg2", value="else"), streams("pg2", value="else")
@@ -58,7 +56,6 @@ def test_with_the_mode_always_off_nothing_is_touched() -> None:
 
 
 def test_a_standby_cluster_has_no_synchronous_mode() -> None:
-    """Covers requirement P-SYNC-11."""
     remote = configured(synchronous_mode="on", standby_cluster={"host": "far"})
     harness = start_actor(
         SYNC_STANDBY_MANAGER,
@@ -73,7 +70,6 @@ def test_a_standby_cluster_has_no_synchronous_mode() -> None:
 
 @pytest.mark.parametrize(("settings", "value"), [(ON, ""), (STRICT, PLACEHOLDER)])
 def test_a_standby_is_prepared_for_its_promotion(settings: Message, value: str) -> None:
-    """Covers requirement SYNC-04."""
     harness = start_actor(
         SYNC_STANDBY_MANAGER,
         settings,

@@ -68,7 +68,6 @@ def test_standby_is_kept_if_no_commit_waits_for_replay(
 def test_lag_limit_uses_position_that_commits_wait_for(
     commit: str, chosen: str | None
 ) -> None:
-    """Covers requirement SYNC-07."""
     settings = configured(
         synchronous_mode="on", synchronous_commit=commit, maximum_lag_on_syncnode=100
     )

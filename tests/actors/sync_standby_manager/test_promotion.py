@@ -147,7 +147,6 @@ def test_a_standby_on_the_new_timeline_is_named_and_then_added_to_the_key(
 def test_a_standby_without_evidence_is_neither_named_nor_added_to_the_key(
     settings: Message, unproven: WalSender
 ) -> None:
-    """Covers requirement SYNC-22."""
     harness = promoted(settings).receive(on_timeline_2(unproven))
     assert changes(harness) == ()
     harness = harness.receive(on_timeline_2(unproven), at=102.0)
@@ -158,7 +157,6 @@ def test_a_standby_without_evidence_is_neither_named_nor_added_to_the_key(
 
 
 def test_standbys_are_polled_immediately_after_promotion() -> None:
-    """Covers requirement TAKE-09."""
     poll_timer = SetTimer(name="sync_standby_manager:look", at=101.0)
     assert promoted().emitted == (ObservePostgres(), poll_timer)
 

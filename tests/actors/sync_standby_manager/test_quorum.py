@@ -24,7 +24,6 @@ from tests.actors.sync_standby_manager.scenarios import (
 
 
 def test_voters_and_acknowledgements_overlap_from_the_start() -> None:
-    """Covers requirements P-QUORUM-01, P-QUORUM-06."""
     harness = leading(sync=key(), settings=QUORUM).receive(streams("pg2", "pg3"))
     assert sets(harness) == "ANY 1 (pg2,pg3)"
     value = "ANY 1 (pg2,pg3)"
@@ -39,7 +38,6 @@ def test_voters_and_acknowledgements_overlap_from_the_start() -> None:
 
 
 def test_a_newcomer_counts_once_it_has_caught_up() -> None:
-    """Covers requirement P-QUORUM-06."""
     value = "ANY 1 (pg2)"
     harness = leading("pg2", sync=key("pg2"), value=value, settings=QUORUM)
     senders = (sender("pg2", 1000, sync_state="quorum"), sender("pg3", 10))
@@ -50,7 +48,6 @@ def test_a_newcomer_counts_once_it_has_caught_up() -> None:
 
 
 def test_a_lost_voter_leaves_postgres_first() -> None:
-    """Covers requirement P-QUORUM-02."""
     value = "ANY 1 (pg2,pg3)"
     harness = leading(
         "pg2", "pg3", sync=key("pg2", "pg3", quorum=1), value=value, settings=QUORUM
@@ -64,7 +61,6 @@ def test_a_lost_voter_leaves_postgres_first() -> None:
 
 
 def test_members_that_cannot_lead_vote_only_if_they_are_needed() -> None:
-    """Covers requirements P-QUORUM-04, P-QUORUM-05."""
     nofailover = member("pg3", tags=tags(nofailover=True))
     harness = leading(sync=key(), settings=QUORUM)
     harness = harness.receive(
@@ -80,7 +76,6 @@ def test_members_that_cannot_lead_vote_only_if_they_are_needed() -> None:
 
 
 def test_changing_the_mode_keeps_the_guarantee() -> None:
-    """Covers requirement P-QUORUM-09."""
     harness = leading("pg2", "pg3", sync=key("pg2"), value="pg2")
     harness = harness.receive(QUORUM)
     assert harness.of(WriteSync)[0].quorum == 1
@@ -97,7 +92,6 @@ def test_changing_the_mode_keeps_the_guarantee() -> None:
 
 
 def test_quorum_mode_falls_back_to_priority_before_postgres_10() -> None:
-    """Covers requirement P-QUORUM-09."""
     harness = leading(sync=key(), settings=QUORUM)
     harness = harness.receive(streams("pg2", "pg3", server_version=90624))
     assert sets(harness) == "pg2"

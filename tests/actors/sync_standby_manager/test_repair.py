@@ -56,7 +56,6 @@ def test_externally_set_value_is_reported_with_lsn() -> None:
 def test_key_is_corrected_first_if_it_disagrees_with_postgres(
     found: SyncState, value: str, correction: tuple[str, ...]
 ) -> None:
-    """Covers requirement P-SYNC-08."""
     harness = leading("pg2", "pg3", sync=found, value=value)
     assert writes(harness) == correction
     assert harness.step.rule == "correct_the_sync_key"
@@ -74,7 +73,6 @@ def test_unexpected_value_is_confirmed_by_second_poll() -> None:
 
 
 def test_renamed_leader_reclaims_sync_key() -> None:
-    """Covers requirement P-SYNC-09."""
     harness = leading("pg2", sync=key("pg2", leader="old", at=7), value="pg2")
     assert writes(harness) == ()
     assert harness.of(WriteSync)[0].if_revision == 7

@@ -53,7 +53,6 @@ def test_each_standby_counts_once(other: WalSender) -> None:
 
 
 def test_no_voter_counts_twice() -> None:
-    """Covers requirement SYNC-17."""
     value = "ANY 1 (pg2,pg3)"
     harness = leading(
         "pg2", "pg3", sync=key("pg2", "pg3", quorum=1), value=value, settings=QUORUM
@@ -76,7 +75,6 @@ def test_sender_without_flush_lsn_is_ignored() -> None:
 def test_a_standby_is_synchronous_again_with_all_that_was_confirmed_in_its_name() -> (
     None
 ):
-    """Covers requirements SYNC-17, P-SYNC-05."""
     harness = leading("pg2", sync=key("pg2"), value="pg2", settings=STRICT)
     twice = (sender("pg2", 1000, sync_state="sync"), COPY)
     harness = harness.receive(
@@ -89,7 +87,6 @@ def test_a_standby_is_synchronous_again_with_all_that_was_confirmed_in_its_name(
 
 
 def test_in_strict_mode_nothing_else_confirms_for_a_standby_that_is_gone() -> None:
-    """Covers requirement SYNC-16."""
     harness = leading("pg2", sync=key("pg2"), value="pg2", settings=STRICT)
     harness = harness.receive(primary(senders=(COPY,), synchronous_standby_names="pg2"))
     assert writes(harness) == ()
@@ -99,7 +96,6 @@ def test_in_strict_mode_nothing_else_confirms_for_a_standby_that_is_gone() -> No
 
 
 def test_sender_named_after_stopped_member_is_not_trusted() -> None:
-    """Covers requirement SYNC-17."""
     harness = leading("pg2", sync=key("pg2"), value="pg2")
     stopped = member("pg2", state="stopped")
     assert (

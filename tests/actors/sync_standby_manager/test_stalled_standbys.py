@@ -84,7 +84,6 @@ def test_unresponsive_standby_is_replaced_by_responsive_one() -> None:
 
 
 def test_unresponsive_standby_is_not_replaced_by_nofailover_member() -> None:
-    """Covers requirement P-SYNC-03."""
     harness = leading("pg2", sync=key("pg2"), value="pg2")
     unable = member("pg3", tags=tags(nofailover=True))
     harness = harness.receive(cluster_observed("pg1", "pg2", unable, sync=key("pg2")))

@@ -47,7 +47,6 @@ from tests.actors.sync_standby_manager.scenarios import (
 
 
 def test_sync_key_is_created_without_standbys() -> None:
-    """Covers requirements P-SYNC-07, P-SYNC-18."""
     harness = leading()
     assert actions(harness) == (
         WriteSync(
@@ -59,7 +58,6 @@ def test_sync_key_is_created_without_standbys() -> None:
 
 
 def test_a_standby_goes_into_postgres_before_it_goes_into_the_key() -> None:
-    """Covers requirements SYNC-01, SYNC-02, P-SYNC-05."""
     harness = leading("pg2", sync=key())
     assert actions(harness) == (SetSynchronousStandbys(value="pg2", timeout=10),)
     harness = harness.receive(in_force("pg2", lsn=1500))
@@ -71,7 +69,6 @@ def test_a_standby_goes_into_postgres_before_it_goes_into_the_key() -> None:
 
 
 def test_standby_enters_key_only_if_postgres_reports_it_as_sync() -> None:
-    """Covers requirement P-SYNC-05."""
     harness = leading("pg2", sync=key()).receive(in_force("pg2"))
     harness = harness.receive(
         primary(senders=(sender("pg2", 2000),), synchronous_standby_names="pg2")
@@ -122,7 +119,6 @@ def test_a_lost_standby_leaves_the_key_before_it_leaves_postgres() -> None:
 
 
 def test_strict_mode_waits_for_members_alone() -> None:
-    """Covers requirements SYNC-03, SYNC-05, SYNC-16, P-SYNC-17."""
     harness = leading("pg2", sync=key("pg2"), value="pg2", settings=STRICT)
     harness = harness.receive(streams(value="pg2"), written())
     assert sets(harness) == PLACEHOLDER
@@ -236,7 +232,6 @@ def test_ineligible_senders_are_not_chosen(row: Any) -> None:
 
 
 def test_names_are_compared_without_regard_to_case() -> None:
-    """Covers requirements SYNC-10, P-SYNC-13."""
     harness = start_actor(
         SYNC_STANDBY_MANAGER,
         ON,
@@ -255,7 +250,6 @@ def test_names_are_compared_without_regard_to_case() -> None:
 
 
 def test_a_standby_that_lags_is_replaced() -> None:
-    """Covers requirement SYNC-07."""
     lagging = (sender("pg2", 500, sync_state="sync"), sender("pg3", 1000))
     limited = configured(synchronous_mode="on", maximum_lag_on_syncnode=100)
     harness = leading("pg2", "pg3", sync=key("pg2"), value="pg2", settings=limited)
@@ -272,7 +266,6 @@ def test_a_standby_that_lags_is_replaced() -> None:
 
 
 def test_before_9_6_there_is_one_name_and_no_count() -> None:
-    """Covers requirement P-SYNC-16."""
     old = {"server_version": 90524}
     harness = start_actor(
         SYNC_STANDBY_MANAGER,
@@ -302,7 +295,6 @@ def test_wildcard_from_older_release_is_replaced_immediately() -> None:
 
 
 def test_member_named_like_placeholder_is_not_chosen() -> None:
-    """Covers requirement P-SYNC-17."""
     harness = leading(sync=key(), members=("pg1", PLACEHOLDER))
     assert changes(harness.receive(streams(PLACEHOLDER))) == ()
 

@@ -483,7 +483,6 @@ def first_standby(source: str, timeline: int, lsn: int) -> ActorHarness[Takeover
 def test_a_first_standby_that_has_what_the_leader_began_with_takes_over(
     source: str, timeline: int
 ) -> None:
-    """Covers requirement TAKE-13."""
     assert first_standby(source, timeline, 900).of(TakeoverDue)
 
 
@@ -499,7 +498,6 @@ def test_a_first_standby_that_has_what_the_leader_began_with_takes_over(
 def test_first_standby_that_may_lack_wal_does_not_take_over(
     source: str, timeline: int, lsn: int
 ) -> None:
-    """Covers requirement TAKE-13."""
     assert not first_standby(source, timeline, lsn).of(TakeoverDue)
 
 

@@ -153,7 +153,6 @@ def test_an_observation_from_before_the_stop_does_not_disarm() -> None:
 
 
 def test_a_promotion_that_fails_disarms_when_the_lease_is_given_back() -> None:
-    """Covers requirement CB-08."""
     harness = STANDBY.receive(acquired(130.0), BecomePrimary(reason=REASON))
     harness = harness.receive(
         phase("promoting", "standby", intent="become_primary"),
@@ -241,7 +240,6 @@ def test_the_guard_can_be_switched_off() -> None:
 
 
 def test_unanimous_failsafe_votes_extend_guard_deadline() -> None:
-    """Covers requirements P-FSAFE-01, P-FSAFE-05."""
     votes = (FailsafeVote(name="pg2", accepted=True),)
     harness = WITH_DEVICE.receive(FailsafeAnswered(votes=votes, asked_at=120.0))
     assert harness.emitted == (arming(142.5, 150.0), PetWatchdog())
@@ -273,14 +271,12 @@ def test_the_guard_works_without_the_device_and_the_device_without_the_guard() -
     ],
 )
 def test_the_timeout_of_the_device(settings: dict[str, Any], timeout: float) -> None:
-    """Covers requirements WDOG-01, WDOG-02."""
     harness = start_actor(WATCHDOG, configured(**settings), standby(), phase("standby"))
     harness = harness.receive(acquired(130.0))
     assert harness.of(ActivateWatchdog) == (ActivateWatchdog(timeout=timeout),)
 
 
 def test_a_timeout_within_a_heartbeat_is_not_used() -> None:
-    """Covers requirement WDOG-02."""
     harness = start_actor(
         WATCHDOG, configured(ttl=20, loop_wait=10, watchdog_safety_margin=10)
     )
@@ -291,7 +287,6 @@ def test_a_timeout_within_a_heartbeat_is_not_used() -> None:
 
 
 def test_the_device_is_kept_alive_after_each_renewal() -> None:
-    """Covers requirements WDOG-03, WDOG-05."""
     assert WITH_DEVICE.of(PetWatchdog) == ()
     assert WITH_DEVICE.receive(renewed(140.0)).of(PetWatchdog) == (PetWatchdog(),)
     assert WITH_DEVICE.receive(primary()).emitted == ()
@@ -331,7 +326,6 @@ def test_crash_while_holding_lease_leaves_device_active() -> None:
 
 
 def test_device_stays_disabled_while_paused() -> None:
-    """Covers requirements WDOG-06, PAUSE-11."""
     harness = WITH_DEVICE.receive(configured(paused=True))
     assert harness.of(DisableWatchdog) == (DisableWatchdog(),)
     harness = harness.receive(renewed(140.0), acquired(150.0))
@@ -399,7 +393,6 @@ def test_another_margin_counts_from_the_next_renewal() -> None:
 
 
 def test_another_device_is_opened_with_the_next_renewal() -> None:
-    """Covers requirement CFG-12."""
     harness = WITH_DEVICE.receive(configured(watchdog_device="/dev/watchdog1"))
     harness = harness.receive(renewed(140.0))
     assert harness.of(ActivateWatchdog) == (
@@ -459,7 +452,6 @@ BROKEN = DEVICE_REQUIRED.receive(WatchdogFailed(error="no device"))
 
 
 def test_required_device_is_checked_in_advance() -> None:
-    """Covers requirement WDOG-04."""
     check = CheckWatchdog(device="/dev/watchdog", driver="default")
     assert start_actor(WATCHDOG, REQUIRED).of(CheckWatchdog) == (check,)
     (judged,) = BROKEN.of(FencingJudged)

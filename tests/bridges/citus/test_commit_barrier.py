@@ -18,7 +18,6 @@ DENIED = PermissionError(errno.EPERM, "Operation not permitted")
 def test_shutdown_is_immediate_only_if_nothing_else_stops_the_commits(
     monkeypatch, is_granted, error, mode
 ):
-    """Covers requirement P-CITUS-07."""
     operation, session = MagicMock(), Mock(has_finished=lambda: is_granted)
     with operation.server.shared_session.borrow() as shared:
         shared.query.return_value = [("app",)]

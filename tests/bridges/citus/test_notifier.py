@@ -44,7 +44,6 @@ def notifier(dcs):
 
 
 def test_notice_has_patronis_format_and_reaches_the_last_known_leader_without_the_dcs():
-    """Covers requirement P-CITUS-03."""
     requests = []
     with http_responder(lambda request: requests.append(request) or (200, "OK")) as url:
         dcs = Groups(url)

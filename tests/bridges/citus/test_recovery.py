@@ -70,7 +70,6 @@ def test_recovery_runs_on_the_listed_primary(success, identity):
     ],
 )
 def test_only_the_group_in_doubt_keeps_its_records(fault, need):
-    """Covers requirement P-CITUS-06."""
     records, skipped, visited = {0, 1, 2}, set(), []
 
     def query(statement, arguments):
@@ -106,7 +105,6 @@ def test_only_the_group_in_doubt_keeps_its_records(fault, need):
 
 
 def test_records_that_the_standbys_lack_are_not_acted_on():
-    """Covers requirement P-CITUS-07."""
     responses = {RECORDS_END: [("0/10",)], IS_UNCONFIRMED: [("",)]}
     with pytest.raises(SessionFailed, match="have not confirmed"):
         recover_transactions(lambda statement, _: responses[statement], None)

@@ -89,7 +89,6 @@ def test_lease_validity_starts_before_the_request(join: JoinCluster) -> None:
 
 
 def test_rejections_name_the_holder(join: JoinCluster) -> None:
-    """Covers requirement DCS-07."""
     local, remote = join("ours"), join("theirs")
     local.acquire()
     command = AcquireLeader(member="theirs", ttl=TTL, deadline=deadline_in())
@@ -103,7 +102,6 @@ def test_rejections_name_the_holder(join: JoinCluster) -> None:
 
 
 def test_releasing_the_lease_keeps_position_and_slots(join: JoinCluster) -> None:
-    """Covers requirement P-ELEC-10."""
     local, remote = join("ours"), join("theirs")
     local.acquire()
     slots = (SlotPosition(name="cdc", lsn=5),)
@@ -141,7 +139,6 @@ def test_lease_is_handed_over_and_withdrawn(join: JoinCluster) -> None:
 
 
 def test_every_key_is_written_and_observed(join: JoinCluster) -> None:
-    """Covers requirements DCS-02, DCS-12."""
     local, remote = join("ours"), join("theirs")
     deadline = deadline_in()
     lines = (HistoryLine(timeline=1, lsn=2, reason="r", at="t", leader="ours"),)
@@ -227,7 +224,6 @@ def test_conflicts_are_reported_as_rejections(join: JoinCluster) -> None:
 
 
 def test_read_gets_a_response_even_if_nothing_changed(join: JoinCluster) -> None:
-    """Covers requirement DCS-11."""
     local = join("ours")
     for _ in range(2):
         command = ReadCluster(deadline=deadline_in())
@@ -266,7 +262,6 @@ def test_an_unchanged_status_is_not_written_again(join: JoinCluster) -> None:
 def test_legacy_position_key_is_written_for_old_members(
     join: JoinCluster, dcs_name: str, version: str, is_written: bool
 ) -> None:
-    """Covers requirement P-COMPAT-02."""
     if dcs_name in ("kubernetes", "nats_kv"):
         pytest.skip("this DCS never had a separate position key")
     local = join("ours")
@@ -297,7 +292,6 @@ def _has_old_position(dcs_name: str, dcs: Any) -> bool:
 
 
 def test_command_past_its_deadline_is_no_dcs_failure(join: JoinCluster) -> None:
-    """Covers requirement DCS-13."""
     local = join("ours")
     late = boottime() - 0.001
     lease = RenewLeader(member="ours", ttl=TTL, deadline=late)
@@ -360,7 +354,6 @@ def test_loss_and_recovery_of_the_majority_are_each_reported_once(
 
 
 def test_a_stuck_write_holds_up_neither_the_lease_nor_sync(join: JoinCluster) -> None:
-    """Covers requirement DCS-14."""
     local = join("ours")
     local.acquire()
     gate = threading.Event()
@@ -452,7 +445,6 @@ class UnreachableDCS:
 
 
 def test_unreachable_dcs_is_retried_after_a_delay() -> None:
-    """Covers requirement CFG-15."""
     dcs = UnreachableDCS()
     member = BridgeMember("ours", cast(DCS, dcs))
     wait_for("the watch to be retried", lambda: len(dcs.request_times) > 4)

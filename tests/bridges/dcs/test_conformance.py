@@ -121,7 +121,6 @@ def test_a_cluster_without_keys_is_empty(member_dcs: OpenDCS) -> None:
 
 
 def test_exactly_one_of_many_members_acquires_the_lease(member_dcs: OpenDCS) -> None:
-    """Covers requirements DCS-02, DCS-CONSUL-18."""
     names = [f"m{number}" for number in range(9)]
     clients = [member_dcs(name) for name in names]
 
@@ -248,7 +247,6 @@ def test_releasing_writes_the_position_first(member_dcs: OpenDCS) -> None:
 def test_lock_can_be_released_or_handed_over_after_a_ttl_change(
     member_dcs: OpenDCS,
 ) -> None:
-    """Covers requirement DCS-ZK-06."""
     local, remote = member_dcs("ours"), member_dcs("theirs")
     local.acquire_leader("ours", TTL, deadline_in())
     local.touch_member("ours", "{}", 2 * TTL, deadline_in())
@@ -396,7 +394,6 @@ def test_initialize_key_accepts_the_identifier_of_an_existing_cluster(
 
 
 def test_config_is_compared_and_set(member_dcs: OpenDCS) -> None:
-    """Covers requirements DCS-02, DCS-12, DCS-ZK-11."""
     one, other = member_dcs("one"), member_dcs("other")
     first = one.write_config('{"ttl":30}', "absent", deadline_in())
     assert first.written
@@ -525,7 +522,6 @@ def test_the_synchronous_state_is_compared_and_set(member_dcs: OpenDCS) -> None:
 def test_history_status_and_failsafe_are_read_as_written(
     member_dcs: OpenDCS,
 ) -> None:
-    """Covers requirements DCS-02, ELEC-23."""
     dcs = member_dcs("a")
     at = "2030-01-02T03:04:05.600000+00:00"
     lines = (
@@ -543,7 +539,6 @@ def test_history_status_and_failsafe_are_read_as_written(
 def test_a_member_key_lives_as_long_as_it_is_touched(
     member_dcs: OpenDCS, dcs_name: str
 ) -> None:
-    """Covers requirement DCS-ETCD3-05."""
     if dcs_name == "kubernetes":
         pytest.skip("the member key exists as long as its pod")
     local, remote = member_dcs("ours"), member_dcs("theirs")
@@ -575,7 +570,6 @@ def test_removed_member_key_is_recreated(member_dcs: OpenDCS) -> None:
 
 
 def test_a_change_is_seen_within_milliseconds(member_dcs: OpenDCS) -> None:
-    """Covers requirement P-DCS-06."""
     local, remote = member_dcs("ours"), member_dcs("theirs")
     with BackgroundWatch(remote) as watching:
         # The machine is shared, so one fast observation is enough.
@@ -636,7 +630,6 @@ def test_renewal_does_not_change_the_view(member_dcs: OpenDCS) -> None:
 
 
 def test_all_keys_of_a_cluster_are_removed(member_dcs: OpenDCS) -> None:
-    """Covers requirements DCS-10, CTL-26."""
     dcs = member_dcs("a")
     dcs.write_config("{}", None, deadline_in())
     dcs.touch_member("a", "{}", TTL, deadline_in())
@@ -766,7 +759,6 @@ def test_delayed_request_does_not_affect_the_lock_of_a_restarted_daemon(
 def test_first_standbys_are_read_as_they_were_written(
     member_dcs: OpenDCS, dcs_name: str
 ) -> None:
-    """Covers requirement TAKE-13."""
     if not DCS_TYPES[dcs_name].supports_takeover:
         pytest.skip("this DCS does not support early takeover")
     dcs = member_dcs("ours")
@@ -891,7 +883,6 @@ def test_regnalctl_shows_changes_and_removes_a_cluster(
     scope: str,
     tmp_path: Path,
 ) -> None:
-    """Covers requirements CTL-26, CTL-29, DCS-ZK-12, DCS-RAFT-06."""
     dcs = member_dcs("ours")
     dcs.write_config('{"ttl":30}', "absent", deadline_in())
     dcs.touch_member("ours", MEMBER, TTL, deadline_in())

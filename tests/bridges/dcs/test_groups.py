@@ -8,7 +8,6 @@ from tests.waiting import TIMEOUT
 
 
 def test_every_member_reads_the_leaders_and_members_of_all_groups(member_dcs):
-    """Covers requirement P-CITUS-01."""
     deadline = boottime() + TIMEOUT
     members = {"c1": 0, "w1": 1, "w2": 1, "x1": 10}
     clients = {name: member_dcs(name, group) for name, group in members.items()}

@@ -78,12 +78,10 @@ def view_of(**values: str) -> ClusterView:
     ],
 )
 def test_a_path_has_no_doubled_slash(key_space: KeySpace, path: str) -> None:
-    """Covers requirement DCS-02."""
     assert key_space.path("leader") == path
 
 
 def test_cluster_written_by_patroni_is_parsed() -> None:
-    """Covers requirement DCS-02."""
     view = view_of(
         initialize="7301234567890123456",
         leader="n1",
@@ -303,7 +301,6 @@ def test_synchronous_state_names_are_trimmed_and_case_insensitive() -> None:
 def test_history_is_parsed_in_every_format(
     text: str, lines: tuple[HistoryLine, ...]
 ) -> None:
-    """Covers requirement ELEC-23."""
     view = view_of(history=text)
     assert view.history == lines
     assert view_of(history=text).timeline == (lines[-1].timeline + 1 if lines else 1)
@@ -331,7 +328,6 @@ def test_history_is_parsed_in_every_format(
 def test_status_is_parsed_in_every_format(
     values: dict[str, str], status: LeaderStatus
 ) -> None:
-    """Covers requirement P-COMPAT-02."""
     assert view_of(**values).status == status
 
 

@@ -20,7 +20,6 @@ separate test that needs no cluster.
 def test_an_observer_sees_the_lock(
     name: str, scope: str, request: pytest.FixtureRequest
 ) -> None:
-    """Covers requirement OBS-01."""
     servers = request.getfixturevalue(SERVERS[name])
     location = {"namespace": "service", "scope": scope}
     with options_for(name, servers, scope, "ours") as options:

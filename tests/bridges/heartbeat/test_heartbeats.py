@@ -97,7 +97,6 @@ def test_heartbeat_is_valid_from_its_send_time_once_enough_standbys_acknowledge(
 
 
 def test_acknowledgment_after_the_final_message_does_not_allow_writes() -> None:
-    """Covers requirement TAKE-15."""
     standbys = Acknowledgments(count=1, needed=1, after=2.0, acknowledged_at=10.0)
     standbys.record_sent(1, at=11.0)
     standbys.mark_ended()
@@ -310,7 +309,6 @@ def test_responsive_standby_counts_immediately_after_a_change_of_standbys(
     guard: GuardBridge,
     emitted: EmittedMessages,
 ) -> None:
-    """Covers requirement TAKE-09."""
     make(EmittedMessages()).perform(command_envelope(listen_command(after=None)))
     # The timeout is long enough that CPU starvation cannot trigger it.
     heartbeats = SendBeats(
@@ -464,7 +462,6 @@ def test_guard_without_daemon_notifies_standbys_when_postgres_exits(
     emitted: EmittedMessages,
     server: subprocess.Popen[bytes],
 ) -> None:
-    """Covers requirement TAKE-15."""
     record = data.with_name("guard.jsonl")
     guard = GuardBridge(
         data, record, emitted, boot_clock, heartbeat_identity=("pg1", keyring())

@@ -46,7 +46,6 @@ def test_process_is_killed_and_its_exit_is_detected(calls: ModuleType) -> None:
 
 @pytest.mark.usefixtures("_python")
 def test_a_file_in_memory_is_read_by_its_path() -> None:
-    """Covers requirement OPS-11."""
     descriptor = open_memory("test")
     os.write(descriptor, b"secret")
     assert Path(f"/proc/self/fd/{descriptor}").read_bytes() == b"secret"

@@ -18,7 +18,6 @@ WAIT_FOR_THE_END = (
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "::1"])
 def test_only_the_named_process_loses_only_its_connections_to_the_address(host):
-    """Covers requirement P-CITUS-04."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     with contextlib.ExitStack() as cleanup:
         try:

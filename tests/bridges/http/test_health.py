@@ -129,7 +129,6 @@ def test_withdrawn_primary_fails_the_checks_despite_its_snapshot() -> None:
 
 
 def test_standby_leader_fails_the_primary_checks() -> None:
-    """Covers requirements REST-02, REST-03, REST-04, SBY-13, SBY-14."""
     assert not PRIMARY_CHECKS & passing_checks(STANDBY_LEADER, accepts_writes=True)
     assert not STANDBY_LEADER_CHECKS & passing_checks(PRIMARY)
 
@@ -156,7 +155,6 @@ def test_primary_check_passes_only_while_the_lease_is_valid(
 def test_replica_checks_require_a_running_load_balanced_replica(
     fields: dict[str, Any],
 ) -> None:
-    """Covers requirements REST-05, REST-07."""
     assert passing_checks(SYNC, **fields) <= {"health"}
 
 
@@ -186,7 +184,6 @@ def test_synchronous_checks_require_the_dcs() -> None:
 def test_role_decides_when_paused_without_the_dcs(
     shown: StatusSnapshot, checks: set[str]
 ) -> None:
-    """Covers requirement PAUSE-14."""
     assert passing_checks(shown, paused=True, store_known=False) == checks
 
 
@@ -218,7 +215,6 @@ def test_lag_limits_replicas(lag: str, passes: bool) -> None:
 
 
 def test_lag_does_not_limit_the_primary() -> None:
-    """Covers requirement REST-06."""
     assert "read-only" in passing_checks(PRIMARY, "lag=0", leader_lsn=10**9)
 
 
@@ -240,7 +236,6 @@ def test_lag_does_not_limit_the_primary() -> None:
     ],
 )
 def test_sizes_are_parsed(text: str, size: int | None) -> None:
-    """Covers requirement REST-06."""
     assert parse_size(text) == size
 
 
@@ -266,7 +261,6 @@ def test_requested_tags_must_match(query: str, passes: bool) -> None:
 
 
 def test_the_checks_of_the_leader_ignore_tags() -> None:
-    """Covers requirement REST-10."""
     leader_checks = PRIMARY_CHECKS | {"leader"}
     assert passing_checks(PRIMARY, "tag_zone=b", **TAGGED) == leader_checks
     assert passing_checks(STANDBY_LEADER, "tag_zone=b") == STANDBY_LEADER_CHECKS | {
@@ -275,7 +269,6 @@ def test_the_checks_of_the_leader_ignore_tags() -> None:
 
 
 def test_replication_state_can_be_required() -> None:
-    """Covers requirement P-REST-09."""
     assert "replica" in passing_checks(REPLICA, "replication_state=streaming")
     assert "replica" not in passing_checks(
         REPLICA, "replication_state=in+archive+recovery"
@@ -294,7 +287,6 @@ def test_replication_state_can_be_required() -> None:
 def test_liveness_fails_when_the_ha_loop_is_overdue(
     shown: StatusSnapshot, quiet: float, alive: bool
 ) -> None:
-    """Covers requirements REST-12, P-REST-07."""
     context = check_context(shown, ttl=30, heartbeat_at=NOW - quiet)
     assert is_alive(context) is alive
     assert is_alive(check_context(shown, ttl=30, heartbeat_at=NOW - quiet, paused=True))
@@ -335,7 +327,6 @@ def test_liveness_fails_when_the_ha_loop_is_overdue(
 def test_readiness_depends_on_role_state_and_lag(
     shown: StatusSnapshot, query: str, fields: dict[str, Any], ready: bool
 ) -> None:
-    """Covers requirements REST-11, P-REST-08."""
     assert is_ready(check_context(shown, query, **fields)) is ready
 
 

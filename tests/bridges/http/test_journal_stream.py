@@ -222,7 +222,6 @@ def test_journal_returns_503_without_a_source() -> None:
 
 
 def test_read_error_ends_the_response(caplog: pytest.LogCaptureFixture) -> None:
-    """Covers requirement REST-43."""
 
     def broken() -> Iterator[bytes]:
         yield LINES[0]

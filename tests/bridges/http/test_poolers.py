@@ -35,7 +35,6 @@ def list_poolers(api: RunningApi) -> list[dict[str, object]]:
 
 @pytest.mark.heavy
 def test_all_poolers_hold_their_clients_before_postgres_stops() -> None:
-    """Covers requirement POOL-02."""
     with serving() as api, ThreadPoolExecutor() as pool:
         poll = start_long_poll(api, pool)
         holding = pool.submit(api.bridge.hold_clients, threading.Event().wait)
@@ -79,7 +78,6 @@ def test_hold_does_not_wait_for_a_disconnected_agent(
 
 
 def test_aborted_stop_releases_the_clients() -> None:
-    """Covers requirement POOL-04."""
 
     class Aborted(Exception):
         pass
@@ -114,7 +112,6 @@ def test_aborted_stop_releases_the_clients() -> None:
     ],
 )
 def test_invalid_pooler_report_is_rejected(report: object, reason: str) -> None:
-    """Covers requirement POOL-07."""
     with serving() as api:
         response = api.request("POST", "/poolers", report)
         assert (response.status, response.text) == (400, f"Bad request: {reason}")

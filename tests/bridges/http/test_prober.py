@@ -448,7 +448,6 @@ def test_chunked_response_is_parsed(api: RunningApi) -> None:
 
 
 def test_failsafe_votes_are_collected(api: RunningApi, caplog) -> None:
-    """Covers requirements P-FSAFE-04, P-FSAFE-05, P-FSAFE-08."""
     accepting = respond_with(
         200, "Accepted", headers=(ResponseHeader(name="lsn", value="900"),)
     )

@@ -86,7 +86,6 @@ def payload_of(message: Message) -> dict[str, Any]:
 def test_every_request_becomes_a_message(
     api: RunningApi, method: str, path: str, body: Any, message_type: type[Message]
 ) -> None:
-    """Covers requirements REST-16 to REST-23, P-FSAFE-04."""
     reply = api.request(method, path, body, {"User-Agent": "ctl", **basic("bob:x")})
     assert (reply.status, reply.text) == (200, "done")
     message = api.daemon.next_message()
@@ -176,7 +175,6 @@ def test_sigterm_request_is_acknowledged_and_ignored(api: RunningApi) -> None:
 
 
 def test_a_configuration_is_passed_on_as_it_is(api: RunningApi) -> None:
-    """Covers requirement REST-16."""
     document = {"ttl": 30, "a": [1, 2.5, None, True], "ü": {"x": None}}
     api.request("PATCH", "/config", document)
     message = api.daemon.next_message()
@@ -410,7 +408,6 @@ def test_response_for_a_disconnected_client_is_dropped() -> None:
 def test_basic_authentication_accepts_only_the_configured_credentials(
     headers: dict[str, str], status: int, text: str
 ) -> None:
-    """Covers requirements REST-38, REST-39."""
     with serving(WITH_PASSWORD, responder=respond_with(200, "done")) as running:
         reply = running.request("POST", "/reload", headers=headers)
         assert (reply.status, reply.text) == (status, text)
@@ -423,7 +420,6 @@ def test_basic_authentication_accepts_only_the_configured_credentials(
 
 @pytest.mark.parametrize("method", ["POST", "PUT", "PATCH", "DELETE"])
 def test_every_unsafe_method_is_protected(method: str) -> None:
-    """Covers requirement REST-38."""
     path = "/config" if method in ("PUT", "PATCH") else "/restart"
     with serving(WITH_PASSWORD) as running:
         assert running.request(method, path, {"a": 1}).status == 401
@@ -462,7 +458,6 @@ def test_allowlist_matches_addresses_networks_and_names(
 
 
 def test_ipv4_through_a_dual_stack_listener_is_ipv4() -> None:
-    """Covers requirements REST-31, REST-40."""
     options = replace(PLAIN, listen_host="", allowlist=("127.0.0.1",))
     with serving(options, responder=respond_with(200, "done")) as running:
         assert running.request("POST", "/reload").status == 200

@@ -70,7 +70,6 @@ def test_no_role_check_passes_before_the_first_snapshot(api: RunningApi) -> None
 
 
 def test_health_check_returns_the_status_document(api: RunningApi) -> None:
-    """Covers requirements REST-01, REST-02, P-REST-01."""
     api.publish(primary(dcs_last_seen=1903780000))
     for path in ("/", "/primary", "/primary?lag=5", "/master", "/read-write/x/y"):
         reply = api.request("GET", path)
@@ -113,14 +112,12 @@ def test_leading_slashes_are_ignored(api: RunningApi) -> None:
 
 
 def test_patroni_is_always_200(api: RunningApi) -> None:
-    """Covers requirement REST-13."""
     api.publish(snapshot())
     assert api.status("/patroni") == 200
     assert api.status("/patroni/x?y") == 200
 
 
 def test_published_documents_are_served(api: RunningApi) -> None:
-    """Covers requirements REST-14, REST-15, REST-16, P-FSAFE-04, P-REST-13."""
     api.publish(
         primary(
             cluster='{"members": [], "scope": "demo"}',
@@ -150,7 +147,6 @@ def test_additional_metrics_have_the_same_labels() -> None:
 
 
 def test_backup_metrics_are_exported_when_known(api: RunningApi) -> None:
-    """Covers requirement BACK-05."""
     found = {
         "regnal_archiving_fails": 0,
         "regnal_last_backup_time": 60,
@@ -165,7 +161,6 @@ def test_backup_metrics_are_exported_when_known(api: RunningApi) -> None:
 
 
 def test_metrics_are_served_in_prometheus_format(api: RunningApi) -> None:
-    """Covers requirement METRICS-01."""
     api.publish(
         primary(
             scope='a"b',
@@ -251,7 +246,6 @@ def test_100_continue_is_sent_only_to_http_1_1_clients(
 def test_liveness_and_readiness_return_only_a_status_line(
     api: RunningApi, path: str
 ) -> None:
-    """Covers requirements REST-11, REST-12."""
     api.publish(primary())
     reply = api.raw(f"GET {path} HTTP/1.1\r\nHost: x\r\n\r\n".encode())
     assert reply == b"HTTP/1.0 200 OK\r\n\r\n"
@@ -435,7 +429,6 @@ def test_pipelined_requests_are_limited(api: RunningApi) -> None:
 def test_early_disconnects_log_no_warning(
     api: RunningApi, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Covers requirements P-REST-17, P-REST-18."""
     caplog.set_level(logging.WARNING)
     for sent in (b"", b"GET /prim", b"GET /primary HTTP/1.1\r\n\r\n"):
         client = socket.create_connection(("127.0.0.1", api.port), TIMEOUT)
@@ -575,7 +568,6 @@ def test_longest_idle_client_is_dropped_at_the_connection_limit(
 def test_health_checks_work_while_all_other_clients_await_responses(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Covers requirement WAIT-09."""
     monkeypatch.setattr(server, "MAXIMUM_CONNECTIONS", 5)
     with serving() as running, contextlib.ExitStack() as waiting:
         for _ in range(8):
@@ -605,7 +597,6 @@ def test_urllib3_is_served(api: RunningApi) -> None:
     ],
 )
 def test_server_header_follows_server_tokens(tokens: Any, pattern: str) -> None:
-    """Covers requirement P-REST-15."""
     with serving(replace(PLAIN, server_tokens=tokens)) as running:
         server = running.request("GET", "/patroni").headers["server"]
     assert re.fullmatch(pattern, server)
@@ -629,7 +620,6 @@ def test_extra_headers_are_on_every_full_response() -> None:
 def test_requests_are_logged_at_debug_level(
     api: RunningApi, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Covers requirement REST-42."""
     with caplog.at_level(logging.DEBUG, "regnal.bridges.http"):
         api.request("GET", "/replica?lag=1")
     (record,) = [r for r in caplog.records if "answered in" in r.message]
@@ -641,7 +631,6 @@ def test_requests_are_logged_at_debug_level(
 
 @pytest.mark.parametrize("host", ["", "*", "::"])
 def test_wildcard_address_listens_on_ipv4_and_ipv6(host: str) -> None:
-    """Covers requirement REST-31."""
     with serving(replace(PLAIN, listen_host=host)) as running:
         for address in ("127.0.0.1", "::1"):
             connection = http.client.HTTPConnection(
@@ -654,7 +643,6 @@ def test_wildcard_address_listens_on_ipv4_and_ipv6(host: str) -> None:
 
 @pytest.mark.parametrize("host", ["::1", "localhost"])
 def test_listen_accepts_an_address_or_a_host_name(host: str) -> None:
-    """Covers requirement REST-31."""
     if host == "localhost":
         port = free_port()
         options = replace(PLAIN, listen_host=host, listen_port=port)
@@ -668,7 +656,6 @@ def test_listen_accepts_an_address_or_a_host_name(host: str) -> None:
 
 
 def test_port_in_use_is_reported_with_its_option() -> None:
-    """Covers requirement REST-32."""
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         with (
@@ -684,7 +671,6 @@ def test_port_in_use_is_reported_with_its_option() -> None:
 
 @pytest.mark.parametrize("host", ["192.0.2.1", "no-such-host.invalid", "a..b"])
 def test_nonlocal_listen_address_is_rejected(host: str) -> None:
-    """Covers requirement REST-32."""
     with (
         pytest.raises(UnusableOptions, match=r"restapi\.listen"),
         serving(replace(PLAIN, listen_host=host)),
@@ -743,7 +729,6 @@ def test_other_options_apply_without_a_new_listener() -> None:
 
 
 def test_server_stops_with_clients_connected() -> None:
-    """Covers requirements REST-44, REST-45."""
     with (
         started_threads() as threads,
         serving(journal=FixedJournal(lambda: iter(()))) as running,
@@ -770,7 +755,6 @@ def test_queue_of_messages_for_the_journal_is_bounded() -> None:
 
 
 def test_contact_of_an_idle_watch_advances_only_dcs_last_seen(api: RunningApi) -> None:
-    """Covers requirement P-REST-01."""
     api.publish(primary(dcs_last_seen=1))
     api.withdraw()
     api.bridge.record_dcs_contact()

@@ -86,7 +86,6 @@ def presented_certificate(api: RunningApi) -> bytes:
 
 
 def test_api_serves_tls(signer: CertificateAuthority) -> None:
-    """Covers requirements REST-33, REST-35, REST-41."""
     options = replace(with_tls(signer), https_extra_headers={"X-Secure": "yes"})
     with serving_tls(signer, options) as api:
         reply = api.request("GET", "/primary")
@@ -97,7 +96,6 @@ def test_api_serves_tls(signer: CertificateAuthority) -> None:
 
 
 def test_old_protocols_are_off(signer: CertificateAuthority) -> None:
-    """Covers requirement REST-33."""
     with serving_tls(signer, with_tls(signer)) as api:
         assert api.tls is not None
         with pytest.warns(DeprecationWarning, match="TLSv1"):
@@ -111,7 +109,6 @@ def test_old_protocols_are_off(signer: CertificateAuthority) -> None:
 def test_the_key_may_be_in_the_certificates_file_and_encrypted(
     signer: CertificateAuthority,
 ) -> None:
-    """Covers requirement REST-33."""
     certfile, keyfile = signer.issue("pg1", password="open")
     both = signer.directory / "both.pem"
     both.write_bytes(certfile.read_bytes() + keyfile.read_bytes())
@@ -121,7 +118,6 @@ def test_the_key_may_be_in_the_certificates_file_and_encrypted(
 
 
 def test_ciphers_are_restricted(signer: CertificateAuthority) -> None:
-    """Covers requirement REST-33."""
     options = with_tls(signer, ciphers="ECDHE-ECDSA-AES256-GCM-SHA384")
     with serving_tls(signer, options) as api:
         assert api.tls is not None
@@ -169,7 +165,6 @@ def test_unusable_tls_option_is_named_in_the_error(
 def test_verify_client_controls_access(
     signer: CertificateAuthority, verify: str, client: str | None, get: int, post: int
 ) -> None:
-    """Covers requirement REST-37."""
     options = with_tls(signer, verify_client=verify, cafile=signer.certificate)
     with serving_tls(signer, options, client) as api:
         assert api.status("/primary") == get
@@ -182,7 +177,6 @@ def test_verify_client_controls_access(
 def test_connection_fails_without_a_required_client_certificate(
     signer: CertificateAuthority,
 ) -> None:
-    """Covers requirement REST-37."""
     options = with_tls(signer, verify_client="required", cafile=signer.certificate)
     with (
         serving_tls(signer, options) as api,
@@ -194,7 +188,6 @@ def test_connection_fails_without_a_required_client_certificate(
 def test_client_certificate_from_another_ca_is_rejected(
     signer: CertificateAuthority, tmp_path: Path
 ) -> None:
-    """Covers requirement REST-37."""
     options = with_tls(signer, verify_client="optional", cafile=signer.certificate)
     other = create_ca(tmp_path, "other")
     with serving_tls(signer, options) as api:
@@ -241,7 +234,6 @@ def test_a_renewed_certificate_is_used_without_a_reload(
 def test_renewed_client_certificate_is_presented_to_other_members(
     signer: CertificateAuthority, tmp_path: Path
 ) -> None:
-    """Covers requirement REST-36."""
     (tmp_path / "old").mkdir()
     certfile, keyfile = create_ca(tmp_path / "old").issue("member")
     options = with_tls(signer, cafile=signer.certificate, verify_client="required")
@@ -308,7 +300,6 @@ def test_reload_changes_the_handshake_timeout(signer: CertificateAuthority) -> N
 
 
 def test_without_a_change_the_listener_stays(signer: CertificateAuthority) -> None:
-    """Covers requirement REST-36."""
     options = with_tls(signer)
     with serving_tls(signer, options) as api:
         before = api.bridge._server._servers
@@ -362,7 +353,6 @@ def test_stalled_handshake_does_not_block_other_clients(
 def test_early_disconnects_are_not_logged(
     signer: CertificateAuthority, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Covers requirements P-REST-17, P-REST-18, REST-43."""
     caplog.set_level(logging.INFO)
     with serving_tls(signer, with_tls(signer)) as api:
         for sent in (b"", b"GET / HTTP/1.0\r\n\r\n", b"\x16\x03\x01", b"\x00" * 300):

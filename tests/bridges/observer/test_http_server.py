@@ -105,7 +105,6 @@ def request(
 
 
 def test_observer_serves_cluster_incidents_and_metrics() -> None:
-    """Covers requirement OBS-04."""
     with running_server() as port:
         assert request(port, "GET", "/cluster") == (200, FakeObserverStatus().cluster())
         assert request(port, "GET", "/incidents") == (
@@ -120,7 +119,6 @@ def test_observer_serves_cluster_incidents_and_metrics() -> None:
 @pytest.mark.parametrize("method", ["POST", "PATCH", "PUT", "DELETE"])
 @pytest.mark.parametrize("path", ["/switchover", "/config", "/incidents", "/ui"])
 def test_observer_rejects_unsafe_methods(method: str, path: str) -> None:
-    """Covers requirement OBS-04."""
     with running_server() as port:
         status, body = request(port, method, path)
         assert status == 405
@@ -128,7 +126,6 @@ def test_observer_rejects_unsafe_methods(method: str, path: str) -> None:
 
 
 def test_reports_and_events_require_the_rest_api_credentials() -> None:
-    """Covers requirement OBS-04."""
     with running_server(BasicCredentials("operator", "secret")) as port:
         assert request(port, "GET", "/explain")[0] == 401
         assert request(port, "GET", "/events")[0] == 401
@@ -143,7 +140,6 @@ def test_reports_and_events_require_the_rest_api_credentials() -> None:
 @pytest.mark.server
 @pytest.mark.skipif(bool(browser_skip_reason()), reason=str(browser_skip_reason()))
 def test_observer_page_has_incidents_and_no_buttons(tmp_path: Path) -> None:
-    """Covers requirement OBS-04."""
     with running_server() as port, chromium(tmp_path) as browser:
         browser.open(f"http://127.0.0.1:{port}/ui")
         browser.wait("the members", lambda: browser.count("#members tbody tr") == 1)

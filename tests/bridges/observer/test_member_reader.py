@@ -50,7 +50,6 @@ def read_view(*members: Any, **more: Any) -> ClusterView:
 
 
 def test_view_is_built_from_the_cluster_endpoint() -> None:
-    """Covers requirement OBS-06."""
     view = read_view(
         LEADER, STANDBY, scheduled_switchover={"at": "2030-01-01", "from": "a"}
     )
@@ -70,7 +69,6 @@ def test_view_is_built_from_the_cluster_endpoint() -> None:
 
 
 def test_view_has_no_leader_if_no_member_leads() -> None:
-    """Covers requirement OBS-06."""
     assert read_view({**LEADER, "role": "replica"}).leader is None
 
 
@@ -89,19 +87,16 @@ def test_view_has_no_leader_if_no_member_leads() -> None:
 def test_all_observers_identify_a_term_by_the_same_timeline(
     before: tuple[str, int] | None, leader: str, timeline: int, after: tuple[str, int]
 ) -> None:
-    """Covers requirement OBS-06."""
     assert current_term(before, leader, timeline) == after
 
 
 def test_invalid_response_counts_as_unavailable() -> None:
-    """Covers requirement OBS-06."""
     with pytest.raises(DCSUnavailable, match="from any member"):
         read_view({**LEADER, "lsn": "zz/1"})
     assert reconstruct_keys({}, [], None).keys() == {"initialize"}
 
 
 def test_unreachable_members_count_as_an_unavailable_dcs() -> None:
-    """Covers requirement OBS-06."""
     with serving() as api:
         reader = MemberReader(f"http://127.0.0.1:{api.port}", CLIENT, boot_clock)
     with pytest.raises(DCSUnavailable, match="from any member"):

@@ -55,7 +55,6 @@ def primary(new_member: MemberFactory) -> MemberHarness:
 def test_stall_is_reported_no_later_than_frozen_after(
     frozen_after: int, reported_after: int
 ) -> None:
-    """Covers requirement WAIT-05."""
     assert REPORT_AFTER * probe_interval_factor(frozen_after) == pytest.approx(
         reported_after
     )

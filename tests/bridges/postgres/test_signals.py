@@ -97,7 +97,6 @@ def test_only_children_of_a_dead_postmaster_are_killed_as_orphans(
 def test_a_slow_stop_kills_nothing_unless_a_time_limit_says_so(
     primary: MemberHarness,
 ) -> None:
-    """Covers requirement PG-27."""
     stop = StopPostgres(mode="fast", checkpoint_first=False, timeout=0.5)
     with closing(primary.open_transaction("SELECT 1")) as session:
         backend = session.info.backend_pid

@@ -100,7 +100,6 @@ def test_a_server_that_cannot_be_inspected_is_not_reported(
     monkeypatch: pytest.MonkeyPatch,
     sandbox: Path,
 ) -> None:
-    """Covers requirement WAIT-05."""
     monkeypatch.setattr(process_waits, "PROC", sandbox / "no proc")
     with suspended(postmaster_of(primary)):
         assert_only_slow(primary, caplog)

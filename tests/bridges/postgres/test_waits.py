@@ -34,7 +34,6 @@ def short_intervals(monkeypatch: pytest.MonkeyPatch) -> None:
 def test_a_hanging_pre_promote_is_reported_until_it_ends(
     new_member: MemberFactory,
 ) -> None:
-    """Covers requirement CB-08."""
     member = new_member.make(pre_promote="sleep 600")
     member.send(RunPrePromote())
     report, _ = member.emitter.wait_for(OperationDelayed, lambda _: True, "the delay")
@@ -50,7 +49,6 @@ def test_a_hanging_pre_promote_is_reported_until_it_ends(
 def test_removed_wal_and_an_unreachable_upstream_are_reported(
     primary: MemberHarness, new_member: MemberFactory
 ) -> None:
-    """Covers requirement CONN-05."""
     standby = new_member.copy(primary, "pg2")
     standby.do(start_standby(primary), PostgresStarted)
     standby.observe_until(is_streaming, "streamed")

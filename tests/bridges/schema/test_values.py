@@ -33,7 +33,6 @@ JSON_VALUES = st.recursive(
     + [(text, False) for text in ("off", "Off", "false", "no", "0", 0, False)],
 )
 def test_booleans_are_parsed(text: object, value: bool) -> None:
-    """Covers requirement CFG-04."""
     assert parse_boolean(text) is value
 
 
@@ -126,12 +125,10 @@ def test_any_value_is_parsed_or_a_value_error(value: object) -> None:
     ],
 )
 def test_addresses_with_and_without_brackets(text: str, host: str, port: int) -> None:
-    """Covers requirement CFG-21."""
     assert parse_address(text) == HostPort(host, port)
 
 
 def test_the_last_of_several_hosts_carries_the_port() -> None:
-    """Covers requirement CFG-21."""
     assert parse_addresses("127.0.0.1,::1,[fe80::1]:5432") == (
         ("127.0.0.1", "::1", "fe80::1"),
         5432,
@@ -166,7 +163,6 @@ def test_invalid_address_raises_value_error(text: str) -> None:
 
 
 def test_published_ipv6_address_has_brackets() -> None:
-    """Covers requirement CFG-21."""
     assert bracket_ipv6("::1") == "[::1]"
     assert bracket_ipv6("10.0.0.1") == "10.0.0.1"
     assert str(HostPort("fe80::1", 5432)) == "[fe80::1]:5432"

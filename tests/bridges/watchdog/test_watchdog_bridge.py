@@ -121,7 +121,6 @@ def host(one_host: WatchdogHost) -> Iterator[Callable[..., WatchdogHost]]:
 def test_device_is_opened_kept_alive_and_stopped_with_magic_close(
     host: Callable[..., WatchdogHost],
 ) -> None:
-    """Covers requirements WDOG-02, WDOG-03, WDOG-05, WDOG-07."""
     machine = host()
     device, path = machine.device, str(machine.device.path)
     assert machine.perform(PetWatchdog()) == {}

@@ -75,7 +75,6 @@ def handshake(server: UnpackedArchive, client: UnpackedArchive, name: str) -> No
 
 
 def test_hosts_with_the_same_ca_authenticate_each_other(directory: Path) -> None:
-    """Covers requirement SEC-08."""
     result = run(directory, "pg1=10.0.0.11,pg1.example.com", "pg2=fe80::2")
     assert result.exit_code == 0, result.output
     pg1, pg2 = UnpackedArchive(directory, "pg1"), UnpackedArchive(directory, "pg2")
@@ -87,7 +86,6 @@ def test_hosts_with_the_same_ca_authenticate_each_other(directory: Path) -> None
 
 
 def test_host_with_another_ca_is_rejected(directory: Path) -> None:
-    """Covers requirement SEC-08."""
     other = directory.parent / "other" / "certificates"
     assert run(directory, "pg1").exit_code == run(other, "pg1").exit_code == 0
     with pytest.raises(ssl.SSLError, match="verify failed"):
@@ -114,7 +112,6 @@ def test_each_key_is_readable_only_by_its_service(directory: Path) -> None:
 def test_renewed_certificates_keep_their_names_and_ca(
     directory: Path,
 ) -> None:
-    """Covers requirement SEC-08."""
     run(directory, "pg1=10.0.0.11", "pg2=10.0.0.12,fe80::2")
     pg1, before = UnpackedArchive(directory, "pg1"), contents(directory)
     renewal = run(directory, "--renew", "pg2")
@@ -156,7 +153,6 @@ def test_renewal_changes_an_address(directory):
 def test_invalid_arguments_change_nothing(
     directory: Path, words: list[str], reason: str
 ) -> None:
-    """Covers requirement SEC-08."""
     run(directory, "pg1=10.0.0.11")
     before = contents(directory)
     result = run(directory, *words)
@@ -166,7 +162,6 @@ def test_invalid_arguments_change_nothing(
 
 
 def test_ca_with_a_missing_key_is_not_replaced(directory: Path) -> None:
-    """Covers requirement SEC-08."""
     run(directory, "pg1")
     (directory / "authority.key").unlink()
     before = contents(directory)

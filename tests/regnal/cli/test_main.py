@@ -246,7 +246,6 @@ def test_unneeded_modules_are_not_imported(
 def test_missing_postgres_driver_error_names_the_package_to_install(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Covers requirements PG-37, OPS-02."""
     monkeypatch.setattr(
         "regnal.cli.lazy_group.import_module", failing_import("psycopg2")
     )

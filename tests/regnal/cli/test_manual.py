@@ -20,27 +20,13 @@ def manual(*arguments: str) -> Result:
 
 
 @pytest.mark.parametrize(
-    "page", ["safety", "docs/safety.md", "docs/safety.md#guarantees", "fencing"]
+    "page", ["safety", "docs/safety.md", "docs/safety.md#guarantees"]
 )
 def test_a_page_is_found_by_name_or_by_path(page: str) -> None:
     printed = manual(page).stdout
     lines = (ROOT / "docs" / "safety.md").read_text().splitlines()
-    expected = [line for line in lines if line and not line.startswith("<a id=")]
+    expected = [line for line in lines if line]
     assert list(filter(None, printed.splitlines())) == expected
-
-
-@pytest.mark.parametrize(
-    ("address", "title"),
-    [
-        ("CHANGELOG.md", "Changelog"),
-        ("tests/reference/wire-contract.md", "The wire contract"),
-        ("tests/reference/internals.md", "Implementation notes"),
-        ("tests/reference/dcs.md", "Notes on each DCS"),
-        ("tests/reference/trials.md", "Test methods and their gaps"),
-    ],
-)
-def test_a_page_is_found_by_its_former_path(address: str, title: str) -> None:
-    assert manual(address).stdout.startswith(f"# {title}\n")
 
 
 def test_every_page_that_the_program_mentions_is_listed() -> None:

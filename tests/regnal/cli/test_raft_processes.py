@@ -93,7 +93,6 @@ def observer(*hosts: Host, password: str | None = None) -> DCS:
 
 @pytest.mark.slow
 def test_raft_cluster_survives_adding_and_removing_nodes(hosts: Hosts) -> None:
-    """Covers requirement DCS-RAFT-07."""
     first = hosts.add()
     second = hosts.add(first)
     member = observer(first, second)

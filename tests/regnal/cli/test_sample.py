@@ -95,7 +95,6 @@ def test_dcs_from_the_environment_replaces_the_samples_dcs() -> None:
 
 
 def test_sample_enables_takeover_if_the_dcs_supports_it() -> None:
-    """Covers requirement TAKE-07."""
     dcs = sample({"PATRONI_CONSUL_HOST": "c:8500"})["bootstrap"]["dcs"]
     assert (dcs["synchronous_mode"], dcs["takeover_after"]) == ("quorum", 2)
     dcs = sample({"PATRONI_ETCD_HOST": "e:2379"})["bootstrap"]["dcs"]

@@ -57,7 +57,6 @@ def write_config(directory: Path, content: dict[str, Any]) -> str:
 def test_valid_configuration_exits_with_status_0(
     valid: dict[str, Any], tmp_path: Path
 ) -> None:
-    """Covers requirement CFG-19."""
     with socket.create_server(("127.0.0.1", 0)) as dcs:
         valid["etcd3"]["host"] = f"127.0.0.1:{dcs.getsockname()[1]}"
         file = write_config(tmp_path, valid)
@@ -94,7 +93,6 @@ def test_printed_configuration_is_equivalent_to_the_input(
 def test_problems_are_lines_on_stderr_and_status_1(
     valid: dict[str, Any], tmp_path: Path
 ) -> None:
-    """Covers requirements CFG-19, P-CFG-02."""
     with socket.create_server(("127.0.0.1", 0)) as other:
         valid["restapi"]["listen"] = f"127.0.0.1:{other.getsockname()[1]}"
         file = write_config(tmp_path, valid)
@@ -128,7 +126,6 @@ def test_the_shipped_examples_pass(number: int, tmp_path: Path, programs: Path) 
 def test_wrong_values_are_all_named_at_once(
     valid: dict[str, Any], tmp_path: Path
 ) -> None:
-    """Covers requirement CFG-19."""
     valid["tags"] = {"nofailover": "perhaps"}
     valid["watchdog"] = {"mode": "fierce"}
     valid["bootstrap"] = {"dcs": {"ttl": "long", "postgresql": {"parameters": 5}}}

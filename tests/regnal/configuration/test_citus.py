@@ -15,7 +15,6 @@ WORKER = {"group": 2, "database": "app"}
 
 
 def test_environment_sets_the_group_and_its_place_in_the_dcs(tmp_path):
-    """Covers requirement P-CITUS-01."""
     environ = {"PATRONI_CITUS_GROUP": "0", "PATRONI_CITUS_DATABASE": "app"}
     loaded = load_config(document(), environ, directory=tmp_path)
     assert loaded.settings.citus == CitusGroup(group=0, database="app")
@@ -58,7 +57,6 @@ def parameters_for(tmp_path, **configured):
 
 
 def test_citus_gets_the_parameters_that_it_needs(tmp_path):
-    """Covers requirement P-CITUS-02."""
     values = parameters_for(
         tmp_path,
         max_connections=150,

@@ -152,7 +152,6 @@ def test_unambiguous_alternative_forms_are_accepted(
 def test_pool_and_queue_sizes_have_defaults_and_minimums(
     path: str, usual: int, accepted: int, too_small: int, tmp_path: Path
 ) -> None:
-    """Covers requirements P-REST-14, P-REST-19."""
 
     def effective_value(configuration: dict[str, Any]) -> Any:
         return value_at(load_config(configuration, directory=tmp_path).document, path)

@@ -86,7 +86,6 @@ def sample(node: Node) -> tuple[str, Any]:
 def test_every_variable_sets_its_option_and_is_removed(
     name: str, variable: Variable
 ) -> None:
-    """Covers requirements CFG-03, CFG-04, DCS-CONSUL-15, DCS-K8S-19."""
     text, expected = sample(option_of(variable.path))
     environ = {name: text, "PATH": "/bin"}
     tree, warnings = consume_environment(environ)
@@ -160,7 +159,6 @@ def test_no_variable_of_the_contract_is_missing() -> None:
 def test_new_variable_names_take_precedence_over_old_ones(
     old: str, new: str, path: str
 ) -> None:
-    """Covers requirement LOG-03."""
     alone, _ = consume_environment({old: "%(a)s"})
     assert alone.data == {"log": {path: "%(a)s"}}
     both, _ = consume_environment({new: "%(b)s", old: "%(a)s"})
@@ -168,7 +166,6 @@ def test_new_variable_names_take_precedence_over_old_ones(
 
 
 def test_legacy_variable_sets_the_http_client_log_level() -> None:
-    """Covers requirement LOG-03."""
     tree, _ = consume_environment({"PATRONI_REQUESTS_LOGLEVEL": "ERROR"})
     assert tree.data == {"log": {"loggers": {"urllib3": "ERROR"}}}
 
@@ -191,14 +188,12 @@ def test_a_log_format_without_fields_is_a_list() -> None:
     ],
 )
 def test_list_variables_are_parsed(text: str, items: list[str]) -> None:
-    """Covers requirements CFG-04, CFG-21."""
     tree, _ = consume_environment({"PATRONI_ETCD3_HOSTS": text})
     assert tree.data == {"etcd3": {"hosts": items}}
 
 
 @pytest.mark.parametrize("text", ["{a: b}", "a: b", "{'a': 'b'}", ' "a": "b" '])
 def test_mappings_with_and_without_braces(text: str) -> None:
-    """Covers requirement CFG-04."""
     tree, _ = consume_environment({"PATRONI_KUBERNETES_LABELS": text})
     assert tree.data == {"kubernetes": {"labels": {"a": "b"}}}
 
@@ -209,7 +204,6 @@ def test_invalid_mapping_error_names_the_variable() -> None:
 
 
 def test_a_wrong_value_names_option_and_variable() -> None:
-    """Covers requirement CFG-04."""
     tree, _ = consume_environment({"PATRONI_RESTAPI_REQUEST_QUEUE_SIZE": "many"})
     problem = validate_tree(LOCAL_SCHEMA, tree).problems[0]
     assert str(problem) == (

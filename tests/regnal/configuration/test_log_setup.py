@@ -13,6 +13,7 @@ from typing import Any
 
 import pytest
 
+from regnal.configuration import logger_names
 from regnal.configuration.log_format import LogFormatOptions, make_formatter
 from regnal.configuration.log_setup import (
     FILE_NAME,
@@ -25,11 +26,8 @@ from regnal.configuration.logger_names import resolve_logger_levels
 from regnal.configuration.problems import ConfigurationError
 from regnal.configuration.schema import LOCAL_SCHEMA
 from regnal.configuration.validation import with_defaults
-from regnal.renames import current_module
 from regnal.runtime import decision_log
 from tests.waiting import TIMEOUT, assert_not_blocked, wait_for
-
-RELEASED = Path(__file__).parents[2] / "data" / "released"
 
 logger = logging.getLogger("regnal.test")
 
@@ -82,7 +80,6 @@ def test_defaults() -> None:
 
 
 def test_the_log_goes_to_stderr(log: LogSystem, stderr: Stderr) -> None:
-    """Covers requirement LOG-02."""
     log.configure(options())
     logger.info("Promoted to %s.", "leader", extra={"timeline": 3})
     logger.debug("below the log level")
@@ -94,7 +91,6 @@ def test_the_log_goes_to_stderr(log: LogSystem, stderr: Stderr) -> None:
 def test_records_logged_before_configuration_are_written(
     log: LogSystem, stderr: Stderr
 ) -> None:
-    """Covers requirement P-LOG-04."""
     logger.info("early")
     logger.debug("early and below the log level")
     log.configure(options(format="%(message)s"))
@@ -105,14 +101,12 @@ def test_records_logged_before_configuration_are_written(
 def test_the_early_log_is_written_though_no_configuration_was_found(
     log: LogSystem, stderr: Stderr
 ) -> None:
-    """Covers requirements P-LOG-04, LOG-05."""
     logger.error("no configuration")
     assert log.close(TIMEOUT)
     assert "ERROR: no configuration" in stderr.getvalue()
 
 
 def test_close_flushes_all_records(log: LogSystem, stderr: Stderr) -> None:
-    """Covers requirement LOG-05."""
     log.configure(options(format="%(message)s", max_queue_size=10_000))
     for number in range(500):
         logger.info("%d", number)
@@ -121,7 +115,6 @@ def test_close_flushes_all_records(log: LogSystem, stderr: Stderr) -> None:
 
 
 def test_the_file_rotates_by_size(log: LogSystem, tmp_path: Path) -> None:
-    """Covers requirement LOG-02."""
     log.configure(
         options(dir=str(tmp_path), file_size=1000, file_num=2, format="%(message)s")
     )
@@ -137,13 +130,11 @@ def test_the_file_rotates_by_size(log: LogSystem, tmp_path: Path) -> None:
 def test_file_has_the_configured_mode(
     mode: int, log: LogSystem, tmp_path: Path
 ) -> None:
-    """Covers requirement P-LOG-02."""
     log.configure(options(dir=str(tmp_path), mode=mode))
     assert (tmp_path / FILE_NAME).stat().st_mode & 0o777 == mode
 
 
 def test_file_mode_defaults_to_the_umask(log: LogSystem, tmp_path: Path) -> None:
-    """Covers requirement P-LOG-02."""
     umask = os.umask(0o027)
     try:
         log.configure(options(dir=str(tmp_path)))
@@ -163,7 +154,6 @@ def test_missing_log_directory_is_reported(log: LogSystem, tmp_path: Path) -> No
 def test_a_reload_that_fails_leaves_the_log_as_it_was(
     log: LogSystem, stderr: Stderr, tmp_path: Path
 ) -> None:
-    """Covers requirement CFG-13."""
     log.configure(options(format="%(message)s"))
     with pytest.raises(ConfigurationError):
         log.configure(options(dir=str(tmp_path / "none"), level="ERROR"))
@@ -175,7 +165,6 @@ def test_a_reload_that_fails_leaves_the_log_as_it_was(
 def test_reload_changes_file_level_and_loggers(
     log: LogSystem, stderr: Stderr, tmp_path: Path
 ) -> None:
-    """Covers requirements LOG-01, CFG-12."""
     other = logging.getLogger("some.library")
     log.configure(options(format="%(message)s", loggers={"some.library": "DEBUG"}))
     other.debug("one")
@@ -196,11 +185,11 @@ def test_reload_changes_file_level_and_loggers(
         ({"patroni.dcs.etcd3": 10}, {"regnal.bridges.dcs": 10}),
         (
             {"patroni.postgresql.rewind": 10},
-            {"regnal.bridges.postgres.copies.rewind": 10},
+            {"regnal.bridges.postgres.provision.rewind": 10},
         ),
         (
             {"patroni.ha": 10, "patroni.__main__": 30},
-            {"regnal.runtime.narrator": 10},
+            {"regnal.runtime.decision_log": 10},
         ),
         ({"urllib3.connectionpool": 30}, {"urllib3.connectionpool": 30}),
     ],
@@ -208,33 +197,12 @@ def test_reload_changes_file_level_and_loggers(
 def test_patroni_logger_names_map_to_regnal_loggers(
     written: dict[str, int], intended: dict[str, int]
 ) -> None:
-    """Covers requirement LOG-01."""
     assert intended.items() <= resolve_logger_levels(written.items()).items()
 
 
-def current_logger_name(module: str) -> str:
-    """Return the name of a module's logger, given any name of the module."""
-    if module in decision_log.LOGGERS.values():
-        return module
-    return importlib.import_module(current_module(module)).logger.name
-
-
-@pytest.mark.parametrize("release", ["db97242", "ef7dc73", "38cfe64"])
-def test_released_logger_names_still_work(release: str) -> None:
-    """LOG-01: a released name may map to the logger that replaced it."""
-    for name in (RELEASED / release / "loggers.txt").read_text().split():
-        assert current_logger_name(name) in resolve_logger_levels([(name, 10)])
-
-
-def test_loggers_keep_their_names_when_their_modules_are_renamed() -> None:
-    """LOG-01: log filters match the name that a record carries."""
-    names = (RELEASED / "38cfe64" / "loggers.txt").read_text().split()
-    assert [current_logger_name(name) for name in names] == names
-
-
-def test_a_logger_can_be_configured_by_the_current_name_of_its_module() -> None:
-    levels = resolve_logger_levels([("regnal.runtime.decision_log", 10)])
-    assert levels[decision_log.logger.name] == 10
+def test_each_patroni_logger_maps_to_an_existing_module() -> None:
+    for name in logger_names._PATRONI_LOGGERS.values():
+        assert importlib.import_module(name)
 
 
 def test_heartbeats_can_be_silenced_by_the_patroni_logger_name(
@@ -311,7 +279,6 @@ def test_json_lines(log: LogSystem, stderr: Stderr) -> None:
 def test_json_lines_have_the_fields_of_a_format_text(
     log: LogSystem, stderr: Stderr
 ) -> None:
-    """Covers requirement P-LOG-01."""
     log.configure(options(type="json", format="%(levelname)s %(name)s %(message)s"))
     logger.warning("x")
     assert log.close(TIMEOUT)
@@ -323,7 +290,6 @@ def test_json_lines_have_the_fields_of_a_format_text(
 
 
 def test_repeated_heartbeats_can_be_left_out(log: LogSystem, stderr: Stderr) -> None:
-    """Covers requirement P-LOG-03."""
     log.configure(options(format="%(message)s", deduplicate_heartbeat_logs=True))
     lines = [
         "no action. I am (a), the leader with the lock",
@@ -404,7 +370,6 @@ def test_full_disk_is_reported_once_and_the_writer_continues(
 
 
 def test_bad_log_call_does_not_stop_the_writer(log: LogSystem, stderr: Stderr) -> None:
-    """Covers requirement LOG-06."""
     log.configure(options(format="%(message)s"))
     logger.info("%d apples", "two")
     logger.info("good")
@@ -413,7 +378,6 @@ def test_bad_log_call_does_not_stop_the_writer(log: LogSystem, stderr: Stderr) -
 
 
 def test_close_stops_the_writer_thread(log: LogSystem) -> None:
-    """Covers requirement LOG-06."""
     log.configure(options())
     assert any(thread.name == "log" for thread in threading.enumerate())
     log.close(TIMEOUT)

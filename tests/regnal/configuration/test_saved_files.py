@@ -76,7 +76,6 @@ def test_a_file_means_the_same_however_it_is_saved(
 def test_numbers_and_booleans_have_many_spellings(
     option: str, written: str, value: Any, tmp_path: Path
 ) -> None:
-    """Covers requirement CFG-04."""
     name = option.partition(":")[0]
     effective = read(tmp_path, TEXT.replace(option, f"{name}: {written}"))
 

@@ -136,7 +136,6 @@ def test_any_dynamic_configuration_is_used_or_rejected(
 def test_any_whole_configuration_is_used_or_rejected(
     written: dict[str, Any], postgresql: dict[str, Any]
 ) -> None:
-    """Covers requirements CFG-13, CFG-18."""
     base = document()
     for content in (
         base | written,
@@ -307,7 +306,6 @@ def test_a_misspelt_option_of_postgresql_is_not_taken_for_a_method(
 
 @pytest.mark.parametrize("missing", ["name", "scope", "restapi", "postgresql", "etcd3"])
 def test_missing_required_options_are_reported(missing: str, tmp_path: Path) -> None:
-    """Covers requirement CFG-19."""
     with pytest.raises(ConfigurationError) as caught:
         load_config(document(**{missing: None}), directory=tmp_path)
     paths = [problem.path for problem in caught.value.problems]
@@ -326,7 +324,6 @@ def test_missing_required_options_are_reported(missing: str, tmp_path: Path) -> 
 
 
 def test_missing_dcs_error_lists_the_supported_types(tmp_path: Path) -> None:
-    """Covers requirement DCS-01."""
     with pytest.raises(ConfigurationError, match="consul, etcd, etcd3, exhibitor, kub"):
         load_config(document(etcd3=None), directory=tmp_path)
 
@@ -384,7 +381,6 @@ def test_consul_needs_no_address(tmp_path: Path) -> None:
 
 
 def test_log_formats() -> None:
-    """Covers requirements LOG-01, P-LOG-01."""
     kind = LogFormat()
     assert kind.parse(["a", {"b": "c"}], None) == ["a", {"b": "c"}]
     assert kind.parse("%(message)s", "%(message)s") == "%(message)s"

@@ -120,7 +120,6 @@ def test_changed_secret_is_read_without_reloading_the_configuration_file(
 def test_variable_overrides_both_the_option_and_its_file_variant(
     above: dict[str, str], expected: str, below: str, tmp_path: Path
 ) -> None:
-    """Covers requirement CFG-05."""
     write_file(tmp_path, "other", "of other")
     section = {below: write_file(tmp_path, "below", "of below")}
     environ = above | {"CREDENTIALS_DIRECTORY": str(tmp_path)}
@@ -199,7 +198,6 @@ def test_arguments_of_a_custom_replica_method_are_unchanged(tmp_path: Path) -> N
 
 
 def test_every_secret_variable_has_a_file_variant() -> None:
-    """Covers requirement CFG-03."""
     for name, variable in VARIABLES.items():
         if variable.path[-1] in SECRETS:
             assert f"{name}_FILE" in VARIABLES

@@ -50,7 +50,6 @@ def with_dynamic(
 def test_timers_are_corrected_with_a_warning(
     given: tuple[int, int, int], then: tuple[int, int, int], warned: int
 ) -> None:
-    """Covers requirement P-CFG-01."""
     timers, warnings = adjust_timings(ClusterTimings(*given))
     assert timers == ClusterTimings(*then)
     assert len(warnings) == warned
@@ -60,7 +59,6 @@ def test_timers_are_corrected_with_a_warning(
 def test_corrected_timers_always_satisfy_the_constraint(
     ttl: int, loop_wait: int, retry_timeout: int
 ) -> None:
-    """Covers requirement P-CFG-01."""
     timers, _ = adjust_timings(ClusterTimings(ttl, loop_wait, retry_timeout))
     assert timers.loop_wait + 2 * timers.retry_timeout <= timers.ttl
     assert timers.ttl >= 20
@@ -70,7 +68,6 @@ def test_corrected_timers_always_satisfy_the_constraint(
 
 
 def test_the_stored_timers_are_not_changed(tmp_path: Path) -> None:
-    """Covers requirement P-CFG-01."""
     effective = with_dynamic({"ttl": 20, "loop_wait": 10}, tmp_path)
     assert effective.settings.loop_wait == 1
     assert effective.settings.retry_timeout == 9
@@ -249,7 +246,6 @@ def test_explanations_can_be_switched_off(tmp_path: Path) -> None:
 
 
 def test_settings_of_the_cluster(tmp_path: Path) -> None:
-    """Covers requirement CFG-06."""
     settings = with_dynamic(
         {
             "ttl": "1min",
@@ -337,14 +333,12 @@ def test_standby_cluster_port_is_a_number_or_a_string(
     [(True, "on"), (False, "off"), ("on", "on"), ("Quorum", "quorum"), ("no", "off")],
 )
 def test_synchronous_modes(value: object, mode: str, tmp_path: Path) -> None:
-    """Covers requirement P-CFG-02."""
     assert with_dynamic(
         {"synchronous_mode": value}, tmp_path
     ).settings.synchronous_mode == (mode)
 
 
 def test_settings_of_postgresql(tmp_path: Path) -> None:
-    """Covers requirement RWD-01."""
     settings = with_dynamic(
         {"postgresql": {"use_pg_rewind": True, "use_slots": False}},
         tmp_path,
@@ -423,7 +417,6 @@ def test_old_names_of_slots(old: str, tmp_path: Path) -> None:
 
 
 def test_layout_before_patroni_1_0_is_accepted(tmp_path: Path) -> None:
-    """Covers requirement CFG-18."""
     content = document(
         name=None,
         etcd3=None,
@@ -455,7 +448,6 @@ def test_layout_before_patroni_1_0_is_accepted(tmp_path: Path) -> None:
 
 
 def test_authentication_section_overrides_legacy_accounts(tmp_path: Path) -> None:
-    """Covers requirement CFG-18."""
     content = document(postgresql={"replication": {"username": "old"}})
     accounts = load_config(content, directory=tmp_path).document["postgresql"][
         "authentication"
@@ -464,7 +456,6 @@ def test_authentication_section_overrides_legacy_accounts(tmp_path: Path) -> Non
 
 
 def test_bootstrap_works_without_users_or_superuser(tmp_path: Path) -> None:
-    """Covers requirement CFG-38."""
     content = document(bootstrap={"users": None, "initdb": None})
     assert load_config(content, directory=tmp_path).settings.may_bootstrap
 
@@ -577,7 +568,6 @@ def data_directory(tmp_path: Path, mode: int = 0o700) -> Path:
 
 
 def test_the_dynamic_configuration_is_kept_with_the_data(tmp_path: Path) -> None:
-    """Covers requirement CFG-16."""
     data = data_directory(tmp_path)
     content = document(postgresql={"data_dir": str(data)})
     configuration = source(content, directory=tmp_path)
@@ -593,7 +583,6 @@ def test_the_dynamic_configuration_is_kept_with_the_data(tmp_path: Path) -> None
 def test_saved_dynamic_configuration_follows_data_directory_permissions(
     tmp_path: Path,
 ) -> None:
-    """Covers requirement P-CFG-20."""
     data = data_directory(tmp_path, 0o750)
     configuration = source(
         document(postgresql={"data_dir": str(data)}), directory=tmp_path

@@ -14,7 +14,6 @@ from tests.regnal.configuration.builders import MINIMAL, document, load_config, 
 
 
 def test_a_file_is_read(tmp_path: Path) -> None:
-    """Covers requirement CFG-01."""
     effective = load_config(document(), directory=tmp_path)
     assert effective.settings.name == "alpha"
     assert effective.settings.scope == "demo"
@@ -38,14 +37,12 @@ def test_patroni_configuration_variable_replaces_the_file() -> None:
 def test_missing_file_falls_back_to_patroni_configuration_variable(
     tmp_path: Path,
 ) -> None:
-    """Covers requirement CFG-01."""
     environ = {"PATRONI_CONFIGURATION": json.dumps(MINIMAL)}
     effective = ConfigurationSource(tmp_path / "none.yml", environ).load()
     assert effective.settings.name == "alpha"
 
 
 def test_variables_alone_are_enough() -> None:
-    """Covers requirement CFG-01."""
     environ = {
         "PATRONI_NAME": "alpha",
         "PATRONI_SCOPE": "demo",
@@ -63,7 +60,6 @@ def test_variables_alone_are_enough() -> None:
 
 
 def test_missing_configuration_is_one_clear_error(tmp_path: Path) -> None:
-    """Covers requirement CFG-01."""
     with pytest.raises(
         ConfigurationError, match=r"^configuration: is empty; specify a"
     ):
@@ -99,7 +95,6 @@ def test_files_of_a_directory_are_merged_in_alphabetical_order(tmp_path: Path) -
 
 
 def test_file_that_is_not_a_mapping_is_reported(tmp_path: Path) -> None:
-    """Covers requirements CFG-02, P-CFG-18."""
     (tmp_path / "10.yml").write_text(json.dumps(document()))
     (tmp_path / "20.yml").write_text("- a\n- b\n")
     with pytest.raises(ConfigurationError, match=r"20\.yml: the top level is not a"):
@@ -191,7 +186,6 @@ def test_local_wins_over_dynamic_and_dynamic_over_defaults(tmp_path: Path) -> No
 def test_dynamic_only_options_have_no_effect_in_the_local_file(
     option: str, value: object, tmp_path: Path
 ) -> None:
-    """Covers requirement CFG-06."""
     plain = load_config(document(), directory=tmp_path)
     effective = load_config(document(**{option: value}), directory=tmp_path)
     assert effective.settings == plain.settings
@@ -202,7 +196,6 @@ def test_dynamic_only_options_have_no_effect_in_the_local_file(
 
 
 def test_use_slots_and_controlled_parameters_are_dynamic_only(tmp_path: Path) -> None:
-    """Covers requirements CFG-06, CFG-40."""
     content = document(
         postgresql={
             "use_slots": False,
@@ -232,7 +225,6 @@ def test_use_slots_and_controlled_parameters_are_dynamic_only(tmp_path: Path) ->
 def test_local_only_options_have_no_effect_in_the_dynamic_configuration(
     option: str, value: object, tmp_path: Path
 ) -> None:
-    """Covers requirement CFG-07."""
     configuration = source(document(), directory=tmp_path)
     before = configuration.load().document["postgresql"]
     after = configuration.with_dynamic(json.dumps({"postgresql": {option: value}}))
@@ -241,7 +233,6 @@ def test_local_only_options_have_no_effect_in_the_dynamic_configuration(
 
 
 def test_a_dynamic_name_does_not_rename_the_member(tmp_path: Path) -> None:
-    """Covers requirement CFG-07."""
     configuration = source(document(), directory=tmp_path)
     configuration.load()
     after = configuration.with_dynamic('{"name": "mallory", "restapi": {"listen": 7}}')
@@ -250,7 +241,6 @@ def test_a_dynamic_name_does_not_rename_the_member(tmp_path: Path) -> None:
 
 
 def test_reload_rereads_files_but_not_the_environment(tmp_path: Path) -> None:
-    """Covers requirement CFG-12."""
     environ = {"PATRONI_POSTGRESQL_BIN_DIR": "/usr/bin"}
     configuration = source(document(), environ, directory=tmp_path)
     configuration.load()
@@ -318,7 +308,6 @@ def test_invalid_reload_changes_nothing(tmp_path: Path) -> None:
 
 
 def test_a_file_that_vanished_is_an_error_on_reload(tmp_path: Path) -> None:
-    """Covers requirement CFG-13."""
     configuration = source(document(), directory=tmp_path)
     configuration.load()
     (tmp_path / "regnal.yml").unlink()
@@ -337,7 +326,6 @@ def test_a_file_that_vanished_is_an_error_on_reload(tmp_path: Path) -> None:
 def test_a_dynamic_configuration_that_cannot_be_read_changes_nothing(
     text: str, error_text: str, tmp_path: Path
 ) -> None:
-    """Covers requirements CFG-13, P-CFG-18."""
     configuration = source(document(), directory=tmp_path)
     configuration.load()
     configuration.with_dynamic('{"ttl": 45}')

@@ -169,7 +169,6 @@ def test_missing_heartbeats_are_logged(caplog: pytest.LogCaptureFixture) -> None
 def test_stopped_member_does_not_log_that_it_is_following(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """Covers requirement BOOT-22."""
     driver = make_driver()
     gone = PhaseChanged(
         phase="absent", previous="standby", state="stopped", intent=None
@@ -227,7 +226,6 @@ def test_names_that_postgres_cannot_distinguish_are_logged_once(
 def test_wal_reader_that_uses_a_standbys_name_is_logged_once(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """Covers requirement SYNC-17."""
     driver = make_driver(synchronous_mode="on")
     driver("dcs", envelope(cluster_observed("pg1", "pg2")), None)
     copy = sender("pg2", pid=4711, replay_lsn=None)
@@ -240,7 +238,6 @@ def test_wal_reader_that_uses_a_standbys_name_is_logged_once(
 
 
 def test_dcs_error_is_logged(caplog: pytest.LogCaptureFixture) -> None:
-    """Covers requirement DCS-06."""
     unreachable = StoreUnreachable(
         error="consul: No cluster leader", unanswered_for=10.0
     )
@@ -412,7 +409,6 @@ def test_each_incident_message_is_logged_in_one_line(
 def test_foreign_data_is_logged_during_a_pause(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """Covers requirement PAUSE-06."""
     foreign = with_postgres(STANDBY, system_identifier="1" * 19)
     decide(
         make_driver(),

@@ -227,7 +227,6 @@ def test_terminal_signals_do_not_reach_the_process() -> None:
 def test_incident_before_migration_is_explained_from_the_observer_journal(
     tmp_path: Path,
 ) -> None:
-    """Covers requirement OBS-07."""
     recording = DEMO_JOURNAL.parents[2] / "data" / "observed" / "host_lost.tar.gz"
     explainer = Explainer(
         DEMO_JOURNAL, observer_directories=(tmp_path / "nobody", recording)

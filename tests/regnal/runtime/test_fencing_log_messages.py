@@ -87,7 +87,6 @@ def test_fencing_events_are_logged_with_a_remedy(
 def test_watchdog_errors_are_warnings_only_if_it_is_required(
     mode: str, level: int, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Covers requirements P-LOG-06, WDOG-04."""
     caplog.set_level(logging.DEBUG, "regnal")
     log_messages(
         WatchdogFailed(error="/dev/watchdog: No such file or directory"),

@@ -78,7 +78,6 @@ def test_host_problem_is_logged_in_one_line_with_a_hint(
     caplog.set_level(logging.INFO)
     LoggerDriver("pg1")("host", envelope(message), None)
     (line,) = caplog.records
-    assert line.name == "regnal.runtime.host_narrator"
     assert line.levelno == level
     for part in parts:
         assert part in line.getMessage()

@@ -34,7 +34,6 @@ def open_section(section: str | None, options: dict[str, Any]) -> DCS:
 
 @pytest.mark.parametrize("section", ["mongodb", None, ""])
 def test_an_unknown_section_lists_the_known_ones(section: str | None) -> None:
-    """Covers requirement DCS-01."""
     with pytest.raises(DCSMisconfigured) as problem:
         open_section(section, {})
     assert all(name in str(problem.value) for name in BRIDGES)
@@ -45,7 +44,6 @@ def test_an_unknown_section_lists_the_known_ones(section: str | None) -> None:
 def test_only_the_chosen_dcs_backend_is_imported(
     section: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Covers requirement DCS-01."""
     (tmp_path / "kubeconfig").write_text(KUBECONFIG)
     monkeypatch.setenv("KUBECONFIG", str(tmp_path / "kubeconfig"))
     options: dict[str, dict[str, Any]] = {
@@ -76,7 +74,6 @@ print(json.dumps(sorted(sys.modules)))
 
 
 def test_a_missing_library_names_the_extra(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Covers requirement OPS-01."""
     bridge = BackendModule("nowhere", "raft", ("no_such_library",))
     backends = {"raft": replace(DCS_TYPES["raft"], bridge=bridge)}
     monkeypatch.setattr(open_dcs_module, "DCS_TYPES", backends)
@@ -98,14 +95,12 @@ def test_a_missing_library_names_the_extra(monkeypatch: pytest.MonkeyPatch) -> N
     ],
 )
 def test_wrong_options_are_named(options: dict[str, Any], expected_text: str) -> None:
-    """Covers requirement DCS-ETCD-01."""
     with pytest.raises(DCSMisconfigured) as problem:
         open_section("etcd3", options)
     assert expected_text in str(problem.value)
 
 
 def test_a_secret_in_a_url_is_not_repeated() -> None:
-    """Covers requirement SEC-03."""
     with pytest.raises(DCSMisconfigured) as problem:
         open_section("etcd3", {"url": "ftp://me:secret@host:2379"})
     assert "secret" not in str(problem.value)
@@ -113,6 +108,5 @@ def test_a_secret_in_a_url_is_not_repeated() -> None:
 
 @pytest.mark.parametrize("section", sorted(BRIDGES))
 def test_every_dcs_backend_has_a_package_extra(section: str) -> None:
-    """Covers requirement OPS-01."""
     project = tomllib.loads(Path("pyproject.toml").read_text())["project"]
     assert BRIDGES[section].extra in project["optional-dependencies"]

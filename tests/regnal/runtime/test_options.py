@@ -52,7 +52,6 @@ FULL: dict[str, Any] = {
 
 
 def test_role_settings_merge_local_and_dynamic_configuration(tmp_path: Path) -> None:
-    """Covers requirement P-CFG-28."""
     local = {
         "parameters_primary": {"work_mem": "8MB"},
         "pg_hba_replica": "local all all trust",
@@ -72,7 +71,6 @@ def test_role_settings_merge_local_and_dynamic_configuration(tmp_path: Path) -> 
 
 
 def test_all_postgresql_options_are_passed_on(tmp_path: Path) -> None:
-    """Covers requirements CFG-31 to CFG-34, P-CFG-05, P-CFG-07, P-CFG-08."""
     options = postgres_options(
         load_config(document(postgresql=FULL), directory=tmp_path), malloc_arena_max="1"
     )
@@ -113,7 +111,6 @@ def test_all_postgresql_options_are_passed_on(tmp_path: Path) -> None:
 
 
 def test_unset_options_have_their_defaults(tmp_path: Path) -> None:
-    """Covers requirements CFG-32, CFG-33, CFG-38."""
     options = postgres_options(load_config(document(), directory=tmp_path))
     assert options.config_dir == options.data_dir
     assert options.bin_dir is None
@@ -152,7 +149,6 @@ def test_rewind_account_defaults_to_the_superuser(
 def test_listen_addresses_are_converted_to_postgresql_syntax(
     listen: str, addresses: str, tmp_path: Path
 ) -> None:
-    """Covers requirement CFG-21."""
     content = document(postgresql={"listen": listen})
     options = postgres_options(load_config(content, directory=tmp_path))
     assert options.listen_addresses == addresses
@@ -208,7 +204,6 @@ def test_rest_timeouts_default_to_those_of_patroni(
 
 
 def test_dynamic_options_are_passed_on(tmp_path: Path) -> None:
-    """Covers requirements CFG-05, CFG-40."""
     configuration = source(document(), directory=tmp_path)
     configuration.load()
     effective = configuration.with_dynamic(
@@ -310,7 +305,6 @@ def dcs_options_for(directory: Path, **sections: Any) -> Any:
 
 
 def test_dcs_options_include_section_namespace_and_scope(tmp_path: Path) -> None:
-    """Covers requirement DCS-01."""
     assert dcs_options_for(tmp_path) == (
         "etcd3",
         {"host": "127.0.0.1:2379", "protocol": "http", "use_proxies": False},
@@ -343,7 +337,6 @@ def test_dcs_options_include_section_namespace_and_scope(tmp_path: Path) -> None
 def test_the_namespace_of_kubernetes(
     tmp_path: Path, general: str | None, own: str | None, used: str
 ) -> None:
-    """Covers requirement DCS-K8S-02."""
     section = {"labels": {"a": "b"}} | ({"namespace": own} if own else {})
     found = dcs_options_for(tmp_path, etcd3=None, kubernetes=section, namespace=general)
     assert found.options.get("namespace", "default") == used

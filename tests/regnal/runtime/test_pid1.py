@@ -65,7 +65,6 @@ sys.exit(7)
 
 @pytest.mark.parametrize("name", ["HUP", "INT", "QUIT", "TERM", "ABRT", "USR1", "USR2"])
 def test_signals_are_passed_on(name: str) -> None:
-    """Covers requirement OPS-05."""
     program = f"""
 signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIG{name}])
 os.kill(1, signal.SIG{name})

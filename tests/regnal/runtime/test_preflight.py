@@ -140,7 +140,6 @@ def test_running_as_root_is_rejected(base: dict[str, Any], tmp_path: Path) -> No
 def test_missing_programs_are_named_in_one_line(
     base: dict[str, Any], programs: Path, tmp_path: Path
 ) -> None:
-    """Covers requirements CFG-19, CFG-34."""
     (programs / "initdb").unlink()
     (programs / "postgres").unlink()
     (problem,) = problems_at_startup(base, tmp_path)
@@ -166,7 +165,6 @@ def test_unsupported_postgres_version_is_rejected(
 def test_programs_may_have_other_names(
     base: dict[str, Any], programs: Path, tmp_path: Path
 ) -> None:
-    """Covers requirement P-CFG-05."""
     (programs / "initdb").rename(programs / "initdb15")
     assert (
         problems_at_startup(
@@ -182,13 +180,11 @@ def test_an_empty_bin_dir_means_the_path(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Covers requirements CFG-34, P-CFG-02."""
     monkeypatch.setenv("PATH", f"{programs}:{os.environ['PATH']}")
     assert problems_at_startup(base, tmp_path, postgresql={"bin_dir": ""}) == []
 
 
 def test_data_of_another_version_is_named(base: dict[str, Any], tmp_path: Path) -> None:
-    """Covers requirement CFG-19."""
     data = data_directory(tmp_path, "14")
     (problem,) = problems_at_startup(base, tmp_path)
     assert problem.path == "postgresql.data_dir"
@@ -217,7 +213,6 @@ def assert_only_warns(effective: EffectiveConfiguration, text: str) -> None:
 def test_data_directory_mode_that_the_daemon_repairs_is_a_warning(
     base: dict[str, Any], tmp_path: Path
 ) -> None:
-    """Covers requirement WAIT-07."""
     data = data_directory(tmp_path)
     data.chmod(0o2770)
     assert_only_warns(effective_of(base, tmp_path), "has mode 2770")
@@ -380,7 +375,6 @@ def test_an_address_of_another_host_is_named(
 def test_validation_rejects_loopback_and_wildcard_connect_addresses(
     address: str, base: dict[str, Any], tmp_path: Path
 ) -> None:
-    """Covers requirement CFG-19."""
     effective = effective_of(
         base, tmp_path, restapi={"connect_address": f"{address}:8008"}
     )
@@ -421,7 +415,6 @@ def test_validation_rejects_timers_below_their_minimums(
 def test_required_watchdog_device_must_exist(
     base: dict[str, Any], tmp_path: Path, mode: str
 ) -> None:
-    """Covers requirements CFG-19, P-CFG-02, WDOG-04."""
     device = tmp_path / "watchdog"
     watchdog = {"mode": mode, "device": str(device)}
     problems = validation_problems(effective_of(base, tmp_path, watchdog=watchdog))
@@ -447,7 +440,6 @@ def test_configured_files_must_exist(base: dict[str, Any], tmp_path: Path) -> No
 def test_pgpass_and_log_paths_must_be_writable(
     base: dict[str, Any], tmp_path: Path
 ) -> None:
-    """Covers requirement PG-17."""
     base["postgresql"]["pgpass"] = "/none/pgpass"
     # Without a password there will be no such file (SEC-03).
     assert problems_at_startup(base, tmp_path) == []
@@ -530,12 +522,10 @@ def section(name: str, **options: Any) -> DCSOptions:
 def test_dcs_endpoints_are_derived_from_the_options(
     dcs: DCSOptions, endpoints: list[str]
 ) -> None:
-    """Covers requirement CFG-21."""
     assert [str(endpoint) for endpoint in dcs_endpoints(dcs)] == endpoints
 
 
 def test_one_reachable_dcs_address_is_enough(no_dcs: str) -> None:
-    """Covers requirement CFG-19."""
     with listening() as port:
         hosts = [no_dcs, f"127.0.0.1:{port}"]
         assert list(dcs_connection_problems(section("etcd3", hosts=hosts))) == []
@@ -568,7 +558,6 @@ def test_malformed_dcs_address_is_reported() -> None:
 def test_version_of_real_binaries_is_detected(
     base: dict[str, Any], tmp_path: Path
 ) -> None:
-    """Covers requirement CFG-19."""
     real = Path("/usr/lib/postgresql/15/bin")
     if not real.is_dir() or shutil.which("initdb", path=str(real)) is None:
         pytest.skip("needs PostgreSQL 15")

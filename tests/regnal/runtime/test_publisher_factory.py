@@ -156,7 +156,6 @@ def test_no_event_is_lost_and_none_is_invented(tmp_path: Path) -> None:
 def test_changed_password_is_used_after_the_server_rejects_the_old_one(
     tmp_path: Path,
 ) -> None:
-    """Covers requirement SEC-07."""
     with NatsServer(tmp_path, account=("regnal", "after")) as server:
         account = {"username": "regnal", "password": "before"}
         configured = FakeConfiguration(servers=[server.url], **account)

@@ -48,7 +48,6 @@ def judged(**slots: str | None) -> LogicalSlotsJudged:
 def test_repeated_slot_error_is_logged_once(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """Covers requirement P-SLOT-19."""
     log = make_logger()
     for pid in (411, 411, 5023):
         log(drop_failed(f"it is active for process {pid}"))
@@ -69,7 +68,6 @@ def test_slot_advance_is_not_logged(caplog: pytest.LogCaptureFixture) -> None:
 def test_changes_in_failover_safety_are_logged(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """Covers requirement P-SLOT-22."""
     log = make_logger()
     log(judged(cdc="SLOT_LOST", feed=None))
     log(judged(cdc=None, feed=None))

@@ -315,7 +315,6 @@ def test_advice_for_a_lost_dcs_is_failsafe_mode() -> None:
 
 
 def test_a_consumer_that_held_up_a_switchover_is_named() -> None:
-    """Covers requirement WAIT-04."""
     scenario = Scenario("pg1", "pg2").mark("pg1", 50.0, "election/begin_the_switchover")
     scenario.lane("pg1", "postgres", 50.1, "stopping")
     held = {"command": "stop_postgres", "by": "consumer", "waited": 1.0}
@@ -328,7 +327,6 @@ def test_a_consumer_that_held_up_a_switchover_is_named() -> None:
 
 
 def test_replay_backlog_is_the_cause_of_a_slow_promotion() -> None:
-    """Covers requirement WAIT-02."""
     scenario = lost_leader().mark("pg2", 78.0, "become_primary")
     backlog = scenario.tracks["pg2"].replay_backlog
     backlog += [

@@ -33,7 +33,6 @@ def generations() -> Iterator[CombinedInvestigation]:
 def test_incidents_are_numbered_across_observer_and_daemon_journals(
     generations: CombinedInvestigation,
 ) -> None:
-    """Covers requirement OBS-07."""
     names = [one.name for one in generations.list_incidents()]
     assert names[:2] == ["write-a-10", "reign-10"]
     assert len(names) > 2
@@ -48,7 +47,6 @@ def test_incidents_are_numbered_across_observer_and_daemon_journals(
 def test_incidents_are_found_by_name_and_the_latest_is_the_daemons(
     generations: CombinedInvestigation,
 ) -> None:
-    """Covers requirement OBS-07."""
     assert generations.build_report(generations.find("write-a-10")).former == "a"
     assert generations.build_report(generations.find("latest")).former.startswith("pg")
     with pytest.raises(NoSuchIncident):

@@ -41,7 +41,6 @@ def explained(recording: str, *options: str) -> str:
     ],
 )
 def test_the_causes_are_found(recording: str, causes: tuple[str, ...]) -> None:
-    """Covers requirement OBS-02."""
     listed = explained(recording, "--list")
     found = [listed.find(f" {cause} ") for cause in causes]
     assert -1 not in found
@@ -49,7 +48,6 @@ def test_the_causes_are_found(recording: str, causes: tuple[str, ...]) -> None:
 
 
 def test_frozen_server_is_distinguished_from_a_frozen_daemon() -> None:
-    """Covers requirement OBS-02."""
     output = explained("servers_and_store", "-i", "4")
     assert "PostgreSQL on b was running but unresponsive" in output
 
@@ -70,7 +68,6 @@ def test_observer_emits_the_same_events_as_a_regnal_cluster() -> None:
 
 @pytest.mark.slow
 def test_report_shows_what_regnal_would_have_done() -> None:
-    """Covers requirement OBS-03."""
     assert "Patroni → Regnal: in a simulation" in explained("host_lost", "-i", "2")
 
 
@@ -89,7 +86,6 @@ def test_patroni_is_not_advised_an_option_of_regnal() -> None:
 
 
 def test_estimated_outage_for_a_lost_host_is_the_lease_or_a_takeover() -> None:
-    """Covers requirement OBS-03."""
     settings = {"ttl": 30, "loop_wait": 10, "retry_timeout": 10}
     estimate = simulate_under_regnal("host_lost", settings, members=3)
     assert estimate is not None
@@ -106,7 +102,6 @@ def what_if(*options: str) -> tuple[int, str]:
 
 @pytest.mark.slow
 def test_what_if_simulates_a_setting_under_regnal() -> None:
-    """Covers requirement OBS-05."""
     lease = "--set=ttl=15"
     status, output = what_if("-i", "reign-67", lease, "--set=loop_wait=5", "--json")
     simulated = json.loads(output)
@@ -127,7 +122,6 @@ def test_what_if_simulates_a_setting_under_regnal() -> None:
 def test_what_if_rejects_cases_that_cannot_be_simulated(
     options: tuple[str, ...], reason: str
 ) -> None:
-    """Covers requirement OBS-05."""
     status, output = what_if(*options)
     assert status == 2
     assert reason in output

@@ -78,7 +78,6 @@ def test_no_request_takes_the_leader_key_from_a_later_session(
 
 
 def test_a_takeover_compares_the_leader_and_the_sync_key() -> None:
-    """Covers requirement TAKE-04."""
     take = TakeOverLeader(member="b", leader="a", sync_revision=7, ttl=30, deadline=5)
     sync = SyncState(leader="a", standbys=("b",), quorum=0, revision=7)
     keys = bound_to(SESSION)._replace(sync=sync)

@@ -21,7 +21,6 @@ pytestmark = pytest.mark.heavy
 
 @pytest.mark.parametrize("seed", slow_after(range(4), 2))
 def test_one_of_three_creates_the_cluster_and_the_others_join(seed: int) -> None:
-    """Covers requirements BOOT-01, REPL-01."""
     world = running(seed=seed)
     leader = primary_of(world)
     assert_stable(world)
@@ -33,7 +32,6 @@ def test_one_of_three_creates_the_cluster_and_the_others_join(seed: int) -> None
 
 
 def test_nofailover_member_does_not_bootstrap() -> None:
-    """Covers requirements BOOT-01, ELEC-09."""
     world = SimulatedCluster(("a", "b"), ACTORS, tags={"nofailover": True})
     world.start()
     world.run(60)
@@ -42,7 +40,6 @@ def test_nofailover_member_does_not_bootstrap() -> None:
 
 
 def test_late_member_joins() -> None:
-    """Covers requirement REPL-01."""
     world = SimulatedCluster(("a", "b"), ACTORS)
     world.start("a")
     world.start_traffic()
@@ -96,7 +93,6 @@ def test_all_daemons_restart_in_pause_and_nothing_happens() -> None:
 
 
 def test_members_wait_for_the_dcs_at_startup() -> None:
-    """Covers requirement P-ELEC-15."""
     world = SimulatedCluster(("a", "b"), ACTORS)
     world.partition_dcs()
     world.start()

@@ -84,7 +84,6 @@ def test_failsafe_mode_extends_a_short_lease() -> None:
 
 
 def test_a_former_primary_that_may_not_be_rewound_is_rebuilt_if_allowed() -> None:
-    """Covers requirement RWD-17."""
     world = running(
         use_pg_rewind=False, remove_data_directory_on_diverged_timelines=True
     )
@@ -102,7 +101,6 @@ def test_a_former_primary_that_may_not_be_rewound_is_rebuilt_if_allowed() -> Non
 
 
 def test_a_postmaster_that_dies_is_started_again_on_its_timeline() -> None:
-    """Covers requirements P-ELEC-11, ELEC-11."""
     world = running()
     leader = primary_of(world)
     timeline = world.postgres[leader].timeline
@@ -118,7 +116,6 @@ def test_a_postmaster_that_dies_is_started_again_on_its_timeline() -> None:
 
 @pytest.mark.slow
 def test_crashed_standby_restarts_without_a_dcs_change() -> None:
-    """Covers requirement ELEC-19."""
     world = running()
     name = others(world)[0]
     world.run(10)
@@ -130,7 +127,6 @@ def test_crashed_standby_restarts_without_a_dcs_change() -> None:
 
 @pytest.mark.slow
 def test_with_no_start_timeout_a_crash_fails_over_at_once() -> None:
-    """Covers requirement ELEC-11."""
     world = running(primary_start_timeout=0)
     old = primary_of(world)
     world.kill_postgres(old)
@@ -240,7 +236,6 @@ def test_wiped_dcs_is_repopulated_without_leader_change() -> None:
 
 
 def test_a_deleted_leader_key_is_taken_back_by_the_primary() -> None:
-    """Covers requirements ELEC-21, P-ELEC-06."""
     world = running()
     leader = primary_of(world)
     world.dcs.delete_leader_key()
@@ -432,7 +427,6 @@ def test_a_member_that_lags_too_far_does_not_lead() -> None:
 
 
 def test_nofailover_members_are_not_promoted() -> None:
-    """Covers requirement ELEC-09."""
     world = running()
     old = primary_of(world)
     world.configure(tags={"nofailover": True})
@@ -451,7 +445,6 @@ def in_failsafe_mode() -> SimulatedCluster:
 
 @pytest.mark.slow
 def test_failsafe_mode_keeps_writes_during_dcs_outage() -> None:
-    """Covers requirements P-FSAFE-01, P-FSAFE-02, P-FSAFE-05, P-FSAFE-06, P-FSAFE-07."""
     world = in_failsafe_mode()
     leader = primary_of(world)
     world.write_outages.clear()
@@ -466,7 +459,6 @@ def test_failsafe_mode_keeps_writes_during_dcs_outage() -> None:
 
 
 def test_failsafe_primary_stops_when_one_member_is_unreachable() -> None:
-    """Covers requirement P-FSAFE-05."""
     world = in_failsafe_mode()
     leader = primary_of(world)
     world.partition_dcs()

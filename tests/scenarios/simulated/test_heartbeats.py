@@ -30,7 +30,6 @@ def test_members_write_their_keys_once_a_heartbeat_whatever_others_write() -> No
 
 
 def test_a_heartbeat_follows_the_one_before_within_loop_wait() -> None:
-    """Covers requirement DCS-ZK-09."""
     world = running()
     clear_recorded_steps(world)
     world.run(10 * LOOP_WAIT)

@@ -58,7 +58,6 @@ def test_a_quiet_heartbeat_is_one_line(
     event_loggers: dict[MemberName, LoggerDriver],
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """Covers requirement LOG-08."""
     leader = primary_of(world)
     world.run(60)  # six heartbeats
     for name, driver in event_loggers.items():

@@ -35,7 +35,6 @@ def test_a_switchover_goes_to_the_best_and_needs_no_rewind() -> None:
 
 @pytest.mark.parametrize("position", [0, 1])
 def test_a_switchover_goes_to_the_candidate_that_was_named(position: int) -> None:
-    """Covers requirements ELEC-25, P-ELEC-04."""
     world = running()
     old = primary_of(world)
     candidate = others(world, old)[position]
@@ -95,7 +94,6 @@ def test_switchover_to_unresponsive_candidate_is_canceled() -> None:
 
 @pytest.mark.slow
 def test_a_candidate_that_dies_with_the_key_is_replaced_when_its_lease_ends() -> None:
-    """Covers requirement ELEC-27."""
     world = running()
     old = primary_of(world)
     candidate = others(world, old)[0]
@@ -125,7 +123,6 @@ def test_a_switchover_to_a_dead_candidate_is_refused() -> None:
 
 
 def test_switchover_naming_the_wrong_leader_is_discarded() -> None:
-    """Covers requirement ELEC-25."""
     world = running()
     leader = primary_of(world)
     world.request_switchover(others(world, leader)[0], None)
@@ -146,7 +143,6 @@ def test_a_failover_by_hand_goes_to_the_candidate() -> None:
 
 
 def test_a_failover_by_hand_works_without_a_leader() -> None:
-    """Covers requirement ELEC-25."""
     world = running()
     old = primary_of(world)
     candidate = others(world, old)[1]
@@ -159,7 +155,6 @@ def test_a_failover_by_hand_works_without_a_leader() -> None:
 
 
 def test_failover_to_absent_member_falls_back_to_an_election() -> None:
-    """Covers requirement ELEC-27."""
     world = running()
     old = primary_of(world)
     dead, alive = others(world, old)
@@ -241,7 +236,6 @@ def test_synchronous_standby_replaces_a_leader_whose_wal_senders_exited_first(
 
 
 def test_a_standby_that_is_shut_down_leaves_the_lease_alone() -> None:
-    """Covers requirement ELEC-16."""
     world = running()
     leader = primary_of(world)
     standby = others(world, leader)[0]
@@ -283,7 +277,6 @@ def test_leader_shuts_down_during_dcs_outage() -> None:
 
 
 def test_no_failover_during_pause() -> None:
-    """Covers requirements PAUSE-01, PAUSE-03, PAUSE-09."""
     world = running()
     leader = primary_of(world)
     standby = others(world, leader)[0]
@@ -367,7 +360,6 @@ def test_in_pause_a_restart_starts_what_was_stopped_by_hand() -> None:
 
 
 def test_dcs_outage_during_pause_stops_no_server() -> None:
-    """Covers requirement PAUSE-07."""
     world = running()
     leader = primary_of(world)
     world.configure(paused=True)
@@ -386,7 +378,6 @@ def test_dcs_outage_during_pause_stops_no_server() -> None:
 
 
 def test_in_pause_a_failover_to_a_named_member_works() -> None:
-    """Covers requirements PAUSE-02, PAUSE-03."""
     world = running()
     leader = primary_of(world)
     candidate = others(world, leader)[0]

@@ -192,7 +192,6 @@ def test_manual_failover_to_asynchronous_member_is_allowed() -> None:
 
 
 def test_a_switchover_to_an_asynchronous_member_is_refused() -> None:
-    """Covers requirement P-SYNC-01."""
     world = synchronous()
     leader = primary_of(world)
     (other,) = others(world, leader, *standbys_of(world))
@@ -204,7 +203,6 @@ def test_a_switchover_to_an_asynchronous_member_is_refused() -> None:
 
 @MODES
 def test_a_switchover_loses_nothing(mode: str) -> None:
-    """Covers requirements SYNC-02, P-QUORUM-07."""
     world = synchronous(mode)
     old = primary_of(world)
     world.request_switchover(old, None)
@@ -244,7 +242,6 @@ def test_a_switchover_in_a_pause_does_not_promote_a_candidate_that_is_behind() -
 
 
 def test_failed_synchronous_standby_is_replaced() -> None:
-    """Covers requirement SYNC-01."""
     world = synchronous()
     leader = primary_of(world)
     (sync,) = standbys_of(world)
@@ -285,7 +282,6 @@ def test_unresponsive_standby_is_replaced_before_the_leader_fails(
 
 @pytest.mark.slow
 def test_without_standbys_the_mode_degrades_unless_strict() -> None:
-    """Covers requirements SYNC-01, SYNC-03."""
     for strict in (False, True):
         world = synchronous(synchronous_mode_strict=strict)
         for name in others(world, primary_of(world)):
@@ -309,7 +305,6 @@ def test_a_crashed_leader_that_comes_back_ahead_leads_again() -> None:
 
 
 def test_sync_key_is_rewritten_after_dcs_wipe() -> None:
-    """Covers requirements P-SYNC-18, P-SYNC-07."""
     world = synchronous()
     leader = primary_of(world)
     world.dcs.wipe()
@@ -340,7 +335,6 @@ def test_a_standby_replaces_a_primary_that_stays_down(
 
 
 def test_failover_with_upper_case_member_names() -> None:
-    """Covers requirement SYNC-10."""
     world = running("PG-a", "PG-b", "PG-c", synchronous_mode="quorum", takeover_after=2)
     assert_failover_and_rejoin(world, within=5)
 

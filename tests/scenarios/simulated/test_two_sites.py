@@ -25,7 +25,6 @@ def stable_sites(seed: int = 0, **settings: Any) -> TwoSites:
 
 
 def test_site_switchover_and_back_needs_no_rewind_and_loses_nothing() -> None:
-    """Covers requirements P-SBY-05, P-SBY-06, SBY-14."""
     sites = stable_sites()
     for source, target in ((sites.east, sites.west), (sites.west, sites.east)):
         logs = {name: s.generation for name, s in source.postgres.items()}
@@ -77,7 +76,6 @@ def test_standby_cluster_survives_failures_of_its_leader() -> None:
 
 
 def test_the_new_primary_of_the_remote_is_followed() -> None:
-    """Covers requirements P-SBY-01, SBY-10."""
     sites = stable_sites()
     (former,) = sites.east.primaries
     sites.east.kill_host(former)

@@ -54,7 +54,6 @@ def open_dcs_on(server: ConsulServer, member: str, **options: Any) -> DCS:
 
 
 def test_clients_find_the_primary_by_its_role(consul: ConsulCluster) -> None:
-    """Covers requirements DCS-CONSUL-13, DCS-CONSUL-14, DCS-CONSUL-16."""
     (server,) = consul.servers
 
     def healthy_ports(role: str) -> list[int]:

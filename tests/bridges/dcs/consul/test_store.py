@@ -74,7 +74,6 @@ def member_document(role: str = "replica", state: str = "running") -> str:
 
 
 def test_the_options_of_the_section_reach_consul(agent: ConsulAgent) -> None:
-    """Covers requirement DCS-CONSUL-01."""
     host, port = agent.hosts.split(":")
     dcs = open_dcs_on(
         agent,
@@ -92,7 +91,6 @@ def test_the_options_of_the_section_reach_consul(agent: ConsulAgent) -> None:
 
 
 def test_certificates_are_verified_unless_disabled(tmp_path: Path) -> None:
-    """Covers requirement DCS-CONSUL-04."""
     certificates = make_certificates(tmp_path)
     with ConsulAgent(certificate=certificates.server) as agent:
         with pytest.raises(DCSUnavailable, match="CERTIFICATE_VERIFY_FAILED"):
@@ -106,7 +104,6 @@ def test_certificates_are_verified_unless_disabled(tmp_path: Path) -> None:
 def test_concurrent_requests_log_no_warning(
     agent: ConsulAgent, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Covers requirement DCS-CONSUL-05."""
     dcs = open_dcs_on(agent)
     agent.pause()
     with ThreadPoolExecutor(10) as threads:
@@ -120,7 +117,6 @@ def test_concurrent_requests_log_no_warning(
 def test_blocking_query_may_exceed_its_wait_time_by_a_sixteenth(
     agent: ConsulAgent, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Covers requirement DCS-CONSUL-07."""
     caplog.set_level("INFO")
     now, clock_reads = 0.0, 0
 
@@ -187,7 +183,6 @@ def test_py_consul_works_in_place_of_python_consul(tmp_path) -> None:
 
 
 def test_the_token_is_in_the_header_of_every_request() -> None:
-    """Covers requirement DCS-CONSUL-03."""
     with ConsulAgent(token="s3cret") as agent:
         dcs = open_dcs_on(agent, token="s3cret", register_service=True)
         dcs.touch_member("pg1", member_document(), TTL, deadline_in())
@@ -203,7 +198,6 @@ def test_the_token_is_in_the_header_of_every_request() -> None:
 def test_session_ttl_is_half_the_ttl_or_the_consul_minimum(
     shortest: float, ttl: float
 ) -> None:
-    """Covers requirements DCS-CONSUL-08, DCS-CONSUL-09, DCS-CONSUL-18, P-DCS-08."""
     with ConsulAgent(shortest_ttl=shortest) as agent:
         assert open_dcs_on(agent).acquire_leader("pg1", TTL, deadline_in()).granted
         (session,) = agent.state.sessions.values()
@@ -250,7 +244,6 @@ def test_token_without_access_to_the_lease_node_causes_a_lock_delay(
 def test_lease_on_the_agent_node_is_no_longer_than_the_lock_delay(
     agent: ConsulAgent,
 ) -> None:
-    """Covers requirement KNOW-08."""
     dcs = open_dcs_on(agent)
     assert dcs.acquire_leader("pg1", 80.0, deadline_in()).shortened_to is None
     agent.allows_nodes = False
@@ -269,7 +262,6 @@ def expire_timer(agent: ConsulAgent) -> None:
 def test_expired_lease_on_the_agent_node_has_no_lock_delay(
     origin: str, agent: ConsulAgent
 ) -> None:
-    """Covers requirement DCS-CONSUL-18."""
     agent.allows_nodes = False
     first, second, third = (open_dcs_on(agent, f"pg{n}") for n in (1, 2, 3))
     assert first.acquire_leader("pg1", TTL, deadline_in()).granted
@@ -298,7 +290,6 @@ def test_lease_with_an_expired_timer_is_not_renewed(agent: ConsulAgent) -> None:
 
 
 def test_missing_or_earlier_timer_does_not_end_a_lease(agent: ConsulAgent) -> None:
-    """Covers requirement KNOW-08."""
     agent.allows_nodes = False
     former, leader = open_dcs_on(agent), open_dcs_on(agent, "pg2")
     assert former.acquire_leader("pg1", TTL, deadline_in()).granted
@@ -326,7 +317,6 @@ def test_lower_index_is_a_rollback_only_if_the_keys_differ(agent: ConsulAgent) -
 
 
 def test_lost_sessions_are_recreated(agent: ConsulAgent) -> None:
-    """Covers requirement DCS-CONSUL-10."""
     dcs = open_dcs_on(agent)
     dcs.touch_member("pg1", "{}", TTL, deadline_in())
     assert dcs.acquire_leader("pg1", TTL, deadline_in()).granted
@@ -364,7 +354,6 @@ def test_member_session_is_renewed_every_second_cycle(agent: ConsulAgent) -> Non
 def test_request_is_retried_until_the_deadline_while_consul_has_no_leader(
     agent: ConsulAgent,
 ) -> None:
-    """Covers requirements DCS-CONSUL-06, DCS-CONSUL-11."""
     dcs = open_dcs_on(agent)
     agent.has_leader = False
     with pytest.raises(DCSUnavailable, match="No cluster leader"):
@@ -390,7 +379,6 @@ def test_watch_continues_after_consul_is_reinitialized(agent: ConsulAgent) -> No
 def test_service_has_the_address_and_role_of_postgres(
     agent: ConsulAgent,
 ) -> None:
-    """Covers requirements DCS-CONSUL-13, DCS-CONSUL-14, P-DCS-10."""
     dcs = open_dcs_on(
         agent,
         register_service=True,
@@ -504,7 +492,6 @@ def test_service_name_is_a_valid_dns_label(scope: str, name: str) -> None:
 def test_invalid_option_is_named_in_the_error(
     options: Mapping[str, Any], expected_text: str
 ) -> None:
-    """Covers requirement DCS-CONSUL-02."""
     with pytest.raises(DCSMisconfigured) as raised:
         open_dcs(
             "consul", options, namespace="service", scope="demo", member=None, ttl=TTL

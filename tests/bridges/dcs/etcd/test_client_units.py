@@ -73,7 +73,6 @@ from tests.waiting import FOREVER, TIMEOUT, wait_for
 def test_server_urls_are_derived_from_the_options(
     options: dict[str, object], servers: tuple[str, ...]
 ) -> None:
-    """Covers requirements DCS-ETCD-01, DCS-ETCD-03, DCS-ETCD3-01."""
     assert etcd_settings("etcd3", options).servers == servers
 
 
@@ -89,12 +88,10 @@ def test_server_urls_are_derived_from_the_options(
 def test_proxy_options_enable_proxy_mode(
     options: dict[str, object], use_proxies: bool
 ) -> None:
-    """Covers requirement DCS-ETCD-05."""
     assert etcd_settings("etcd3", options).use_proxies is use_proxies
 
 
 def test_credentials_in_the_url_are_used_and_never_shown() -> None:
-    """Covers requirement DCS-ETCD-04."""
     settings = etcd_settings("etcd3", {"url": "http://me:se%23cret@h:1"})
     assert (settings.username, settings.password) == ("me", "se#cret")
     assert settings.servers == ("http://h:1",)
@@ -103,7 +100,6 @@ def test_credentials_in_the_url_are_used_and_never_shown() -> None:
 
 @pytest.mark.parametrize("option", ["srv", "discovery_srv", "srv_domain"])
 def test_srv_domain_yields_the_service_names(option: str) -> None:
-    """Covers requirements DCS-ETCD-06, DCS-ETCD-07."""
     settings = etcd_settings("etcd3", {option: "example.org", "srv_suffix": "foo"})
     assert settings.domain is not None
     assert settings.domain.services() == (
@@ -172,7 +168,6 @@ def name_server() -> Iterator[FakeDNSServer]:
 
 
 def test_srv_records_are_queried_in_order(name_server: FakeDNSServer) -> None:
-    """Covers requirement DCS-ETCD-06."""
     resolver = name_server.resolver()
     found = SrvDomain("a.example", None).look_up(2.0, resolver)
     assert set(found.urls) == {"https://n1.a:2379", "https://n2.a:2380"}
@@ -189,7 +184,6 @@ def test_srv_records_are_queried_in_order(name_server: FakeDNSServer) -> None:
 def test_when_every_server_has_failed_the_records_are_looked_up_again(
     name_server: FakeDNSServer, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Covers requirement DCS-ETCD-08."""
     resolver = name_server.resolver()
     monkeypatch.setattr(dns.resolver, "Resolver", lambda: resolver)
     rounds = FailoverClient(etcd_settings("etcd3", {"srv": "a.example"}), boottime)
@@ -249,7 +243,6 @@ def test_python_etcd_only_builds_requests_and_never_sends_them() -> None:
 
 
 def test_reload_applies_a_new_password_to_api_v2() -> None:
-    """Covers requirement CFG-12."""
     section = {"host": "h", "username": "me", "password": "former"}
     client = Etcd2Client(etcd_settings("etcd", section), boottime)
     client.servers.configure(etcd_settings("etcd", section | {"password": "new"}))
@@ -265,7 +258,6 @@ def test_reload_applies_a_new_password_to_api_v2() -> None:
     ],
 )
 def test_cleared_watch_ends_and_requests_no_index(code: int, message: str) -> None:
-    """Covers requirement DCS-ETCD-13."""
     watches: list[dict[str, str]] = []
     error = {"errorCode": code, "message": message, "cause": "", "index": 9}
 
@@ -301,7 +293,6 @@ def test_each_event_is_delivered_as_soon_as_it_is_complete(end: str) -> None:
 
 
 def test_last_responsive_server_is_tried_first() -> None:
-    """Covers requirements DCS-ETCD-02, P-DCS-01, P-DCS-03."""
     endpoints = Endpoints(["a", "b", "a"])
     assert sorted(endpoints.in_order()) == ["a", "b"]
     endpoints.record_response("b")
@@ -386,7 +377,6 @@ def test_error_text_is_extracted_from_the_body(body: bytes, text: str) -> None:
 
 @pytest.mark.parametrize("body", [b"", b"{", b"[]", b"null", b"<html>", b"[" * 99999])
 def test_malformed_response_is_parsed_as_none(body: bytes) -> None:
-    """Covers requirement P-DCS-07."""
     assert parse_response(body) is None
 
 
@@ -422,7 +412,6 @@ def test_a_cache_follows_the_watch() -> None:
 
 
 def test_watch_that_misses_a_known_change_is_late() -> None:
-    """Covers requirement P-DCS-06."""
     cache = WatchCache()
     cache.load([LEADER], HEADER)
     cache.expect(6, now=100.0)
@@ -451,7 +440,6 @@ def test_ip_addresses_need_no_dns() -> None:
 
 
 def test_resolved_name_is_cached() -> None:
-    """Covers requirement DCS-ETCD-15."""
     names = HostResolver()
     assert names.addresses("localhost", 80, 5.0)
     assert names.addresses("localhost", 80, 0.0)

@@ -92,7 +92,6 @@ def server_in_use(dcs: Any, cluster: EtcdCluster) -> EtcdServer:
 def test_lease_and_watch_survive_a_server_crash(
     disposable_cluster: EtcdCluster, opener: OpenDCS
 ) -> None:
-    """Covers requirements DCS-ETCD-02, DCS-ETCD-10, P-DCS-06."""
     local = opener("ours", hosts=disposable_cluster.hosts)
     remote = opener("theirs", hosts=disposable_cluster.hosts)
     assert local.acquire_leader("ours", TTL, deadline_in()).granted
@@ -124,7 +123,6 @@ def test_only_one_server_needs_to_be_configured(
 def test_servers_are_not_discovered_behind_a_proxy(
     disposable_cluster: EtcdCluster, opener: OpenDCS
 ) -> None:
-    """Covers requirements DCS-ETCD-05, DCS-ETCD3-03."""
     dcs: Any = opener("ours", hosts=disposable_cluster.hosts[:1], use_proxies=True)
     dcs.touch_member("ours", "{}", TTL, deadline_in())
     assert dcs._client.endpoints.in_order() == (disposable_cluster.servers[0].url,)
@@ -232,7 +230,6 @@ def test_frozen_dcs_is_unavailable_at_the_deadline_and_recovers(
 def test_without_a_majority_nothing_is_granted(
     disposable_cluster: EtcdCluster, opener: OpenDCS
 ) -> None:
-    """Covers requirement DCS-ETCD-11."""
     dcs = opener("ours", hosts=disposable_cluster.hosts)
     assert dcs.acquire_leader("ours", TTL, deadline_in()).granted
     for server in disposable_cluster.servers[1:]:
@@ -306,7 +303,6 @@ ERROR = b'{"error":"etcdserver: leader changed","code":14}'
 def test_invalid_response_causes_a_switch_to_another_server(
     status: int, body: bytes, disposable_cluster: EtcdCluster, opener: OpenDCS
 ) -> None:
-    """Covers requirements P-DCS-07, DCS-ETCD-11, DCS-08."""
     fake = FakeEtcdServer(lambda path: (status, body))
     dcs: Any = opener("ours", hosts=[fake.host, *disposable_cluster.hosts])
     try:
@@ -334,7 +330,6 @@ def test_invalid_response_causes_a_switch_to_another_server(
 def test_the_path_depends_on_the_version(
     version: str, path: str, opener: OpenDCS
 ) -> None:
-    """Covers requirements DCS-ETCD3-02, DCS-ETCD3-03."""
     server = FakeEtcdServer(lambda path: (200, b"{}"), version)
     try:
         dcs = opener("ours", hosts=[server.host], use_proxies=True)

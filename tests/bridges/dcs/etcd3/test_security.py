@@ -89,7 +89,6 @@ def root_token(cluster: EtcdCluster) -> str:
 
 
 def test_everything_works_with_a_password(guarded: EtcdCluster, scope: str) -> None:
-    """Covers requirements DCS-ETCD3-04, P-DCS-04."""
     dcs = open_client(guarded, scope, MEMBER)
     dcs.connect(deadline_in())
     with BackgroundWatch(dcs) as watching:
@@ -102,7 +101,6 @@ def test_everything_works_with_a_password(guarded: EtcdCluster, scope: str) -> N
 def test_an_observer_needs_an_account_that_may_read(
     guarded: EtcdCluster, scope: str
 ) -> None:
-    """Covers requirement OBS-01."""
     options = {"hosts": guarded.hosts, **dict(zip(LOGIN, GUEST, strict=True))}
     reader = open_reader("etcd3", options, namespace="service", scope=scope)
     with BackgroundWatch(reader) as watching:
@@ -229,7 +227,6 @@ def encrypted(
 def test_everything_works_over_tls(
     encrypted: EtcdCluster, certificates: Certificates, scope: str
 ) -> None:
-    """Covers requirements DCS-ETCD-01, DCS-ETCD-16."""
     dcs = open_client(
         encrypted,
         scope,

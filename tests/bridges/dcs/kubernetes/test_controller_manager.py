@@ -51,7 +51,6 @@ def routed_addresses(account: ServiceAccount) -> list[str]:
 def test_keys_outlast_the_start_and_clients_reach_the_leader(
     cluster: KubernetesCluster, has_service: bool
 ) -> None:
-    """Covers requirement DCS-K8S-13."""
     account = cluster.account(f"service-{has_service}".lower(), use_endpoints=True)
     if has_service:
         account.request_as_admin("POST", "services", SERVICE)

@@ -52,7 +52,6 @@ def open_dcs_on(
 def test_endpoints_point_to_the_lock_holder(
     kubernetes_endpoints: ServiceAccount,
 ) -> None:
-    """Covers requirements DCS-K8S-11, DCS-K8S-13."""
     dcs = open_dcs_on(kubernetes_endpoints, "pg-0")
     dcs.write_config("{}", "absent", deadline_in())
     assert dcs.acquire_leader("pg-0", TTL, deadline_in()).granted
@@ -76,7 +75,6 @@ def test_endpoints_point_to_the_lock_holder(
 
 
 def test_services_select_the_pod_by_its_role(kubernetes: ServiceAccount) -> None:
-    """Covers requirement DCS-K8S-01."""
     clients = {name: open_dcs_on(kubernetes, name) for name in ("pg-0", "pg-1")}
 
     def selected(role: str) -> list[str]:
@@ -186,7 +184,6 @@ def test_watch_recovers_from_an_expired_resource_version(
 def test_watch_reopens_a_stream_that_the_server_closes(
     kubernetes: ServiceAccount, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Covers requirement DCS-K8S-05."""
     monkeypatch.setattr(kubernetes_watch, "STREAM_LIFETIME", "2")
     dcs: Any = open_dcs_on(kubernetes, "pg-0")
     opened: list[str] = []
@@ -240,7 +237,6 @@ def test_api_servers_are_contacted_directly(tmp_path: Path) -> None:
 def test_api_service_is_used_without_permission_to_list_its_endpoints(
     kubernetes: ServiceAccount, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Covers requirement DCS-K8S-09."""
     dcs = open_dcs_on(kubernetes, "pg-0", bypass_api_service=True)
     dcs.connect(deadline_in())
     assert "Disabled kubernetes.bypass_api_service" in caplog.text
@@ -250,7 +246,6 @@ def test_api_service_is_used_without_permission_to_list_its_endpoints(
 
 
 def test_lock_survives_a_restart_of_the_api_server(tmp_path: Path) -> None:
-    """Covers requirements DCS-K8S-05, DCS-K8S-17."""
     with KubernetesCluster(tmp_path) as cluster:
         account = cluster.account("databases")
         local, remote = open_dcs_on(account, "pg-0"), open_dcs_on(account, "pg-1")

@@ -44,7 +44,6 @@ pytestmark = pytest.mark.server
 
 
 def test_an_observer_sees_the_lock_and_writes_nothing(api: KubernetesApi) -> None:
-    """Covers requirement OBS-01."""
     reader = open_reader(
         "kubernetes", {"labels": LABELS}, namespace="default", scope="demo"
     )
@@ -54,7 +53,6 @@ def test_an_observer_sees_the_lock_and_writes_nothing(api: KubernetesApi) -> Non
 
 
 def test_the_pod_is_labelled_with_its_role(api: KubernetesApi) -> None:
-    """Covers requirements DCS-K8S-01, P-DCS-16."""
     dcs = open_dcs_for(
         role_label="spilo-role",
         leader_label_value="master",
@@ -152,7 +150,6 @@ def test_renewal_and_status_write_take_one_request_each(api: KubernetesApi) -> N
 def test_endpoints_point_to_the_lock_holder(
     api: KubernetesApi,
 ) -> None:
-    """Covers requirements DCS-K8S-11, DCS-K8S-13."""
     ports = [{"name": "postgresql", "port": 5432}]
     api.objects["pods", "pg-0"]["metadata"]["uid"] = "u-1"
     api.objects["pods", "pg-0"]["spec"] = {"nodeName": "node1"}
@@ -179,7 +176,6 @@ def test_endpoints_point_to_the_lock_holder(
 
 
 def test_null_subsets_in_endpoints_are_accepted(api: KubernetesApi) -> None:
-    """Covers requirement DCS-K8S-12."""
     before, dcs = (open_dcs_for(use_endpoints=True, pod_ip="10.0.0.7") for _ in "12")
     assert before.acquire_leader("pg-0", TTL, deadline_in()).granted
     api.objects["endpoints", "demo"]["subsets"] = None
@@ -202,7 +198,6 @@ def test_lock_is_written_in_the_format_of_patroni(api: KubernetesApi) -> None:
 
 
 def test_position_and_slots_are_kept_until_replaced(api: KubernetesApi) -> None:
-    """Covers requirement P-DCS-17."""
     dcs = open_dcs_for()
     slots = (SlotPosition(name="cdc", lsn=5),)
     assert dcs.acquire_leader("pg-0", TTL, deadline_in()).granted
@@ -360,7 +355,6 @@ def test_write_conflict_does_not_lose_the_lock(api: KubernetesApi) -> None:
 
 @pytest.mark.slow
 def test_transient_api_errors_are_retried(api: KubernetesApi) -> None:
-    """Covers requirements DCS-K8S-07, DCS-K8S-17, P-DCS-15."""
     dcs = open_dcs_for(retriable_http_codes=[418])
     statuses = iter([500, 503, 504, 429, 418])
     api.injected_status = lambda method, path: next(statuses, None)
@@ -371,7 +365,6 @@ def test_transient_api_errors_are_retried(api: KubernetesApi) -> None:
 
 
 def test_missing_permissions_are_reported_with_the_remedy(api: KubernetesApi) -> None:
-    """Covers requirement DCS-K8S-17."""
     api.injected_status = lambda method, path: 403
     with pytest.raises(DCSDenied, match="see the role of the service account"):
         open_dcs_for().connect(deadline_in())
@@ -435,7 +428,6 @@ def test_cluster_is_removed_even_if_its_service_cannot_be_deleted(
 def test_pod_uses_the_ca_of_its_service_account(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Covers requirement DCS-K8S-04."""
     account = credentials.SERVICE_ACCOUNT_DIR
     assert str(account) == "/var/run/secrets/kubernetes.io/serviceaccount"
     monkeypatch.setattr(credentials, "SERVICE_ACCOUNT_DIR", tmp_path)
@@ -447,7 +439,6 @@ def test_pod_uses_the_ca_of_its_service_account(
 
 
 def test_no_client_library_of_kubernetes_is_used(api: KubernetesApi) -> None:
-    """Covers requirement DCS-K8S-03."""
     assert open_dcs_for().acquire_leader("pg-0", TTL, deadline_in()).granted
     assert "kubernetes" not in sys.modules
 
@@ -500,7 +491,6 @@ def secure_api(
 def test_api_servers_are_contacted_directly(
     secure_api: tuple[KubernetesApi, TcpProxy], tmp_path: Path
 ) -> None:
-    """Covers requirement DCS-K8S-09."""
     api, service = secure_api
     options = {"bypass_api_service": True, "cacert": str(tmp_path / "ca.pem")}
     dcs, ctl = open_dcs_for(**options), open_dcs_for(None, **options)
@@ -517,7 +507,6 @@ def test_api_service_is_used_without_permission_to_list_its_endpoints(
     tmp_path: Path,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """Covers requirement DCS-K8S-09."""
     api, _ = secure_api
     api.injected_status = lambda method, path: (
         403 if path.endswith("/kubernetes") else None
@@ -538,7 +527,6 @@ def test_api_service_is_used_without_permission_to_list_its_endpoints(
 def test_the_role_of_the_example_permits_what_is_needed_and_no_more(
     api: KubernetesApi,
 ) -> None:
-    """Covers requirement DCS-K8S-20."""
     dcs = open_dcs_for()
     with BackgroundWatch(dcs):
         dcs.write_config("{}", "absent", deadline_in())
@@ -563,7 +551,6 @@ def test_the_role_of_the_example_permits_what_is_needed_and_no_more(
 
 
 def test_replaced_token_is_reread(api: KubernetesApi, tmp_path: Path) -> None:
-    """Covers requirement P-DCS-12."""
     kubeconfig = tmp_path / "kubeconfig"
     (tmp_path / "token").write_text("first\n")
     text = kubeconfig.read_text().replace(
@@ -579,7 +566,6 @@ def test_replaced_token_is_reread(api: KubernetesApi, tmp_path: Path) -> None:
 
 
 def test_watch_recovers_from_an_expired_resource_version(api: KubernetesApi) -> None:
-    """Covers requirement DCS-K8S-05."""
     dcs = open_dcs_for()
     with BackgroundWatch(dcs) as watching:
         api.version += 10
@@ -589,7 +575,6 @@ def test_watch_recovers_from_an_expired_resource_version(api: KubernetesApi) -> 
 
 
 def test_failed_list_is_retried_after_a_delay(api: KubernetesApi) -> None:
-    """Covers requirement DCS-K8S-06."""
     dcs = open_dcs_for()
     api.injected_status = lambda method, path: 403
     started_at = boottime()
@@ -600,7 +585,6 @@ def test_failed_list_is_retried_after_a_delay(api: KubernetesApi) -> None:
 
 
 def test_pods_without_a_status_are_not_members(api: KubernetesApi) -> None:
-    """Covers requirement DCS-K8S-18."""
     assert open_dcs_for(None).read(deadline_in()).members == ()
 
 
@@ -622,7 +606,6 @@ def test_a_member_needs_the_name_of_its_pod(api: KubernetesApi) -> None:
 def test_invalid_option_is_named_in_the_error(
     options: dict[str, Any], expected_text: str, api: KubernetesApi
 ) -> None:
-    """Covers requirement DCS-K8S-02."""
     with pytest.raises(DCSMisconfigured) as raised:
         open_dcs_for(**options)
     assert str(raised.value).startswith(expected_text)

@@ -244,7 +244,6 @@ def test_wrong_credentials_are_rejected_and_reported(tmp_path: Path) -> None:
 def test_new_password_is_loaded_when_the_server_rejects_the_old_one(
     tmp_path: Path,
 ) -> None:
-    """Covers requirement SEC-07."""
     before, after = (
         {"username": "regnal", "password": password} for password in ("a", "b")
     )

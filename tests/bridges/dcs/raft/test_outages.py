@@ -285,7 +285,6 @@ def test_nodes_resume_immediately_after_all_disks_hung(
 def test_node_needed_for_a_majority_waits_for_its_disk(
     disk: FreezableDisk, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Covers requirement WAIT-10."""
     with running_nodes(disk.mount_point, disk=disk) as (node,):
         local = open_dcs_on(node, "ours")
         assert local.acquire_leader("ours", TTL, deadline_in()).granted
@@ -300,7 +299,6 @@ def test_node_needed_for_a_majority_waits_for_its_disk(
 def test_entries_after_a_dump_survive_a_crash_before_log_truncation(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Covers requirement DCS-RAFT-05."""
     address = f"127.0.0.1:{free_port()}"
     settings = make_settings(tmp_path, address, (address,))
     before = SharedNode(settings, boottime)
@@ -402,7 +400,6 @@ def test_a_node_that_lost_its_data_gets_all_of_it_back(
 def test_password_protected_cluster_admits_only_clients_with_the_password(
     start: StartNodes,
 ) -> None:
-    """Covers requirements DCS-RAFT-02, DCS-RAFT-03."""
     nodes = start(password="secret")
     local = open_dcs_on(nodes[0], "ours")
     assert local.acquire_leader("ours", TTL, deadline_in()).granted
@@ -522,7 +519,6 @@ def test_ctl_observes_and_writes_without_being_a_node(start: StartNodes) -> None
 
 
 def test_ctl_does_not_hang_if_no_node_is_reachable() -> None:
-    """Covers requirements DCS-RAFT-06, P-DCS-19."""
     ctl = open_observer([f"127.0.0.1:{free_port()}" for _ in range(3)])
     with assert_not_blocked("a partner"), pytest.raises(DCSUnavailable):
         ctl.connect(deadline_in(0.5))
@@ -588,7 +584,6 @@ def test_daemon_shutdown_is_not_reported_as_a_dcs_outage(tmp_path: Path) -> None
 
 
 def test_names_of_hosts_are_resolved(tmp_path: Path) -> None:
-    """Covers requirement DCS-RAFT-04."""
     addresses = tuple(f"localhost:{free_port()}" for _ in range(3))
     nodes = [
         SharedNode(make_settings(tmp_path, address, addresses), boottime)

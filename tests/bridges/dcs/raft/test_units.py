@@ -183,7 +183,6 @@ class MaliciousPickle:
 
 
 def test_untrusted_pickle_runs_no_code() -> None:
-    """Covers requirement SEC-03."""
     for protocol in range(6):
         with pytest.raises(pickle.UnpicklingError, match="system"):
             safe_pickle.loads(pickle.dumps(MaliciousPickle(), protocol))
@@ -262,7 +261,6 @@ def test_committed_entries_stay_in_the_log() -> None:
 
 
 def test_voter_settings_are_parsed(tmp_path: Path) -> None:
-    """Covers requirement DCS-RAFT-02."""
     settings = raft_settings(
         {
             "self_addr": "10.0.0.1:2222",
@@ -283,7 +281,6 @@ def test_voter_settings_are_parsed(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("min_timeout", [0.35, 1.3, 9.0])
 def test_min_timeout_can_be_set_alone(min_timeout: float, tmp_path: Path) -> None:
-    """Covers requirement DCS-RAFT-02."""
     options = {
         "self_addr": "h:1",
         "data_dir": str(tmp_path),
@@ -343,7 +340,6 @@ def test_observer_settings_are_parsed(tmp_path: Path) -> None:
 def test_invalid_setting_is_named_in_the_error(
     options: dict[str, Any], expected_text: str
 ) -> None:
-    """Covers requirement DCS-RAFT-05."""
     with pytest.raises(DCSMisconfigured) as raised:
         raft_settings({"data_dir": "/tmp", **options}, observer=False)
     assert expected_text in str(raised.value)
@@ -388,7 +384,6 @@ def indexes_in(file):
 
 
 def test_interrupted_log_truncation_loses_nothing(tmp_path, monkeypatch):
-    """Covers requirement DCS-RAFT-05."""
     file = tmp_path / "journal"
     journal = open_journal(file, 1, 2, 3)
 

@@ -95,7 +95,6 @@ def test_node_not_listed_by_the_others_is_admitted(start: StartNode) -> None:
 
 
 def test_observer_finds_the_leader_through_any_node(start: StartNode) -> None:
-    """Covers requirement DCS-RAFT-07."""
     first = start()
     others = start(first), start(first)
     wait_for("three voters", all_are_voters(first, *others))

@@ -50,7 +50,6 @@ def test_connection_call_of_every_kazoo_version_is_supported(
     dialing: ConnectionHandler,
     listener: socket.socket,
 ) -> None:
-    """Covers requirement DCS-ZK-13."""
     connection = dialing.create_connection(*arguments, **keywords)
     assert connection.getpeername() == listener.getsockname()
     connection.close()

@@ -155,7 +155,6 @@ def test_holder_s_lease_expires_before_the_session_on_an_isolated_follower(
 def test_the_loss_of_a_server_is_survived(
     fails: str, disposable_cluster: ZooKeeperEnsemble, opener: OpenDCS
 ) -> None:
-    """Covers requirements DCS-ZK-04, DCS-ZK-05."""
     local, remote = (
         opener("ours", *disposable_cluster.hosts),
         opener("theirs", *disposable_cluster.hosts),
@@ -180,7 +179,6 @@ def test_the_loss_of_a_server_is_survived(
 def test_without_a_majority_nothing_is_granted(
     disposable_cluster: ZooKeeperEnsemble, opener: OpenDCS
 ) -> None:
-    """Covers requirement DCS-ZK-07."""
     dcs = opener("ours", *disposable_cluster.hosts)
     assert dcs.acquire_leader("ours", TTL, deadline_in()).granted
     for server in disposable_cluster.servers[1:]:
@@ -309,7 +307,6 @@ def test_invalid_foreign_znodes_are_ignored(
 def test_unchanged_member_key_is_not_written(
     zookeeper: ZooKeeperEnsemble, operator: KazooClient, opener: OpenDCS, scope: str
 ) -> None:
-    """Covers requirement P-DCS-21."""
     dcs = opener("ours", *zookeeper.hosts)
     path = f"/service/{scope}/members/ours"
     dcs.touch_member("ours", "{}", TTL, deadline_in())

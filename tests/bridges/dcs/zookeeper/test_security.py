@@ -109,7 +109,6 @@ def open_dcs_in(namespace: str, **options: Any) -> DCS:
 def test_certificate_acl_protects_keys_from_other_clients(
     guarded: SecuredEnsemble, operator: KazooClient
 ) -> None:
-    """Covers requirements DCS-ZK-03, P-DCS-11."""
     cert, key = guarded.certificates.client
     dcs = open_dcs_in(
         "certified",
@@ -180,7 +179,6 @@ def test_debug_log_contains_neither_cluster_key_nor_credentials(
 def test_renewed_certificate_is_used_for_the_next_connection(
     guarded: SecuredEnsemble, tmp_path: Path
 ) -> None:
-    """Covers requirement WAIT-06."""
     foreign = make_certificates(tmp_path)
     dcs = open_dcs_in(
         "renewed",
@@ -201,7 +199,6 @@ def test_renewed_certificate_is_used_for_the_next_connection(
 def test_acl_admits_only_clients_with_credentials(
     guarded: SecuredEnsemble, operator: KazooClient
 ) -> None:
-    """Covers requirement P-DCS-11."""
     acl = [make_digest_acl("me", "secret", all=True)]
     operator.create("/known", acl=acl)
     hosts = guarded.ensemble.hosts
@@ -242,7 +239,6 @@ def test_new_credentials_apply_without_a_new_session(
 def test_password_of_the_private_key_can_change(
     guarded: SecuredEnsemble, tmp_path: Path
 ) -> None:
-    """Covers requirements CFG-12, SEC-07."""
     cert, key = guarded.certificates.client
     encrypted_key = tmp_path / "sealed.key"
 

@@ -24,7 +24,6 @@ from regnal.bridges.dcs.zookeeper.options import zookeeper_settings
 def test_hosts_are_parsed_in_every_notation(
     hosts: Any, servers: list[str], root: str
 ) -> None:
-    """Covers requirement DCS-ZK-01."""
     settings = zookeeper_settings({"hosts": hosts})
     assert [str(server) for server in settings.servers] == servers
     assert settings.root == root
@@ -52,7 +51,6 @@ def test_a_wrong_option_is_named(options: dict[str, Any], expected_text: str) ->
 
 
 def test_credentials_are_not_shown() -> None:
-    """Covers requirement SEC-03."""
     with pytest.raises(DCSMisconfigured) as raised:
         zookeeper_settings({"hosts": ["zk"], "auth_data": {"sasl": "mysecret"}})
     assert "mysecret" not in str(raised.value)
@@ -75,7 +73,6 @@ def test_credentials_are_not_shown() -> None:
     ],
 )
 def test_exhibitor_response_is_parsed(body: bytes, servers: list[str]) -> None:
-    """Covers requirement DCS-ZK-02."""
     assert [str(server) for server in parse_servers(body)] == servers
 
 

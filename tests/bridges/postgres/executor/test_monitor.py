@@ -91,7 +91,6 @@ def test_connecting_wal_receiver_is_not_reported(
 
 @pytest.mark.server
 def test_a_primary_is_observed(pair: tuple[MemberHarness, MemberHarness]) -> None:
-    """Covers requirements PG-22, PG-23."""
     primary, _ = pair
     sql(primary.options, "SELECT pg_create_physical_replication_slot('s')")
 
@@ -180,7 +179,6 @@ def test_the_search_path_is_safe(primary: MemberHarness) -> None:
 def test_daemon_queries_are_not_in_pg_stat_statements(
     new_member: MemberFactory,
 ) -> None:
-    """Covers requirement P-PG-04."""
     member = new_member.make()
     changed = member.with_parameters(shared_preload_libraries="pg_stat_statements")
     member.bridge.reconfigure(changed)
@@ -444,7 +442,6 @@ def test_status_from_before_a_stop_or_a_start_is_not_reported_after_it(
 def test_a_cascading_standby_shows_the_timeline_that_it_replays(
     pair: tuple[MemberHarness, MemberHarness], new_member: MemberFactory
 ) -> None:
-    """Covers requirement P-RWD-10."""
     primary, standby = pair
     third = new_member.copy(primary, "pg3")
     third.do(start_standby(standby), PostgresStarted)
@@ -481,7 +478,6 @@ def test_pending_restart_is_reported_with_its_reasons(primary: MemberHarness) ->
 def test_parameter_that_is_removed_again_needs_no_restart(
     primary: MemberHarness,
 ) -> None:
-    """Covers requirement P-CFG-13."""
     original = primary.options
     primary.bridge.reconfigure(primary.with_parameters(huge_pages="off"))
     assert primary.observe_after_reload().pending_restart
@@ -522,7 +518,6 @@ def test_the_size_that_the_server_chose_for_wal_buffers_is_no_change(
 def test_a_standby_that_starts_with_more_than_configured_is_pending(
     pair: tuple[MemberHarness, MemberHarness],
 ) -> None:
-    """Covers requirement REPL-30."""
     primary, standby = pair
     primary.bridge.reconfigure(primary.with_parameters(max_connections="150"))
     standby.do(STOP_FAST, PostgresStopped)
@@ -570,7 +565,6 @@ def test_status_poll_uses_little_cpu(pair: tuple[MemberHarness, MemberHarness]) 
 def test_server_that_rejects_the_login_is_not_considered_dead(
     new_member: MemberFactory,
 ) -> None:
-    """Covers requirement PG-13."""
     member = new_member.make()
     wrong_credentials = dataclasses.replace(member.options.superuser, password="wrong")
     member.bridge.reconfigure(

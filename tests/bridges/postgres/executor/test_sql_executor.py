@@ -303,7 +303,6 @@ def test_setting_synchronous_standbys_fails_without_a_server(
 def test_a_physical_slot_is_reserved_at_once_advanced_and_dropped(
     primary: MemberHarness,
 ) -> None:
-    """Covers requirement SLOT-05."""
     primary.do(CreateSlot(name="pg2"), SlotChanged)
     slot = primary.observe().slots[0]
     assert (slot.name, slot.type, slot.active) == ("pg2", "physical", False)
@@ -348,7 +347,6 @@ def test_existing_slot_of_another_type_blocks_creation(primary: MemberHarness) -
 def test_an_active_slot_is_not_dropped(
     primary: MemberHarness, new_member: MemberFactory
 ) -> None:
-    """Covers requirements SLOT-03, SLOT-04."""
     primary.do(CreateSlot(name="pg2"), SlotChanged)
     standby = new_member.copy(primary, "pg2")
     standby.do(start_standby(primary, slot="pg2"), PostgresStarted)
@@ -421,7 +419,6 @@ def test_waiting_logical_slot_creation_does_not_block_other_commands(
 
 @pytest.mark.server
 def test_paused_replay_is_resumed(pair: tuple[MemberHarness, MemberHarness]) -> None:
-    """Covers requirement REPL-29."""
     _, standby = pair
     sql(standby.options, "SELECT pg_wal_replay_pause()")
     standby.observe_until(lambda status: status.replay_paused, "paused")

@@ -24,7 +24,6 @@ OUTPUT = (
 
 
 def test_describe_config_output_is_parsed() -> None:
-    """Covers requirement P-CFG-09."""
     found = parse_descriptions(OUTPUT)
     assert found["work_mem"].minimum == 64
     assert not found["work_mem"].needs_restart
@@ -93,6 +92,5 @@ def test_the_rules_are_current(sandbox: Path) -> None:
 
 @pytest.mark.server
 def test_descriptions_are_cached(sandbox: Path) -> None:
-    """Covers requirement P-CFG-33."""
     options = options_for(sandbox)
     assert describe_parameters(options) is describe_parameters(options)

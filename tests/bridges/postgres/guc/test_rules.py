@@ -15,7 +15,6 @@ from regnal.bridges.postgres.guc.rules import (
 def test_every_line_of_the_files_is_understood(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """Covers requirements P-CFG-09, P-CFG-31."""
     load_rules.cache_clear()
     assert len(load_rules()) > 350
     assert not caplog.records
@@ -57,12 +56,10 @@ def test_no_parameter_has_two_rules_for_one_version(version: int) -> None:
 def test_a_parameter_exists_in_its_versions(
     name: str, version: int, exists: bool
 ) -> None:
-    """Covers requirement CFG-23."""
     assert (find_rule(name, version) is not None) == exists
 
 
 def test_names_are_found_in_any_case_and_spelled_as_postgresql_does() -> None:
-    """Covers requirement CFG-22."""
     for name in ("datestyle", "INTERVALSTYLE", "TimeZone"):
         rule = find_rule(name, 150000)
         assert rule is not None
@@ -74,7 +71,6 @@ def test_names_are_found_in_any_case_and_spelled_as_postgresql_does() -> None:
     [("9.6.5", 90605), ("9.6", 90600), ("10.3", 100003), ("15", 150000)],
 )
 def test_versions_of_two_and_three_parts_are_numbers(text: str, number: int) -> None:
-    """Covers requirement PG-36."""
     assert parse_version(text) == number
 
 
@@ -91,7 +87,6 @@ def test_versions_of_two_and_three_parts_are_numbers(text: str, number: int) -> 
 def test_a_line_that_is_wrong_is_skipped(
     line: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Covers requirement P-CFG-31."""
     with pytest.raises(MalformedRule):
         parse_rule(line)
     rules = list(parse_rules(f"{line}\n# comment\n\nother  *  bool\n", "own.rules"))

@@ -81,7 +81,6 @@ def test_a_value_is_checked(name: str, value: Any, written: str | None) -> None:
 
 
 def test_clamped_value_is_reported_with_its_unit() -> None:
-    """Covers requirement P-CFG-34."""
     assert check_value(rule("work_mem"), "1kB").warning == (
         "is 1kB, which is out of range; using 64 (kB)"
     )

@@ -27,12 +27,10 @@ from tests.bridges.postgres.servers import options_for
     ],
 )
 def test_versions_are_read(text: str, version: int) -> None:
-    """Covers requirement PG-36."""
     assert parse_output(text) == version
 
 
 def test_majors_before_10_have_two_parts() -> None:
-    """Covers requirement PG-36."""
     assert major_of(90605) == 90600
     assert major_of(150018) == 150000
 
@@ -57,7 +55,6 @@ def with_binary(tmp_path: Path, output: str) -> PostgresOptions:
 def test_version_comes_from_the_data_directory_or_else_the_binary(
     tmp_path: Path, data: str | None, major: int, exact: int
 ) -> None:
-    """Covers requirements P-CFG-25, P-CFG-32."""
     options = with_binary(tmp_path, "postgres (PostgreSQL) 15.18")
     options.data_dir.mkdir()
     if data is not None:

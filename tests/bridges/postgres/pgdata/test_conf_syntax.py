@@ -89,7 +89,6 @@ def test_a_line_is_read_as_postgresql_reads_it(
 
 
 def test_only_the_named_assignments_are_removed() -> None:
-    """Covers requirement REPL-23."""
     text = (
         "# Do not edit\n"
         "primary_conninfo = 'host=evil'\n"

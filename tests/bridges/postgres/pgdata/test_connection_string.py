@@ -25,7 +25,6 @@ def test_connection_strings_round_trip(parameters: dict[str, str]) -> None:
 
 @given(st.dictionaries(KEYWORDS, VALUES, min_size=1))
 def test_libpq_reads_what_is_built(parameters: dict[str, str]) -> None:
-    """Covers requirement P-PG-10."""
     assert parse_dsn(build(parameters)) == parameters
 
 
@@ -90,7 +89,6 @@ def test_keyword_unknown_to_the_local_libpq_is_kept() -> None:
     ],
 )
 def test_secrets_are_masked(text: str, shown: str) -> None:
-    """Covers requirement SEC-05."""
     assert mask_secrets(text) == shown
 
 
@@ -130,14 +128,12 @@ DESIRED = {
 def test_strings_are_compared_by_meaning(
     actual: dict[str, str | None], version: int, found: tuple[str, ...]
 ) -> None:
-    """Covers requirements REPL-16, P-SLOT-16."""
     changed = {**DESIRED, **actual}
     present = {key: value for key, value in changed.items() if value is not None}
     assert differences(DESIRED, present, version) == found
 
 
 def test_several_hosts_with_one_port_mean_that_port_for_each() -> None:
-    """Covers requirements P-SBY-01, P-PG-10."""
     assert split_hosts("a, [::1],b", "5433") == (
         ("a", "5433"),
         ("::1", "5433"),

@@ -63,7 +63,6 @@ def options_with(tmp_path: Path, **changes: Any) -> PostgresOptions:
 def test_local_tcp_host_is_derived_from_listen_addresses(
     tmp_path: Path, listen: str, host: str
 ) -> None:
-    """Covers requirements PG-18, P-PG-17."""
     options = options_with(tmp_path, listen_addresses=listen)
     assert local_parameters(options, libpq_version=NEW)["host"] == host
 
@@ -114,7 +113,6 @@ def test_local_socket_directory_is_used_if_configured(
 
 
 def test_the_driver_gets_the_password_and_a_safe_search_path(tmp_path: Path) -> None:
-    """Covers requirement P-PG-01."""
     options = options_with(tmp_path, superuser=FULL_CREDENTIALS)
     found = connect_parameters(options, libpq_version=NEW, settings="-c a=b")
     assert found["password"] == "s3cret"
@@ -126,7 +124,6 @@ def test_the_driver_gets_the_password_and_a_safe_search_path(tmp_path: Path) -> 
 
 
 def test_connection_strings_for_command_lines_contain_no_secret(tmp_path: Path) -> None:
-    """Covers requirement SEC-05."""
     options = options_with(
         tmp_path,
         superuser=FULL_CREDENTIALS,
@@ -145,7 +142,6 @@ def test_connection_strings_for_command_lines_contain_no_secret(tmp_path: Path) 
 
 
 def test_primary_conninfo_includes_all_configured_parameters(tmp_path: Path) -> None:
-    """Covers requirements REPL-14, REPL-15, SEC-01, SEC-02, P-CFG-08, P-SLOT-16."""
     options = options_with(tmp_path, replication=FULL_CREDENTIALS)
     found = parse(upstream_conninfo(options, LEADER, server_version=NEW))
     assert found == {
@@ -172,7 +168,6 @@ def test_primary_conninfo_includes_all_configured_parameters(tmp_path: Path) -> 
 def test_keywords_that_the_version_does_not_know_are_left_out(
     tmp_path: Path, version: int, missing: set[str]
 ) -> None:
-    """Covers requirements SEC-02, P-CFG-08."""
     options = options_with(tmp_path, replication=FULL_CREDENTIALS)
     found = parse(upstream_conninfo(options, LEADER, server_version=version))
     assert not missing & found.keys()
@@ -182,7 +177,6 @@ def test_keywords_that_the_version_does_not_know_are_left_out(
 
 
 def test_with_kerberos_no_password_is_mentioned(tmp_path: Path) -> None:
-    """Covers requirement SEC-03."""
     options = options_with(
         tmp_path, replication=AccountCredentials("rep"), krbsrvname="pgsql"
     )
@@ -207,7 +201,6 @@ def test_standby_disables_the_wal_sender_shutdown_timeout(
 
 
 def test_ipv6_address_has_no_brackets(tmp_path: Path) -> None:
-    """Covers requirements CFG-21, P-PG-10."""
     upstream = LEADER.model_copy(update={"host": "[fd00::1]"})
     found = parse(
         upstream_conninfo(options_with(tmp_path), upstream, server_version=NEW)
@@ -218,7 +211,6 @@ def test_ipv6_address_has_no_brackets(tmp_path: Path) -> None:
 def test_writable_host_is_selected_among_several_remote_hosts(
     tmp_path: Path,
 ) -> None:
-    """Covers requirement P-SBY-01."""
     upstream = LEADER.model_copy(update={"host": "a,b", "member": None})
     found = parse(
         upstream_conninfo(options_with(tmp_path), upstream, server_version=OLD)
@@ -237,6 +229,5 @@ def test_superuser_is_the_default_rewind_user(tmp_path: Path) -> None:
 
 
 def test_without_user_names_libpq_chooses(tmp_path: Path) -> None:
-    """Covers requirement CFG-38."""
     options = options_with(tmp_path, superuser=AccountCredentials())
     assert "user" not in parse(local_dsn(options, libpq_version=NEW))

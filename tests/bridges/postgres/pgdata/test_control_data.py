@@ -19,7 +19,6 @@ DATA = Path(__file__).parents[3] / "data" / "postgres"
 
 @pytest.mark.parametrize("version", ["15", "16", "18"])
 def test_the_output_of_each_version_is_understood(version: str, tmp_path: Path) -> None:
-    """Covers requirement PG-24."""
     fields = parse_fields((DATA / f"{version}-shut-down.txt").read_text())
 
     control = parse_control_data(fields, tmp_path)
@@ -53,7 +52,6 @@ def test_each_cluster_state_is_parsed(
 
 
 def test_lines_without_a_colon_are_left_out() -> None:
-    """Covers requirement PG-24."""
     fields = parse_fields("WARNING\nDatabase cluster state:   shut down\n")
 
     assert fields == {"Database cluster state": "shut down"}
@@ -76,7 +74,6 @@ def test_output_without_a_required_field_gives_none(
 def test_failing_pg_controldata_gives_none(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Covers requirement P-PG-18."""
     assert read_control_data(options_for(tmp_path)) is None
     assert "pg_controldata" in caplog.text
     assert read_control_data(options_for(tmp_path, bin_dir=tmp_path)) is None

@@ -80,7 +80,6 @@ def test_a_directory_with_an_identifier_is_valid(options: PostgresOptions) -> No
 def test_short_system_identifier_is_invalid(
     options: PostgresOptions, identifier: int
 ) -> None:
-    """Covers requirements BOOT-22, BOOT-23."""
     create_fake_data(options, identifier)
     assert examine(options) == "invalid"
 
@@ -88,7 +87,6 @@ def test_short_system_identifier_is_invalid(
 def test_directory_with_only_other_files_is_invalid(
     options: PostgresOptions, tmp_path: Path
 ) -> None:
-    """Covers requirement BOOT-22."""
     options.data_dir.mkdir()
     (options.data_dir / "something").touch()
     assert examine(options) == "invalid"

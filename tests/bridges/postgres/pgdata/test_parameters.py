@@ -66,7 +66,6 @@ def test_controlled_parameters_have_defaults_and_go_onto_the_command_line() -> N
 
 
 def test_old_version_gets_only_parameters_that_it_supports() -> None:
-    """Covers requirements CFG-24, PG-01."""
     found = effective({"wal_level": "logical"}, 100000)
     assert found.values["wal_keep_segments"] == "8"
     assert "wal_keep_size" not in found.values
@@ -114,7 +113,6 @@ def test_value_below_the_minimum_becomes_the_default(
 
 @pytest.mark.parametrize("name", ["listen_addresses", "port", "cluster_name"])
 def test_parameters_of_other_options_cannot_be_set(name: str) -> None:
-    """Covers requirement CFG-24."""
     found = effective({name.upper(): "9999"})
     assert found.values[name] != "9999"
     assert name in found.warnings[0]
@@ -136,7 +134,6 @@ def test_parameters_of_other_options_cannot_be_set(name: str) -> None:
 def test_wal_keep_size_and_wal_keep_segments_are_converted(
     given_parameters: dict[str, Any], version: int, name: str, written: str
 ) -> None:
-    """Covers requirements CFG-25, P-CFG-11."""
     found = effective(given_parameters, version).values
     assert found[name] == written
     assert ("wal_keep_size" in found) == (version >= 130000)
@@ -148,7 +145,6 @@ def test_wal_keep_size_and_wal_keep_segments_are_converted(
     [("hot_standby", "replica"), ("Replica", "replica"), ("logical", "logical")],
 )
 def test_wal_level_aliases_are_normalized(value: str, written: str) -> None:
-    """Covers requirement CFG-26."""
     assert value_of("wal_level", value, 150000) == written
 
 
@@ -167,7 +163,6 @@ def test_wal_level_aliases_are_normalized(value: str, written: str) -> None:
 def test_parameter_that_would_prevent_startup_is_dropped(
     name: str, value: Any, error_text: str
 ) -> None:
-    """Covers requirement CFG-23."""
     found = effective({name: value})
     assert name not in found.values
     assert error_text in found.warnings[0]
@@ -180,7 +175,6 @@ def test_a_parameter_without_value_is_not_set() -> None:
 
 
 def test_names_may_be_written_in_any_case() -> None:
-    """Covers requirement CFG-22."""
     found = effective({"timezone": "UTC", "WORK_MEM": "1MB", "Max_Connections": 50})
     assert found.values["TimeZone"] == "UTC"
     assert found.values["work_mem"] == "1MB"
@@ -188,7 +182,6 @@ def test_names_may_be_written_in_any_case() -> None:
 
 
 def test_parameters_of_extensions_are_taken_as_they_are() -> None:
-    """Covers requirement CFG-28."""
     found = effective({"pg_stat_statements.max": 5000, "a.b.c": "x", "a.": 1})
     assert found.values["pg_stat_statements.max"] == "5000"
     assert found.values["a.b.c"] == "x"
@@ -269,7 +262,6 @@ def test_postgresql_copies_logical_slots_from_17_on() -> None:
 
 
 def test_ipv6_addresses_have_no_brackets() -> None:
-    """Covers requirements CFG-21, P-PG-17."""
     options = options_with(listen_addresses="[::1], 10.0.0.1")
     found = effective_parameters(options, 150000)
     assert found.values["listen_addresses"] == "::1,10.0.0.1"
@@ -278,7 +270,6 @@ def test_ipv6_addresses_have_no_brackets() -> None:
 def test_standby_limits_are_raised_to_those_of_its_primary(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """Covers requirement REPL-30."""
     fields = {
         "max_connections setting": "200",
         "max_worker_processes setting": "8",
@@ -295,7 +286,6 @@ def test_standby_limits_are_raised_to_those_of_its_primary(
 
 
 def test_recovery_settings_are_checked_where_they_are_parameters() -> None:
-    """Covers requirements CFG-23, REPL-22."""
     given_settings = {
         "recovery_target": "",
         "recovery_min_apply_delay": "5 minutes",
@@ -314,7 +304,6 @@ def test_recovery_settings_are_checked_where_they_are_parameters() -> None:
 
 
 def test_each_change_is_logged(caplog: pytest.LogCaptureFixture) -> None:
-    """Covers requirements CFG-29, P-CFG-34."""
     caplog.set_level(logging.INFO)
     descriptions = parse_descriptions(
         "max_connections\tpostmaster\tG\tINTEGER\t\t\t\t\n"
@@ -338,7 +327,6 @@ def test_each_change_is_logged(caplog: pytest.LogCaptureFixture) -> None:
 def test_changed_secret_is_not_logged(
     caplog: pytest.LogCaptureFixture, name: str
 ) -> None:
-    """Covers requirement CFG-29."""
     caplog.set_level(logging.INFO)
     log_changes({name: "old"}, {name: "new"}, parse_descriptions(""))
     assert caplog.messages == [f"Changed {name} from (hidden) to (hidden)."]

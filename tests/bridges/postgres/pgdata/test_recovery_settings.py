@@ -39,7 +39,6 @@ def test_standby_uses_a_signal_file_and_parameters_from_version_12() -> None:
 
 
 def test_standby_uses_recovery_conf_before_version_12() -> None:
-    """Covers requirement REPL-22."""
     found = recovery_for(PLAIN, "standby", LEADER, 110000)
     assert found.signal == "standby"
     assert found.settings["standby_mode"] == "on"
@@ -49,7 +48,6 @@ def test_standby_uses_recovery_conf_before_version_12() -> None:
 
 
 def test_standby_without_an_upstream_uses_only_the_archive() -> None:
-    """Covers requirements SBY-04, P-SLOT-21."""
     options = options_with(recovery_conf={"restore_command": "cp /a/%f %p"})
     found = recovery_for(options, "standby", None, 150000)
     assert found.signal == "standby"
@@ -114,7 +112,6 @@ def test_recovery_conf_cannot_override_the_upstream() -> None:
 def test_the_trigger_file_has_the_name_of_the_version(
     version: int, name: str | None, written: str
 ) -> None:
-    """Covers requirement REPL-22."""
     found = user_settings({written: "/t"}, version)
     assert found == ({} if name is None else {name: "/t"})
 
@@ -156,7 +153,6 @@ def test_all_members_of_a_standby_cluster_use_its_archive() -> None:
 
 
 def test_point_in_time_recovery_promotes_by_default() -> None:
-    """Covers requirements BOOT-05, BOOT-07, P-CFG-24."""
     recovery = bootstrap_recovery({"recovery_target_time": "2030-01-01"}, 150000)
     assert recovery.signal == "recovery"
     assert recovery.settings["recovery_target_action"] == "promote"

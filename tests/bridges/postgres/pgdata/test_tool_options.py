@@ -30,7 +30,6 @@ from regnal.bridges.postgres.pgdata.tool_options import (
 def test_options_are_read_in_every_notation(
     given: object, arguments: list[str]
 ) -> None:
-    """Covers requirements BOOT-02, REPL-07, P-CFG-23."""
     assert [option.argument for option in read_tool_options(given)] == arguments
 
 
@@ -80,5 +79,4 @@ def test_initdb_options_that_break_the_result_are_forbidden(
 def test_basebackup_options_that_break_the_result_are_forbidden(
     name: str, value: str | None, version: int, allowed: bool
 ) -> None:
-    """Covers requirements REPL-07, P-CFG-23."""
     assert is_allowed_for_basebackup(ToolOption(name, value), version) == allowed

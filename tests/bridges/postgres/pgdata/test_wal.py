@@ -62,7 +62,6 @@ def test_segment_name_is_derived_from_the_lsn(lsn: int, size: int, name: str) ->
 def test_record_end_includes_padding_and_page_headers(
     start: int, length: int, end: int
 ) -> None:
-    """Covers requirements P-ELEC-03, RWD-03."""
     assert record_end(start, length, block_size=PAGE, segment_size=SEGMENT) == end
 
 

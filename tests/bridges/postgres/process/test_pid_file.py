@@ -57,7 +57,6 @@ def write_pid_file(data_dir: Path, pid: int, started_at: float) -> None:
 def test_an_unrelated_process_is_no_postmaster_and_the_log_says_why(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Covers requirements PG-02, PG-03, PG-04."""
     write_pid_file(tmp_path, os.getpid(), time.time())
 
     assert find_postmaster(tmp_path) is None
@@ -69,7 +68,6 @@ def test_an_unrelated_process_is_no_postmaster_and_the_log_says_why(
 def test_another_program_in_the_data_directory_is_no_postmaster(
     tmp_path: Path, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Covers requirement P-PG-14."""
     sleeper = subprocess.Popen(["sleep", "600"], cwd=tmp_path)
     try:
         write_pid_file(tmp_path, sleeper.pid, time.time() - 1000)

@@ -49,7 +49,6 @@ def test_only_the_end_of_a_long_output_is_kept() -> None:
 def test_secrets_and_the_service_manager_are_not_in_the_environment(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Covers requirements PG-09, P-PG-12, SEC-06."""
     monkeypatch.setenv("PATRONI_SUPERUSER_PASSWORD", "secret")
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "10.0.0.1")
     monkeypatch.setenv("NOTIFY_SOCKET", "/run/notify")
@@ -208,7 +207,6 @@ def test_a_binary_may_have_another_name(tmp_path: Path) -> None:
 
 
 def test_programs_run_if_the_working_directory_was_removed(tmp_path: Path) -> None:
-    """Covers requirement PG-28."""
     before = Path.cwd()
     gone = tmp_path / "gone"
     gone.mkdir()

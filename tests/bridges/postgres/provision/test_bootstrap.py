@@ -79,7 +79,6 @@ def server_log(capfd: pytest.CaptureFixture[str]) -> str:
 def test_new_cluster_runs_as_primary_with_the_configured_settings(
     new_cluster: NewCluster,
 ) -> None:
-    """Covers requirements BOOT-02, CFG-24, CFG-30, PG-19, P-CFG-22."""
     member = new_cluster({}, parameters={"work_mem": "7MB", "max_connections": "60"})
 
     done = member.do(CREATE, DatabaseInitialised)
@@ -148,7 +147,6 @@ def test_accounts_exist_and_need_their_passwords(new_cluster: NewCluster) -> Non
 def test_no_cluster_is_created_with_a_placeholder(
     new_cluster: NewCluster, section: dict[str, Any], changes: dict[str, Any]
 ) -> None:
-    """Covers requirement BOOT-16."""
     member = new_cluster(section, **changes)
 
     outcome = member.do(CREATE, OperationFailed)
@@ -205,7 +203,6 @@ def test_lines_of_bootstrap_pg_hba_are_added_to_the_file_of_initdb(
 
 
 def test_postgresql_pg_hba_overrides_bootstrap_pg_hba(new_cluster: NewCluster) -> None:
-    """Covers requirement CFG-35."""
     member = new_cluster({"pg_hba": ["host all other 192.0.2.1/32 reject"]})
 
     member.do(CREATE, DatabaseInitialised)
@@ -503,7 +500,6 @@ def test_a_custom_method_may_take_no_arguments(
 def test_a_custom_method_that_fails_fails_the_bootstrap(
     new_cluster: NewCluster, sandbox: Path
 ) -> None:
-    """Covers requirement BOOT-19."""
     method = write_script(sandbox, "restore", "echo no backup; exit 7")
     member = new_cluster({"method": "mine", "mine": {"command": method}})
 

@@ -108,7 +108,7 @@ def test_a_replica_is_cloned_and_streams(
     primary: MemberHarness, new_replica: NewReplica, caplog: pytest.LogCaptureFixture
 ) -> None:
     """REPL-01, REPL-06, REPL-14, REPL-15, SEC-05, P-PG-21: it uses a passfile and TCP."""
-    caplog.set_level(logging.DEBUG, "regnal.bridges.postgres.copies.clone")
+    caplog.set_level(logging.DEBUG, "regnal.bridges.postgres.provision.clone")
     sql(primary.options, "CREATE TABLE before AS SELECT 1 AS one")
     replica = new_replica()
 

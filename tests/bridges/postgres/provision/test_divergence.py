@@ -195,9 +195,6 @@ BULK = "SELECT pg_logical_emit_message(false, 'x', repeat('x', 10000000))"
 def test_history_comparison_gives_the_right_verdict(
     own: LocalWalEnd, upstream: UpstreamHistory, verdict: str
 ) -> None:
-    """Covers requirements RWD-02, RWD-03, RWD-05, RWD-06, P-RWD-01, P-RWD-02, P-RWD-03,
-    P-SBY-02.
-    """
     assert compare(own, upstream).verdict == verdict
 
 
@@ -252,7 +249,6 @@ def test_end_of_wal_is_derived_from_the_control_data(
 
 
 def test_long_history_is_shown_only_around_the_local_timeline() -> None:
-    """Covers requirement RWD-18."""
     lines = tuple(HistoryLine(timeline=t, lsn=t, reason="") for t in range(1, 21))
 
     shown = [line.split("\t")[0] for line in format_history(lines, 10)]
@@ -261,7 +257,6 @@ def test_long_history_is_shown_only_around_the_local_timeline() -> None:
 
 
 def test_the_options_of_the_last_start_are_used_again() -> None:
-    """Covers requirement PG-33."""
     text = (
         '/usr/lib/postgresql/15/bin/postgres "-D" "/data" '
         '"--config-file=/data/postgresql.conf" "--cluster_name=two words" "-c" '
@@ -276,7 +271,6 @@ def test_the_options_of_the_last_start_are_used_again() -> None:
 
 
 def test_the_file_that_a_rewind_misses_is_found_in_its_output() -> None:
-    """Covers requirement RWD-14."""
     output = (
         'pg_rewind: error: could not open file "/data/pg_wal/000000010000000000000007": '
         "No such file or directory\npg_rewind: fatal: could not find previous WAL record"
@@ -307,7 +301,6 @@ def test_options_that_would_break_a_rewind_are_ignored(
     tmp_path: Path,
     caplog: pytest.LogCaptureFixture,
 ) -> None:
-    """Covers requirement P-CFG-29."""
     options = options_for(tmp_path, rewind_options=written)
     assert list(configured_arguments(options)) == used
     assert error_text in caplog.text
@@ -410,9 +403,6 @@ def diverge(primary: MemberHarness, standby: MemberHarness) -> None:
 def test_a_crashed_primary_is_found_diverged_recovered_and_rewound(
     pair: tuple[MemberHarness, MemberHarness],
 ) -> None:
-    """Covers requirements PG-30, PG-32, PG-33, RWD-06, RWD-08, RWD-09, RWD-12, REPL-25,
-    REPL-26.
-    """
     primary, standby = pair
     diverge(primary, standby)
     standby.do(CHECKPOINT, CheckpointDone)
@@ -965,7 +955,6 @@ def test_crash_recovery_works_despite_a_standby_signal_file(
 
 @pytest.mark.server
 def test_failed_recovery_reports_the_server_output(new_member: MemberFactory) -> None:
-    """Covers requirement PG-34."""
     member = new_member.make()
     (member.options.data_dir / "global" / "pg_control").write_bytes(b"x" * 8192)
 
@@ -980,7 +969,6 @@ def test_failed_recovery_reports_the_server_output(new_member: MemberFactory) ->
 def test_a_backup_that_was_never_started_is_not_recovered(
     new_member: MemberFactory,
 ) -> None:
-    """Covers requirement P-RWD-12."""
     member = new_member.make()
     (member.options.data_dir / "backup_label").touch()
 

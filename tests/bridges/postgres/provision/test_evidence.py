@@ -108,7 +108,6 @@ def unreadable_file(
 def test_rewind_is_impossible_only_on_a_verdict_about_the_data(
     pair: tuple[MemberHarness, MemberHarness], sandbox: Path
 ) -> None:
-    """Covers requirement RWD-16."""
     old, new = pair
     diverge(old, new)
     new.do(CHECKPOINT, CheckpointDone)
@@ -259,7 +258,6 @@ def test_interrupted_rewind_is_broken_only_if_files_changed(
 def test_standby_without_full_page_writes_is_no_clone_source(
     pair: tuple[MemberHarness, MemberHarness], new_member: MemberFactory
 ) -> None:
-    """Covers requirement BOOT-29."""
     primary, standby = pair
     member, check = new_member.make("pg3"), CheckClone(source=upstream_of(standby))
     member.do(check, CloneChecked)
@@ -283,7 +281,6 @@ def test_standby_without_full_page_writes_is_no_clone_source(
 def test_clone_check_names_each_obstacle(
     new_member: MemberFactory, sandbox: Path
 ) -> None:
-    """Covers requirement BOOT-29."""
     primary, member = new_member.make(), new_member.make("pg2")
     primary.bridge.reconfigure(primary.with_parameters(max_wal_senders="3"))
     primary.do(START_PRIMARY, PostgresStarted)
@@ -659,7 +656,6 @@ def test_archived_wal_is_found_after_two_promotions_within_one_segment(
 
 @pytest.mark.server
 def test_data_that_reappeared_is_not_removed(new_member: MemberFactory) -> None:
-    """Covers requirement BOOT-33."""
     member = new_member.make()
     remove = RemoveDataDirectory(move_aside=False, only_remains=True)
     assert rejection_code(member, remove) == "DATA_DIRECTORY_OCCUPIED"

@@ -170,7 +170,6 @@ def test_superuser_is_trusted_only_where_the_file_says_so(
 
 @pytest.mark.slow
 def test_superuser_without_a_password_is_trusted(new_cluster: NewCluster) -> None:
-    """Covers requirement CFG-38."""
     member = create(new_cluster, {}, superuser=AccountCredentials("admin", None))
 
     assert admitted(member, "admin") == {"tcp", "socket"}

@@ -97,7 +97,6 @@ def volumes(sandbox: Path, request: pytest.FixtureRequest) -> Iterator[Volumes]:
 def test_bootstrap_rewind_and_reinit_keep_lost_and_found(
     volumes: Volumes, sandbox: Path
 ) -> None:
-    """Covers requirements BOOT-21, BOOT-32."""
     elsewhere = sandbox / "space"
     first = volumes.member(
         "pg1",

@@ -72,7 +72,6 @@ def milliseconds_since(started_at: float) -> float:
 
 
 def test_a_started_primary_accepts_writes(new_member: MemberFactory) -> None:
-    """Covers requirements PG-05, PG-12, PG-15."""
     member = new_member.make()
     started_at = now()
 
@@ -89,7 +88,6 @@ def test_server_inherits_the_log_and_locale_and_has_no_stdin(
     monkeypatch: pytest.MonkeyPatch,
     capfd: pytest.CaptureFixture[str],
 ) -> None:
-    """Covers requirements PG-06, PG-08, PG-10."""
     monkeypatch.setenv("LC_TIME", "C.UTF-8")
     member = new_member.make()
 
@@ -307,7 +305,6 @@ def test_stop_for_a_restore_does_not_wait_for_the_archive(
 def test_archiving_does_not_delay_the_shutdown_checkpoint_report(
     new_member: MemberFactory, sandbox: Path
 ) -> None:
-    """Covers requirement P-ELEC-02."""
     gate = sandbox / "gate"
     os.mkfifo(gate)
     member = new_member.make(
@@ -358,7 +355,6 @@ def test_shutdown_checkpoint_is_archived_for_archive_only_standbys(
 
 
 def test_a_stop_that_takes_too_long_kills_what_is_left(primary: MemberHarness) -> None:
-    """Covers requirement PG-27."""
     pid = primary.postmaster_pid()
     os.kill(pid, signal.SIGSTOP)
 
@@ -439,7 +435,6 @@ def test_no_promotion_in_strict_mode_unless_commits_will_wait(
 def test_a_promoted_server_gets_the_settings_of_its_role(
     primary: MemberHarness, new_member: MemberFactory
 ) -> None:
-    """Covers requirement P-CFG-28."""
     by_role = {
         role: RoleSettings({"work_mem": size}, None, None)
         for role, size in (("primary", "2MB"), ("replica", "3MB"))
@@ -676,7 +671,6 @@ def test_changed_recovery_settings_reach_a_standby(
 def test_adopted_standby_keeps_its_upstream_after_a_reload(
     pair: tuple[MemberHarness, MemberHarness],
 ) -> None:
-    """Covers requirement REPL-17."""
     primary, standby = pair
     second = MemberHarness(standby.options)
     try:
@@ -704,7 +698,6 @@ def test_running_and_queued_operations_are_canceled_immediately(
 def test_exit_status_of_pre_promote_is_reported(
     new_member: MemberFactory, hook: str | None, status: int
 ) -> None:
-    """Covers requirement CB-08."""
     member = new_member.make(pre_promote=hook)
 
     ended = member.do(RunPrePromote(), PrePromoteEnded)
@@ -727,7 +720,6 @@ def test_before_stop_runs_before_each_stop_and_may_fail(
 def test_missing_socket_directories_are_made(
     new_member: MemberFactory, sandbox: Path
 ) -> None:
-    """Covers requirement PG-16."""
     directory = sandbox / "deep" / "sockets"
     member = new_member.make(parameters={"unix_socket_directories": str(directory)})
 

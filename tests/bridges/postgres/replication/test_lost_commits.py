@@ -103,7 +103,6 @@ def test_commits_are_counted_in_pg_waldump_output(version: str) -> None:
     ],
 )
 def test_commit_lines_of_other_versions_are_recognized(line: str, counts: bool) -> None:
-    """Covers requirement P-RWD-08."""
     assert is_commit(line) is counts
 
 

@@ -134,7 +134,6 @@ def begin_insert(driven: MemberHarness, name: str) -> Any:
 def test_leader_retains_rows_once_standby_feedback_arrives(
     leader: MemberHarness, new_standby: Callable[[], MemberHarness]
 ) -> None:
-    """Covers requirement P-SLOT-22."""
     standby = new_standby()
     leader.do(FEED, SlotChanged)
     found = compare(standby, leader)
@@ -292,7 +291,6 @@ def test_postgresql_synchronizes_failover_slots(
 def test_consumers_wait_for_the_standbys_that_are_named(
     leader: MemberHarness, new_standby: Callable[[], MemberHarness]
 ) -> None:
-    """Covers requirement P-SLOT-15."""
     standby = new_standby()
     leader.do(FEED.model_copy(update={"failover": True}), SlotChanged)
     command = SetSynchronizedSlots(names=("pg2",), timeout=10.0)
@@ -307,7 +305,6 @@ def test_consumers_wait_for_the_standbys_that_are_named(
 
 @pytest.mark.server
 def test_temporary_slots_are_ignored(leader: MemberHarness) -> None:
-    """Covers requirement P-SLOT-10."""
     session = leader.open_transaction(
         "SELECT pg_create_physical_replication_slot('passing', true, true)"
     )

@@ -59,7 +59,6 @@ def test_segments_that_only_a_standby_has_are_copied(tmp_path: Path) -> None:
 
 
 def test_missing_old_data_directory_is_tolerated(tmp_path: Path) -> None:
-    """Covers requirement BACK-14."""
     assert available_segments((name(1),), tmp_path / "data") == {name(1)}
 
 

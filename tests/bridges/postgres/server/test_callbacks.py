@@ -117,7 +117,6 @@ def test_a_callback_that_may_not_be_killed_is_waited_for(
 def test_on_reload_neither_kills_nor_waits_for_other_callbacks(
     member: MemberHarness,
 ) -> None:
-    """Covers requirement P-CB-01."""
     member.send(callback("on_start"))
     pids = pids_of_slow(member)
 
@@ -147,7 +146,6 @@ def test_the_bridge_performs_callbacks(member: MemberHarness) -> None:
 
 
 def test_callback_requested_before_shutdown_is_started(member: MemberHarness) -> None:
-    """Covers requirement CB-05."""
     member.send(callback("on_role_change"))
     member.stop_bridge()
     record = member.options.data_dir.parent / "record"

@@ -181,7 +181,6 @@ def test_explicit_settings_override_backup_defaults(
 
 
 def test_an_old_standby_fetches_wal_by_recovery_conf(options: PostgresOptions) -> None:
-    """Covers requirement BACK-06."""
     options = dataclasses.replace(
         options, fallback_parameters={"restore_command": "get"}
     )
@@ -192,7 +191,6 @@ def test_an_old_standby_fetches_wal_by_recovery_conf(options: PostgresOptions) -
 
 
 def test_configuration_file_may_have_another_name(options: PostgresOptions) -> None:
-    """Covers requirement CFG-33."""
     (options.data_dir / "postgresql.conf").rename(options.data_dir / "fork.conf")
     write(dataclasses.replace(options, config_base_name="fork"))
     assert (options.data_dir / "fork.base.conf").read_text() == ORIGINAL
@@ -342,7 +340,6 @@ def test_other_users_cannot_read_the_passphrase_in_primary_conninfo(
 def test_access_files_are_replaced_only_if_they_are_configured(
     options: PostgresOptions,
 ) -> None:
-    """Covers requirements CFG-35, CFG-36."""
     write(options)
     assert (options.data_dir / "pg_hba.conf").read_text() == "# original\n"
 
@@ -484,7 +481,6 @@ def test_old_standby_is_configured_by_recovery_conf(options: PostgresOptions) ->
 def test_alter_system_cannot_change_the_upstream(
     options: PostgresOptions, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Covers requirement REPL-23."""
     auto = options.data_dir / "postgresql.auto.conf"
     auto.write_text(
         "# Do not edit\nwork_mem = '3MB'\nprimary_conninfo = 'host=evil password=x'\n"
@@ -516,7 +512,6 @@ def test_a_standby_that_follows_already_is_not_disturbed(
 def test_files_are_as_private_as_the_data_directory(
     options: PostgresOptions, folder: int, file: int
 ) -> None:
-    """Covers requirement P-CFG-20."""
     options.data_dir.chmod(folder)
     write(dataclasses.replace(options, pg_hba=("local a b trust",)), LEADER)
     for name in ("postgresql.conf", "pg_hba.conf", "standby.signal"):
@@ -528,7 +523,6 @@ def test_files_are_as_private_as_the_data_directory(
 def test_umask_applies_outside_the_data_directory(
     options: PostgresOptions, tmp_path: Path, umask: int, mode: int
 ) -> None:
-    """Covers requirement P-CFG-20."""
     before = os.umask(umask)
     try:
         assert file_mode(options, tmp_path / "other" / "postgresql.conf") == mode
@@ -567,7 +561,6 @@ def test_unchanged_files_are_not_rewritten(options: PostgresOptions) -> None:
 def test_nothing_is_written_while_the_version_is_unknown(
     options: PostgresOptions,
 ) -> None:
-    """Covers requirement P-CFG-25."""
     before = sorted(options.data_dir.iterdir())
     with pytest.raises(OperationError, match="version"):
         write(options, version=0)
@@ -664,7 +657,6 @@ def test_the_configuration_takes_effect(new_member: MemberFactory) -> None:
 
 @pytest.mark.server
 def test_reload_applies_changes(primary: MemberHarness) -> None:
-    """Covers requirements CFG-14, CFG-28, CFG-35, P-CFG-13."""
     lines = (*(primary.options.pg_hba or ()), "host all guest 192.0.2.1/32 reject")
     changed = dataclasses.replace(
         primary.with_parameters(work_mem="9MB", max_connections="150"), pg_hba=lines

@@ -47,7 +47,6 @@ PRINTABLE = st.text(st.characters(exclude_categories=["Cs", "Cc"]), min_size=1)
 
 @given(PRINTABLE, PRINTABLE)
 def test_libpq_reads_back_what_was_written(user: str, password: str) -> None:
-    """Covers requirement SEC-04."""
     text = passfile_text([PassfileEntry("h", "5432", user, password)])
     assert fields_as_libpq_reads(text.removesuffix("\n")) == [
         "h",
@@ -59,7 +58,6 @@ def test_libpq_reads_back_what_was_written(user: str, password: str) -> None:
 
 
 def test_empty_fields_become_wildcards() -> None:
-    """Covers requirement SEC-04."""
     assert passfile_text([PassfileEntry("", "", "", "p")]) == "*:*:*:*:p\n"
 
 
@@ -77,7 +75,6 @@ def test_password_with_a_line_break_is_omitted() -> None:
 def test_the_file_is_private_and_has_a_line_for_each_host(
     options: PostgresOptions,
 ) -> None:
-    """Covers requirements SEC-04, P-SBY-01, P-PG-09."""
     upstream = LEADER.model_copy(update={"host": "a,[::1]", "port": "1,2"})
 
     environment = write_passfile(options, upstream)
@@ -97,7 +94,6 @@ def test_the_file_is_private_and_has_a_line_for_each_host(
 
 
 def test_without_passwords_there_is_no_file(options: PostgresOptions) -> None:
-    """Covers requirement SEC-03."""
     options = dataclasses.replace(
         options,
         superuser=NO_CREDENTIALS,

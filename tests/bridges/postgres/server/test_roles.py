@@ -36,7 +36,6 @@ def names(
 
 
 def test_each_role_is_created_once() -> None:
-    """Covers requirement BOOT-16."""
     assert names(PLAIN) == ["postgres", "replicator", "rewinder"]
     assert names(PLAIN, with_superuser=False) == ["replicator", "rewinder"]
     assert names(PLAIN, 100000) == [
@@ -48,7 +47,6 @@ def test_each_role_is_created_once() -> None:
 
 
 def test_without_names_there_is_nothing_to_do() -> None:
-    """Covers requirement CFG-38."""
     no_credentials = AccountCredentials()
     options = dataclasses.replace(
         PLAIN,
@@ -102,7 +100,6 @@ def test_a_role_that_exists_is_altered() -> None:
 def test_session_gets_only_settings_that_the_version_supports(
     version: int, missing: set[str]
 ) -> None:
-    """Covers requirements BOOT-17, P-PG-02."""
     found = no_logging_options(version)
     assert "-c log_statement=none" in found
     assert "-c pgaudit.log=none" in found

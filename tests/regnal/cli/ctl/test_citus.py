@@ -75,7 +75,6 @@ def first_cells(text: str) -> list[tuple[str, ...]]:
 
 
 def test_list_shows_all_groups_through_one_connection(ctl: Citus) -> None:
-    """Covers requirements P-CITUS-01, P-CTL-18."""
     result = ctl("list")
     assert result.stdout.startswith("+ Citus cluster: demo -")
     assert first_cells(result.stdout) == [

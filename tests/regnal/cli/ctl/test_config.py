@@ -113,7 +113,6 @@ def test_apply_accepts_windows_encodings_and_line_endings(
 def test_change_is_shown_and_requires_confirmation(
     tmp_path: Path, dcs: MemoryDCS
 ) -> None:
-    """Covers requirement CTL-22."""
     ctl = Ctl(tmp_path, dcs)
 
     result = ctl("edit-config", "-s", "ttl=20", typed="n\n")
@@ -200,7 +199,6 @@ def test_value_that_is_not_yaml_gets_a_quoted_form_that_works(tmp_path, value):
 def test_bad_input_changes_nothing(
     tmp_path: Path, dcs: MemoryDCS, arguments: list[str], typed: str, error: str
 ) -> None:
-    """Covers requirements CTL-22, P-CTL-20."""
     result = Ctl(tmp_path, dcs)("edit-config", "--force", *arguments, typed=typed)
 
     assert result.exit_code == 1
@@ -238,7 +236,6 @@ def test_editor_output_is_written_to_the_dcs(
 def test_default_editor_is_used_if_editor_is_unset(
     tmp_path: Path, dcs: MemoryDCS, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Covers requirement CTL-23."""
     monkeypatch.delenv("EDITOR", raising=False)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     script(tmp_path / "editor", "exit 0")
@@ -260,7 +257,6 @@ def test_an_editor_that_fails_changes_nothing(
     editor: str,
     error: str,
 ) -> None:
-    """Covers requirement CTL-23."""
     monkeypatch.setenv("EDITOR", editor)
 
     result = Ctl(tmp_path, dcs)("edit-config")
@@ -289,7 +285,6 @@ def test_pause_and_resume_are_sent_to_the_leader(
     patch: dict[str, Any],
     text: str,
 ) -> None:
-    """Covers requirement CTL-21."""
     dcs = dcs_with(members, leader="n2", config=before)
 
     result = Ctl(tmp_path, dcs)(verb)
@@ -302,7 +297,6 @@ def test_pause_and_resume_are_sent_to_the_leader(
 def test_pausing_works_without_leader_and_with_dead_members(
     tmp_path: Path, members: dict[str, FakeMember]
 ) -> None:
-    """Covers requirements CTL-21, CTL-08, PAUSE-13."""
     dcs = dcs_with(members, leader=None, n1={"api_url": "http://127.0.0.1:1/patroni"})
 
     assert Ctl(tmp_path, dcs)("pause").exit_code == 0
@@ -323,7 +317,6 @@ def test_redundant_pause_or_resume_is_an_error(
     paused: bool,
     error: str,
 ) -> None:
-    """Covers requirement CTL-21."""
     result = Ctl(tmp_path, dcs_with(members, config={"pause": paused}))(verb)
 
     assert (result.exit_code, result.stderr) == (1, f"Error: {error}\n")
@@ -352,7 +345,6 @@ def test_rejected_pause_is_reported(
 def test_pause_wait_returns_when_all_members_are_paused(
     tmp_path: Path, members: dict[str, FakeMember]
 ) -> None:
-    """Covers requirements CTL-21, PAUSE-04."""
     dcs = dcs_with(members)
 
     def pause_all_members() -> None:
@@ -388,7 +380,6 @@ def test_pause_wait_returns_when_all_members_are_paused(
 def test_a_cluster_is_not_removed_by_accident(
     tmp_path: Path, dcs: MemoryDCS, typed: str, error: str
 ) -> None:
-    """Covers requirement CTL-26."""
     dcs.put("leader", "n1")
 
     result = Ctl(tmp_path, dcs)("remove", "demo", typed=typed)
@@ -401,7 +392,6 @@ def test_a_cluster_is_not_removed_by_accident(
 def test_a_cluster_is_removed(
     tmp_path: Path, dcs: MemoryDCS, leader: str | None
 ) -> None:
-    """Covers requirements CTL-26, DCS-10."""
     if leader is not None:
         dcs.put("leader", leader)
 

@@ -63,5 +63,4 @@ def test_less_or_more_is_used_if_pager_is_unset(tmp_path: Path) -> None:
 
 
 def test_no_pager_at_all_is_an_error(tmp_path: Path) -> None:
-    """Covers requirement P-CTL-05."""
     assert shown_on_a_terminal(PATH=str(tmp_path)).startswith("No pager could be found")

@@ -71,7 +71,6 @@ def primary(name, **fields):
 def test_leader_change_succeeds_once_the_candidate_is_promoted(
     tmp_path, members, command, leader, changes, error
 ):
-    """Covers requirements CTL-11, CTL-12, CTL-14."""
     dcs = dcs_with(members, n1=leader)
     change_after_reads(dcs, *changes)
 
@@ -87,7 +86,6 @@ def test_leader_change_succeeds_once_the_candidate_is_promoted(
 def test_wait_fails_unless_every_member_shows_the_change(
     tmp_path, members, program, failure, verb, key
 ):
-    """Covers requirement CTL-21."""
     old, new = {"pause": verb == "resume"}, {"pause": verb == "pause"}
     dcs = dcs_with(members, config=old, n1=old, n2=new, n3=new)
     if key == "expires":
@@ -140,7 +138,6 @@ OLD_SERVER = {"state": "running", "postmaster_start_time": "1"}
     ],
 )
 def test_reinit_waits_for_a_working_replica(tmp_path, members, documents, status):
-    """Covers requirement CTL-20."""
     remaining = chain(documents, repeat(documents[-1]))
 
     class Responses(dict):

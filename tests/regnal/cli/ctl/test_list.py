@@ -53,9 +53,6 @@ def keys_of(cluster: str) -> dict[str, str]:
 @pytest.mark.parametrize("file", COMMANDS)
 @pytest.mark.parametrize("cluster", CLUSTERS)
 def test_output_matches_patronictl(cluster: str, file: str, tmp_path: Path) -> None:
-    """Covers requirements CTL-06, CTL-07, CTL-08, CTL-09, CTL-10, CTL-24, P-CTL-08,
-    P-CTL-18.
-    """
     if (cluster, file) in INTENTIONAL_DIFFERENCES:
         pytest.skip("intentional difference, covered by another test")
     ctl = Ctl(tmp_path, MemoryDCS(keys_of(cluster)))

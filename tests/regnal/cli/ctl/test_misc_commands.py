@@ -50,7 +50,6 @@ def test_top_level_help_lists_every_command(tmp_path: Path) -> None:
     ],
 )
 def test_usage_error_exits_with_status_2(tmp_path: Path, arguments: list[str]) -> None:
-    """Covers requirement P-CTL-07."""
     result = Ctl(tmp_path, MemoryDCS({}))(*arguments)
 
     assert result.exit_code == 2
@@ -60,7 +59,6 @@ def test_usage_error_exits_with_status_2(tmp_path: Path, arguments: list[str]) -
 def test_version_shows_daemon_and_server_versions(
     tmp_path: Path, members: dict[str, FakeMember]
 ) -> None:
-    """Covers requirements CTL-25, CTL-08."""
     status = {"server_version": 150010, "patroni": {"version": "4.1.5"}}
     members["n1"].responses["GET /patroni"] = (200, json.dumps(status))
     members["n1"].product = "Regnal/0.1.0 Python/3.11.2"
@@ -80,7 +78,6 @@ def test_version_shows_daemon_and_server_versions(
 
 
 def test_version_without_a_cluster_does_not_open_the_dcs(tmp_path: Path) -> None:
-    """Covers requirement CTL-25."""
     ctl = Ctl(tmp_path, MemoryDCS({}))
 
     assert ctl("version").stdout.startswith("regnalctl version ")
@@ -105,7 +102,6 @@ def test_server_version_number_is_formatted(number: int, text: str) -> None:
 def test_dsn_prints_host_and_port_of_the_selected_member(
     tmp_path: Path, arguments: list[str], line: str
 ) -> None:
-    """Covers requirement CTL-28."""
     dcs = dcs_with(
         {"n1": None, "n2": None},
         n1={"conn_url": "postgres://127.0.0.1:5432/postgres"},
@@ -129,14 +125,12 @@ def test_dsn_prints_host_and_port_of_the_selected_member(
 def test_dsn_fails_unless_a_member_is_selected(
     tmp_path: Path, arguments: list[str], error: str
 ) -> None:
-    """Covers requirement CTL-28."""
     result = Ctl(tmp_path, dcs_with({"n1": None}))("dsn", *arguments)
 
     assert (result.exit_code, result.stderr) == (1, f"Error: {error}\n")
 
 
 def test_a_cluster_is_demoted(tmp_path: Path, members: dict[str, FakeMember]) -> None:
-    """Covers requirement P-SBY-06."""
     members["n1"].responses["PATCH /config"] = (200, "{}")
     dcs = dcs_with(members)
 
@@ -206,7 +200,6 @@ def test_demotion_waits_for_a_leader_that_starts_slowly(
 
 
 def test_a_cluster_is_promoted(tmp_path: Path, members: dict[str, FakeMember]) -> None:
-    """Covers requirement P-SBY-06."""
     members["n1"].responses["PATCH /config"] = (200, "{}")
     dcs = dcs_with(members, n1={"role": "standby_leader"})
     dcs.meanwhile = lambda: dcs.put("members/n1", member_key("n1", role="primary"))
@@ -249,7 +242,6 @@ def test_invalid_or_declined_role_change_is_an_error(
     fields: dict[str, Any],
     error: str,
 ) -> None:
-    """Covers requirement P-SBY-06."""
     result = Ctl(tmp_path, dcs_with(members, n1=fields))(*arguments, typed="n\n")
 
     assert (result.exit_code, result.stderr) == (1, f"Error: {error}\n")
@@ -262,7 +254,6 @@ def test_invalid_or_declined_role_change_is_an_error(
 def test_role_change_requires_a_leader(
     tmp_path: Path, command: list[str], noun: str
 ) -> None:
-    """Covers requirement P-SBY-06."""
     result = Ctl(tmp_path, dcs_with({"n1": None}, leader=None))(*command)
 
     assert result.stderr == f"Error: Cluster has no leader, {noun} is not possible\n"
@@ -277,7 +268,6 @@ EXTERNAL = {
 
 
 def test_a_cluster_for_an_external_primary_is_scaffolded(tmp_path: Path) -> None:
-    """Covers requirement CTL-27."""
     dcs = MemoryDCS({})
     ctl = Ctl(tmp_path, dcs)
     ctl.configure(EXTERNAL)
@@ -294,7 +284,6 @@ def test_a_cluster_for_an_external_primary_is_scaffolded(tmp_path: Path) -> None
 
 
 def test_scaffold_rejects_an_initialized_cluster(tmp_path: Path) -> None:
-    """Covers requirement CTL-27."""
     dcs = MemoryDCS({"initialize": ""})
     ctl = Ctl(tmp_path, dcs)
     ctl.configure(EXTERNAL)
@@ -306,7 +295,6 @@ def test_scaffold_rejects_an_initialized_cluster(tmp_path: Path) -> None:
 
 
 def test_a_scaffold_that_cannot_be_finished_is_removed(tmp_path: Path) -> None:
-    """Covers requirement CTL-27."""
     dcs = MemoryDCS({})
     dcs.leader_broken = DCSUnavailable("timed out")
     ctl = Ctl(tmp_path, dcs)
@@ -321,7 +309,6 @@ def test_a_scaffold_that_cannot_be_finished_is_removed(tmp_path: Path) -> None:
 
 
 def test_scaffold_requires_name_and_listen_addresses(tmp_path: Path) -> None:
-    """Covers requirement CTL-27."""
     result = Ctl(tmp_path, MemoryDCS({}))("scaffold", "demo", "--sysid", "1")
 
     assert result.exit_code == 1
@@ -360,7 +347,6 @@ def test_a_cell_never_breaks_a_row_of_tsv() -> None:
 
 
 def test_topology_shows_members_in_a_replication_cycle(tmp_path: Path) -> None:
-    """Covers requirement CTL-09."""
     dcs = dcs_with(
         {"n1": None, "n2": None, "n3": None},
         n2={"tags": {"replicatefrom": "n3"}},

@@ -63,7 +63,6 @@ def test_members_are_chosen_by_name_and_role(
     standby: bool,
     chosen: str,
 ) -> None:
-    """Covers requirements CTL-17, CTL-19, P-NAMES-03."""
     config = {"standby_cluster": {"host": "h"}} if standby else {}
 
     ctl = Ctl(tmp_path, dcs_with(members, config=config))
@@ -83,7 +82,6 @@ def test_members_are_chosen_by_name_and_role(
 def test_restart_without_matching_members_is_an_error(
     tmp_path: Path, members: Members, arguments: list[str], error: str
 ) -> None:
-    """Covers requirements CTL-16, P-CTL-20."""
     result = Ctl(tmp_path, dcs_with(members))("restart", "demo", *arguments)
 
     assert (result.exit_code, result.stderr) == (1, f"Error: {error}\n")
@@ -109,7 +107,6 @@ def test_unknown_member_name_causes_a_warning(tmp_path: Path, members: Members) 
 def test_restart_prompts_for_time_confirmation_and_version(
     tmp_path: Path, members: Members
 ) -> None:
-    """Covers requirement CTL-17."""
     ctl = Ctl(tmp_path, dcs_with(members))
 
     result = ctl("restart", "demo", "n2", "n3", typed="\ny\n\n")
@@ -128,7 +125,6 @@ def test_restart_prompts_for_time_confirmation_and_version(
 def test_a_scheduled_restart_is_confirmed_with_its_time(
     tmp_path: Path, members: Members
 ) -> None:
-    """Covers requirements CTL-15, CTL-17."""
     members["n2"].responses["POST /restart"] = (202, "Restart scheduled")
     ctl = Ctl(tmp_path, dcs_with(members))
 
@@ -150,7 +146,6 @@ def test_a_scheduled_restart_is_confirmed_with_its_time(
 def test_pending_selects_only_members_that_need_a_restart(
     tmp_path: Path, members: Members
 ) -> None:
-    """Covers requirements CTL-17, P-CTL-10."""
     dcs = dcs_with(members, n2={"pending_restart": True})
 
     result = Ctl(tmp_path, dcs)("restart", "demo", "--pending", typed="\ny\n\n")
@@ -209,7 +204,6 @@ def test_scheduled_pending_restart_selects_members_at_the_scheduled_time(
 
 
 def test_any_restarts_exactly_one(tmp_path: Path, members: Members) -> None:
-    """Covers requirement CTL-17."""
     ctl = Ctl(tmp_path, dcs_with(members))
 
     result = ctl(
@@ -291,7 +285,6 @@ def test_unreachable_member_does_not_stop_the_others(
 def test_reload_asks_for_confirmation_and_reports_the_response(
     tmp_path: Path, members: Members, status: int, line: str
 ) -> None:
-    """Covers requirement CTL-19."""
     members["n2"].responses["POST /reload"] = (status, "text")
     ctl = Ctl(tmp_path, dcs_with(members, config={"loop_wait": 7}))
 
@@ -302,7 +295,6 @@ def test_reload_asks_for_confirmation_and_reports_the_response(
 
 
 def test_a_replica_is_reinitialized(tmp_path: Path, members: Members) -> None:
-    """Covers requirement CTL-20."""
     result = Ctl(tmp_path, dcs_with(members))("reinit", "demo", typed="n2\ny\n")
 
     assert (
@@ -318,7 +310,6 @@ def test_a_replica_is_reinitialized(tmp_path: Path, members: Members) -> None:
 def test_the_clone_can_be_taken_from_the_leader(
     tmp_path: Path, members: Members
 ) -> None:
-    """Covers requirement P-CTL-13."""
     ctl = Ctl(tmp_path, dcs_with(members))
 
     ctl("reinit", "demo", "n2", "--force", "--from-leader")
@@ -349,7 +340,6 @@ def test_reinit_requires_a_confirmed_replica(
 def test_reinit_cancels_a_running_operation_only_after_confirmation(
     tmp_path: Path, members: Members
 ) -> None:
-    """Covers requirement CTL-20."""
     busy = (503, "reinitializing already in progress")
     members["n2"].responses["POST /reinitialize"] = busy
     ctl = Ctl(tmp_path, dcs_with(members))
@@ -374,7 +364,6 @@ def test_reinit_cancels_a_running_operation_only_after_confirmation(
 def test_waiting_ends_when_the_clone_is_finished(
     tmp_path: Path, members: Members
 ) -> None:
-    """Covers requirement CTL-20."""
     ctl = Ctl(tmp_path, dcs_with(members))
 
     result = ctl("reinit", "demo", "n2", "n3", "--force", "--wait")
@@ -498,7 +487,6 @@ def test_list_shows_which_members_confirm_their_status(
 
 
 def test_scheduled_restarts_are_flushed(tmp_path: Path, members: Members) -> None:
-    """Covers requirements CTL-18, SCHED-05."""
     dcs = dcs_with(members, n2={"scheduled_restart": PLANNED})
 
     result = Ctl(tmp_path, dcs)("flush", "demo", "n2", "n3", "restart", typed="y\n")
@@ -516,7 +504,6 @@ def test_scheduled_restarts_are_flushed(tmp_path: Path, members: Members) -> Non
 def test_a_scheduled_switchover_is_flushed_by_the_leader(
     tmp_path: Path, members: Members
 ) -> None:
-    """Covers requirements CTL-18, SCHED-05."""
     members["n1"].responses["DELETE /switchover"] = (
         200,
         "scheduled switchover deleted",
@@ -535,7 +522,6 @@ def test_a_scheduled_switchover_is_flushed_by_the_leader(
 def test_flush_writes_to_the_dcs_if_no_member_accepts_the_request(
     tmp_path: Path, members: Members
 ) -> None:
-    """Covers requirement CTL-18."""
     for server in members.values():
         server.responses["DELETE /switchover"] = (500, "broken")
     dcs = dcs_with(members)

@@ -68,7 +68,6 @@ def ctl(tmp_path: Path, address: str, monkeypatch: pytest.MonkeyPatch) -> Ctl:
     "arguments", [[], ["-r", "leader"], ["-r", "primary"], ["-m", "n2"], ["-r", "any"]]
 )
 def test_rows_are_printed_as_tsv(ctl: Ctl, arguments: list[str]) -> None:
-    """Covers requirements CTL-28, P-CTL-09."""
     result = ctl("query", "-c", SQL, *arguments)
 
     assert (result.exit_code, result.stderr) == (0, "")
@@ -101,7 +100,6 @@ def test_rows_are_printed_in_other_formats(ctl: Ctl) -> None:
 
 
 def test_the_sql_can_come_from_a_file(ctl: Ctl, tmp_path: Path) -> None:
-    """Covers requirement CTL-28."""
     file = tmp_path / "query.sql"
     file.write_text("SELECT 4;\nSELECT current_database() AS db")
 
@@ -109,7 +107,6 @@ def test_the_sql_can_come_from_a_file(ctl: Ctl, tmp_path: Path) -> None:
 
 
 def test_a_user_and_a_password_can_be_given(ctl: Ctl) -> None:
-    """Covers requirement CTL-28."""
     result = ctl(
         "query", "-U", "postgres", "--password", "-c", "SELECT user", typed="secret\n"
     )
@@ -182,7 +179,6 @@ def test_errors_are_printed_as_timestamped_rows(
 def test_missing_or_conflicting_options_are_rejected(
     ctl: Ctl, arguments: list[str], error: str
 ) -> None:
-    """Covers requirement CTL-28."""
     result = ctl("query", *arguments)
 
     assert (result.exit_code, result.stderr) == (1, f"Error: {error}\n")

@@ -46,12 +46,10 @@ def clean_environment(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     ],
 )
 def test_dcs_url_is_parsed(url: str, expected: DCSUrl) -> None:
-    """Covers requirement P-CTL-06."""
     assert parse_dcs_url(url) == expected
 
 
 def test_list_accepts_a_patroni_citus_group(tmp_path: Path) -> None:
-    """Covers requirement P-CITUS-01."""
     with fake_members("n1") as members:
         ctl = Ctl(tmp_path, dcs_with(members))
         result = ctl("list", "--group", "1")
@@ -105,7 +103,6 @@ def test_a_variable_named_dcs_does_not_replace_the_files_dcs(
 def test_the_file_can_come_from_a_variable(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Covers requirement CTL-01."""
     ctl = Ctl(tmp_path, MemoryDCS({}))
     monkeypatch.setenv("PATRONICTL_CONFIG_FILE", str(ctl.file))
 
@@ -114,7 +111,6 @@ def test_the_file_can_come_from_a_variable(
 
 
 def test_a_named_file_must_exist(tmp_path: Path) -> None:
-    """Covers requirement CTL-02."""
     result = Ctl(tmp_path, MemoryDCS({})).bare("-c", "/nowhere.yml", "list")
 
     assert result.exit_code == 1
@@ -162,7 +158,6 @@ def test_yaml_error_is_reported_with_its_line(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("command", [["dsn"], ["show-config"], ["history"], ["pause"]])
 def test_cluster_name_is_required(tmp_path: Path, command: list[str]) -> None:
-    """Covers requirement CTL-03."""
     ctl = Ctl(tmp_path, MemoryDCS({}))
     ctl.configure({"etcd3": {"host": "h"}})
 
@@ -259,7 +254,6 @@ def test_a_slow_dcs_gets_as_long_as_the_members_allow_it(
 
 
 def test_watch_opens_the_dcs_once(tmp_path: Path) -> None:
-    """Covers requirements P-CTL-12, CTL-07."""
     dcs = MemoryDCS({})
 
     def interrupt() -> None:
@@ -328,7 +322,6 @@ def encrypted(certificate: Path) -> Iterator[dict[str, FakeMember]]:
 def test_untrusted_certificate_is_rejected(
     tmp_path: Path, encrypted: dict[str, FakeMember]
 ) -> None:
-    """Covers requirement CTL-05."""
     result = Ctl(tmp_path, dcs_with(encrypted))("pause")
 
     assert result.exit_code == 1
@@ -339,7 +332,6 @@ def test_untrusted_certificate_is_rejected(
 def test_certificates_are_verified_by_the_configured_ca_or_not_at_all(
     tmp_path: Path, encrypted: dict[str, FakeMember], certificate: Path
 ) -> None:
-    """Covers requirement CTL-05."""
     ctl = Ctl(tmp_path, dcs_with(encrypted))
 
     assert "paused" in ctl("--insecure", "pause").stdout

@@ -58,7 +58,6 @@ def test_forced_switchover_does_not_prompt(tmp_path: Path, members: Members) -> 
 def test_a_switchover_to_a_site_names_its_best_member(
     tmp_path: Path, members: Members
 ) -> None:
-    """Covers requirement P-ELEC-24."""
     dcs = dcs_with(
         members,
         n2={"site": "west", "xlog_location": 800},
@@ -122,7 +121,6 @@ def test_switchover_prompts_for_missing_arguments(
 def test_invalid_switchover_is_rejected_before_any_request(
     tmp_path: Path, members: Members, arguments: list[str], typed: str, error: str
 ) -> None:
-    """Covers requirements CTL-11, P-NAMES-03."""
     result = Ctl(tmp_path, dcs_with(members))("switchover", *arguments, typed=typed)
 
     assert (result.exit_code, result.stderr) == (1, f"Error: {error}\n")
@@ -139,7 +137,6 @@ def test_end_of_input_at_a_prompt_aborts(tmp_path: Path, members: Members) -> No
 def test_a_scheduled_switchover_names_the_time(
     tmp_path: Path, members: Members
 ) -> None:
-    """Covers requirements CTL-15, SCHED-01."""
     members["n1"].responses["POST /switchover"] = (202, "Switchover scheduled")
     ctl = Ctl(tmp_path, dcs_with(members))
 
@@ -182,7 +179,6 @@ def test_switchover_cannot_be_scheduled_while_paused(
 def test_a_cluster_without_leader_has_no_switchover(
     tmp_path: Path, members: Members
 ) -> None:
-    """Covers requirement CTL-11."""
     result = Ctl(tmp_path, dcs_with(members, leader=None))("switchover", "--force")
 
     assert (result.exit_code, result.stderr) == (
@@ -192,7 +188,6 @@ def test_a_cluster_without_leader_has_no_switchover(
 
 
 def test_a_cluster_without_members_has_no_candidate(tmp_path: Path) -> None:
-    """Covers requirement CTL-16."""
     result = Ctl(tmp_path, dcs_with({}, leader=None))("failover", typed="n2\n")
 
     assert result.stderr == "Error: No candidates found to failover to\n"
@@ -201,7 +196,6 @@ def test_a_cluster_without_members_has_no_candidate(tmp_path: Path) -> None:
 def test_switchover_falls_back_to_the_failover_endpoint_of_old_daemons(
     tmp_path: Path, members: Members
 ) -> None:
-    """Covers requirement CTL-11."""
     members["n1"].responses["POST /switchover"] = (501, "Unsupported method")
 
     result = Ctl(tmp_path, dcs_with(members))("switchover", "--force")
@@ -246,7 +240,6 @@ def test_failed_switchover_names_the_current_leader(
 
 
 def test_a_failover_needs_a_candidate(tmp_path: Path, members: Members) -> None:
-    """Covers requirement CTL-12."""
     result = Ctl(tmp_path, dcs_with(members))("failover", "--force")
 
     assert result.exit_code == 1
@@ -258,7 +251,6 @@ def test_a_failover_needs_a_candidate(tmp_path: Path, members: Members) -> None:
 def test_failover_offers_all_members_except_the_leader(
     tmp_path: Path, members: Members
 ) -> None:
-    """Covers requirements CTL-12, P-CTL-17."""
     result = Ctl(tmp_path, dcs_with(members))("failover", typed="n3\ny\n")
 
     assert "\nCandidate ['n2', 'n3'] []: n3\nAre you sure" in result.stdout
@@ -270,7 +262,6 @@ def test_failover_offers_all_members_except_the_leader(
 def test_failover_without_a_leader_is_sent_to_the_candidate(
     tmp_path: Path, members: Members
 ) -> None:
-    """Covers requirement CTL-12."""
     members["n2"].responses["POST /failover"] = (200, "ok")
     ctl = Ctl(tmp_path, dcs_with(members, leader=None))
 
@@ -347,7 +338,6 @@ def test_a_failover_from_a_named_leader_is_a_switchover(
 def test_request_is_written_to_the_dcs_if_the_api_is_unreachable(
     tmp_path: Path, members: Members, arguments: list[str], written: dict[str, str]
 ) -> None:
-    """Covers requirement CTL-14."""
     dcs = dcs_with(members, n1={"api_url": UNREACHABLE})
 
     result = Ctl(tmp_path, dcs)(*arguments, "--force")

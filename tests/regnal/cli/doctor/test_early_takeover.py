@@ -45,7 +45,6 @@ def takeover_findings(
 def test_an_early_takeover_is_proposed(
     members: list[MemberView], dynamic: object, remedy: str | None, tmp_path: Path
 ) -> None:
-    """Covers requirement TAKE-07."""
     findings = takeover_findings(view(*members, leader=None), dynamic, tmp_path)
     assert [one.severity for one in findings] == (["note"] if remedy else [])
     assert all(remedy in one.remedy for one in findings if remedy)
@@ -57,7 +56,6 @@ def test_an_early_takeover_is_proposed(
 def test_takeover_blocker_is_a_warning(
     after: float | None, is_reported: bool, tmp_path: Path
 ) -> None:
-    """Covers requirement TAKE-10."""
     sync = SyncState(
         leader="pg1", standbys=("pg2",), quorum=0, revision="5", takeover_after=after
     )

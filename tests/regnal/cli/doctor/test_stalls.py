@@ -34,7 +34,6 @@ from tests.regnal.configuration.builders import document
 def test_shortest_lease_that_survives_past_pauses_is_proposed(
     pauses: PauseHistory, dynamic: object, lease: int | None, tmp_path: Path
 ) -> None:
-    """Covers requirement TAKE-12."""
     file = tmp_path / "regnal.yml"
     file.write_text(json.dumps({**document(), "watchdog": {"mode": "off"}}))
     source = ConfigurationSource(file, {})
@@ -47,7 +46,6 @@ def test_shortest_lease_that_survives_past_pauses_is_proposed(
 
 
 def test_pauses_are_found_in_the_journal(tmp_path: Path) -> None:
-    """Covers requirement TAKE-12."""
     with speaking(tmp_path, OPTIONS) as writer:
         unreachable = StoreUnreachable(error="no answer", unanswered_for=2.5)
         writer.dispatch(writer.emit(unreachable)[1])

@@ -126,7 +126,6 @@ def test_archive_is_used_if_little_wal_was_written_since_the_backup(
 
 
 def test_unreachable_source_member_requires_no_leader_option(path: Path) -> None:
-    """Covers requirement REPL-13."""
     archive = FakeWalE(path)
     archive.set_backup_list(backup_list("000000010000000000000001"))
     unreachable = f"host=127.0.0.1 port={free_port()} user=rep"

@@ -30,7 +30,6 @@ def passing(*endpoints: MemberAddress) -> tuple[PassedCheck, ...]:
 
 
 def test_newer_of_two_reported_primaries_is_chosen() -> None:
-    """Covers requirement POOL-01."""
     assert (
         choose_primary((PassedCheck(PG1, 4), PassedCheck(PG2, 5), PassedCheck(PG3, 3)))
         == PG2
@@ -58,7 +57,6 @@ def test_database_is_routed_to_members_that_pass_the_check(
     passed: dict[str, tuple[PassedCheck, ...]],
     hosts: tuple[str, ...],
 ) -> None:
-    """Covers requirements POOL-05, POOL-06."""
     found = choose_target(database, passed, ROUTE_TO_PG1)
     assert found is not None
     assert found.hosts == hosts
@@ -92,7 +90,6 @@ def test_drained_member_is_used_only_as_a_last_resort(
     standbys: tuple[MemberAddress, ...],
     chosen: MemberAddress,
 ) -> None:
-    """Covers requirement ROLL-05."""
     passed = {"primary": passing(*primaries), REPORTS.check: passing(*standbys)}
     found = choose_target(REPORTS, passed, None, drained={"pg2"})
     assert found is not None

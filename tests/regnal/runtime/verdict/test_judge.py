@@ -64,7 +64,6 @@ def test_a_complete_cluster_is_safe():
 
 
 def test_every_view_says_that_one_of_three_hosts_is_down():
-    """Covers requirement TAKE-10."""
     fixed = cluster(2)
     verdict = judged(fixed)
     assert (verdict.level, codes(fixed)) == (

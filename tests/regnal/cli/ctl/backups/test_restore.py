@@ -86,7 +86,6 @@ def test_archive_that_ends_before_the_target_is_reported(
 
 
 def test_backups_are_listed(archived: ArchivedServer, ctl: Ctl) -> None:
-    """Covers requirement BACK-01."""
     archived.archive_all()
     tool = archived.section.get("tool")
     if tool == "barman":
@@ -102,7 +101,6 @@ def test_backups_are_listed(archived: ArchivedServer, ctl: Ctl) -> None:
 
 @pytest.mark.slow
 def test_verify_restores_and_reads_a_backup(archived: ArchivedServer, ctl: Ctl) -> None:
-    """Covers requirement BACK-03."""
     shown = ctl("backup", "--verify")
     assert shown.exit_code == 0, shown.output
     assert "and every row of it read" in shown.output
@@ -121,7 +119,6 @@ def test_verify_restores_and_reads_a_backup(archived: ArchivedServer, ctl: Ctl) 
 def test_invalid_restore_request_changes_nothing(
     ctl: Ctl, arguments: list[str], reason: str
 ) -> None:
-    """Covers requirement BACK-02."""
     result = ctl("restore", *arguments)
     assert result.exit_code != 0
     assert reason in result.output
@@ -129,7 +126,6 @@ def test_invalid_restore_request_changes_nothing(
 
 
 def test_unknown_backup_tool_error_shows_archive_command(tmp_path: Path) -> None:
-    """Covers requirement BACK-01."""
     local_ctl = Ctl(tmp_path, dcs_with({"n1": None}))
     parameters = {"archive_command": "cp %p /srv/%f"}
     postgresql = {"data_dir": str(tmp_path), "parameters": parameters}

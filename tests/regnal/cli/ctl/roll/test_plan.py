@@ -55,7 +55,6 @@ def pending(name: str, before: int, after: int) -> str:
 
 
 def test_leader_comes_last_after_a_switchover() -> None:
-    """Covers requirement ROLL-01."""
     assert describe_steps(view(PG1, PG2, PG3)) == "pg2 pg3 switchover:pg1 pg1"
     assert describe_steps(view(PG1, PG2, PG3), "pg2", "pg3") == "switchover:pg1 pg1"
     assert describe_steps(view(PG1, PG2, PG3), "pg1", "pg2") == "pg3"
@@ -63,7 +62,6 @@ def test_leader_comes_last_after_a_switchover() -> None:
 
 
 def test_no_switchover_if_postgres_keeps_running() -> None:
-    """Covers requirement ROLL-01."""
     remaining = plan_steps(view(PG1, PG2, PG3), (), needs_switchover=False)
     assert [(one.kind, one.member) for one in remaining] == [
         ("work", "pg2"),
@@ -96,7 +94,6 @@ def test_no_switchover_without_an_eligible_candidate() -> None:
 def test_lowered_hot_standby_limit_is_applied_on_the_primary_first(
     reason: str, first: str
 ) -> None:
-    """Covers requirement ROLL-02."""
     leader = PG1.model_copy(update={"pending_restart_reason": reason})
     assert describe_steps(view(leader, PG2, PG3)).split()[0] == first
 
@@ -133,7 +130,6 @@ def test_lowered_hot_standby_limit_is_applied_on_the_primary_first(
 def test_unhealthy_cluster_blocks_the_next_step(
     cluster: ClusterView, reason: str | None
 ) -> None:
-    """Covers requirement ROLL-03."""
     found = roll_blocker(cluster)
     assert found is None if reason is None else (found or "").startswith(reason)
 
