@@ -183,7 +183,7 @@ def passfile_text(entries: Sequence[PassfileEntry]) -> str:
     for entry in entries:
         if has_line_break(entry.password):
             continue  # passed in the environment instead
-        if has_line_break(entry.host + entry.port):
+        if has_line_break(entry.host + entry.port + entry.username):
             # A member's address comes from the DCS and is untrusted. It must not be
             # able to inject a line that sends passwords to another host.
             logger.error(

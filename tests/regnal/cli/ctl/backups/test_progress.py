@@ -9,6 +9,7 @@ from regnal.bridges.postgres.restore.progress import last_wal_arrival
 from regnal.bridges.postgres.restore.replay_progress import last_restored_lsn
 from regnal.cli.ctl.backups import progress
 from regnal.cli.ctl.backups.progress import describe_progress, showing_progress
+from regnal.cli.terminal import CLEAR_LINE
 from tests.waiting import wait_for
 
 MB = 1 << 20
@@ -58,7 +59,7 @@ def test_only_a_terminal_gets_a_bar(
         wait_for("a measurement", lambda: len(calls) > 1)
     output = capsys.readouterr().out
     assert "1 of 2 MB" in output
-    assert ("\r" in output) == ("[##########          ]" in output) == is_terminal
+    assert (CLEAR_LINE in output) == ("[##########          ]" in output) == is_terminal
 
 
 def test_replay_position_is_the_last_fetched_segment(tmp_path: Path) -> None:
