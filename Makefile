@@ -27,7 +27,7 @@ MINUTES ?= 30
 BASE ?= HEAD
 PACKAGED_EXTRAS := etcd etcd3 consul zookeeper raft nats otel
 # The daemons run as a user who cannot write bytecode, and would compile every module at each start.
-COMPILE = $(BIN)/python -m compileall -q actors bridges events journal messages regnal replay
+COMPILE = $(BIN)/python -m compileall -q actors bridges journal messages regnal replay
 PYTEST = $(BIN)/python -m pytest -n $(WORKERS)
 
 # Allow bytecode caching: the tests start hundreds of Python processes.
@@ -171,7 +171,7 @@ test-pg-versions:
 	@$(MAKE) --no-print-directory test-release PART=1 PG_VERSIONS="$(or $(PG_VERSIONS),12 13 14 15 16 17 18 19)"
 
 check-model: venv
-	$(BIN)/regnal check-model $(ARGS)
+	$(BIN)/python -m tests.model_checker $(ARGS)
 
 clean:  ## remove build output, caches and .venv
 	rm -rf $(VENV) $(VENV)-* build dist htmlcov .coverage .coverage.* .hypothesis .mypy_cache .pytest_cache .ruff_cache .import_linter_cache

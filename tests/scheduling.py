@@ -37,7 +37,7 @@ GROUPS = (CONTRACT_TESTS, DCS_TESTS)
 INDEPENDENT_TESTS = (
     "tests/mutations/test_mutants.py",
     "tests/oracle/test_reports.py",
-    "tests/replay/model_checker/test_scenarios.py",
+    "tests/model_checker/test_scenarios.py",
     "tests/scenarios/test_upgrade_checks.py",
     "tests/scenarios/test_upgrade_failures.py",
 )

@@ -122,7 +122,7 @@ PARTS = (
         "the other scenarios, and the PostgreSQL bridge", "scenarios bridges/postgres"
     ),
     Part("the recipes for applications", "applications"),
-    Part("the model checker", "replay/model_checker"),
+    Part("the model checker", "model_checker"),
     Part(
         "packages, the manual and all other tests",
         ".",

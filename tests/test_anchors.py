@@ -9,8 +9,8 @@ import pytest
 
 from tests.pages import PAGES, REFERENCE_PAGES, ROOT
 
-SOURCES = ("actors", "bridges", "deploy", "events", "examples", "journal", "messages")
-SOURCES = (*SOURCES, "regnal/cli", "regnal/configuration", "regnal/runtime", "replay")
+SOURCES = ("actors", "bridges", "deploy", "examples", "journal", "messages")
+SOURCES = (*SOURCES, "regnal", "replay")
 FENCE = re.compile(r"^( *)(```|~~~).*?^\1\2 *$", re.M | re.S)
 HEADING = re.compile(r"^#{1,6} +(.+?) *#*$", re.M)
 LINK = re.compile(r"\]\((?!https?://)([^)#\s]*)#([^)\s]+)\)")

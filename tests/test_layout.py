@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parent.parent
-PACKAGES = ("actors", "bridges", "events", "journal", "messages", "replay")
+PACKAGES = ("actors", "bridges", "journal", "messages", "replay")
 SOURCES = (*PACKAGES, "regnal", "tests", "benchmarks")
 SUSPICIOUS = re.compile(
     rf"(?:\bfrom|\bimport(?:[\w. \t]+,)*)[ \t]+(?:\.|(?:{'|'.join(PACKAGES)})\b)"

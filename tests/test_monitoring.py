@@ -17,8 +17,8 @@ from regnal.bridges.http.metrics import (
     METRICS,
 )
 from regnal.cli.ctl.commands import COMMANDS
+from regnal.console.verdict_outputs import FINDING, TAKEOVER_POSSIBLE, VERDICT
 from regnal.messages.identity import MemberIdentity
-from regnal.runtime.console.verdict_outputs import FINDING, TAKEOVER_POSSIBLE, VERDICT
 from regnal.runtime.publishing_metrics import publisher_metrics
 from regnal.runtime.telemetry import OtlpMetricsBridge, UnavailableExporter
 

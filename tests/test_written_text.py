@@ -29,7 +29,7 @@ from regnal.messages.cluster import KnownMember
 from regnal.messages.reasons import because
 from regnal.replay.rendering.markdown import render_markdown
 from regnal.replay.rendering.text import render_text
-from regnal.runtime.verdict.members import absence_findings
+from regnal.verdict.members import absence_findings
 from tests.actors.builders import settings
 from tests.examples import examples
 from tests.regnal.configuration.builders import document, load_config

@@ -14,8 +14,8 @@ from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
 
 from regnal.bridges.citus.session import connect_to_database
+from regnal.bridges.postgres.lifecycle.node_connections import disconnect_nodes
 from regnal.bridges.postgres.pgdata.control_data import is_in_production
-from regnal.bridges.postgres.replication.node_connections import disconnect_nodes
 from regnal.bridges.postgres.server.connections import (
     SessionFailed,
     SessionTimeout,

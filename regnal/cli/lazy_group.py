@@ -7,6 +7,7 @@ command that needs it.
 import difflib
 from collections.abc import Callable, Iterable, Mapping
 from importlib import import_module
+from itertools import groupby
 from typing import Any, NamedTuple
 
 import click
@@ -32,6 +33,8 @@ class LazyCommand(NamedTuple):
     """The name of the click command object in the module."""
 
     summary: str
+    section: str = "Commands"
+    """The heading under which `--help` lists the command."""
 
 
 def suggest_command(name: str, commands: Iterable[str]) -> str | None:
@@ -130,10 +133,7 @@ class LazyGroup(click.Group):
         self, ctx: click.Context, formatter: click.HelpFormatter
     ) -> None:
         """Write the command list for `--help` without importing the commands."""
-        with formatter.section("Commands"):
-            formatter.write_dl(
-                [
-                    (name, location.summary)
-                    for name, location in self._lazy_commands.items()
-                ]
-            )
+        commands = self._lazy_commands.items()
+        for section, group in groupby(commands, key=lambda one: one[1].section):
+            with formatter.section(section):
+                formatter.write_dl([(name, one.summary) for name, one in group])

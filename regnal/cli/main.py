@@ -16,84 +16,107 @@ from regnal.cli.lazy_group import LazyCommand, LazyGroup, suggest_command
 from regnal.cli.quickstart_text import FIRST_STEPS
 from regnal.cli.terminal import escaping_output
 
-
-def _command(module: str, name: str, summary: str) -> LazyCommand:
-    return LazyCommand(f"regnal.cli.{module}", f"{name}_command", summary)
-
+_SECTIONS = {
+    "Run and set up a cluster": {
+        "run": ("run", "run", "Run the daemon"),
+        "demo": ("demo", "demo", "Demonstrate a failover on a local cluster"),
+        "generate-sample-config": (
+            "sample",
+            "generate_sample_config",
+            "Generate a sample configuration",
+        ),
+        "generate-config": (
+            "generate",
+            "generate_config",
+            "Generate a configuration from a running server",
+        ),
+        "validate-config": ("validate", "validate_config", "Check a configuration"),
+        "certificates": (
+            "certificates",
+            "certificates",
+            "Create TLS certificates for a cluster's hosts",
+        ),
+        "doctor": (
+            "doctor.command",
+            "doctor",
+            "Check this host and its cluster for problems",
+        ),
+        "pooler": ("pooler", "pooler", "Keep a PgBouncer pointed at the primary"),
+        "manual": ("manual", "manual", "Print a page of the manual (docs/...)"),
+        "version": ("version", "version", "Print name and version"),
+    },
+    "Find out what happened": {
+        "explain": (
+            "analysis.explain",
+            "explain",
+            "Explain an incident and its root cause",
+        ),
+        "events": ("analysis.events", "events", "List or follow a cluster's events"),
+        "observe": ("observe", "observe", "Record a journal of a Patroni cluster"),
+        "journal": ("analysis.journal", "journal", "Read, verify and export journals"),
+        "trace": (
+            "analysis.trace",
+            "trace",
+            "Export incidents as OpenTelemetry traces",
+        ),
+        "replay": (
+            "analysis.replay",
+            "replay",
+            "Replay the decisions recorded in journals",
+        ),
+        "simulate": (
+            "analysis.simulate",
+            "simulate",
+            "Simulate faults to estimate write outages",
+        ),
+        "webhooks": (
+            "scripts.webhooks",
+            "webhooks",
+            "List or resend undelivered webhook events",
+        ),
+    },
+    "Helper programs": {
+        "raft-controller": (
+            "scripts.raft_controller",
+            "raft_controller",
+            "Run a voting node of the embedded Raft, without PostgreSQL",
+        ),
+        "barman": (
+            "scripts.barman",
+            "barman",
+            "Restore a backup or switch the configuration on a remote Barman host",
+        ),
+        "wale-restore": (
+            "scripts.wale_restore",
+            "wale_restore",
+            "Create a replica from the latest WAL-E backup, unless it is too old",
+        ),
+        "aws-tags": (
+            "scripts.aws_tags",
+            "aws_tags",
+            "Tag this EC2 instance and its volumes with the member's role",
+        ),
+    },
+    "For contributors": {
+        "testcase": (
+            "analysis.testcase",
+            "testcase",
+            "Generate a regression test from an incident",
+        ),
+        "rules": ("analysis.rules", "rules", "Print the election's decision table"),
+        "states": (
+            "analysis.rules",
+            "states",
+            "Print the PostgreSQL supervisor's state machine",
+        ),
+    },
+}
+"""The module, function and summary of each command, by its heading in `--help`."""
 
 COMMANDS = {
-    "run": _command("run", "run", "Run the daemon"),
-    "demo": _command("demo", "demo", "Demonstrate a failover on a local cluster"),
-    "events": _command(
-        "analysis.events", "events", "List or follow a cluster's events"
-    ),
-    "explain": _command(
-        "analysis.explain", "explain", "Explain an incident and its root cause"
-    ),
-    "observe": _command("observe", "observe", "Record a journal of a Patroni cluster"),
-    "pooler": _command("pooler", "pooler", "Keep a PgBouncer pointed at the primary"),
-    "trace": _command(
-        "analysis.trace", "trace", "Export incidents as OpenTelemetry traces"
-    ),
-    "journal": _command(
-        "analysis.journal", "journal", "Read, verify and export journals"
-    ),
-    "replay": _command(
-        "analysis.replay", "replay", "Replay the decisions recorded in journals"
-    ),
-    "testcase": _command(
-        "analysis.testcase", "testcase", "Generate a regression test from an incident"
-    ),
-    "check-model": _command(
-        "analysis.check_model",
-        "check_model",
-        "Model-check the safety invariants",
-    ),
-    "simulate": _command(
-        "analysis.simulate", "simulate", "Simulate faults to estimate write outages"
-    ),
-    "rules": _command("analysis.rules", "rules", "Print the election's decision table"),
-    "states": _command(
-        "analysis.rules", "states", "Print the PostgreSQL supervisor's state machine"
-    ),
-    "validate-config": _command("validate", "validate_config", "Check a configuration"),
-    "doctor": _command(
-        "doctor.command", "doctor", "Check this host and its cluster for problems"
-    ),
-    "generate-config": _command(
-        "generate", "generate_config", "Generate a configuration from a running server"
-    ),
-    "generate-sample-config": _command(
-        "sample", "generate_sample_config", "Generate a sample configuration"
-    ),
-    "certificates": _command(
-        "certificates", "certificates", "Create TLS certificates for a cluster's hosts"
-    ),
-    "webhooks": _command(
-        "scripts.webhooks", "webhooks", "List or resend undelivered webhook events"
-    ),
-    "raft-controller": _command(
-        "scripts.raft_controller",
-        "raft_controller",
-        "Run a voting node of the embedded Raft, without PostgreSQL",
-    ),
-    "barman": _command(
-        "scripts.barman",
-        "barman",
-        "Restore a backup or switch the configuration on a remote Barman host",
-    ),
-    "wale-restore": _command(
-        "scripts.wale_restore",
-        "wale_restore",
-        "Create a replica from the latest WAL-E backup, unless it is too old",
-    ),
-    "aws-tags": _command(
-        "scripts.aws_tags",
-        "aws_tags",
-        "Tag this EC2 instance and its volumes with the member's role",
-    ),
-    "manual": _command("manual", "manual", "Print a page of the manual (docs/...)"),
-    "version": _command("version", "version", "Print name and version"),
+    name: LazyCommand(f"regnal.cli.{module}", f"{function}_command", summary, section)
+    for section, commands in _SECTIONS.items()
+    for name, (module, function, summary) in commands.items()
 }
 
 PATRONI_PROGRAMS = {

@@ -19,7 +19,7 @@ from regnal.configuration.log_setup import LogSystem, log_options
 from regnal.configuration.problems import ConfigurationError
 from regnal.configuration.schema import LOCAL_SCHEMA
 from regnal.configuration.validation import with_defaults
-from regnal.runtime.pooler.factory import create_agent
+from regnal.pooler.factory import create_agent
 
 logger = logging.getLogger(__name__)
 

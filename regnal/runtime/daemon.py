@@ -52,6 +52,8 @@ from regnal.bridges.watchdog.last_reset import last_reset
 from regnal.configuration.heartbeat_key import configured_key, replication_key
 from regnal.configuration.log_setup import LogSystem, log_options
 from regnal.configuration.source import ConfigurationSource, EffectiveConfiguration
+from regnal.console.source import ClusterConsole
+from regnal.console.survey import member_fetcher
 from regnal.journal.appender import JournalIdentity
 from regnal.journal.hlc import boot_clock, wall_clock
 from regnal.journal.http_source import ServedJournal
@@ -69,8 +71,6 @@ from regnal.runtime.certificate_uses import certificate_uses
 from regnal.runtime.client_options import ctl_options, dcs_options
 from regnal.runtime.clock_skew import RemoteClocks
 from regnal.runtime.configuration_bridge import ConfigurationBridge
-from regnal.runtime.console.source import ClusterConsole
-from regnal.runtime.console.survey import member_fetcher
 from regnal.runtime.dcs_servers import dcs_layout
 from regnal.runtime.decision_log import DecisionLogger
 from regnal.runtime.dynamic_validation import dynamic_configuration_error

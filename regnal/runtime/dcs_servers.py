@@ -2,7 +2,7 @@
 
 from regnal.runtime.client_options import DCSOptions
 from regnal.runtime.reachability import dcs_endpoints, dcs_ensemble
-from regnal.runtime.verdict.model import DCSLayout
+from regnal.verdict.model import DCSLayout
 
 _PRODUCTS = {
     "consul": "Consul",

@@ -27,6 +27,8 @@ from regnal.bridges.schema.addresses import HostPort
 from regnal.configuration.dcs_types import DCS_TYPES
 from regnal.configuration.problems import ConfigurationError
 from regnal.configuration.source import ConfigurationSource, EffectiveConfiguration
+from regnal.console.source import ClusterConsole
+from regnal.console.survey import member_fetcher
 from regnal.journal.appender import JournalIdentity
 from regnal.journal.hlc import boot_clock
 from regnal.journal.writer import JournalWriter
@@ -40,8 +42,6 @@ from regnal.runtime.build_info import boot_id, versions
 from regnal.runtime.bus import Bus
 from regnal.runtime.client_options import ctl_options, dcs_options
 from regnal.runtime.clock_skew import RemoteClocks
-from regnal.runtime.console.source import ClusterConsole
-from regnal.runtime.console.survey import member_fetcher
 from regnal.runtime.dcs_servers import dcs_layout
 from regnal.runtime.explain_process import Explainer
 from regnal.runtime.lazy_imports import (

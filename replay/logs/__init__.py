@@ -1,3 +1,1 @@
-"""Explain incidents from the logs of Patroni, PostgreSQL and etcd instead of from
-journals.
-"""
+"""Read the logs of Patroni and PostgreSQL, and put their events on one time axis."""

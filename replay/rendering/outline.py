@@ -21,8 +21,8 @@ from regnal.replay.explain.report import (
     Verdict,
     View,
 )
+from regnal.replay.log_analysis.outages import UNNAMED
 from regnal.replay.logs.members import ANONYMOUS
-from regnal.replay.logs.outages import UNNAMED
 
 BAR_WIDTH = 30
 """Width of the longest phase bar, in characters."""

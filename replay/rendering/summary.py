@@ -8,7 +8,7 @@ from collections.abc import Iterator, Sequence
 from regnal.replay.evidence.wall_clock import format_clock
 from regnal.replay.explain.causes import REQUESTED_CAUSES
 from regnal.replay.explain.report import POLLED, Advice, Candidate, Phase, Story
-from regnal.replay.logs.minor_incidents import NO_INCIDENT
+from regnal.replay.log_analysis.minor_incidents import NO_INCIDENT
 from regnal.replay.rendering.outline import (
     Outline,
     ReportSection,

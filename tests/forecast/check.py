@@ -8,9 +8,9 @@ from typing import NamedTuple
 from regnal.messages.base import MemberName, Seconds
 from regnal.replay.simulation.host import EPOCH_US
 from regnal.replay.simulation.limits import LimitReached
-from regnal.runtime.verdict.failover import SUCCESSOR_REPLAY_STALLED
-from regnal.runtime.verdict.judge import judge_cluster
-from regnal.runtime.verdict.model import DCSLayout, Observations, Verdict
+from regnal.verdict.failover import SUCCESSOR_REPLAY_STALLED
+from regnal.verdict.judge import judge_cluster
+from regnal.verdict.model import DCSLayout, Observations, Verdict
 from tests.forecast.exemptions import find_exemption, is_slowed
 from tests.forecast.trial import Trial
 from tests.forecast.world import World

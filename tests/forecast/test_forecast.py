@@ -6,7 +6,7 @@ import pytest
 
 from regnal.messages.frozen import replace
 from regnal.replay.simulation.faults import parse_fault
-from regnal.runtime.verdict import failover
+from regnal.verdict import failover
 from tests.forecast.check import check
 from tests.forecast.trial import Trial, cluster_of, draw_trial
 from tests.mutations.mutant import Patch, always, patched

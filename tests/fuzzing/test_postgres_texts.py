@@ -15,6 +15,7 @@ from regnal.actors.shared.synchronous_standby_names import parse_standby_names
 from regnal.bridges.postgres.guc.describe_config import parse_descriptions
 from regnal.bridges.postgres.guc.rules import parse_rules
 from regnal.bridges.postgres.guc.values import parse_number
+from regnal.bridges.postgres.lifecycle.crash_recovery import parse_postmaster_options
 from regnal.bridges.postgres.pgdata.binary_version import parse_output
 from regnal.bridges.postgres.pgdata.conf_syntax import (
     format_assignments,
@@ -37,7 +38,6 @@ from regnal.bridges.postgres.pgdata.timeline_history import parse_history
 from regnal.bridges.postgres.pgdata.wal import parse_lsn
 from regnal.bridges.postgres.process.pid_file import describe_mismatch, parse_pid_file
 from regnal.bridges.postgres.process.processes import inspect_process
-from regnal.bridges.postgres.replication.crash_recovery import parse_postmaster_options
 from regnal.bridges.postgres.replication.lost_commits import (
     is_commit,
     parse_record_end,

@@ -13,8 +13,8 @@ from regnal.journal.reader import JournalRecord, scan
 from regnal.messages.cluster import ClusterObserved
 from regnal.messages.dcs_changes import LeaderLost, StoreBack, StoreLost
 from regnal.messages.incidents import IncidentSettled
-from tests.events.test_translate import NO_LEADER, opened
 from tests.journal.builders import Member
+from tests.regnal.events.test_translate import NO_LEADER, opened
 
 RECORDED_JOURNALS = Path(__file__).parents[1] / "journals"
 REPORTER = Reporter("demo", "pg2")

@@ -18,12 +18,12 @@ from regnal.messages.cluster import KeyWritten, Revision
 from regnal.messages.dcs_commands import WriteSync
 from regnal.replay.fakes.dcs import compute_written_value
 from regnal.replay.fakes.keys import ClusterKeys, FakeSession
-from regnal.replay.model_checker import dcs as model_dcs
-from regnal.replay.model_checker.bounds import ModelBounds
-from regnal.replay.model_checker.scenarios import TAKEOVER
 from regnal.replay.simulation.dcs import SimulatedDCS
 from regnal.replay.simulation.faults import parse_fault, sort_faults
 from regnal.replay.simulation.run import RunSpec
+from tests.model_checker import dcs as model_dcs
+from tests.model_checker.bounds import ModelBounds
+from tests.model_checker.scenarios import TAKEOVER
 from tests.mutations.mutant import WITHOUT_RECORD, Mutant, Patch, always
 from tests.mutations.takeover_runs import NAMES, SETTINGS, TAKEOVER_AFTER
 

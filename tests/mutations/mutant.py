@@ -12,8 +12,8 @@ from unittest.mock import patch
 
 from regnal.actors.election import rules
 from regnal.actors.facts import Facts
-from regnal.replay.model_checker.bounds import ModelBounds
-from regnal.replay.model_checker.explore import InitialState
+from tests.model_checker.bounds import ModelBounds
+from tests.model_checker.explore import InitialState
 
 
 @dataclass(frozen=True)

@@ -43,8 +43,8 @@ from regnal.messages.lease import (
 )
 from regnal.messages.operations import BecomePrimary, FollowLeader
 from regnal.messages.reasons import because
-from regnal.replay.model_checker import postgres as model_postgres
-from regnal.replay.model_checker.bounds import ModelBounds
+from tests.model_checker import postgres as model_postgres
+from tests.model_checker.bounds import ModelBounds
 from tests.mutations.mutant import (
     WITHOUT_RECORD,
     Mutant,

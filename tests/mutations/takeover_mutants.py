@@ -26,11 +26,11 @@ from regnal.messages.lease import TakeOverLeader
 from regnal.messages.takeover import PromiseFound, ReceiveAgain, StopBeats, TakeoverVote
 from regnal.messages.timers import TimerFired
 from regnal.replay.fakes.keys import ClusterKeys, FakeSession
-from regnal.replay.model_checker import dcs as model_dcs
-from regnal.replay.model_checker.bounds import ModelBounds
-from regnal.replay.model_checker.postgres import ModelServer
-from regnal.replay.model_checker.scenarios import TAKEOVER, TAKEOVER_FROM_ALL
-from regnal.replay.model_checker.transition import PendingTransition
+from tests.model_checker import dcs as model_dcs
+from tests.model_checker.bounds import ModelBounds
+from tests.model_checker.postgres import ModelServer
+from tests.model_checker.scenarios import TAKEOVER, TAKEOVER_FROM_ALL
+from tests.model_checker.transition import PendingTransition
 from tests.mutations.mutant import WITHOUT_RECORD, Mutant, Patch, always, without_rules
 
 REACHED: Any = ("reach store", "reach peer")

@@ -6,7 +6,7 @@ from regnal.actors.election import term
 from regnal.actors.election.state import Election
 from regnal.actors.facts import Facts
 from regnal.actors.shared import last_dcs_state, rollback_evidence
-from regnal.replay.model_checker.scenarios import SCENARIOS
+from tests.model_checker.scenarios import SCENARIOS
 from tests.mutations.harm_mutants import TRUST_ANY_LATER_RECORD
 from tests.mutations.mutant import Mutant, Patch, always
 

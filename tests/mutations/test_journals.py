@@ -10,17 +10,17 @@ import pytest
 from regnal.journal.decoding import decode_step
 from regnal.replay.evidence.record_scan import scan_records
 from regnal.replay.explain.investigation import Investigation
-from regnal.replay.model_checker.counterexample import apply_move
-from regnal.replay.model_checker.counterexample_journal import write_journals
-from regnal.replay.model_checker.daemon import MODELED_ACTORS
-from regnal.replay.model_checker.explore import (
+from regnal.replay.playback.verify import verify_journal
+from tests.model_checker.counterexample import apply_move
+from tests.model_checker.counterexample_journal import write_journals
+from tests.model_checker.daemon import MODELED_ACTORS
+from tests.model_checker.explore import (
     SearchLimits,
     build_initial_state,
     explore,
 )
-from regnal.replay.model_checker.scenarios import ModelScenario
-from regnal.replay.model_checker.successors import Model
-from regnal.replay.playback.verify import verify_journal
+from tests.model_checker.scenarios import ModelScenario
+from tests.model_checker.successors import Model
 from tests.mutations.mutant import Mutant, mutated
 from tests.mutations.test_mutants import CAUGHT, STATES
 

@@ -6,17 +6,17 @@ from collections.abc import Mapping
 
 import pytest
 
-from regnal.replay.model_checker.explore import (
+from regnal.replay.simulation.durability import DURABILITY_SCENARIOS
+from regnal.replay.simulation.faults import sort_faults
+from regnal.replay.simulation.run import SETUP_TIME, RunSpec, simulate
+from regnal.replay.simulation.targeted_faults import FaultScenario, shift_faults
+from tests.model_checker.explore import (
     ExplorationResult,
     SearchLimits,
     build_initial_state,
     explore,
 )
-from regnal.replay.model_checker.successors import Model
-from regnal.replay.simulation.durability import DURABILITY_SCENARIOS
-from regnal.replay.simulation.faults import sort_faults
-from regnal.replay.simulation.run import SETUP_TIME, RunSpec, simulate
-from regnal.replay.simulation.targeted_faults import FaultScenario, shift_faults
+from tests.model_checker.successors import Model
 from tests.mutations.lost_rows import REGRESSIONS, Regression
 from tests.mutations.mutant import Mutant, mutated
 from tests.mutations.takeover_runs import MODES, NAMES, SETTINGS, TAKEOVER_AFTER

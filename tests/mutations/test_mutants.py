@@ -6,13 +6,13 @@ checker can find violations.
 
 import pytest
 
-from regnal.replay.model_checker.explore import (
+from tests.model_checker.explore import (
     ExplorationResult,
     SearchLimits,
     build_initial_state,
     explore,
 )
-from regnal.replay.model_checker.successors import Model
+from tests.model_checker.successors import Model
 from tests.mutations.mutant import Mutant, mutated
 from tests.mutations.mutants import LIVENESS, MASKED, MUTANTS, RARE
 from tests.mutations.takeover_mutants import TAKEOVER_LIVENESS, TAKEOVERS

@@ -10,7 +10,7 @@ from tests.released.offer import offered
 RELEASED = Path(__file__).parents[1] / "data" / "released"
 RELEASES = sorted(path.parent.name for path in RELEASED.glob("*/offered.json"))
 
-WITHDRAWN = ("variables: DCS", "commands: regnal check-model")
+WITHDRAWN = ("variables: DCS", "command lines: regnal check-model")
 """Interfaces that were removed on purpose, with their options. The changelog has the upgrade steps."""
 
 

@@ -23,7 +23,7 @@ from regnal.replay.tracing import (
     group_traces,
     read_spans,
 )
-from tests.events.spans.invariants import find_violations
+from tests.regnal.events.spans.invariants import find_violations
 
 RECORDED_JOURNALS = Path(__file__).parents[1] / "journals"
 NAMES = ["0.1.0-demo", "0.1.0-fencing"]

@@ -13,7 +13,7 @@ from regnal.replay.simulation.profiles import PROFILES
 from regnal.replay.simulation.run import simulate
 from regnal.replay.sources.journal_set import open_journals
 from regnal.replay.tracing import read_spans
-from tests.events.spans.invariants import find_violations
+from tests.regnal.events.spans.invariants import find_violations
 
 NAMES = ("pg1", "pg2", "pg3")
 

@@ -18,8 +18,8 @@ from regnal.replay.playback.verify import Verification, Verifier
 from regnal.replay.rendering.verify_diff import format_differences
 from regnal.replay.sources.journal_set import open_journals
 from regnal.replay.tracing import Trace, group_traces, read_spans
-from tests.events.spans.invariants import find_violations
 from tests.left_journals import incremental_replays
+from tests.regnal.events.spans.invariants import find_violations
 
 MAX_SHOWN = 5
 """Maximum number of differences and problems printed per member."""

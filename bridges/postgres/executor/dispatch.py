@@ -8,6 +8,11 @@ from typing import assert_never
 from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.executor.follow import follow, reload
+from regnal.bridges.postgres.lifecycle.crash_recovery import (
+    check_not_running,
+    recover_crashed,
+)
+from regnal.bridges.postgres.lifecycle.start_stop import restart, start, stop
 from regnal.bridges.postgres.pgdata import data_directory
 from regnal.bridges.postgres.pgdata.kept_files import remove_marks
 from regnal.bridges.postgres.pgdata.linked_directories import PG_CONTROL
@@ -25,11 +30,6 @@ from regnal.bridges.postgres.provision.divergence import check_divergence
 from regnal.bridges.postgres.provision.rewind import rewind
 from regnal.bridges.postgres.provision.tls_files import mark_tls_files
 from regnal.bridges.postgres.replication.catch_up import wait_for_catch_up
-from regnal.bridges.postgres.replication.crash_recovery import (
-    check_not_running,
-    recover_crashed,
-)
-from regnal.bridges.postgres.replication.lifecycle import restart, start, stop
 from regnal.bridges.postgres.replication.promotion import promote
 from regnal.bridges.postgres.server.checkpoint import write_checkpoint
 from regnal.bridges.postgres.server.operation_context import OperationContext

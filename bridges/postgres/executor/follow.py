@@ -12,6 +12,14 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 from regnal.bridges.postgres.errors import OperationError
+from regnal.bridges.postgres.lifecycle.apply_config import (
+    followed_upstream,
+    reload_files,
+    rewrite_configuration,
+    wake_startup_process,
+    write_configuration,
+)
+from regnal.bridges.postgres.lifecycle.start_stop import restart_as
 from regnal.bridges.postgres.pgdata.recovery_settings import RELOADABLE_ARCHIVE_SINCE
 from regnal.bridges.postgres.process.processes import Process, kill, still_exists
 from regnal.bridges.postgres.provision.divergence import (
@@ -20,17 +28,9 @@ from regnal.bridges.postgres.provision.divergence import (
     HistoryNotVerified,
     check_upstream_history,
 )
-from regnal.bridges.postgres.replication.apply_config import (
-    followed_upstream,
-    reload_files,
-    rewrite_configuration,
-    wake_startup_process,
-    write_configuration,
-)
 from regnal.bridges.postgres.replication.foreign_timeline import (
     is_limited_to_older_timeline,
 )
-from regnal.bridges.postgres.replication.lifecycle import restart_as
 from regnal.bridges.postgres.replication.timeline_switch import provide_new_timelines
 from regnal.bridges.postgres.replication.wal_receiver import find_receivers
 from regnal.bridges.postgres.server.connections import (

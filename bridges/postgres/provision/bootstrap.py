@@ -14,6 +14,11 @@ from types import MappingProxyType
 
 from regnal.bridges.citus.bootstrap import set_up_citus
 from regnal.bridges.postgres.errors import Cancelled, OperationError
+from regnal.bridges.postgres.lifecycle.apply_config import (
+    reload_files,
+    write_configuration,
+)
+from regnal.bridges.postgres.lifecycle.start_stop import stop
 from regnal.bridges.postgres.pgdata.binary_version import exact_version, major_version
 from regnal.bridges.postgres.pgdata.clone_mark import (
     marking_clone,
@@ -40,11 +45,6 @@ from regnal.bridges.postgres.provision.bootstrap_files import (
     write_pg_hba,
 )
 from regnal.bridges.postgres.provision.initdb_staging import create_cluster
-from regnal.bridges.postgres.replication.apply_config import (
-    reload_files,
-    write_configuration,
-)
-from regnal.bridges.postgres.replication.lifecycle import stop
 from regnal.bridges.postgres.server.connections import SessionFailed, StatementFailed
 from regnal.bridges.postgres.server.initdb import (
     custom_method,

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.errors import OperationError
+from regnal.bridges.postgres.lifecycle.crash_recovery import check_not_running
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata import data_directory
 from regnal.bridges.postgres.pgdata.atomic_write import remove_file
@@ -74,7 +75,6 @@ from regnal.bridges.postgres.provision.saved_files import (
     saving_kept_files,
 )
 from regnal.bridges.postgres.provision.tls_files import mark_tls_files
-from regnal.bridges.postgres.replication.crash_recovery import check_not_running
 from regnal.bridges.postgres.server.operation_context import OperationContext
 from regnal.bridges.postgres.server.pgpass import write_passfile
 from regnal.messages.base import Seconds

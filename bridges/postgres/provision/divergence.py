@@ -14,6 +14,7 @@ from dataclasses import replace
 from typing import Literal
 
 from regnal.bridges.postgres.errors import OperationError
+from regnal.bridges.postgres.lifecycle.exclusive_backup import exclusive_backup_start
 from regnal.bridges.postgres.pgdata.divergence_marker import (
     read_divergence_marker,
     remove_divergence_marker,
@@ -30,7 +31,6 @@ from regnal.bridges.postgres.provision.local_wal_end import (
     find_local_wal_end,
 )
 from regnal.bridges.postgres.provision.record_comparison import compare_records
-from regnal.bridges.postgres.replication.exclusive_backup import exclusive_backup_start
 from regnal.bridges.postgres.replication.lost_commits import (
     find_record_end_after,
     summarize_local_wal,

@@ -6,6 +6,7 @@ import logging
 from dataclasses import replace
 
 from regnal.bridges.host.files import path_exists
+from regnal.bridges.postgres.lifecycle.crash_recovery import is_fresh_backup
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.conninfo import replication_parameters
 from regnal.bridges.postgres.pgdata.control_data import read_control_data
@@ -17,7 +18,6 @@ from regnal.bridges.postgres.pgdata.wal import (
     wal_directory,
 )
 from regnal.bridges.postgres.process.pid_file import read_pid_file
-from regnal.bridges.postgres.replication.crash_recovery import is_fresh_backup
 from regnal.bridges.postgres.server.connections import (
     CONNECT_TIMEOUT,
     SessionFailed,

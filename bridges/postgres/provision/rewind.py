@@ -8,6 +8,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from regnal.bridges.postgres.errors import OperationError
+from regnal.bridges.postgres.lifecycle.apply_config import write_configuration
+from regnal.bridges.postgres.lifecycle.crash_recovery import (
+    check_not_running,
+    recover,
+)
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata import data_directory
 from regnal.bridges.postgres.pgdata.atomic_write import remove_file
@@ -73,11 +78,6 @@ from regnal.bridges.postgres.provision.target_files import (
     writable_target,
 )
 from regnal.bridges.postgres.provision.tls_files import mark_tls_files
-from regnal.bridges.postgres.replication.apply_config import write_configuration
-from regnal.bridges.postgres.replication.crash_recovery import (
-    check_not_running,
-    recover,
-)
 from regnal.bridges.postgres.replication.remote_connections import (
     connect_upstream,
 )

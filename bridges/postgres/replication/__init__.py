@@ -1,1 +1,1 @@
-"""Role changes and replication: start, stop, promotion, synchronous standbys and slots."""
+"""Replication: promotion, timelines, synchronous standbys and slots."""

@@ -12,6 +12,12 @@ from pathlib import Path
 
 from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.errors import OperationError
+from regnal.bridges.postgres.lifecycle.apply_config import (
+    mark_promoted,
+    rewrite_configuration,
+    wake_startup_process,
+)
+from regnal.bridges.postgres.lifecycle.start_stop import IMMEDIATE_STOP, start, stop
 from regnal.bridges.postgres.pgdata.atomic_write import replace_file
 from regnal.bridges.postgres.pgdata.timeline_history import (
     extend_history,
@@ -20,12 +26,6 @@ from regnal.bridges.postgres.pgdata.timeline_history import (
 )
 from regnal.bridges.postgres.pgdata.wal import parse_lsn, wal_directory
 from regnal.bridges.postgres.process.run import find_binary, run_program
-from regnal.bridges.postgres.replication.apply_config import (
-    mark_promoted,
-    rewrite_configuration,
-    wake_startup_process,
-)
-from regnal.bridges.postgres.replication.lifecycle import IMMEDIATE_STOP, start, stop
 from regnal.bridges.postgres.replication.replay_blockers import (
     ReplayMonitor,
     RestartRequired,

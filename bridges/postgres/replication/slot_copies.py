@@ -20,10 +20,10 @@ from pathlib import Path
 
 from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.errors import OperationError
+from regnal.bridges.postgres.lifecycle.apply_config import query_role_and_upstream
+from regnal.bridges.postgres.lifecycle.start_stop import start, stop
 from regnal.bridges.postgres.pgdata.wal import wal_directory
 from regnal.bridges.postgres.process.run import CancelToken
-from regnal.bridges.postgres.replication.apply_config import query_role_and_upstream
-from regnal.bridges.postgres.replication.lifecycle import start, stop
 from regnal.bridges.postgres.replication.remote_connections import (
     connect_upstream,
     upstream_from_url,

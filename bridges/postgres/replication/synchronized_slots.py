@@ -9,11 +9,11 @@ import dataclasses
 from collections.abc import Callable
 
 from regnal.bridges.postgres.errors import OperationError
-from regnal.bridges.postgres.process.run import CancelToken
-from regnal.bridges.postgres.replication.apply_config import (
+from regnal.bridges.postgres.lifecycle.apply_config import (
     reload_files,
     rewrite_configuration,
 )
+from regnal.bridges.postgres.process.run import CancelToken
 from regnal.bridges.postgres.server.connections import PostgresSession
 from regnal.bridges.postgres.server.shared_state import LocalServer, ServerIntent
 from regnal.messages.base import Seconds

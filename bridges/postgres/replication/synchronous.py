@@ -7,14 +7,14 @@ import time
 from collections.abc import Callable, Iterable
 
 from regnal.bridges.postgres.errors import OperationError
+from regnal.bridges.postgres.lifecycle.apply_config import (
+    reload_files,
+    rewrite_configuration,
+)
 from regnal.bridges.postgres.pgdata.conf_syntax import QUANTIFIER
 from regnal.bridges.postgres.pgdata.wal import parse_lsn
 from regnal.bridges.postgres.process.run import CancelToken
 from regnal.bridges.postgres.provision.local_wal_end import find_local_wal_end
-from regnal.bridges.postgres.replication.apply_config import (
-    reload_files,
-    rewrite_configuration,
-)
 from regnal.bridges.postgres.replication.checkpointer import has_checkpointer_reloaded
 from regnal.bridges.postgres.server.commit_waits import verify_commits_wait
 from regnal.bridges.postgres.server.config_files import written_standby_names

@@ -13,6 +13,7 @@ from contextlib import closing, suppress
 
 from regnal.bridges.interface import Emitter
 from regnal.bridges.postgres.errors import OperationError
+from regnal.bridges.postgres.lifecycle.apply_config import followed_upstream
 from regnal.bridges.postgres.pgdata.timeline_history import find_upgrade, read_history
 from regnal.bridges.postgres.pgdata.wal import (
     RECORD_HEADER,
@@ -21,7 +22,6 @@ from regnal.bridges.postgres.pgdata.wal import (
 )
 from regnal.bridges.postgres.provision.record_comparison import UNDEFINED_FILE
 from regnal.bridges.postgres.provision.wal_gaps import is_page_at
-from regnal.bridges.postgres.replication.apply_config import followed_upstream
 from regnal.bridges.postgres.replication.remote_connections import (
     connect_for_replication,
 )

@@ -17,6 +17,10 @@ import time
 from collections.abc import Callable
 
 from regnal.bridges.postgres.errors import OperationError
+from regnal.bridges.postgres.lifecycle.apply_config import (
+    reload_files,
+    rewrite_configuration,
+)
 from regnal.bridges.postgres.pgdata.replication_fence import (
     StoredPromise,
     remove_promise,
@@ -25,10 +29,6 @@ from regnal.bridges.postgres.pgdata.replication_fence import (
 from regnal.bridges.postgres.pgdata.wal import parse_lsn
 from regnal.bridges.postgres.process.processes import Process, children_of, kill
 from regnal.bridges.postgres.process.run import CancelToken
-from regnal.bridges.postgres.replication.apply_config import (
-    reload_files,
-    rewrite_configuration,
-)
 from regnal.bridges.postgres.server.connections import (
     CONNECT_TIMEOUT,
     PostgresSession,

@@ -7,6 +7,7 @@ from pydantic import ValidationError
 
 from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.errors import OperationError
+from regnal.bridges.postgres.lifecycle.crash_recovery import check_not_running
 from regnal.bridges.postgres.pgdata.control_data import read_control_data
 from regnal.bridges.postgres.pgdata.data_directory import reporting_errors
 from regnal.bridges.postgres.pgdata.linked_directories import (
@@ -16,7 +17,6 @@ from regnal.bridges.postgres.pgdata.linked_directories import (
 from regnal.bridges.postgres.pgdata.timeline_history import read_history
 from regnal.bridges.postgres.process.run import CancelToken, find_binary
 from regnal.bridges.postgres.process.versions import for_version
-from regnal.bridges.postgres.replication.crash_recovery import check_not_running
 from regnal.bridges.postgres.replication.remote_connections import connect_for_queries
 from regnal.bridges.postgres.server.connections import (
     PostgresSession,

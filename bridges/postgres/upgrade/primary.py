@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 from regnal.bridges.host.files import path_exists
+from regnal.bridges.postgres.lifecycle.crash_recovery import check_not_running
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.atomic_write import replace_file
 from regnal.bridges.postgres.pgdata.conf_syntax import format_assignments, quote_value
@@ -25,7 +26,6 @@ from regnal.bridges.postgres.pgdata.timeline_history import (
 )
 from regnal.bridges.postgres.pgdata.wal import segments_by_timeline, wal_directory
 from regnal.bridges.postgres.process.versions import data_version
-from regnal.bridges.postgres.replication.crash_recovery import check_not_running
 from regnal.bridges.postgres.server.archiving import (
     configured_value,
     find_overdue_wal_file,

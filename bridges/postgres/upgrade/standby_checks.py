@@ -3,8 +3,8 @@
 import contextlib
 from collections.abc import Iterator
 
+from regnal.bridges.postgres.lifecycle.start_stop import REPLAY_STALL_TIMEOUT
 from regnal.bridges.postgres.options import PostgresOptions
-from regnal.bridges.postgres.replication.lifecycle import REPLAY_STALL_TIMEOUT
 from regnal.bridges.postgres.replication.remote_connections import (
     connect_for_queries,
     upstream_from_url,

@@ -1,1 +1,1 @@
-"""Analysis commands: journal, explain, events, trace, replay, simulate and check-model."""
+"""Analysis commands: journal, explain, events, trace, replay and simulate."""

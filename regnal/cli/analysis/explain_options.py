@@ -23,8 +23,8 @@ from regnal.replay.explain.investigation import LATEST, Investigation, NoSuchInc
 from regnal.replay.explain.journal_generations import CombinedInvestigation
 from regnal.replay.explain.recent import investigate_latest
 from regnal.replay.explain.report import IncidentTold, Story, Trouble
-from regnal.replay.logs.investigation import LogInvestigation
-from regnal.replay.logs.merge_with_journals import merge_log_report
+from regnal.replay.log_analysis.investigation import LogInvestigation
+from regnal.replay.log_analysis.merge_with_journals import merge_log_report
 from regnal.replay.rendering.html.page import render_html
 from regnal.replay.rendering.markdown import render_causes_table, render_markdown
 from regnal.replay.rendering.text import render_incident_list, render_text

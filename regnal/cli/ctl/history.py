@@ -20,8 +20,8 @@ from regnal.cli.ctl.member_selection import cluster_argument, group_option
 from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.cli.table import Format, column, print_table
+from regnal.console.incident_lists import ServedIncident
 from regnal.messages.cluster import ClusterView
-from regnal.runtime.incident_lists import ServedIncident
 
 COLUMNS = (
     column("TL", align_right=True),

@@ -5,17 +5,17 @@ from datetime import timedelta
 
 from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.cli.rest_client import MemberUnreachable
-from regnal.messages.base import MemberName
-from regnal.messages.cluster import ClusterView, HistoryLine, MemberView
-from regnal.messages.frozen import frozen
-from regnal.messages.incidents import format_outage_duration
-from regnal.runtime.incident_lists import (
+from regnal.console.incident_lists import (
     IncidentsUnsupported,
     ServedIncident,
     merge_incidents,
     parse_incidents,
     parse_timestamp,
 )
+from regnal.messages.base import MemberName
+from regnal.messages.cluster import ClusterView, HistoryLine, MemberView
+from regnal.messages.frozen import frozen
+from regnal.messages.incidents import format_outage_duration
 
 
 @frozen

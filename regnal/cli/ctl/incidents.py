@@ -17,13 +17,13 @@ from regnal.cli.ctl.member_selection import cluster_argument, group_option
 from regnal.cli.ctl.rest import CtlMemberClient, report_rejection
 from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.cli.table import Format, Row, column, print_table
-from regnal.messages.cluster import ClusterView
-from regnal.runtime.incident_lists import (
+from regnal.console.incident_lists import (
     ServedIncident,
     describe_incident,
     describe_state,
     fold_outages,
 )
+from regnal.messages.cluster import ClusterView
 
 COLUMNS = (
     column("Name"),

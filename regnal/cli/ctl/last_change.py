@@ -11,9 +11,9 @@ from regnal.cli.ctl.incident_lists import incident_for_history_entry
 from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.cli.ctl.session import CtlSession
 from regnal.cli.rest_client import MemberUnreachable
+from regnal.console.incident_lists import parse_timestamp
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView
-from regnal.runtime.incident_lists import parse_timestamp
 
 MAXIMUM_AGE = timedelta(days=7)
 """The maximum age of a leader change that is mentioned."""

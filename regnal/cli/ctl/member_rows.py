@@ -16,7 +16,7 @@ from regnal.cli.ctl.settings import ClusterSettings
 from regnal.cli.table import Column, Row, column, yaml_flow
 from regnal.messages.base import LSN, Seconds, format_lsn
 from regnal.messages.cluster import ClusterView, MemberView, Tags
-from regnal.runtime.verdict.model import Verdict
+from regnal.verdict.model import Verdict
 
 MEGABYTE = 1024 * 1024
 POSTGRES_PORT = 5432

@@ -18,7 +18,7 @@ from regnal.cli.ctl.session import CtlSession
 from regnal.cli.rest_client import MemberUnreachable
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView, MemberView
-from regnal.runtime.verdict.member_problems import key_age
+from regnal.verdict.member_problems import key_age
 
 REQUEST_TIMEOUT: Seconds = 1.0
 MAXIMUM_THREADS = 32

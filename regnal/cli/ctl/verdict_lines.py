@@ -5,19 +5,19 @@ from collections.abc import Iterator
 
 from regnal.cli.ctl.groups import Groups
 from regnal.configuration.problems import ConfigurationError
+from regnal.console.cluster_settings import cluster_settings
 from regnal.messages.settings import Settings
-from regnal.runtime.console.cluster_settings import cluster_settings
 from regnal.runtime.dcs_servers import dcs_layout
-from regnal.runtime.verdict.failover import (
+from regnal.verdict.failover import (
     DCS_REJECTS_WRITES,
     NO_EARLY_TAKEOVER,
     PAUSED,
 )
-from regnal.runtime.verdict.judge import judge_cluster
-from regnal.runtime.verdict.members import CITUS_PROBLEM, SLOT_AT_RISK
-from regnal.runtime.verdict.model import Observations, Verdict
-from regnal.runtime.verdict.published import published_responses
-from regnal.runtime.verdict.sites import SITES, site_losses
+from regnal.verdict.judge import judge_cluster
+from regnal.verdict.members import CITUS_PROBLEM, SLOT_AT_RISK
+from regnal.verdict.model import Observations, Verdict
+from regnal.verdict.published import published_responses
+from regnal.verdict.sites import SITES, site_losses
 
 _OWN_LINES = frozenset(
     {

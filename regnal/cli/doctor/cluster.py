@@ -11,11 +11,11 @@ from regnal.messages.base import Bytes
 from regnal.messages.cluster import ClusterView
 from regnal.messages.postgres import ControlData
 from regnal.messages.settings import Settings
-from regnal.runtime.verdict.judge import judge_cluster
-from regnal.runtime.verdict.members import CITUS_PROBLEM
-from regnal.runtime.verdict.model import DCSLayout, Observations
-from regnal.runtime.verdict.published import published_responses
-from regnal.runtime.verdict.sites import site_losses
+from regnal.verdict.judge import judge_cluster
+from regnal.verdict.members import CITUS_PROBLEM
+from regnal.verdict.model import DCSLayout, Observations
+from regnal.verdict.published import published_responses
+from regnal.verdict.sites import site_losses
 
 NO_LIMIT = -1
 

@@ -53,7 +53,7 @@ from tests.actors.incidents.scenarios import (
     stalled,
     standby,
 )
-from tests.events.upgrades import upgrade_config
+from tests.regnal.events.upgrades import upgrade_config
 
 RETRIED = ActorFailed(
     actor="rest", heard="", error="boom", traceback="", failures=FAILURES_FOR_INCIDENT

@@ -16,7 +16,7 @@ from tests.bridges.http.api_harness import (
     primary,
     serving,
 )
-from tests.regnal.runtime.console.clusters import (
+from tests.regnal.console.clusters import (
     FixedCluster,
     cluster_view,
     leader,

@@ -14,6 +14,7 @@ import pytest
 
 from regnal.bridges.citus.groups import GroupDirectory
 from regnal.bridges.dcs.interface import DCSUnavailable
+from regnal.bridges.http import auth
 from regnal.bridges.http.endpoints import ENDPOINTS
 from regnal.bridges.http.explain_endpoint import ExplainResult
 from regnal.bridges.http.options import BasicCredentials
@@ -237,15 +238,18 @@ def test_no_response_can_run_the_text_of_a_request():
 
 @needs_network_namespace
 def test_rejection_and_one_log_line_name_the_remedy(caplog):
+    def logged():
+        return [text for name, _, text in caplog.record_tuples if name == auth.__name__]
+
     def check():
         with listening() as api:
             api.client_address = STRANGER
             assert api.status("/config") == 200
-            assert not caplog.messages
+            assert not logged()
             for _ in range(3):
                 answer = api.request("POST", "/restart").text
             assert isinstance(api.daemon.next_message(), RequestRejected)
-        (line,) = caplog.messages
+        (line,) = logged()
         for text, word in product(
             (answer, line), (STRANGER, "restapi.allowlist", "restapi.authentication")
         ):

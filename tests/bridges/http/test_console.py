@@ -16,7 +16,7 @@ from regnal.messages.status import PublishIncidents
 from tests.actors.builders import settings
 from tests.bridges.http.api_harness import PLAIN, RunningApi
 from tests.bridges.http.console_page import HOSTILE, large_cluster, serving_cluster
-from tests.regnal.runtime.console.clusters import (
+from tests.regnal.console.clusters import (
     FixedCluster,
     cluster_view,
     failover_record,

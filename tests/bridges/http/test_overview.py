@@ -5,8 +5,8 @@ import json
 
 from regnal.bridges.http import console_endpoint
 from tests.bridges.http.console_page import serving_cluster
-from tests.regnal.runtime.console.clusters import FixedCluster, failover_record
-from tests.regnal.runtime.console.test_incidents import PAIR
+from tests.regnal.console.clusters import FixedCluster, failover_record
+from tests.regnal.console.test_incidents import PAIR
 from tests.waiting import FOREVER
 
 

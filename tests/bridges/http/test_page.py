@@ -30,7 +30,7 @@ from tests.bridges.http.api_harness import (
 )
 from tests.bridges.http.console_page import HOSTILE
 from tests.bridges.http.test_requests import WITH_PASSWORD
-from tests.regnal.runtime.console.clusters import (
+from tests.regnal.console.clusters import (
     LSN,
     FixedCluster,
     cluster_view,

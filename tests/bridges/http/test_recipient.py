@@ -14,7 +14,7 @@ from tests.bridges.http.api_harness import (
     respond_with,
     serving,
 )
-from tests.regnal.runtime.console.clusters import standby
+from tests.regnal.console.clusters import standby
 
 NAME = "pg 1/ü%41"
 

@@ -15,10 +15,10 @@ import psycopg2
 import pytest
 
 from regnal.bridges.postgres.executor.monitor import Monitor
+from regnal.bridges.postgres.lifecycle.apply_config import reload_files
 from regnal.bridges.postgres.pgdata.config_paths import base_file
 from regnal.bridges.postgres.process.processes import child_pids
 from regnal.bridges.postgres.process.run import CancelToken
-from regnal.bridges.postgres.replication.apply_config import reload_files
 from regnal.bridges.postgres.server.connections import SessionFailed, SessionTimeout
 from regnal.bridges.postgres.server.exit_watcher import ExitWatcher
 from regnal.bridges.postgres.server.shared_state import LocalServer

@@ -11,6 +11,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from regnal.bridges.postgres.lifecycle.apply_config import wake_startup_process
 from regnal.bridges.postgres.process import processes
 from regnal.bridges.postgres.process.processes import (
     inspect_process,
@@ -18,7 +19,6 @@ from regnal.bridges.postgres.process.processes import (
     kill,
 )
 from regnal.bridges.postgres.process.run import CancelToken
-from regnal.bridges.postgres.replication.apply_config import wake_startup_process
 from regnal.bridges.postgres.replication.checkpointer import has_checkpointer_reloaded
 from regnal.bridges.postgres.server.postmaster import find_orphans, kill_orphans
 from regnal.messages.frozen import replace

@@ -16,7 +16,7 @@ from regnal.replay.explain.report import Story
 from regnal.replay.rendering.html.colors import tone_of
 from regnal.replay.rendering.summary import build_summary
 from regnal.replay.tracing import Trace, group_traces
-from tests.events.spans.invariants import find_violations
+from tests.regnal.events.spans.invariants import find_violations
 from tests.replay.explain.excerpts import TESTS, Record, cut, investigate, read_records
 
 RECORDED = TESTS / "data" / "upgrades"

@@ -2,8 +2,8 @@
 
 from typing import get_args
 
-from regnal.replay.model_checker.bounds import Fault
 from regnal.replay.simulation.faults import KINDS
+from tests.model_checker.bounds import Fault
 
 MODEL_ONLY_FAULTS = {
     "late_order",

@@ -12,7 +12,7 @@ from regnal.replay.fakes.postgres_transitions import (
     after_promotion,
     after_start,
 )
-from regnal.replay.model_checker.postgres import ModelServer
+from tests.model_checker.postgres import ModelServer
 
 PRIMARY = ModelServer(exists=True, phase="up", role="primary", clean=False, timeline=3)
 STANDBY = PRIMARY._replace(

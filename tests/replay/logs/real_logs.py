@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 from typing import Any
 
-from regnal.replay.logs.investigation import LogInvestigation
+from regnal.replay.log_analysis.investigation import LogInvestigation
 from regnal.replay.logs.log_events import Log
 from regnal.replay.sources.journal_set import open_journals
 

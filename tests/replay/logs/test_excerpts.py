@@ -15,7 +15,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from regnal.replay.explain.report import Story
-from regnal.replay.logs.investigation import LogInvestigation
+from regnal.replay.log_analysis.investigation import LogInvestigation
 from regnal.replay.logs.log_events import LogFileReader
 from regnal.replay.rendering.text import render_text
 from tests.examples import examples

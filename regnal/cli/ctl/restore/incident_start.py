@@ -10,8 +10,8 @@ from datetime import datetime, timedelta
 import click
 
 from regnal.cli.ctl.times import local_time
+from regnal.console.incident_lists import ServedIncident, parse_timestamp
 from regnal.messages.base import Seconds
-from regnal.runtime.incident_lists import ServedIncident, parse_timestamp
 
 INCIDENT_MARGIN = timedelta(seconds=1)
 

@@ -13,14 +13,14 @@ from regnal.bridges.dcs.clock import boottime
 from regnal.bridges.http.get_handlers import OVERVIEW_INCIDENTS
 from regnal.cli.ctl.dcs_client import ClusterDCSClient
 from regnal.configuration.problems import ConfigurationError
+from regnal.console.cluster_settings import cluster_settings
+from regnal.console.incident_lists import ServedIncident
+from regnal.console.source import ClusterConsole
+from regnal.console.survey import Fetch
 from regnal.messages.base import Instant, Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.messages.frozen import replace
-from regnal.runtime.console.cluster_settings import cluster_settings
-from regnal.runtime.console.source import ClusterConsole
-from regnal.runtime.console.survey import Fetch
 from regnal.runtime.dcs_servers import dcs_layout
-from regnal.runtime.incident_lists import ServedIncident
 
 logger = logging.getLogger(__name__)
 

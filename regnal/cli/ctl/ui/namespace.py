@@ -7,8 +7,8 @@ import click
 
 from regnal.cli.ctl.session import CtlSession
 from regnal.cli.ctl.ui.monitor import ClusterMonitor
+from regnal.console.survey import member_fetcher
 from regnal.messages.identity import cluster_name
-from regnal.runtime.console.survey import member_fetcher
 
 MAX_CLUSTERS = 200
 """The number of clusters that are shown. Each one needs a thread and a DCS connection."""

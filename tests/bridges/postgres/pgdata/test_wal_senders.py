@@ -16,11 +16,11 @@ import pytest
 from psycopg2.extras import LogicalReplicationConnection
 
 from regnal.actors.shared.slot_names import slot_name
+from regnal.bridges.postgres.lifecycle import wal_senders
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.config_paths import main_file
 from regnal.bridges.postgres.process.pid_file import find_postmaster
 from regnal.bridges.postgres.process.processes import children_of
-from regnal.bridges.postgres.replication import wal_senders
 from regnal.messages.blockers import HoldUpEnded
 from regnal.messages.postgres import (
     PostgresStarted,

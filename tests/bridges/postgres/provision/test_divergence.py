@@ -12,6 +12,7 @@ import psycopg2
 import pytest
 
 from regnal.bridges.postgres.errors import OperationError
+from regnal.bridges.postgres.lifecycle.crash_recovery import parse_postmaster_options
 from regnal.bridges.postgres.options import AccountCredentials
 from regnal.bridges.postgres.pgdata.timeline_history import parse_history
 from regnal.bridges.postgres.provision.divergence import (
@@ -28,7 +29,6 @@ from regnal.bridges.postgres.provision.rewind import (
     configured_arguments,
     missing_file,
 )
-from regnal.bridges.postgres.replication.crash_recovery import parse_postmaster_options
 from regnal.bridges.postgres.replication.upstream_history import UpstreamHistory
 from regnal.messages.cluster import HistoryLine
 from regnal.messages.postgres import (

@@ -13,7 +13,7 @@ from regnal.cli.ctl.exclusion import (
     reject_during_local_restore,
 )
 from tests.actors.builders import view
-from tests.events.upgrades import upgrade_config
+from tests.regnal.events.upgrades import upgrade_config
 
 CHECKS = (check_restore_may_run, check_roll_may_run, check_upgrade_may_run)
 

@@ -1,7 +1,7 @@
 """Run the checks of `regnal doctor` that need only the cluster's keys."""
 
 from regnal.cli.doctor.cluster import check_cluster, check_verdict
-from regnal.runtime.verdict.model import DCSLayout
+from regnal.verdict.model import DCSLayout
 
 
 def findings_of(view, effective):

@@ -1,0 +1,1 @@
+"""Configure, start, stop and recover the local server."""

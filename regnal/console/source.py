@@ -1,0 +1,313 @@
+"""The console's data for one cluster (see `bridges.http.console_endpoint`)."""
+
+import asyncio
+import time
+from collections.abc import Callable, Mapping, Sequence
+from datetime import UTC, datetime
+from typing import Any, NamedTuple
+
+from regnal.actors.facts import Facts
+from regnal.actors.rest.candidates import candidates_document
+from regnal.actors.rest.cluster import leader_position
+from regnal.actors.shared.stale_status import for_display
+from regnal.actors.shared.upstreams import configured_upstream
+from regnal.bridges.interface import Clock
+from regnal.bridges.metric import Measurement
+from regnal.configuration.problems import ConfigurationError
+from regnal.console.cluster_settings import cluster_settings
+from regnal.console.forecast import forecast_document
+from regnal.console.incidents import MemberIncidents
+from regnal.console.survey import Fetch, survey_members
+from regnal.console.trends import Trends, TrendSample
+from regnal.console.verdict_outputs import verdict_document, verdict_metrics
+from regnal.messages.base import Instant, JsonText, MemberName, Seconds
+from regnal.messages.cluster import ClusterView
+from regnal.messages.frozen import replace
+from regnal.messages.settings import Settings
+from regnal.verdict.judge import WITHOUT_DCS, judge_cluster
+from regnal.verdict.model import DCSLayout, Observations, Responses, Verdict
+from regnal.verdict.writes import Writes, write_availability
+
+SURVEY_LIFETIME: Seconds = 4.0
+"""The time for which all clients share one survey, which bounds the load that they can
+put on the members.
+"""
+
+RESPONSE_LIFETIME: Seconds = 10.0
+"""The time for which the verdict prefers a survey to the member keys."""
+
+MISSED_CYCLES = 3
+"""The number of `loop_wait` cycles without a sample that makes a gap in the trends."""
+
+
+class _Membership(NamedTuple):
+    """A survey applies only while this is unchanged."""
+
+    leader: MemberName | None
+    names: frozenset[MemberName]
+
+
+class _RunningSurvey(NamedTuple):
+    membership: _Membership
+    started_at: Instant
+    document: asyncio.Task[dict[str, Any]]
+
+
+class ClusterConsole:
+    """The trends, incidents and forecast of one cluster. It has no thread of its own."""
+
+    def __init__(
+        self,
+        facts: Callable[[], Facts],
+        fetch: Fetch,
+        clock: Clock,
+        dcs: Callable[[], DCSLayout],
+        dcs_lacks_spare: Callable[[], bool] = lambda: False,
+    ) -> None:
+        """`facts` must be fast and thread-safe. Only its settings, DCS snapshot and DCS
+        reachability are used. `dcs_lacks_spare` is `EmbeddedDCS.lacks_spare_voter`.
+        """
+        self._dcs = dcs
+        self._dcs_lacks_spare = dcs_lacks_spare
+        self._facts = facts
+        self._fetch = fetch
+        self._clock = clock
+        self._trends = Trends()
+        self.incidents = MemberIncidents(fetch)
+        self._incidents_at: Instant | None = None
+        self._absent_since: Mapping[MemberName, str] = {}
+        """When this process first reported each absent member."""
+
+        self._responses: tuple[_Membership, Instant, Responses] | None = None
+        """The last survey's members, its end, and its result."""
+
+        self._recorded: ClusterView | None = None
+        self._was_local_primary = False
+        self._survey: _RunningSurvey | None = None
+
+    def record(self, *, is_local_primary: bool) -> None:
+        facts = self._facts()
+        settings, view = facts.settings, _current_view(facts)
+        if settings is None:
+            return
+        writes: Writes = (
+            "unknown" if view is None else write_availability(view, settings)
+        )
+        leader = view.leader_name if view else None
+        if is_local_primary:
+            if leader != facts.member or writes == "standby":
+                writes, leader = "accepted", facts.member
+        elif self._was_local_primary and leader == facts.member and writes != "standby":
+            writes = "refused"  # the member key does not show that yet
+        is_witnessed = is_local_primary or self._was_local_primary
+        sample = TrendSample(
+            writes=writes,
+            leader=leader,
+            lags=_lags(view) if view else {},
+            is_confirmed=is_witnessed or _shows_activity(self._recorded, view),
+            ttl=settings.ttl,
+            valid_for=MISSED_CYCLES * settings.loop_wait,
+        )
+        self._trends.add(sample, self._clock())
+        self._recorded = view
+        # A primary that has stopped remains a witness until another member leads.
+        self._was_local_primary = is_local_primary or (
+            self._was_local_primary and leader == facts.member and writes == "refused"
+        )
+
+    def trends(self, minutes: int) -> dict[str, Any]:
+        return self._trends.document(minutes * 60, self._clock(), time.time())
+
+    def details(self, own_incidents: JsonText | None = None) -> dict[str, Any]:
+        facts = self._facts()
+        if own_incidents is not None:
+            self.incidents.set_own(facts.member, own_incidents)
+        view = facts.cluster
+        members = view.members if view else ()
+        current, settings = _current_view(facts), facts.settings
+        verdict = self._judge(facts, self._recent_responses(view))
+        return {
+            "verdict": verdict_document(verdict),
+            "writes": write_availability(current, settings)
+            if current and settings
+            else "unknown",
+            "upstreams": {
+                one.name: configured_upstream(view, one) for one in members if view
+            },
+            "problems": verdict.problems,
+            "blocked_actions": _blocked_actions(current),
+            "cluster_incidents": self.incidents.rows(),
+            "incidents_unknown": self.incidents.unknown,
+            "lost_members": self._describe_absent(verdict),
+        }
+
+    def measurements(self) -> Sequence[Measurement]:
+        """They do not depend on whether a page is open, so they use no survey."""
+        facts = self._facts()
+        is_leader = (
+            facts.cluster is not None and facts.cluster.leader_name == facts.member
+        )
+        return list(verdict_metrics(self._judge(facts, None), is_leader=is_leader))
+
+    def _judge(self, facts: Facts, responses: Responses | None) -> Verdict:
+        view, settings = facts.cluster, facts.settings
+        if view is None or settings is None or facts.store_lost_at is not None:
+            return WITHOUT_DCS
+        observed = Observations(
+            time.time(),
+            self._dcs(),
+            lacks_spare_voter=self._dcs_lacks_spare(),
+            responses=responses,
+        )
+        return judge_cluster(view, _with_longest_lease(view, settings), observed)
+
+    def _recent_responses(self, view: ClusterView | None) -> Responses | None:
+        if self._responses is None or view is None:
+            return None
+        membership, ended_at, responses = self._responses
+        is_recent = self._clock() - ended_at < RESPONSE_LIFETIME
+        return responses if is_recent and membership == _membership(view) else None
+
+    def _describe_absent(self, verdict: Verdict) -> list[dict[str, Any]]:
+        now = datetime.now(UTC).isoformat()
+        self._absent_since = since = {
+            one.name: self._absent_since.get(one.name, now) for one in verdict.absent
+        }
+        incidents = {
+            one.get("member"): one["name"]
+            for one in reversed(self.incidents.merged)
+            if one["open"] and not one["acknowledged"]
+        }
+        return [
+            {
+                "name": one.name,
+                "site": one.site,
+                "since": since[one.name],
+                "incident": incidents.get(one.name),
+            }
+            for one in verdict.absent
+        ]
+
+    async def refresh_incidents(self) -> None:
+        facts, now, last = self._facts(), self._clock(), self._incidents_at
+        if facts.cluster is None or (last is not None and now - last < SURVEY_LIFETIME):
+            return
+        self._incidents_at = now
+        others = [one for one in facts.cluster.members if one.name != facts.member]
+        await self.incidents.refresh(others)
+
+    async def forecast(self) -> dict[str, Any]:
+        facts, now = self._facts(), self._clock()
+        view, settings, survey = facts.cluster, facts.settings, self._survey
+        if view is None or settings is None:
+            return _EMPTY_FORECAST | {
+                "age": 0.0,
+                "unknown": "the DCS has not been read",
+            }
+        if (
+            survey is None
+            or survey.membership != _membership(view)
+            or (survey.document.done() and now - survey.started_at >= SURVEY_LIFETIME)
+        ):
+            task = asyncio.create_task(self._run_survey(facts, now))
+            survey = self._survey = _RunningSurvey(_membership(view), now, task)
+        # Other clients wait for the same task, so one that disconnects must not cancel it.
+        document = await asyncio.shield(survey.document)
+        unknown = None
+        if _current_view(self._facts()) is None:
+            unknown = "the DCS is unreachable, and a failover needs it"
+            document = document | {"sites": [], "site_warnings": []}
+        elif view.leader is None:
+            unknown = "the cluster has no leader"
+        return document | {
+            "age": round(self._clock() - survey.started_at, 1),
+            "unknown": unknown,
+            "failover": None if unknown else document["failover"],
+        }
+
+    async def candidates(self) -> dict[str, Any]:
+        """Return the body of `GET /candidates`, for a client that has been authorized."""
+        facts = self._facts()
+        view, settings = facts.cluster, facts.settings
+        if view is None or settings is None:
+            return {"members": [], "slots": {}}
+        survey = await survey_members(view, settings, self._fetch)
+        return candidates_document(survey.responses.peers, view, settings)
+
+    async def _run_survey(self, facts: Facts, now: Instant) -> dict[str, Any]:
+        view, settings = facts.cluster, facts.settings
+        assert view is not None
+        assert settings is not None
+        survey = await survey_members(view, settings, self._fetch)
+        self._responses = _membership(view), self._clock(), survey.responses
+        for peer in survey.responses.peers:
+            if (peer.role, peer.state) == ("primary", "running"):
+                self._trends.confirm(peer.name, now)
+        return forecast_document(
+            view,
+            _with_longest_lease(view, settings),
+            survey,
+            self._judge(replace(facts, store_lost_at=None), survey.responses),
+            self._dcs().ensemble,
+        )
+
+
+_EMPTY_FORECAST: dict[str, Any] = {
+    "members": [],
+    "leader": None,
+    "failover": None,
+    "sites": [],
+    "site_warnings": [],
+    "backup": {"ended": None, "problem": None, "unknown": "the leader is unknown"},
+}
+
+
+def _membership(view: ClusterView) -> _Membership:
+    return _Membership(view.leader_name, frozenset(one.name for one in view.members))
+
+
+def _current_view(facts: Facts) -> ClusterView | None:
+    """Return the DCS snapshot, or None if there is none or the DCS is unreachable."""
+    return facts.cluster if facts.store_lost_at is None else None
+
+
+def _with_longest_lease(view: ClusterView, settings: Settings) -> Settings:
+    """Return the settings with the TTL of the leader's lease, or an upper bound. A shorter
+    `fencing.lease` is known only to the member that sets it.
+    """
+    if view.leader_name == settings.name:
+        return settings
+    try:
+        ttl = cluster_settings(settings.scope, view.config).ttl
+    except ConfigurationError:
+        return settings
+    return settings.model_copy(update={"ttl": max(settings.ttl, ttl)})
+
+
+def _shows_activity(before: ClusterView | None, view: ClusterView | None) -> bool:
+    """Return True if the leader of `before` has written its member key since."""
+    earlier = before.leader_member if before else None
+    later = view.member(earlier.name) if view and earlier else None
+    return later is not None and later != earlier
+
+
+def _lags(view: ClusterView) -> dict[MemberName, int]:
+    """Return the replay lag of each replica, as `regnalctl list` shows it."""
+    if view.leader is None:
+        return {}
+    position = leader_position(view)
+    return {
+        one.name: max(0, position - lsn)
+        for one in (for_display(view, member) for member in view.members)
+        if one.name != view.leader_name and (lsn := one.replay_lsn or one.xlog_location)
+    }
+
+
+def _blocked_actions(view: ClusterView | None) -> dict[str, str]:
+    """Return the actions that cannot succeed now, each with the reason."""
+    if view is None:
+        actions = ("switchover", "failover", "pause", "reinitialize")
+        return dict.fromkeys(actions, "the DCS is unreachable")
+    if all(member.name == view.leader_name for member in view.members):
+        return dict.fromkeys(("switchover", "failover"), "there is no replica")
+    return {}

@@ -1,0 +1,54 @@
+"""Judge whether a cluster is safe. `list`, `doctor`, the metrics and the console render this."""
+
+from collections.abc import Iterator
+from typing import get_args
+
+from regnal.messages.cluster import ClusterView
+from regnal.messages.settings import Settings
+from regnal.verdict import failover, members, writes
+from regnal.verdict.member_problems import member_problems
+from regnal.verdict.model import (
+    CLUSTER,
+    Finding,
+    Observations,
+    Severity,
+    Verdict,
+)
+from regnal.verdict.sites import SITES, site_warnings
+
+
+def judge_cluster(
+    view: ClusterView, settings: Settings, observed: Observations
+) -> Verdict:
+    """Return the verdict. `settings.ttl` is the longest time that the leader's lease lasts."""
+    absent = members.absent_members(view, settings)
+    problems = member_problems(view, observed.now)
+    loss = failover.leader_loss(view, settings, observed, absent)
+    takeover = failover.takeover_status(view, settings, loss)
+    findings = [
+        *writes.write_findings(view, settings, observed.responses),
+        *members.member_findings(view, settings, observed.responses, problems),
+        *members.absence_findings(view, settings, absent),
+        *failover.failover_findings(view, settings, observed, loss, takeover),
+        *_site_findings(view, settings),
+    ]
+    ranks = get_args(Severity)
+    findings.sort(key=lambda one: (not one.stops_writes, -ranks.index(one.severity)))
+    return Verdict(tuple(findings), problems, absent, loss, takeover)
+
+
+def _site_findings(view: ClusterView, settings: Settings) -> Iterator[Finding]:
+    for text, remedy in site_warnings(view, settings):
+        yield Finding(SITES, "warning", "sites", text, remedy)
+
+
+_DCS_UNREACHABLE = Finding(
+    "DCS_UNREACHABLE",
+    "critical",
+    CLUSTER,
+    "the DCS cannot be reached from here, so the state of the cluster is unknown",
+    "check the DCS servers and the network; a failover needs the DCS",
+)
+
+WITHOUT_DCS = Verdict((_DCS_UNREACHABLE,), {}, (), None, None)
+"""The verdict of a process that has no current snapshot to judge."""

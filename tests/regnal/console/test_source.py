@@ -1,0 +1,218 @@
+"""The console's forecast, backup status and blocked actions."""
+
+import asyncio
+import json
+
+import pytest
+
+from regnal.bridges.http.metrics import snapshot_metrics
+from regnal.bridges.metric import render_prometheus
+from regnal.console.cluster_settings import cluster_settings
+from regnal.console.source import SURVEY_LIFETIME
+from regnal.messages.cluster import LeaderStatus, SlotAtRisk, SlotPosition
+from tests.actors.builders import settings
+from tests.bridges.http.api_harness import primary
+from tests.regnal.console.clusters import (
+    FixedCluster,
+    cluster_view,
+    leader,
+    standby,
+    sync_key,
+    without_member,
+)
+from tests.regnal.events.upgrades import NEW_SYSTEM, OLD_SYSTEM, upgrade_config
+
+PAIR = cluster_view(leader(), standby("pg2", lag=40))
+TRIO = cluster_view(leader(), standby("pg2"), standby("pg3"))
+
+
+def test_the_forecast_uses_responses_and_not_the_keys_of_failed_members() -> None:
+    view = cluster_view(leader(), standby("pg2"), standby("pg3", lag=40))
+    failover = FixedCluster(view, unresponsive={"pg2"}).forecast()["failover"]
+    assert (failover["successor"], failover["missing_wal"]) == ("pg3", 40)
+    assert failover["loss"] == "possible"
+    assert failover["ineligible"] == ["pg2 did not respond"]
+
+
+def test_a_short_local_lease_says_nothing_about_another_leader() -> None:
+    assert (
+        FixedCluster(PAIR, settings("pg1", ttl=9)).forecast()["failover"]["within"] == 9
+    )
+    assert (
+        FixedCluster(PAIR, settings("pg2", ttl=9)).forecast()["failover"]["within"]
+        == 30
+    )
+
+
+def test_there_is_no_forecast_and_no_switchover_without_the_dcs() -> None:
+    cluster = FixedCluster(PAIR)
+    assert cluster.forecast()["failover"] is not None
+    assert cluster.console.details()["blocked_actions"] == {}
+    cluster.has_dcs = False
+    found = cluster.forecast()
+    assert found["failover"] is None
+    assert "DCS is unreachable" in found["unknown"]
+    blocked = cluster.console.details()["blocked_actions"]
+    assert blocked["switchover"] == "the DCS is unreachable"
+    assert "restart" not in blocked
+
+
+def test_clients_share_a_survey_until_it_is_old_or_the_leader_changes() -> None:
+    cluster = FixedCluster(PAIR)
+    cluster.forecast()
+    per_survey = cluster.requests
+    cluster.now += 1
+    assert (cluster.forecast()["age"], cluster.requests) == (1, per_survey)
+    cluster.now += SURVEY_LIFETIME
+    assert (cluster.forecast()["age"], cluster.requests) == (0, 2 * per_survey)
+    cluster.view = cluster_view(standby("pg1"), leader("pg2"), leader="pg2")
+    assert cluster.forecast()["failover"]["successor"] == "pg1"
+
+
+def test_consequences_for_slots_and_strict_mode_are_named() -> None:
+    slots = (SlotAtRisk(name="cdc", why="it has no copy"),)
+    view = cluster_view(
+        leader(), standby("pg2", slots_at_risk=slots), sync=sync_key("pg2")
+    )
+    options = settings(synchronous_mode="on", synchronous_mode_strict=True)
+    slot, strict = FixedCluster(view, options).forecast()["failover"]["warnings"]
+    assert slot == (
+        "Logical slot cdc: would not survive a failover to pg2: it has no copy"
+    )
+    assert "commits on pg2 may block" in strict
+
+
+@pytest.mark.parametrize(("year", "successor"), [(2001, "pg2"), (2999, None)])
+def test_a_recent_failover_blocks_the_next_one(
+    year: int, successor: str | None
+) -> None:
+    cluster = FixedCluster(PAIR, settings(min_time_between_failovers=600))
+    until = f"{year}-01-01T00:00:00+00:00"
+    incident = {"name": "reign-4", "leader": "pg1", "holds_failover_until": until}
+    cluster.bodies["pg2", "incidents?open"] = json.dumps([incident])
+    assert cluster.forecast()["failover"]["successor"] == successor
+
+
+def test_the_backup_status_comes_from_the_leaders_metrics() -> None:
+    values = {
+        "regnal_last_backup_time": 1790000000.5,
+        "regnal_backups_in_order": 0,
+        "regnal_backups_trouble": 'WAL after "X" is missing',
+    }
+    metrics = snapshot_metrics(primary(metrics=json.dumps(values)))
+    cluster = FixedCluster(PAIR, settings("pg2"))
+    cluster.bodies["pg1", "metrics"] = render_prometheus({"name": "pg1"}, metrics)
+    assert cluster.forecast()["backup"] == {
+        "ended": 1790000000.5,
+        "problem": 'WAL after "X" is missing',
+        "unknown": None,
+    }
+
+
+def test_backups_are_unknown_without_a_report() -> None:
+    assert "reports no backups" in FixedCluster(PAIR).forecast()["backup"]["unknown"]
+    found = FixedCluster(PAIR, unresponsive={"pg1"}).forecast()
+    assert found["backup"]["unknown"] == "pg1 did not respond"
+    assert found["failover"]["missing_wal"] is None
+
+
+def test_no_successor_is_promised_if_the_dcs_has_no_spare_voter() -> None:
+    found = FixedCluster(TRIO, lacks_spare_voter=True).forecast()["failover"]
+    assert found["blocker"] == "etcd would lose its majority"
+    promises = ("successor", "alternatives", "within", "is_early", "timing", "loss")
+    assert [name for name in promises if found[name]] == []
+
+
+def test_an_unresponsive_standby_does_not_satisfy_strict_mode() -> None:
+    view = cluster_view(leader(), standby("pg2"), standby("pg3"), sync=sync_key("pg2"))
+    options = settings(synchronous_mode="on", synchronous_mode_strict=True)
+    assert FixedCluster(view, options).forecast()["failover"]["warnings"] == []
+    found = FixedCluster(view, options, unresponsive={"pg3"}).forecast()
+    assert "commits on pg2 may block" in found["failover"]["warnings"][0]
+
+
+@pytest.mark.parametrize("is_absent", [False, True], ids=["silent", "absent"])
+@pytest.mark.parametrize(
+    ("dcs_hosts", "blocker"),
+    [
+        ("etcd1 etcd2 etcd3", None),
+        ("pg1 pg2 etcd3", None),
+        ("pg1 pg2 pg3", "unless its server on the host of pg3 still works"),
+        ("127.0.0.1", "if its servers are the members' hosts"),
+    ],
+)
+def test_no_successor_is_promised_if_a_lost_host_had_the_spare_dcs_server(
+    dcs_hosts: str, blocker: str | None, is_absent: bool
+) -> None:
+    cluster = FixedCluster(TRIO, dcs_hosts=tuple(dcs_hosts.split()))
+    found = cluster.forecast()["failover"]
+    assert (found["successor"], found["doubt"]) == ("pg2", None)
+    if is_absent:
+        cluster.view = without_member(TRIO, "pg3")  # this ends the survey's lifetime
+    else:
+        cluster.unresponsive = {"pg3"}
+        cluster.now += SURVEY_LIFETIME
+    found = cluster.forecast()["failover"]
+    if blocker is None:
+        assert (found["successor"], found["blocker"]) == ("pg2", None)
+    else:
+        assert found["successor"] is None
+        assert blocker in found["blocker"]
+
+
+def test_a_takeover_is_in_doubt_if_the_only_dcs_address_is_the_leaders() -> None:
+    found = FixedCluster(TRIO, dcs_hosts=("PG1",)).forecast()["failover"]
+    assert found["successor"] == "pg2"
+    assert "only configured address of etcd" in found["doubt"]
+
+
+def test_a_successor_on_the_leaders_host_is_in_doubt() -> None:
+    view = cluster_view(leader(), standby("pg2", api_url="http://pg1:8009/patroni"))
+    assert "same host" in FixedCluster(view).forecast()["failover"]["doubt"]
+
+
+def test_the_forecast_omits_the_slots_and_errors_of_the_candidates() -> None:
+    status = LeaderStatus(optime=9, slots=(SlotPosition(name="billing", lsn=5),))
+    view = cluster_view(leader(), standby("pg2"), standby("pg3"), status=status)
+    cluster = FixedCluster(view, unresponsive={"pg3"})
+    public = json.dumps(cluster.forecast())
+    protected = json.dumps(asyncio.run(cluster.console.candidates()))
+    for detail in ("billing", "connection refused", "may_lead"):
+        assert (detail in public, detail in protected) == (False, True)
+
+
+@pytest.mark.parametrize(("state", "upgraded"), [("running", None), ("stopped", "pg3")])
+def test_a_standby_with_the_data_of_the_old_version_is_no_successor(
+    state: str, upgraded: str | None
+) -> None:
+    members = leader(), standby("pg2", state=state), standby("pg3", lag=40)
+    view = cluster_view(
+        *members, config=upgrade_config("upgraded"), initialize=NEW_SYSTEM
+    )
+    systems = {name: OLD_SYSTEM for name in ("pg2", "pg3") if name != upgraded}
+    failover = FixedCluster(view, systems=systems).forecast()["failover"]
+    assert failover["successor"] == upgraded
+    assert "pg2 cannot take over, because it is held back" in failover["ineligible"][0]
+
+
+@pytest.mark.parametrize(
+    ("options", "decisive"),
+    [
+        ({}, "may wait up to 300 s"),
+        ({"primary_start_timeout": 0}, "a failover can follow"),
+    ],
+)
+def test_forecast_of_a_crash(options, decisive) -> None:
+    config = json.dumps(
+        {
+            "synchronous_mode": "quorum",
+            "takeover_after": 2,
+            "postgresql": {"use_pg_rewind": True},
+            **options,
+        }
+    )
+    view = cluster_view(
+        leader(), standby("pg2"), sync=sync_key("pg2", takeover_after=2)
+    )
+    found = FixedCluster(view, cluster_settings("demo", config)).forecast()
+    assert decisive in found["failover"]["crash"]
