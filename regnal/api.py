@@ -28,12 +28,17 @@ from regnal.cli.analysis.events import (
 )
 from regnal.cli.analysis.explain_options import build_report, investigate
 from regnal.cli.analysis.sources import SourceOptions, client_options, open_sources
-from regnal.cli.rest_client import MemberUnreachable, Method, RestClient, RestResponse
 from regnal.events.cloudevents import CloudEvent
 from regnal.events.patterns import describe_unknown_patterns
 from regnal.journal.hlc import format_wall_time
 from regnal.journal.progress import ignore_progress
 from regnal.journal.reader import JournalRecord, JournalWindow, scan
+from regnal.operations.rest_client import (
+    MemberUnreachable,
+    Method,
+    RestClient,
+    RestResponse,
+)
 from regnal.replay.explain.investigation import NoSuchIncident
 from regnal.replay.explain.report import IncidentTold, Story
 from regnal.replay.sources.journal_set import JournalSet

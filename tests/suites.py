@@ -34,6 +34,8 @@ WITH_OLDEST_LIBRARIES = (
         for dcs in ("etcd3", "etcd", "zookeeper", "consul", "raft", "nats_kv")
     ),
     "regnal/cli/ctl/test_*.py",
+    "regnal/operations/test_*.py",
+    "regnal/operations/upgrade",
     "regnal/cli/test_[cdgmsv]*.py",
     "regnal/cli/scripts/test_aws_tags.py",
     "regnal/cli/analysis/test_trace_export.py",
@@ -98,7 +100,7 @@ PARTS = (
     Part(
         "backups and restores",
         "scenarios/test_restores.py scenarios/test_disaster_recovery.py "
-        "regnal/cli/ctl/backups regnal/cli/ctl/restore",
+        "regnal/operations/backups regnal/operations/restore",
     ),
     Part(
         "operation on varied hosts, and incident reports",

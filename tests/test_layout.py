@@ -75,6 +75,7 @@ def test_data_directory_code_does_not_use_path_exists() -> None:
         "bridges/postgres",
         "regnal/configuration",
         "regnal/cli/ctl/restore",
+        "regnal/operations/restore",
     )
     wrong = [
         str(path)

@@ -1,4 +1,4 @@
-"""A simulated `regnalctl upgrade`, which writes the record as `regnal/cli/ctl/upgrade` does.
+"""A simulated `regnalctl upgrade`, which writes the record as `regnal/operations/upgrade` does.
 
 A command whose preconditions do not hold changes nothing.
 """

@@ -20,9 +20,9 @@ from regnal.bridges.dcs.etcd3.protocol import encode_base64
 from regnal.bridges.dcs.interface import DCS, DCSUnavailable, SyncDraft
 from regnal.bridges.http.member_client import MemberClient, MemberRequestFailed
 from regnal.bridges.http.status_document import parse_status
-from regnal.cli.rest_client import RestResponse
 from regnal.messages.cluster import ClusterView, LeaderStatus
 from regnal.messages.probes import PeerStatus
+from regnal.operations.rest_client import RestResponse
 from regnal.runtime.open_dcs import open_dcs
 from tests.bridges.dcs.fake_etcd import FakeEtcdServer
 from tests.bridges.http.api_harness import CLIENT

@@ -74,7 +74,7 @@ COMMANDS = {
     ),
     "resume": _command("ctl.pause", "resume", "Resume auto failover"),
     "roll": _command(
-        "ctl.roll.command",
+        "ctl.roll",
         "roll",
         "Restart, reload or maintain all members, one at a time",
     ),
@@ -94,7 +94,7 @@ COMMANDS = {
         "Serve a web console for all clusters in the DCS namespace",
     ),
     "upgrade": _command(
-        "ctl.upgrade.command",
+        "ctl.upgrade",
         "upgrade",
         "Upgrade the cluster to a new major version of PostgreSQL",
     ),

@@ -21,9 +21,9 @@ from regnal.cli.ctl.config_edit import (
 from regnal.cli.ctl.diff import show_diff
 from regnal.cli.ctl.member_selection import cluster_argument, force_option, group_option
 from regnal.cli.ctl.session import CtlSession, pass_session
-from regnal.cli.ctl.settings import dynamic_configuration
 from regnal.cli.table import yaml_text
 from regnal.configuration.tree import Document
+from regnal.operations.settings import dynamic_configuration
 from regnal.runtime.dynamic_validation import dynamic_configuration_problems
 from regnal.runtime.dynamic_warnings import dynamic_configuration_warnings
 

@@ -4,9 +4,9 @@ from typing import NamedTuple
 
 from regnal.cli.ctl.backups.progress import describe_progress
 from regnal.cli.ctl.rest import CtlMemberClient
-from regnal.cli.rest_client import MemberUnreachable
 from regnal.messages.base import Bytes, Seconds
 from regnal.messages.cluster import MemberView
+from regnal.operations.rest_client import MemberUnreachable
 
 REQUEST_TIMEOUT: Seconds = 1.0
 

@@ -5,7 +5,6 @@ from typing import Literal
 import click
 
 from regnal.bridges.dcs.interface import FailoverDraft
-from regnal.cli.ctl.groups import Groups
 from regnal.cli.ctl.invocation import print_hint
 from regnal.cli.ctl.list import print_members
 from regnal.cli.ctl.member_selection import (
@@ -21,8 +20,9 @@ from regnal.cli.ctl.pause import leader_first
 from regnal.cli.ctl.rest import CtlMemberClient, report_response
 from regnal.cli.ctl.session import ClusterHandle, CtlSession, pass_session
 from regnal.cli.ctl.times import log_timestamp
-from regnal.cli.rest_client import MemberUnreachable
 from regnal.messages.cluster import ClusterView, Revision
+from regnal.operations.groups import Groups
+from regnal.operations.rest_client import MemberUnreachable
 
 
 @click.command("flush")

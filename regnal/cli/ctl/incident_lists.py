@@ -4,7 +4,6 @@ from collections.abc import Iterable, Sequence
 from datetime import timedelta
 
 from regnal.cli.ctl.rest import CtlMemberClient
-from regnal.cli.rest_client import MemberUnreachable
 from regnal.console.incident_lists import (
     IncidentsUnsupported,
     ServedIncident,
@@ -16,6 +15,7 @@ from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView, HistoryLine, MemberView
 from regnal.messages.frozen import frozen
 from regnal.messages.incidents import format_outage_duration
+from regnal.operations.rest_client import MemberUnreachable
 
 
 @frozen

@@ -10,10 +10,10 @@ from datetime import UTC, datetime, timedelta
 from regnal.cli.ctl.incident_lists import incident_for_history_entry
 from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.cli.ctl.session import CtlSession
-from regnal.cli.rest_client import MemberUnreachable
 from regnal.console.incident_lists import parse_timestamp
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView
+from regnal.operations.rest_client import MemberUnreachable
 
 MAXIMUM_AGE = timedelta(days=7)
 """The maximum age of a leader change that is mentioned."""

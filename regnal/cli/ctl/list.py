@@ -10,7 +10,6 @@ from typing import Any
 import click
 
 from regnal.actors.shared.upgrade import describe_upgrade
-from regnal.cli.ctl.groups import Groups
 from regnal.cli.ctl.invocation import is_patronictl
 from regnal.cli.ctl.member_rows import (
     AGE_COLUMN,
@@ -28,7 +27,6 @@ from regnal.cli.ctl.member_rows import (
 )
 from regnal.cli.ctl.member_selection import group_option
 from regnal.cli.ctl.session import CtlSession, GroupsHandle, pass_session
-from regnal.cli.ctl.settings import ClusterSettings
 from regnal.cli.ctl.verdict_lines import (
     describe_problems,
     describe_sites,
@@ -40,6 +38,8 @@ from regnal.cli.table import FORMATS, Format, print_table
 from regnal.cli.terminal import CLEAR_SCREEN
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView
+from regnal.operations.groups import Groups
+from regnal.operations.settings import ClusterSettings
 
 DEFAULT_REFRESH: Seconds = 2.0
 

@@ -11,11 +11,11 @@ from urllib.parse import urlsplit
 
 from regnal.actors.shared.stale_status import for_display, is_stale
 from regnal.actors.shared.upstreams import configured_upstream
-from regnal.cli.ctl.groups import Groups
-from regnal.cli.ctl.settings import ClusterSettings
 from regnal.cli.table import Column, Row, column, yaml_flow
 from regnal.messages.base import LSN, Seconds, format_lsn
 from regnal.messages.cluster import ClusterView, MemberView, Tags
+from regnal.operations.groups import Groups
+from regnal.operations.settings import ClusterSettings
 from regnal.verdict.model import Verdict
 
 MEGABYTE = 1024 * 1024

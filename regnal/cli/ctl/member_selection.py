@@ -6,11 +6,11 @@ from typing import Any
 import click
 
 from regnal.cli.ctl.completion import complete_members, complete_scope
-from regnal.cli.ctl.groups import GroupMember, Groups
 from regnal.cli.ctl.invocation import failures, print_hint
-from regnal.cli.ctl.settings import ClusterSettings
 from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView, MemberView
+from regnal.operations.groups import GroupMember, Groups
+from regnal.operations.settings import ClusterSettings
 
 ROLES = ("leader", "primary", "standby-leader", "replica", "standby", "any")
 _OLD_NAMES = {"master": "primary"}

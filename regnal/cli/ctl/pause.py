@@ -9,10 +9,10 @@ from regnal.cli.ctl.invocation import print_hint
 from regnal.cli.ctl.member_selection import cluster_argument, group_option
 from regnal.cli.ctl.rest import CtlMemberClient, report_rejection
 from regnal.cli.ctl.session import ClusterHandle, CtlSession, pass_session
-from regnal.cli.ctl.settings import ClusterSettings
-from regnal.cli.rest_client import MemberUnreachable, RestResponse
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView, MemberView
+from regnal.operations.rest_client import MemberUnreachable, RestResponse
+from regnal.operations.settings import ClusterSettings
 
 Verb = Literal["pause", "resume"]
 

@@ -15,7 +15,6 @@ from regnal.actors.shared.upgrade import is_held_back
 from regnal.bridges.error_text import without_errno
 from regnal.cli.ctl.backups.progress import LINE_INTERVAL, format_bar
 from regnal.cli.ctl.copy_progress import ask_copy_status
-from regnal.cli.ctl.groups import GroupMember, Groups
 from regnal.cli.ctl.invocation import failures, is_patronictl, print_hint
 from regnal.cli.ctl.list import print_members
 from regnal.cli.ctl.member_selection import (
@@ -28,10 +27,11 @@ from regnal.cli.ctl.member_selection import (
 )
 from regnal.cli.ctl.rest import CtlMemberClient, report_rejection, report_response
 from regnal.cli.ctl.session import CtlSession, pass_session
-from regnal.cli.rest_client import MemberUnreachable, RestResponse
 from regnal.cli.terminal import CLEAR_LINE
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import MemberView
+from regnal.operations.groups import GroupMember, Groups
+from regnal.operations.rest_client import MemberUnreachable, RestResponse
 
 POLL_INTERVAL: Seconds = 2.0
 RESPONSE_TIMEOUT: Seconds = 65.0

@@ -2,13 +2,13 @@
 
 import click
 
-from regnal.cli.ctl.groups import GROUP_REQUIRED
 from regnal.cli.ctl.invocation import print_hint
 from regnal.cli.ctl.list import format_option, print_members
 from regnal.cli.ctl.member_selection import group_option, one_cluster_argument
 from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.cli.table import Format
 from regnal.messages.settings import COORDINATOR_GROUP
+from regnal.operations.groups import GROUP_REQUIRED
 
 CONFIRMATION_PHRASE = "Yes I am aware"
 

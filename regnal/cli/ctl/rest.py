@@ -9,15 +9,15 @@ import click
 from regnal.bridges.http.member_pools import CertificateUnusable
 from regnal.cli.ctl.invocation import failures
 from regnal.cli.ctl.session import CtlSession
-from regnal.cli.rest_client import (
+from regnal.messages.base import Seconds
+from regnal.messages.cluster import MemberView
+from regnal.operations.rest_client import (
     READ_TIMEOUT,
     MemberUnreachable,
     Method,
     RestClient,
     RestResponse,
 )
-from regnal.messages.base import Seconds
-from regnal.messages.cluster import MemberView
 
 CONDITIONS_NOT_SATISFIED = "restart conditions are not satisfied"
 """The response of a member that a conditional restart does not apply to, for example

@@ -10,7 +10,6 @@ from datetime import datetime
 
 import click
 
-from regnal.cli.ctl.groups import GroupMember
 from regnal.cli.ctl.list import print_members
 from regnal.cli.ctl.member_selection import (
     confirm_members,
@@ -24,11 +23,12 @@ from regnal.cli.ctl.member_selection import (
 )
 from regnal.cli.ctl.rest import CtlMemberClient, report_rejection, report_response
 from regnal.cli.ctl.session import CtlSession, pass_session
-from regnal.cli.ctl.settings import ClusterSettings
 from regnal.cli.ctl.times import NOW, example_time, parse_scheduled
-from regnal.cli.rest_client import READ_TIMEOUT, MemberUnreachable
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import MemberView
+from regnal.operations.groups import GroupMember
+from regnal.operations.rest_client import READ_TIMEOUT, MemberUnreachable
+from regnal.operations.settings import ClusterSettings
 
 RESTART_TIMEOUT: Seconds = 3600.0
 """Timeout for a restart request. It is long, because a large server's checkpoint and

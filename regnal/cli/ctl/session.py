@@ -14,9 +14,7 @@ import click
 
 from regnal.bridges.dcs.read_timeout import DEFAULT_RETRY_TIMEOUT
 from regnal.bridges.http.options import ClientOptions
-from regnal.cli.ctl.dcs_client import ClusterDCSClient, DCSOpener
 from regnal.cli.ctl.dcs_connect import open_cluster_dcs
-from regnal.cli.ctl.groups import Groups
 from regnal.cli.ctl.invocation import (
     DAEMON_CONFIG_FILE,
     DEFAULT_CONFIG_FILE,
@@ -38,6 +36,8 @@ from regnal.configuration.tree import Document
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.messages.settings import COORDINATOR_GROUP
+from regnal.operations.dcs_client import ClusterDCSClient, DCSOpener
+from regnal.operations.groups import Groups
 from regnal.runtime.client_options import DCSOptions, ctl_options, dcs_options
 
 _CREATING_COMMANDS = ("scaffold", "restore")

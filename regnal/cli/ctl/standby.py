@@ -22,10 +22,10 @@ from regnal.cli.ctl.member_selection import (
 from regnal.cli.ctl.pause import patch_config
 from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.cli.ctl.session import ClusterHandle, CtlSession, pass_session
-from regnal.cli.ctl.settings import ClusterSettings
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.messages.settings import COORDINATOR_GROUP
+from regnal.operations.settings import ClusterSettings
 
 Verb = Literal["demote", "promote"]
 

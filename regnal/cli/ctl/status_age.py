@@ -15,9 +15,9 @@ from regnal.cli.ctl.copy_progress import ask_copy_status
 from regnal.cli.ctl.member_rows import StatusAge
 from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.cli.ctl.session import CtlSession
-from regnal.cli.rest_client import MemberUnreachable
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView, MemberView
+from regnal.operations.rest_client import MemberUnreachable
 from regnal.verdict.member_problems import key_age
 
 REQUEST_TIMEOUT: Seconds = 1.0

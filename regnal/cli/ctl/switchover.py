@@ -15,26 +15,26 @@ from regnal.actors.shared.collation_consent import reason_for_consent
 from regnal.actors.shared.sites import best_at_site, describe_missing_candidate
 from regnal.bridges.dcs.interface import FailoverDraft
 from regnal.cli.ctl.completion import complete_members
-from regnal.cli.ctl.groups import GROUP_REQUIRED
 from regnal.cli.ctl.invocation import is_patronictl, print_hint
 from regnal.cli.ctl.list import print_members
 from regnal.cli.ctl.member_selection import cluster_argument, force_option, group_option
-from regnal.cli.ctl.poolers import (
+from regnal.cli.ctl.rest import CtlMemberClient, report_rejection
+from regnal.cli.ctl.session import ClusterHandle, CtlSession, pass_session
+from regnal.cli.ctl.times import NOW, example_time, log_timestamp, parse_scheduled
+from regnal.cli.ctl.unknown_cluster import is_absent
+from regnal.messages.base import MemberName, Seconds
+from regnal.messages.cluster import ClusterView
+from regnal.messages.frozen import frozen, replace
+from regnal.operations.groups import GROUP_REQUIRED
+from regnal.operations.poolers import (
     HoldMode,
     check_pooler_clients,
     describe_unconfirmed_poolers,
     hold_option,
     wait_for_poolers,
 )
-from regnal.cli.ctl.rest import CtlMemberClient, report_rejection
-from regnal.cli.ctl.session import ClusterHandle, CtlSession, pass_session
-from regnal.cli.ctl.settings import ClusterSettings
-from regnal.cli.ctl.times import NOW, example_time, log_timestamp, parse_scheduled
-from regnal.cli.ctl.unknown_cluster import is_absent
-from regnal.cli.rest_client import MemberUnreachable, RestResponse
-from regnal.messages.base import MemberName, Seconds
-from regnal.messages.cluster import ClusterView
-from regnal.messages.frozen import frozen, replace
+from regnal.operations.rest_client import MemberUnreachable, RestResponse
+from regnal.operations.settings import ClusterSettings
 
 Action = Literal["switchover", "failover"]
 

@@ -3,10 +3,10 @@
 import time
 from collections.abc import Iterator
 
-from regnal.cli.ctl.groups import Groups
 from regnal.configuration.problems import ConfigurationError
 from regnal.console.cluster_settings import cluster_settings
 from regnal.messages.settings import Settings
+from regnal.operations.groups import Groups
 from regnal.runtime.dcs_servers import dcs_layout
 from regnal.verdict.failover import (
     DCS_REJECTS_WRITES,

@@ -11,9 +11,9 @@ from regnal.cli.ctl.member_selection import (
 )
 from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.cli.ctl.session import create_session
-from regnal.cli.rest_client import MemberUnreachable
 from regnal.cli.version import version_text
 from regnal.messages.cluster import MemberView
+from regnal.operations.rest_client import MemberUnreachable
 
 FIRST_TWO_PART_VERSION = 100000
 """The `server_version` number of PostgreSQL 10, the first release with a two-part

@@ -10,11 +10,11 @@ from regnal.bridges.citus.version import MINIMUM_VERSION, is_too_old
 from regnal.bridges.postgres.errors import MissingBinary
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.process.run import find_binary
-from regnal.cli.ctl.settings import ClusterSettings
 from regnal.cli.doctor.findings import DoctorFinding
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.messages.settings import COORDINATOR_GROUP
+from regnal.operations.settings import ClusterSettings
 
 LIBRARY = "citus.so"
 PG_CONFIG_TIMEOUT: Seconds = 10.0

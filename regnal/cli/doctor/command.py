@@ -22,7 +22,6 @@ from regnal.bridges.observer.member_reader import MemberReader
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.control_data import read_control_data
 from regnal.cli.configuration_argument import configuration_argument
-from regnal.cli.ctl.dcs_client import ClusterDCSClient
 from regnal.cli.ctl.dcs_connect import open_cluster_dcs
 from regnal.cli.doctor import host as doctor_host
 from regnal.cli.doctor.backups import check_backups
@@ -48,6 +47,7 @@ from regnal.configuration.problems import ConfigurationError
 from regnal.configuration.source import ConfigurationSource, EffectiveConfiguration
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView
+from regnal.operations.dcs_client import ClusterDCSClient
 from regnal.runtime.client_options import ctl_options, dcs_options
 from regnal.runtime.dcs_servers import dcs_layout
 from regnal.runtime.options import journal_options, postgres_options, rest_options

@@ -20,9 +20,9 @@ from regnal.bridges.http.member_pools import (
 from regnal.bridges.http.options import ClientOptions, RestOptions
 from regnal.bridges.schema.addresses import HostPort
 from regnal.cli.doctor.findings import DoctorFinding
-from regnal.cli.rest_client import api_base
 from regnal.messages.base import Bytes, Seconds
 from regnal.messages.cluster import ClusterView, MemberView
+from regnal.operations.rest_client import api_base
 from regnal.runtime.client_options import DCSOptions
 from regnal.runtime.reachability import connect_failure, dcs_endpoints
 

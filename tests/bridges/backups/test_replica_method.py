@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from regnal.bridges.backups.pgbackrest import PgBackRestRepository
-from tests.regnal.cli.ctl.backups.archives import archived_by, back_up
+from tests.regnal.operations.backups.archives import archived_by, back_up
 
 RELEASE_2_33 = """#!/bin/sh
 case "$*" in *db-exclude*) exit 31;; esac

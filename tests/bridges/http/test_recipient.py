@@ -5,8 +5,8 @@ from contextlib import closing
 
 import pytest
 
-from regnal.cli.rest_client import Method, RestClient
 from regnal.messages.requests import RequestRejected
+from regnal.operations.rest_client import Method, RestClient
 from tests.bridges.http.api_harness import (
     CLIENT,
     RunningApi,

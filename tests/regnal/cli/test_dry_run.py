@@ -13,10 +13,10 @@ import pytest
 from regnal.cli.ctl.commands import ctl as regnalctl
 from regnal.cli.main import regnal
 from tests.bridges.postgres.servers import BIN_DIR, SUPERUSER
-from tests.regnal.cli.ctl.backups.archives import ArchivedServer, archived_by
-from tests.regnal.cli.ctl.restore.test_plan import FIRST
 from tests.regnal.cli.ctl.runs import CONFIGURATION, Ctl, dcs_with
 from tests.regnal.events.upgrades import upgrade_config
+from tests.regnal.operations.backups.archives import ArchivedServer, archived_by
+from tests.regnal.operations.restore.test_plan import FIRST
 from tests.servers.fake_member import fake_members
 
 ACCEPTED = replace(FIRST, host="n1", kept="data.before", reached=None)

@@ -6,9 +6,9 @@ from typing import Any
 
 import pytest
 
-from regnal.cli.ctl.settings import ClusterSettings
 from regnal.configuration.problems import ConfigurationError
 from regnal.configuration.source import ConfigurationSource, EffectiveConfiguration
+from regnal.operations.settings import ClusterSettings
 from tests.actors.builders import view
 from tests.regnal.configuration.builders import MINIMAL, document, load_config, source
 

@@ -12,26 +12,26 @@ from regnal.bridges.postgres.restore.owner import (
     verification_directory,
 )
 from regnal.bridges.postgres.restore.route import RecoveryRoute
-from regnal.cli.ctl.backups.choice import BackupChoice, choice_options
-from regnal.cli.ctl.backups.coverage import route_wal
-from regnal.cli.ctl.backups.local_member import LocalMember
 from regnal.cli.ctl.backups.tool_errors import report_tool_errors
 from regnal.cli.ctl.citus_limits import RESTORE, SIDE_INSTANCE, reject_citus
 from regnal.cli.ctl.member_selection import cluster_argument, force_option
 from regnal.cli.ctl.modes import reject_unused
-from regnal.cli.ctl.restore.disaster import (
+from regnal.cli.ctl.restore.target import parse_recovery_target, target_before_incident
+from regnal.cli.ctl.session import CtlSession, pass_session
+from regnal.cli.ctl.times import NOW
+from regnal.operations.backups.choice import BackupChoice, choice_options
+from regnal.operations.backups.coverage import route_wal
+from regnal.operations.backups.local_member import LocalMember
+from regnal.operations.restore.disaster import (
     cancel_recovery,
     is_disaster_recovery,
     recover_from_disaster,
     unfinished_recovery,
 )
-from regnal.cli.ctl.restore.failures import explaining_failure, side_restore_state
-from regnal.cli.ctl.restore.host import RestoreHost
-from regnal.cli.ctl.restore.named_targets import reject_future_xid
-from regnal.cli.ctl.restore.target import parse_recovery_target, target_before_incident
-from regnal.cli.ctl.restore.workflow import RestoreWorkflow
-from regnal.cli.ctl.session import CtlSession, pass_session
-from regnal.cli.ctl.times import NOW
+from regnal.operations.restore.failures import explaining_failure, side_restore_state
+from regnal.operations.restore.host import RestoreHost
+from regnal.operations.restore.named_targets import reject_future_xid
+from regnal.operations.restore.workflow import RestoreWorkflow
 
 TABLESPACE_USE = (
     "--tablespace can be given only with --accept, or on a host without data. If the "

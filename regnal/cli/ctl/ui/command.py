@@ -16,8 +16,8 @@ from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.cli.ctl.ui.namespace import Namespace
 from regnal.cli.ctl.ui.server import ConsoleApplication
 from regnal.cli.listen_address import parse_listen_address
-from regnal.cli.rest_client import RestClient
 from regnal.messages.base import Seconds
+from regnal.operations.rest_client import RestClient
 
 DISCOVERY_INTERVAL: Seconds = 15.0
 USER_NAME = "regnal"

@@ -11,7 +11,6 @@ from regnal.actors.facts import Facts
 from regnal.actors.rest.cluster import cluster_document, without_leader
 from regnal.bridges.dcs.clock import boottime
 from regnal.bridges.http.get_handlers import OVERVIEW_INCIDENTS
-from regnal.cli.ctl.dcs_client import ClusterDCSClient
 from regnal.configuration.problems import ConfigurationError
 from regnal.console.cluster_settings import cluster_settings
 from regnal.console.incident_lists import ServedIncident
@@ -20,6 +19,7 @@ from regnal.console.survey import Fetch
 from regnal.messages.base import Instant, Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.messages.frozen import replace
+from regnal.operations.dcs_client import ClusterDCSClient
 from regnal.runtime.dcs_servers import dcs_layout
 
 logger = logging.getLogger(__name__)

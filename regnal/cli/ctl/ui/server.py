@@ -31,8 +31,8 @@ from regnal.bridges.http.page import CLUSTER_LIST_SCRIPTS, PAGE, build_page
 from regnal.bridges.http.responses import Response, ResponseFormat, text
 from regnal.cli.ctl.ui.monitor import ClusterMonitor
 from regnal.cli.ctl.ui.namespace import Namespace
-from regnal.cli.rest_client import MemberUnreachable, Method, RestClient
 from regnal.messages.base import Seconds
+from regnal.operations.rest_client import MemberUnreachable, Method, RestClient
 
 logger = logging.getLogger(__name__)
 

@@ -10,7 +10,7 @@ import yaml
 from click.testing import CliRunner, Result
 
 from regnal.cli.ctl.commands import ctl
-from regnal.cli.ctl.dcs_client import CtlDCS
+from regnal.operations.dcs_client import CtlDCS
 from regnal.runtime.client_options import DCSOptions
 from tests.servers.fake_member import FakeMember
 from tests.servers.memory_dcs import MemoryDCS

@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 
 from regnal.bridges.dcs.interface import DCSDenied, DCSUnavailable
-from regnal.cli.ctl import dcs_client
 from regnal.cli.ctl import session as ctl_session
 from regnal.cli.ctl.invocation import Invocation
 from regnal.cli.dcs_url import DCSUrl, parse_dcs_url
 from regnal.messages.cluster import ClusterView
+from regnal.operations import dcs_client
 from tests.regnal.cli.ctl.runs import CONFIGURATION, Ctl, dcs_with
 from tests.servers.fake_member import FakeMember, fake_members
 from tests.servers.memory_dcs import MemoryDCS

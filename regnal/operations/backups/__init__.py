@@ -1,0 +1,1 @@
+"""Choose, assess and restore the backups of a cluster."""

@@ -1,0 +1,1 @@
+"""Tests of `regnalctl restore` that need no server."""
