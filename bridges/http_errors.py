@@ -1,8 +1,6 @@
 """Describe failed HTTP requests for the administrator, and parse retry delays."""
 
-import time
 from collections.abc import Mapping
-from email.utils import parsedate_to_datetime
 from http.client import BadStatusLine, RemoteDisconnected
 from typing import Protocol
 
@@ -21,12 +19,10 @@ def parse_retry_after(response: HasHeaders) -> Seconds:
     """Return the delay in the `Retry-After` header (seconds or a date), or 0 if it is
     missing or invalid.
     """
-    text = urllib3.HTTPHeaderDict(response.headers).get("retry-after", "").strip()
-    if text.isdecimal():
-        return float(text)
+    text = urllib3.HTTPHeaderDict(response.headers).get("retry-after", "0")
     try:
-        return max(0.0, parsedate_to_datetime(text).timestamp() - time.time())
-    except ValueError:
+        return urllib3.Retry().parse_retry_after(text)
+    except urllib3.exceptions.InvalidHeader, ValueError, OverflowError:
         return 0.0
 
 

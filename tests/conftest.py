@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 from hypothesis import HealthCheck, settings
 
+from tests.dns_cache import forget_lookups
 from tests.examples import BRIEF, QUICK, THOROUGH
 
 pytest_plugins = [
@@ -53,6 +54,12 @@ def pytest_collection_finish() -> None:
     """Exclude the collected tests, which live until the end, from garbage collection."""
     gc.collect()
     gc.freeze()
+
+
+@pytest.fixture(autouse=True)
+def forget_host_names() -> None:
+    """Keep the names that one test has faked from the others."""
+    forget_lookups()
 
 
 @pytest.fixture(scope="module", autouse=True)

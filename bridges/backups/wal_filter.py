@@ -8,8 +8,8 @@ records are saved, and are put back before the cluster archives or streams these
 If a segment of the followed timeline is unavailable, PostgreSQL reads the parent timeline's
 segment instead, even past the fork. This program therefore withholds the WAL after a fork.
 
-PostgreSQL runs this file once per segment, so it imports only the standard library. The
-layouts are in access/xlogrecord.h, access/xlog_internal.h and commands/tablespace.h.
+PostgreSQL runs this file once per segment, so it imports only the standard library and
+`wal_headers`. The record's layout is in commands/tablespace.h.
 """
 
 import os
@@ -19,6 +19,25 @@ import struct
 import subprocess
 import sys
 from pathlib import Path
+
+if __name__ == "__main__":  # It runs without site-packages.
+    sys.path.append(str(Path(__file__).parents[3]))
+
+from regnal.bridges.postgres.pgdata.wal_headers import (
+    ALIGNMENT,
+    CHECKSUM_OFFSET,
+    LONG_PAGE_HEADER,
+    MANAGER_OFFSET,
+    RECORD_HEADER,
+    RECORD_LIMIT,
+    SHORT_PAGE_HEADER,
+    page_header_size,
+    parse_first_page,
+    parse_length,
+    parse_page,
+    parse_record,
+    record_checksum,
+)
 
 COMMAND_FILE = "restore_command"
 """File in the server's directory that contains the backup tool's own restore_command."""
@@ -35,16 +54,6 @@ to 125 as the end of the archive.
 
 SEGMENT_NAME = re.compile(r"[0-9A-F]{24}")
 HISTORY_LINE = re.compile(r"^(\d+)\t([0-9A-F]+)/([0-9A-F]+)", re.MULTILINE)
-LONG_HEADER = struct.Struct("=HHIQI4xQII")
-SHORT_HEADER_SIZE = 24
-RECORD_HEADER = struct.Struct("=IIQBB2xI")
-LENGTH = struct.Struct("=I")
-REMAINDER_OFFSET = 16
-"""Offset in a page header of the number of bytes that belong to an earlier record."""
-
-MANAGER_OFFSET, CRC_OFFSET = 17, 20
-ALIGNMENT = 8
-MAX_RECORD_SIZE = 1 << 30
 MAX_CREATE_SIZE = 1100
 """Maximum size in bytes of a CREATE TABLESPACE record: headers, an OID, and a path of
 at most MAXPGPATH bytes.
@@ -74,11 +83,11 @@ def relocate_tablespaces(segment: Path, folder: Path) -> None:
     if _is_unwritten(content):
         return
     records = without_page_headers(content)
-    _, _, _, address, *_ = LONG_HEADER.unpack_from(content)
+    address = parse_first_page(content).start_lsn
     position = f"{address >> 32:08X}{(address & 0xFFFFFFFF) // len(content):08X}"
     edits = _without_paths(content, records)
     for original, edited in edits.items():
-        name = f"{position}-{_checksum(original):08X}{ORIGINAL_SUFFIX}"
+        name = f"{position}-{record_checksum(original):08X}{ORIGINAL_SUFFIX}"
         _replace(folder / name, original + edited)
     _substitute(segment, content, records, edits)
 
@@ -103,7 +112,7 @@ def revert_relocations(wal: Path, folder: Path) -> None:
 
 def _is_unwritten(content: bytes) -> bool:
     """Return True if the segment was preallocated and never written."""
-    return not content[: LONG_HEADER.size].strip(b"\0")
+    return not content[:LONG_PAGE_HEADER].strip(b"\0")
 
 
 def _substitute(
@@ -127,17 +136,17 @@ def _substitute(
 def _is_truncated(segment: Path) -> bool:
     """Return True if the file is shorter than its header says, as while `cp` archives it."""
     with segment.open("rb") as file:
-        header = file.read(LONG_HEADER.size).ljust(LONG_HEADER.size, b"\0")
-    *_, size, _ = LONG_HEADER.unpack(header)
-    return bool(size.bit_count() == 1 and segment.stat().st_size < size)
+        header = file.read(LONG_PAGE_HEADER).ljust(LONG_PAGE_HEADER, b"\0")
+    size = parse_first_page(header).segment_size
+    return size.bit_count() == 1 and segment.stat().st_size < size
 
 
 def _truncate_at(segment: Path, fork: int) -> bool:
     """Zero the WAL from the LSN `fork` on. Return False if no record precedes it."""
     content = segment.read_bytes()
-    _, _, _, address, *_ = LONG_HEADER.unpack_from(content)
+    address = parse_first_page(content).start_lsn
     length = fork - address
-    if length <= LONG_HEADER.size:
+    if length <= LONG_PAGE_HEADER:
         return False
     if length < len(content):
         _replace(segment, content[:length].ljust(len(content), b"\0"))
@@ -181,15 +190,13 @@ def without_page_headers(content: bytes) -> bytes:
 
 
 def _page_bodies(content: bytes) -> list[slice]:
-    if len(content) < LONG_HEADER.size:
+    if len(content) < LONG_PAGE_HEADER:
         raise UnsafeWal("the file is truncated")
-    *_, page_size = LONG_HEADER.unpack_from(content)
+    page_size = parse_first_page(content).block_size
     if page_size < 1024 or len(content) % page_size:
         raise UnsafeWal("the file is not a complete WAL segment")
     return [
-        slice(
-            page + (SHORT_HEADER_SIZE if page else LONG_HEADER.size), page + page_size
-        )
+        slice(page + page_header_size(page, page_size, len(content)), page + page_size)
         for page in range(0, len(content), page_size)
     ]
 
@@ -202,7 +209,7 @@ def _without_paths(content: bytes, records: bytes) -> dict[bytes, bytes]:
     the chain of records, this cannot lose its place after a record that was never
     completed.
     """
-    _, _, _, address, continued, *_ = LONG_HEADER.unpack_from(content)
+    address, continued, *_ = parse_first_page(content)
     boundary_error = UnsafeWal(
         "a CREATE TABLESPACE record crosses the segment boundary"
     )
@@ -211,15 +218,15 @@ def _without_paths(content: bytes, records: bytes) -> dict[bytes, bytes]:
         start = match.start() - MANAGER_OFFSET
         if start % ALIGNMENT or records[match.start() - 1] & 0xF0:
             continue  # Not a record header, or not XLOG_TBLSPC_CREATE.
-        body = start + RECORD_HEADER.size
+        body = start + RECORD_HEADER
         if start < 0:
             if CREATE_BODY.fullmatch(records, body, continued):
                 raise boundary_error
             continue
-        length, _, previous, _, _, checksum = RECORD_HEADER.unpack_from(records, start)
-        if not RECORD_HEADER.size < length <= MAX_CREATE_SIZE:
+        length, previous, _, _, checksum = parse_record(records, start)
+        if not RECORD_HEADER < length <= MAX_CREATE_SIZE:
             continue
-        if not max(address - MAX_RECORD_SIZE, 0) < previous < address + len(content):
+        if not max(address - RECORD_LIMIT, 0) < previous < address + len(content):
             continue
         end = start + length
         if end > len(records):
@@ -229,12 +236,14 @@ def _without_paths(content: bytes, records: bytes) -> dict[bytes, bytes]:
         # Table rows can resemble a header, and the checksum is slow to compute.
         if not DATA_HEADER.match(records, body, end):
             continue
-        if checksum != _checksum(records[start:end]):
+        if checksum != record_checksum(records[start:end]):
             continue
         create = CREATE_BODY.fullmatch(records, body, end)
         if create is not None:
             edited = bytearray(records[start : create.start(1)].ljust(length, b"\0"))
-            struct.pack_into("=I", edited, CRC_OFFSET, _checksum(bytes(edited)))
+            struct.pack_into(
+                "=I", edited, CHECKSUM_OFFSET, record_checksum(bytes(edited))
+            )
             edits[records[start:end]] = bytes(edited)
         elif records[end - 1] or b"/" in records[body + 6 : end]:
             raise UnsafeWal("a CREATE TABLESPACE record has an unknown format")
@@ -246,25 +255,13 @@ def _begins_record(content: bytes, distance: int) -> bool:
     last page. The page header says where the first record of the page begins.
     """
     page = _page_bodies(content)[-1]
-    (length,) = LENGTH.unpack_from(
-        content, page.start - SHORT_HEADER_SIZE + REMAINDER_OFFSET
-    )
+    length = parse_page(content, page.start - SHORT_PAGE_HEADER).continued
     position, wanted = page.start, len(content) - distance
     while (position := position + length + -length % ALIGNMENT) < wanted:
-        (length,) = LENGTH.unpack_from(content, position)
-        if length < RECORD_HEADER.size:
+        length = parse_length(content, position)
+        if length < RECORD_HEADER:
             return False  # PostgreSQL reads no further either.
     return bool(position == wanted)
-
-
-def _checksum(record: bytes) -> int:
-    """Return the CRC-32C of the record's body followed by its header."""
-    crc = 0xFFFFFFFF
-    for byte in record[RECORD_HEADER.size :] + record[:CRC_OFFSET]:
-        crc ^= byte
-        for _ in range(8):
-            crc = (crc >> 1) ^ (0x82F63B78 if crc & 1 else 0)
-    return crc ^ 0xFFFFFFFF
 
 
 def fetch(folder: Path, name: str, destination: str, restart_point: str) -> int:

@@ -28,7 +28,11 @@ from regnal.bridges.guard.heartbeat_status import (
     evaluate_acknowledgments,
     time_until_poll,
 )
-from regnal.bridges.heartbeat.addresses import MemberAddresses, Sender
+from regnal.bridges.heartbeat.addresses import (
+    Sender,
+    find_member_address,
+    refresh_member_addresses,
+)
 from regnal.bridges.heartbeat.keyring import Keyring
 from regnal.bridges.heartbeat.position import send_position
 from regnal.bridges.interface import Clock, Emitter
@@ -111,7 +115,6 @@ class GuardBridge:
         self._guard_key = b""
         """The key with which the guard signs heartbeats."""
 
-        self._addresses = MemberAddresses()
         self._guard_targets: tuple[str, ...] = ()
         """The addresses to which the guard sends heartbeats."""
 
@@ -167,7 +170,7 @@ class GuardBridge:
         command = envelope.message
         if isinstance(command, SendBeats | StopBeats):
             if isinstance(command, SendBeats):
-                self._addresses.refresh(command.to)
+                refresh_member_addresses(command.to)
             with self._lock:
                 self._heartbeat_command = cast(
                     Envelope[SendBeats | StopBeats], envelope
@@ -204,7 +207,7 @@ class GuardBridge:
             return
         targets = envelope.message.to
         key = self._keyring.key_for(target.name for target in targets)
-        for recipient in filter(None, map(self._addresses.find, targets)):
+        for recipient in filter(None, map(find_member_address, targets)):
             send_position(self._member, lsn, key, recipient)
 
     def _sync_guard(self, cause: Envelope[Command] | None) -> bool:
@@ -292,7 +295,7 @@ class GuardBridge:
         request, key, targets = None, self._guard_key, self._guard_targets
         if command is not None and isinstance(command.message, SendBeats):
             key = self._keyring.key_for(target.name for target in command.message.to)
-            found = map(self._addresses.find, command.message.to)
+            found = map(find_member_address, command.message.to)
             targets = tuple(map(heartbeat_address, found))
         is_new_key = is_sent and key != self._guard_key
         if command and (not is_sent or is_new_key or targets != self._guard_targets):

@@ -14,7 +14,7 @@ from collections.abc import Iterable
 from typing import NamedTuple, TypeAlias
 from urllib.parse import urlsplit
 
-from regnal.bridges.dcs.http.resolver import HostResolver
+from regnal.bridges.dns import find_addresses, invalidate
 from regnal.bridges.guard.guard_process import MAX_PACKET_SIZE
 from regnal.messages.probes import ProbeTarget
 
@@ -35,29 +35,24 @@ class HeartbeatAddress(NamedTuple):
     port: int
 
 
-class MemberAddresses:
-    """The last known addresses of other members. No method blocks."""
+def find_member_address(target: ProbeTarget) -> Sender | None:
+    """Return the numeric address of a member's REST API, where it also receives
+    datagrams. Return None if its name has not been resolved yet.
+    """
+    try:
+        host, port = _host_and_port(target.api_url)
+        return find_addresses(host, 0.0)[0], port
+    except OSError, ValueError:
+        return None
 
-    def __init__(self) -> None:
-        self._resolver = HostResolver()
 
-    def find(self, target: ProbeTarget) -> Sender | None:
-        """Return the numeric address of a member's REST API, where it also receives
-        datagrams. Return None if its name has not been resolved yet.
-        """
-        try:
-            host, port = _host_and_port(target.api_url)
-            return self._resolver.addresses(host, port, 0.0)[0].socket_address
-        except OSError, ValueError:
-            return None
-
-    def refresh(self, targets: Iterable[ProbeTarget]) -> None:
-        """Look the names up again in the background, because a member may have moved."""
-        for target in targets:
-            with contextlib.suppress(ValueError):
-                host, _ = _host_and_port(target.api_url)
-                self._resolver.invalidate(host)
-            self.find(target)
+def refresh_member_addresses(targets: Iterable[ProbeTarget]) -> None:
+    """Look the names up again in the background, because a member may have moved."""
+    for target in targets:
+        with contextlib.suppress(ValueError):
+            host, _ = _host_and_port(target.api_url)
+            invalidate(host)
+        find_member_address(target)
 
 
 @functools.lru_cache(maxsize=256)

@@ -35,7 +35,8 @@ from regnal.bridges.heartbeat.addresses import (
     Datagram,
     HeartbeatAddress,
     HeartbeatSocket,
-    MemberAddresses,
+    find_member_address,
+    refresh_member_addresses,
 )
 from regnal.bridges.heartbeat.keyring import Keyring
 from regnal.bridges.interface import Clock, Emitter
@@ -107,7 +108,6 @@ class HeartbeatBridge:
         self._has_timed_out = False
         self._has_resumed = False
         self._vote_command: TellStance | None = None
-        self._addresses = MemberAddresses()
         self._next_path_test_at: Instant = 0.0
         self._path_tested_at: dict[MemberName, Instant] = {}
         """Arrival time of the last test datagram from each other standby."""
@@ -179,7 +179,7 @@ class HeartbeatBridge:
     def _execute(self, envelope: Envelope[Command]) -> None:
         match envelope.message:
             case ListenForLeader(voters=voters):
-                self._addresses.refresh(voters)
+                refresh_member_addresses(voters)
                 self._next_path_test_at = 0.0
                 self._listening = envelope  # type: ignore[assignment]  # as matched
                 self._received_at, self._last_heartbeat_at = self._clock(), None
@@ -297,7 +297,7 @@ class HeartbeatBridge:
         self, udp_socket: HeartbeatSocket, targets: tuple[ProbeTarget, ...], text: str
     ) -> None:
         for target in targets:
-            recipient = self._addresses.find(target)
+            recipient = find_member_address(target)
             if recipient is not None:
                 key = self._keyring.key_for((target.name,))
                 udp_socket.send(sign_datagram(key, text), recipient)

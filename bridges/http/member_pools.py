@@ -7,13 +7,13 @@ retried. The daemon uses `prober` instead.
 import ssl
 from collections.abc import Mapping
 from functools import cached_property
-from typing import Any
 
 import urllib3
 
 from regnal.bridges.error_text import describe_exception
 from regnal.bridges.http.certificate_files import member_context
 from regnal.bridges.http.options import ClientOptions
+from regnal.bridges.http_pool import create_pool
 from regnal.messages.base import Seconds
 
 CONNECT_TIMEOUT: Seconds = 5.0
@@ -60,7 +60,7 @@ class MemberPools:
 
     def __init__(self, options: ClientOptions, user_agent: str) -> None:
         self._options = options
-        self._plain = urllib3.PoolManager(num_pools=16, retries=False)
+        self._plain = create_pool(None, num_pools=16)
         self._headers = {"User-Agent": user_agent}
         if options.credentials is not None:
             self._headers["Authorization"] = options.credentials.authorization()
@@ -107,9 +107,7 @@ class MemberPools:
     def _encrypted(self) -> urllib3.PoolManager:
         # Create this pool lazily: loading the system's CAs takes longer than a whole
         # plain HTTP request.
-        return urllib3.PoolManager(
-            num_pools=16, retries=False, **_tls_keywords(self._options)
-        )
+        return create_pool(_tls_context(self._options), num_pools=16)
 
 
 def read_some(response: urllib3.BaseHTTPResponse, size: int) -> bytes:
@@ -149,8 +147,8 @@ def describe_error(error: Exception) -> str:
     return describe_exception(error)
 
 
-def _tls_keywords(options: ClientOptions) -> dict[str, Any]:
-    """Return urllib3's TLS arguments. `insecure` disables all verification or, with a
+def _tls_context(options: ClientOptions) -> ssl.SSLContext:
+    """Return the TLS context. `insecure` disables all verification or, with a
     CA or a client certificate, only the host name check.
     """
     try:
@@ -164,8 +162,4 @@ def _tls_keywords(options: ClientOptions) -> dict[str, Any]:
         context.check_hostname = False
         if not options.has_certificates:
             context.verify_mode = ssl.CERT_NONE
-            urllib3.disable_warnings(urllib3.exceptions.InsecureRequestWarning)
-    keywords: dict[str, Any] = {"ssl_context": context}
-    if options.insecure:
-        keywords["assert_hostname"] = False
-    return keywords
+    return context

@@ -7,6 +7,7 @@ import urllib3
 
 from regnal.bridges.export import NotSent
 from regnal.bridges.http_errors import describe_request_error, parse_retry_after
+from regnal.bridges.http_pool import create_pool
 from regnal.bridges.otlp.batch import Signal
 from regnal.bridges.otlp.options import OtlpOptions
 from regnal.bridges.otlp.sender import MAX_QUOTED_LENGTH, NO_RECEIVER, CollectorRejected
@@ -100,11 +101,9 @@ class HttpTransport:
             options = self._options
             options.check_files()
             cafile = str(options.cafile) if options.cafile else None
-            self._pool = urllib3.PoolManager(
-                num_pools=1,
-                retries=False,
+            self._pool = create_pool(
+                create_client_context(cafile),
                 timeout=urllib3.Timeout(total=options.timeout),
-                ssl_context=create_client_context(cafile),
                 cert_file=str(options.certfile) if options.certfile else None,
                 key_file=str(options.keyfile) if options.keyfile else None,
             )

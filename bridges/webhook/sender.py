@@ -20,6 +20,7 @@ import urllib3
 
 from regnal.bridges.export import NotSent
 from regnal.bridges.http_errors import describe_request_error, parse_retry_after
+from regnal.bridges.http_pool import create_pool
 from regnal.bridges.tls_client import create_client_context
 from regnal.messages.base import Seconds
 from regnal.messages.frozen import frozen
@@ -144,11 +145,9 @@ class WebhookSender:
             cafile = self._options.cafile
             if cafile is not None and not cafile.is_file():
                 raise OSError(f"{cafile} does not exist (cafile)")
-            self._pool = urllib3.PoolManager(
-                num_pools=1,
-                retries=False,
+            self._pool = create_pool(
+                create_client_context(str(cafile) if cafile else None),
                 timeout=self._options.timeout,
-                ssl_context=create_client_context(str(cafile) if cafile else None),
             )
         return self._pool
 

@@ -16,6 +16,7 @@ import psutil
 import urllib3
 import yaml
 
+from regnal.bridges.http_pool import create_pool
 from regnal.demo.binaries import CURRENT_USER, DemoFailed, User
 from regnal.demo.ports import free_ports
 from regnal.messages.frozen import frozen
@@ -134,9 +135,7 @@ class DemoCluster:
             for member, host in zip(self.members, plan.hosts, strict=False)
         }
         self._daemons: dict[str, subprocess.Popen[bytes]] = {}
-        self._http = urllib3.PoolManager(
-            retries=False, timeout=REST_TIMEOUT, ca_certs=plan.authority
-        )
+        self._http = create_pool(None, timeout=REST_TIMEOUT, ca_certs=plan.authority)
         for member in self.members:
             member.directory.mkdir(parents=True)
             document = self._configuration(member)

@@ -1,7 +1,6 @@
 """Read other programs' logs from plain or compressed files, directories and pipes."""
 
 import bz2
-import codecs
 import gzip
 import io
 import lzma
@@ -13,6 +12,8 @@ from collections.abc import Iterator
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import BinaryIO, Protocol
+
+import webencodings
 
 from regnal.bridges.host.files import is_regular_file
 from regnal.journal.progress import Progress
@@ -27,6 +28,9 @@ PIPE = "-"
 
 OPEN_PIPES = ("/dev/fd/", "/dev/stdin", "/proc/self/fd/")
 """Path prefixes of already open pipes, such as a shell creates for `<(zcat ...)`."""
+
+ENCODING = "utf-8"
+"""The encoding of a log without a byte-order mark."""
 
 CHUNK: Bytes = 1 << 20
 MAX_LINE_LENGTH = 1 << 16
@@ -133,15 +137,8 @@ def _begins_like_log(path: Path) -> bool:
         head = _read_head(path) or b""
     except OSError:
         return False
-    lines = _normalize(head.decode(_detect_encoding(head), "replace")).splitlines()
+    lines = _normalize(webencodings.decode(head, ENCODING)[0]).splitlines()
     return any(parse_timestamp(line[:200], 2000) for line in lines[:100])
-
-
-def _detect_encoding(head: bytes) -> str:
-    """Return the encoding of a log. Windows PowerShell redirects output as UTF-16."""
-    if head.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        return "utf-16"
-    return "utf-8-sig"
 
 
 def find_in_pipe(request: SourceRequest, collected: CollectedSources) -> None:
@@ -233,13 +230,11 @@ def _read_lines(
     """Yield the stream's lines, using bounded memory however long a line or the file
     is.
     """
-    decoder: codecs.IncrementalDecoder | None = None
+    decoder = webencodings.IncrementalDecoder(ENCODING)
     rest, done = "", 0
     for chunk in _read_chunks(raw, CHUNK):
         done += len(chunk)
         progress(f"reading {name}", done, size if size and done <= size else None)
-        if decoder is None:
-            decoder = codecs.getincrementaldecoder(_detect_encoding(chunk))("replace")
         text = _normalize(rest + decoder.decode(chunk))
         # A client can put a CR into a statement, so it ends lines only if no LF does.
         lines = text.split("\r" if text.count("\r") > 1 >= text.count("\n") else "\n")

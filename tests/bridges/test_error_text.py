@@ -8,7 +8,6 @@ from contextlib import ExitStack
 import pytest
 
 from regnal.bridges.dcs.http.client import HttpClient, RequestNotSent
-from regnal.bridges.dcs.http.resolver import HostResolver
 from regnal.bridges.http.member_pools import MemberPools, NoMemberResponse
 from regnal.bridges.http.options import ClientOptions
 
@@ -43,4 +42,4 @@ def test_unreachable_member_is_described_in_words(unreachable: tuple[str, str]) 
 def test_unreachable_dcs_is_described_in_words(unreachable: tuple[str, str]) -> None:
     url, text = unreachable
     with pytest.raises(RequestNotSent, match=rf"^[\w. ]*{text}$"):
-        HttpClient(HostResolver(), ssl.create_default_context()).send("GET", url, 0.2)
+        HttpClient(ssl.create_default_context()).send("GET", url, 0.2)

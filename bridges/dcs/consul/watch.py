@@ -137,7 +137,6 @@ class ConsulWatch:
         url = f"{settings.servers[0]}/v1/kv/{path}?{urlencode(fields)}"
         headers = {"User-Agent": failover.user_agent_header, **self._client.headers}
         stream.open(
-            failover.resolver,
             failover.context,
             url,
             None,

@@ -56,7 +56,7 @@ class Etcd2Feed:
             **self._client.servers.headers,
         }
         url = f"{server}/v2/keys{quote(self._prefix, errors='replace')}?{STREAM_QUERY}"
-        stream.open(failover.resolver, failover.context, url, None, headers, timeout)
+        stream.open(failover.context, url, None, headers, timeout)
 
     def on_started(self, deadline: Instant) -> bool:
         known = self._cache.snapshot.position

@@ -74,7 +74,7 @@ class Etcd3Feed:
         if token:
             headers["Authorization"] = token
         url = f"{server}{servers.api_prefix(server, timeout)}/watch"
-        stream.open(failover.resolver, failover.context, url, request, headers, timeout)
+        stream.open(failover.context, url, request, headers, timeout)
 
     def on_started(self, _: Instant) -> bool:
         """Return False, because the stream also delivers the changes made since the

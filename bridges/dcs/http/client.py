@@ -15,14 +15,14 @@ from urllib3.connection import HTTPConnection, HTTPSConnection
 from urllib3.exceptions import (
     ConnectTimeoutError,
     HTTPError,
-    InsecureRequestWarning,
     NewConnectionError,
 )
 
-from regnal.bridges.dcs.http.resolver import HostResolver, connect_to_host
+from regnal.bridges.dcs.http.connect import connect_to_host
 from regnal.bridges.dcs.interface import DCSMisconfigured
 from regnal.bridges.dcs.options import DCSSection
 from regnal.bridges.error_text import describe_exception
+from regnal.bridges.http_pool import create_pool
 from regnal.bridges.tls_client import create_client_context
 from regnal.bridges.tls_reload import ReloadingContext, TlsSource
 from regnal.messages.base import Seconds
@@ -112,17 +112,13 @@ def user_agent() -> str:
 class HttpClient:
     """A thread-safe HTTP connection pool."""
 
-    def __init__(self, resolver: HostResolver, context: ssl.SSLContext) -> None:
+    def __init__(self, context: ssl.SSLContext) -> None:
         self._agent = user_agent()
-        if context.verify_mode == ssl.CERT_NONE:
-            # `verify: false` is an explicit choice, so do not warn on every connection.
-            urllib3.disable_warnings(InsecureRequestWarning)
-        self._pool = urllib3.PoolManager(
-            maxsize=CONNECTIONS_PER_SERVER,
-            retries=False,
-            ssl_context=context,
-        )
-        self._pool.pool_classes_by_scheme = _pool_classes(resolver)
+        self._pool = create_pool(context, maxsize=CONNECTIONS_PER_SERVER)
+        self._pool.pool_classes_by_scheme = {
+            "http": _PlainPool,
+            "https": _EncryptedPool,
+        }
 
     def send(
         self,
@@ -156,33 +152,29 @@ class HttpClient:
         self._pool.clear()
 
 
-def _pool_classes(resolver: HostResolver) -> dict[str, Any]:
-    """Return urllib3 pool classes whose connections resolve hosts through `resolver`."""
-
-    class Plain(HTTPConnection):
-        def _new_conn(self) -> Any:
-            return _connect(resolver, self)
-
-    class Encrypted(HTTPSConnection):
-        def _new_conn(self) -> Any:
-            return _connect(resolver, self)
-
-    class PlainPool(urllib3.HTTPConnectionPool):
-        ConnectionCls = Plain
-
-    class EncryptedPool(urllib3.HTTPSConnectionPool):
-        ConnectionCls = Encrypted
-
-    return {"http": PlainPool, "https": EncryptedPool}
+class _PlainConnection(HTTPConnection):
+    def _new_conn(self) -> Any:
+        return _connect(self)
 
 
-def _connect(resolver: HostResolver, connection: HTTPConnection) -> Any:
+class _EncryptedConnection(HTTPSConnection):
+    def _new_conn(self) -> Any:
+        return _connect(self)
+
+
+class _PlainPool(urllib3.HTTPConnectionPool):
+    ConnectionCls = _PlainConnection
+
+
+class _EncryptedPool(urllib3.HTTPSConnectionPool):
+    ConnectionCls = _EncryptedConnection
+
+
+def _connect(connection: HTTPConnection) -> Any:
     timeout = connection.timeout
     assert isinstance(timeout, int | float), "every request has a limit"
     try:
-        return connect_to_host(
-            resolver, connection.host, connection.port or 80, timeout
-        )
+        return connect_to_host(connection.host, connection.port or 80, timeout)
     except TimeoutError as error:
         raise ConnectTimeoutError(connection, str(error) or "timed out") from error
     except OSError as error:

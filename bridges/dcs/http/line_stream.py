@@ -17,7 +17,7 @@ from urllib.parse import urlsplit
 
 import httptools
 
-from regnal.bridges.dcs.http.resolver import HostResolver, connect_to_host
+from regnal.bridges.dcs.http.connect import connect_to_host
 from regnal.messages.base import Seconds
 
 CHUNK = 1 << 16
@@ -73,7 +73,6 @@ class LineStream:
 
     def open(
         self,
-        resolver: HostResolver,
         context: ssl.SSLContext,
         url: str,
         request: dict[str, Any] | None,
@@ -87,7 +86,7 @@ class LineStream:
         host = parts.hostname or ""
         secure = parts.scheme == "https"
         connection = connect_to_host(
-            resolver, host, parts.port or (443 if secure else 80), timeout
+            host, parts.port or (443 if secure else 80), timeout
         )
         self._connection = connection
         if secure:

@@ -23,7 +23,6 @@ from regnal.bridges.dcs.http.client import (
     user_agent,
 )
 from regnal.bridges.dcs.http.endpoints import Endpoints
-from regnal.bridges.dcs.http.resolver import HostResolver
 from regnal.bridges.dcs.http.srv import SrvDomain
 from regnal.bridges.dcs.http.supervision import (
     RequestAbandoned,
@@ -167,10 +166,9 @@ class FailoverClient:
         """
         self.settings = settings
         self._servers_per_address = servers_per_address
-        self.resolver = HostResolver()
         self.context = settings.tls.context(settings.section)
         self.user_agent_header = user_agent()
-        self.client = HttpClient(self.resolver, self.context)
+        self.client = HttpClient(self.context)
         self.endpoints = Endpoints(settings.servers)
         self._clock = clock
         self._timeouts = ServerTimeouts()

@@ -224,7 +224,6 @@ class KubernetesWatch:
             **self._client.credentials.headers(),
         }
         stream.open(
-            failover.resolver,
             failover.context,
             server + url,
             None,

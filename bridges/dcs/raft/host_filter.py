@@ -19,7 +19,6 @@ import time
 from pathlib import Path
 from typing import Any
 
-from regnal.bridges.dcs.http.resolver import HostResolver
 from regnal.bridges.dcs.raft.disk import on_disk_thread, write_durably
 from regnal.bridges.dcs.raft.membership import (
     delay_first_election,
@@ -27,6 +26,7 @@ from regnal.bridges.dcs.raft.membership import (
 )
 from regnal.bridges.dcs.raft.pysyncobj_patches import RaftTransport
 from regnal.bridges.dcs.raft.settings import RaftSettings
+from regnal.bridges.dns import find_addresses, invalidate
 from regnal.bridges.threads import try_start_thread
 from regnal.messages.base import Seconds
 
@@ -47,11 +47,8 @@ TOKEN_BYTES = 16
 class FilteringTransport(RaftTransport):
     """The transport of a voting node that has no password."""
 
-    def __init__(
-        self, settings: RaftSettings, resolver: HostResolver, *arguments: Any
-    ) -> None:
+    def __init__(self, settings: RaftSettings, *arguments: Any) -> None:
         self._settings = settings
-        self._resolver = resolver
         self._sources = _load_sources(settings.sources_file)
         """The IP address from which each node last returned its token."""
 
@@ -107,8 +104,7 @@ class FilteringTransport(RaftTransport):
     def _resolve(self, address: str) -> set[str]:
         """Return the node's last known IP addresses, without waiting for DNS."""
         with contextlib.suppress(OSError):
-            found = self._resolver.addresses(address.rpartition(":")[0], 0, timeout=0.0)
-            return {one.socket_address[0] for one in found}
+            return set(find_addresses(address.rpartition(":")[0], timeout=0.0))
         return set()
 
     def _handle_refusal(self, source: str, message: Any) -> None:
@@ -123,7 +119,7 @@ class FilteringTransport(RaftTransport):
         if now >= self._next_lookup_at:
             self._next_lookup_at = now + LOOKUP_INTERVAL
             for address in self._node_addresses():
-                self._resolver.invalidate(address.rpartition(":")[0])
+                invalidate(address.rpartition(":")[0])
                 self._send_token(address)
 
     def _warn_unless_accepted(self, source: str) -> None:

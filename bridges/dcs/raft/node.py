@@ -16,7 +16,6 @@ from typing import NamedTuple
 
 from pysyncobj import FAIL_REASON, SyncObj, SyncObjException
 
-from regnal.bridges.dcs.http.resolver import HostResolver
 from regnal.bridges.dcs.interface import DCSUnavailable
 from regnal.bridges.dcs.raft.demote_voter import VoteSuspension, others_have_quorum
 from regnal.bridges.dcs.raft.disk import DiskFailed, DiskWorker
@@ -99,7 +98,6 @@ class RaftNode:
     def __init__(self, settings: RaftSettings, clock: Clock) -> None:
         self._settings = settings
         self._clock = clock
-        self._resolver = HostResolver()
         self._listeners: tuple[Callable[[], None], ...] = ()
         self.map = RaftMap(clock, self._on_change)
         self._replica: ReplicatedMap | None = None
@@ -218,18 +216,18 @@ class RaftNode:
     def _join(self) -> SyncObj:
         accept_plain_values_only()
         use_durable_storage()
-        use_resolver(self._resolver)
+        use_resolver()
         settings = self._settings
         self._disk.reset()
         if self._suspension is not None:
             settings = replace(settings, self_addr=None)
-        configuration = build_syncobj_conf(settings, self._resolver)
+        configuration = build_syncobj_conf(settings)
         if settings.self_addr is not None:
             check_port(configuration.bindAddress, settings.self_addr)
         self.map = RaftMap(self._clock, self._on_change)
         replica = ReplicatedMap(self.map)
         self._membership = Membership(settings, self._clock, replica, self.map)
-        filtering = partial(FilteringTransport, settings, self._resolver)
+        filtering = partial(FilteringTransport, settings)
         raft = SyncObj(
             settings.self_addr,
             self._membership.partners,

@@ -10,7 +10,6 @@ from pysyncobj import SyncObj, SyncObjConf, SyncObjConsumer, dns_resolver, repli
 from pysyncobj.tcp_connection import CONNECTION_STATE
 from pysyncobj.transport import TCPTransport
 
-from regnal.bridges.dcs.http.resolver import HostResolver
 from regnal.bridges.dcs.raft.deduplicate import without_known_entries
 from regnal.bridges.dcs.raft.patroni_check import require_regnal_entries
 from regnal.bridges.dcs.raft.replicated_map import (
@@ -20,6 +19,7 @@ from regnal.bridges.dcs.raft.replicated_map import (
     TransactionOutcome,
 )
 from regnal.bridges.dcs.raft.settings import RaftSettings
+from regnal.bridges.dns import find_addresses
 from regnal.messages.base import Seconds
 
 PING_INTERVAL: Seconds = 1.0
@@ -137,37 +137,34 @@ class RaftTransport(TCPTransport):  # type: ignore[misc]  # untyped library
 class Resolver:
     """A DNS resolver for pysyncobj that never blocks the node's thread."""
 
-    def __init__(self, resolver: HostResolver) -> None:
-        self._resolver = resolver
-
     def resolve(self, host: str) -> str | None:
         """Return the host's IP address, or None if it is not resolved yet. The node
         retries soon.
         """
         try:
-            return self._resolver.addresses(host, 0, timeout=0.0)[0].socket_address[0]
+            return find_addresses(host, timeout=0.0)[0]
         except OSError:
             return None
 
     def setTimeouts(self, *_: float) -> None:  # noqa: N802  # the library's name
-        """Do nothing, because `HostResolver` has its own timeouts."""
+        """Do nothing, because `find_addresses` has its own timeouts."""
 
     def setPreferredAddrFamily(self, _: object) -> None:  # noqa: N802
         """Do nothing, so that the system resolver's order applies."""
 
 
-def use_resolver(resolver: HostResolver) -> None:
+def use_resolver() -> None:
     """Make pysyncobj resolve host names in the background and notice address changes."""
-    dns_resolver._g_resolver = Resolver(resolver)
+    dns_resolver._g_resolver = Resolver()
 
 
-def build_syncobj_conf(settings: RaftSettings, resolver: HostResolver) -> SyncObjConf:
+def build_syncobj_conf(settings: RaftSettings) -> SyncObjConf:
     timings = settings.timings
     votes = settings.self_addr is not None
     return SyncObjConf(
         autoTick=False,
         password=settings.password,
-        bindAddress=_resolve_address(settings.bind_addr, resolver),
+        bindAddress=_resolve_address(settings.bind_addr),
         maxBindRetries=1,
         raftMinTimeout=timings.min_timeout,
         raftMaxTimeout=timings.max_timeout,
@@ -187,12 +184,12 @@ def build_syncobj_conf(settings: RaftSettings, resolver: HostResolver) -> SyncOb
     )
 
 
-def _resolve_address(address: str | None, resolver: HostResolver) -> str | None:
+def _resolve_address(address: str | None) -> str | None:
     """Replace the host name in `address` with its IP address. Raise OSError on failure."""
     if address is None:
         return None
     host, _, port = address.rpartition(":")
-    return f"{resolver.addresses(host, int(port), BIND_RESOLVE_TIMEOUT)[0].socket_address[0]}:{port}"
+    return f"{find_addresses(host, BIND_RESOLVE_TIMEOUT)[0]}:{port}"
 
 
 def close_pipe_when_unused(raft: SyncObj) -> None:

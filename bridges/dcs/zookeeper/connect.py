@@ -15,7 +15,7 @@ from typing import Any
 from kazoo.exceptions import ConnectionDropped
 from kazoo.handlers.threading import SequentialThreadingHandler
 
-from regnal.bridges.dcs.http.resolver import HostResolver, connect_to_host
+from regnal.bridges.dcs.http.connect import connect_to_host
 from regnal.bridges.dcs.zookeeper.settings import ZooKeeperServer, ZooKeeperSettings
 from regnal.bridges.interface import Clock
 from regnal.messages.base import Instant, Seconds
@@ -43,7 +43,6 @@ class ServerList:
     """Thread-safe list of the currently known ZooKeeper servers."""
 
     def __init__(self, servers: Iterable[ZooKeeperServer]) -> None:
-        self.resolver = HostResolver()
         self._servers = tuple(servers)
 
     @property
@@ -200,17 +199,13 @@ class ConnectionHandler(SequentialThreadingHandler):  # type: ignore[misc]  # ka
         if (server := self._server) is None or len(self._servers.known) < 2:
             return
         try:
-            connect_to_host(
-                self._servers.resolver, server.host, server.port, self.accept_time
-            ).close()
+            connect_to_host(server.host, server.port, self.accept_time).close()
         except OSError:
             wire.drop()
 
     def _connect(self, server: ZooKeeperServer, timeout: Seconds) -> TrackedSocket:
         started_at = self._clock()
-        connection: socket.socket = connect_to_host(
-            self._servers.resolver, server.host, server.port, timeout
-        )
+        connection: socket.socket = connect_to_host(server.host, server.port, timeout)
         self._server = server
         self.accept_time = ACCEPT_TIME + 2 * (self._clock() - started_at)
         connection.settimeout(self._server_timeout)

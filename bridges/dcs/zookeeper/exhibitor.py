@@ -78,7 +78,7 @@ class ExhibitorServers(ServerList):
         super().__init__(())
         self._exhibitors = settings.servers
         self._period = period
-        self._client = HttpClient(self.resolver, TlsFiles().context(settings.section))
+        self._client = HttpClient(TlsFiles().context(settings.section))
         self._lock = threading.Lock()
         self._thread: threading.Thread | None = None
         self._closing = threading.Event()

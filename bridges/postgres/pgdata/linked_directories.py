@@ -16,7 +16,11 @@ from pathlib import Path
 
 from regnal.bridges.host.files import is_directory, path_exists
 from regnal.bridges.postgres.pgdata.volumes import entries
-from regnal.bridges.postgres.pgdata.wal import FIRST_PAGE, SEGMENT, wal_directory
+from regnal.bridges.postgres.pgdata.wal import SEGMENT, wal_directory
+from regnal.bridges.postgres.pgdata.wal_headers import (
+    LONG_PAGE_HEADER,
+    parse_first_page,
+)
 from regnal.bridges.postgres.process.processes import inspect_process, pids
 
 PG_CONTROL = Path("global") / "pg_control"
@@ -197,7 +201,7 @@ def _wal_identifiers(location: Path) -> set[str]:
         if not SEGMENT.fullmatch(path.name) or is_directory(path):
             continue
         with contextlib.suppress(OSError), path.open("rb") as file:
-            head = file.read(FIRST_PAGE.size)
-            if len(head) == FIRST_PAGE.size:
-                found.add(FIRST_PAGE.unpack(head)[5])
+            head = file.read(LONG_PAGE_HEADER)
+            if len(head) == LONG_PAGE_HEADER:
+                found.add(parse_first_page(head).system_identifier)
     return {str(one) for one in found if one >= MIN_SYSTEM_IDENTIFIER}

@@ -1,8 +1,4 @@
-"""LSN parsing, WAL file names, and record boundaries.
-
-The layout of page and record headers has not changed since PostgreSQL 9.3. See "WAL
-Internals" in the manual, and access/xlog_internal.h.
-"""
+"""LSN parsing, WAL file names, and record boundaries."""
 
 import contextlib
 import itertools
@@ -13,25 +9,19 @@ from pathlib import Path
 
 from regnal.bridges.host.disks import measure_free_space
 from regnal.bridges.host.files import is_directory, path_exists
+from regnal.bridges.postgres.pgdata.wal_headers import (
+    ALIGNMENT,
+    LONG_PAGE_HEADER,
+    RECORD_HEADER,
+    FirstPage,
+    is_record_length,
+    page_header_size,
+    parse_first_page,
+    parse_length,
+    parse_record,
+)
 from regnal.messages.base import LSN, Bytes, Timeline, format_lsn
-from regnal.messages.frozen import frozen
 from regnal.messages.host import DiskSpace
-
-SHORT_PAGE_HEADER = 24
-LONG_PAGE_HEADER = 40
-"""Size in bytes of the header on the first page of each segment."""
-
-ALIGNMENT = 8
-RECORD_HEADER = 24
-RECORD_LIMIT = 1 << 30
-
-PREVIOUS_RECORD = struct.Struct("=8xQ")
-"""The field xl_prev of a record header (access/xlogrecord.h)."""
-
-FIRST_PAGE = struct.Struct("=HHIQI4xQII")
-"""XLogLongPageHeaderData (access/xlog_internal.h): magic number, flags, timeline, page
-address, remaining record length, system identifier, segment size and page size.
-"""
 
 MIN_SEGMENT_SIZE = 1 << 20
 MAX_SEGMENT_SIZE = 1 << 30
@@ -180,9 +170,7 @@ def record_end(
     """
     position, remaining = start, length
     while remaining > 0:
-        if position % block_size == 0:
-            first = position % segment_size == 0
-            position += LONG_PAGE_HEADER if first else SHORT_PAGE_HEADER
+        position += page_header_size(position, block_size, segment_size)
         part = min(remaining, block_size - position % block_size)
         position += part
         remaining -= part
@@ -200,13 +188,10 @@ def read_record_length(
     try:
         with file.open("rb") as segment:
             segment.seek(start % segment_size)
-            head = segment.read(4)
-    except OSError:
+            length = parse_length(segment.read(RECORD_HEADER))
+    except OSError, struct.error:
         return None
-    if len(head) < 4:
-        return None
-    (length,) = struct.unpack("=I", head)
-    return length if RECORD_HEADER <= length <= RECORD_LIMIT else None
+    return length if is_record_length(length) else None
 
 
 def read_preceding_switch(
@@ -223,23 +208,10 @@ def read_preceding_switch(
             "rb"
         ) as file:
             file.seek(LONG_PAGE_HEADER)
-            (previous,) = PREVIOUS_RECORD.unpack(file.read(PREVIOUS_RECORD.size))
+            previous = parse_record(file.read(RECORD_HEADER)).previous_lsn
     except OSError, struct.error:
         return None
-    return int(previous) if 0 < start - previous <= segment_size else None
-
-
-@frozen
-class FirstPage:
-    """The header of a WAL segment's first page."""
-
-    start_lsn: LSN
-    """Start LSN of the segment. A recycled segment keeps its old value until it is
-    reused.
-    """
-
-    segment_size: Bytes
-    block_size: Bytes
+    return previous if 0 < start - previous <= segment_size else None
 
 
 def is_start_of_unwritten_segment(wal: Path, timeline: Timeline, position: LSN) -> bool:
@@ -249,7 +221,7 @@ def is_start_of_unwritten_segment(wal: Path, timeline: Timeline, position: LSN) 
         if size is None or position % size:
             return False
         with (wal / segment_name(timeline, position, size)).open("rb") as opened:
-            return opened.read(FIRST_PAGE.size) == bytes(FIRST_PAGE.size)
+            return opened.read(LONG_PAGE_HEADER) == bytes(LONG_PAGE_HEADER)
     except OSError:
         return False
 
@@ -260,12 +232,7 @@ def read_first_page(file: Path) -> FirstPage | None:
     """
     try:
         with file.open("rb") as opened:
-            head = opened.read(FIRST_PAGE.size)
-    except OSError:
+            page = parse_first_page(opened.read(LONG_PAGE_HEADER))
+    except OSError, struct.error:
         return None
-    if len(head) < FIRST_PAGE.size:
-        return None
-    _, _, _, start_lsn, _, _, segment_size, block_size = FIRST_PAGE.unpack(head)
-    if not MIN_SEGMENT_SIZE <= segment_size <= MAX_SEGMENT_SIZE:
-        return None
-    return FirstPage(start_lsn, segment_size, block_size)
+    return page if MIN_SEGMENT_SIZE <= page.segment_size <= MAX_SEGMENT_SIZE else None

@@ -6,49 +6,31 @@ access/xlog_internal.h), and finds no records in older files.
 """
 
 import contextlib
-import struct
 from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
 from regnal.bridges.postgres.pgdata.wal import (
-    ALIGNMENT,
-    LONG_PAGE_HEADER,
     MIN_SEGMENT_SIZE,
-    RECORD_HEADER,
-    RECORD_LIMIT,
-    SHORT_PAGE_HEADER,
     read_first_page,
     record_end,
     segment_name,
     segment_size,
 )
+from regnal.bridges.postgres.pgdata.wal_headers import (
+    ALIGNMENT,
+    is_record_length,
+    page_header_size,
+    parse_length,
+    parse_page,
+    parse_record,
+    record_checksum,
+)
 from regnal.messages.base import LSN, Bytes, Timeline
-
-PAGE = struct.Struct("=2xH4xQI")
-"""Page header fields: flags, page address, and the remaining length of a record
-continued from the previous page.
-"""
 
 IS_CONTINUATION, OVERWRITES_CONTINUATION = 0x1, 0x8
 """Page flags: the page continues a record from the previous page, or the rest of that
 record was never written.
-"""
-
-LENGTH = struct.Struct("=I")
-HEADER = struct.Struct("=8xQBB2xI")
-"""Record header fields: LSN of the previous record, flags, resource manager and
-checksum.
-"""
-
-CHECKSUMMED_HEADER_BYTES: Bytes = RECORD_HEADER - 4
-"""Number of header bytes before the checksum field. They are checksummed after the
-record's body.
-"""
-
-XLOG_SWITCH = (0x40, 0)
-"""Flags and resource manager of XLOG_SWITCH, after which the rest of the segment is
-unused.
 """
 
 TRANSACTION_MANAGER = 1
@@ -56,18 +38,6 @@ TRANSACTION_MANAGER = 1
 
 COMMIT_FLAGS = (0x00, 0x30)
 """Record flags XLOG_XACT_COMMIT and XLOG_XACT_COMMIT_PREPARED."""
-
-POLYNOMIAL = 0x82F63B78
-"""The CRC-32C polynomial, in reversed bit order."""
-
-
-def _crc_remainder(byte: int) -> int:
-    for _ in range(8):
-        byte = (byte >> 1) ^ (POLYNOMIAL if byte & 1 else 0)
-    return byte
-
-
-CRC_TABLE = tuple(_crc_remainder(byte) for byte in range(256))
 
 
 class WalRecord(NamedTuple):
@@ -155,7 +125,7 @@ class _PageReader:
         """Return the LSN of the first record that starts on or after `page`, skipping a
         continued record.
         """
-        flags, _, rest = PAGE.unpack_from(self._read(page))
+        flags, _, rest = parse_page(self._read(page))
         return record_end(
             page,
             rest if flags & IS_CONTINUATION else 0,
@@ -168,18 +138,18 @@ class _PageReader:
         record, or None if it is unknown.
         """
         start_lsn = start + self._header_size(start)
-        (length,) = LENGTH.unpack_from(self._read(start_lsn), start_lsn % self.size)
-        if not RECORD_HEADER <= length <= RECORD_LIMIT:
+        length = parse_length(self._read(start_lsn), start_lsn % self.size)
+        if not is_record_length(length):
             raise _NoRecord
         record, end = self._collect(start_lsn, length)
-        link, flags, manager, checksum = HEADER.unpack_from(record)
+        header = parse_record(record)
+        link = header.previous_lsn
         is_linked = link < start_lsn if previous_lsn is None else link == previous_lsn
-        if not is_linked or checksum != crc32c(
-            record[RECORD_HEADER:] + record[:CHECKSUMMED_HEADER_BYTES]
-        ):
+        if not is_linked or header.checksum != record_checksum(record):
             raise _NoRecord
-        unit = self._file_size if (flags & 0xF0, manager) == XLOG_SWITCH else ALIGNMENT
-        return WalRecord(start_lsn, -(-end // unit) * unit, manager, flags)
+        unit = self._file_size if header.is_switch else ALIGNMENT
+        end = -(-end // unit) * unit
+        return WalRecord(start_lsn, end, header.manager, header.flags)
 
     def _collect(self, start_lsn: LSN, length: Bytes) -> tuple[bytes, LSN]:
         """Return the record's bytes, assembled across pages, and its unaligned end LSN."""
@@ -188,7 +158,7 @@ class _PageReader:
         end, remaining = start_lsn + len(parts[0]), length - len(parts[0])
         while remaining:
             page, header = self._read(end), self._header_size(end)
-            flags, _, rest = PAGE.unpack_from(page)
+            flags, _, rest = parse_page(page)
             if flags & OVERWRITES_CONTINUATION:
                 raise _AbortedRecord(end)
             if not flags & IS_CONTINUATION or rest != remaining:
@@ -199,12 +169,7 @@ class _PageReader:
         return b"".join(parts), end
 
     def _header_size(self, position: LSN) -> Bytes:
-        """Return the size of the page header at `position`, or 0 if no page starts
-        there.
-        """
-        if position % self.size:
-            return 0
-        return SHORT_PAGE_HEADER if position % self._file_size else LONG_PAGE_HEADER
+        return page_header_size(position, self.size, self._file_size)
 
     def _read(self, position: LSN) -> bytes:
         """Return the page that contains `position`."""
@@ -214,14 +179,7 @@ class _PageReader:
             with file.open("rb") as opened:
                 opened.seek(start_lsn % self._file_size)
                 page = opened.read(self.size)
-            if len(page) < self.size or PAGE.unpack_from(page)[1] != start_lsn:
+            if len(page) < self.size or parse_page(page).start_lsn != start_lsn:
                 raise _NoRecord
             self._page_start, self._page = start_lsn, page
         return self._page
-
-
-def crc32c(data: bytes) -> int:
-    checksum, table = 0xFFFFFFFF, CRC_TABLE
-    for byte in data:
-        checksum = table[(checksum ^ byte) & 0xFF] ^ (checksum >> 8)
-    return checksum ^ 0xFFFFFFFF

@@ -14,11 +14,9 @@ from functools import partial
 from pathlib import Path
 from typing import Literal
 
-from regnal.bridges.postgres.pgdata.wal import (
+from regnal.bridges.postgres.pgdata.wal import segment_name, segment_size, wal_directory
+from regnal.bridges.postgres.pgdata.wal_headers import (
     LONG_PAGE_HEADER,
-    segment_name,
-    segment_size,
-    wal_directory,
 )
 from regnal.bridges.postgres.provision.local_wal_end import LocalWalEnd
 from regnal.bridges.postgres.provision.wal_gaps import (

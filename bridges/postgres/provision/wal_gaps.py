@@ -12,7 +12,7 @@ sender validates nothing.
 
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.control_data import read_fields
-from regnal.bridges.postgres.pgdata.wal_records import PAGE
+from regnal.bridges.postgres.pgdata.wal_headers import SHORT_PAGE_HEADER, parse_page
 from regnal.messages.base import LSN, Bytes
 
 DEFAULT_PAGE_SIZE = 8192
@@ -29,7 +29,7 @@ def fill_gaps(
     size = page_size(options)
     start = end - len(local_wal)
     filled, has_page = bytearray(other_wal), False
-    for offset in range(-start % size, len(local_wal) - PAGE.size + 1, size):
+    for offset in range(-start % size, len(local_wal) - SHORT_PAGE_HEADER + 1, size):
         if is_page_at(local_wal, offset, start + offset):
             written = local_wal[offset : offset + size].rstrip(b"\0")
             filled[offset : offset + len(written)], has_page = written, True
@@ -43,7 +43,7 @@ def has_conflict(local_wal: bytes, other_wal: bytes, start: LSN, size: Bytes) ->
     A zero may be a gap, so it does not count. Different records still conflict, because they
     have different checksums.
     """
-    for offset in range(-start % size, len(local_wal) - PAGE.size + 1, size):
+    for offset in range(-start % size, len(local_wal) - SHORT_PAGE_HEADER + 1, size):
         pages = local_wal[offset : offset + size], other_wal[offset : offset + size]
         if (
             pages[0] != pages[1]
@@ -56,7 +56,7 @@ def has_conflict(local_wal: bytes, other_wal: bytes, start: LSN, size: Bytes) ->
 
 def is_page_at(wal: bytes, offset: int, lsn: LSN) -> bool:
     """Return True if `wal` has the header of the page at `lsn` at this offset."""
-    return bool(PAGE.unpack_from(wal, offset)[1] == lsn)
+    return parse_page(wal, offset).start_lsn == lsn
 
 
 def page_size(options: PostgresOptions) -> Bytes:

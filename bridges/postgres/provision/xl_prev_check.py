@@ -9,35 +9,23 @@ import struct
 from pathlib import Path
 
 from regnal.bridges.postgres.pgdata.wal import (
-    LONG_PAGE_HEADER,
-    RECORD_HEADER,
-    RECORD_LIMIT,
-    SHORT_PAGE_HEADER,
     read_first_page,
     record_end,
     segment_name,
     segment_size,
 )
+from regnal.bridges.postgres.pgdata.wal_headers import (
+    LONG_PAGE_HEADER,
+    RECORD_HEADER,
+    is_record_length,
+    page_header_size,
+    parse_page,
+    parse_record,
+)
 from regnal.messages.base import LSN, Bytes, Timeline
 
 NEXT_RECORD_BYTES: Bytes = LONG_PAGE_HEADER + RECORD_HEADER
 """Number of bytes of the upstream's WAL that are needed, starting at the local end."""
-
-PAGE_REMAINING_LENGTH = struct.Struct("=16xI")
-"""Page header field with the remaining length of a record continued from the previous
-page.
-"""
-
-NEXT_RECORD = struct.Struct("=I4xQ")
-"""Record header fields: total length and LSN of the previous record."""
-
-LOCAL_RECORD = struct.Struct("=I12xBB")
-"""Record header fields: total length, flags and resource manager."""
-
-XLOG_SWITCH = (0x40, 0)
-"""Flags and resource manager of XLOG_SWITCH, after which the rest of the segment is
-unused.
-"""
 
 
 def links_to_local_record(
@@ -55,23 +43,21 @@ def links_to_local_record(
     page = read_first_page(wal / segment_name(timeline, end - 1, size))
     if page is None:
         return None
-    header_size = 0
-    if end % page.block_size == 0:
-        header_size = SHORT_PAGE_HEADER if end % size else LONG_PAGE_HEADER
-        if PAGE_REMAINING_LENGTH.unpack_from(next_bytes)[0]:
-            return False  # it continues a record that started before `end`
-    length, previous_lsn = NEXT_RECORD.unpack_from(next_bytes, header_size)
-    if not RECORD_HEADER <= length <= RECORD_LIMIT:
+    header_size = page_header_size(end, page.block_size, size)
+    if header_size and parse_page(next_bytes).continued:
+        return False  # it continues a record that started before `end`
+    length, previous_lsn, *_ = parse_record(next_bytes, header_size)
+    if not is_record_length(length):
         return None  # the upstream has no record there yet
     try:
         with (wal / segment_name(timeline, previous_lsn, size)).open("rb") as file:
             file.seek(previous_lsn % size)
-            length, flags, manager = LOCAL_RECORD.unpack(file.read(LOCAL_RECORD.size))
+            local = parse_record(file.read(RECORD_HEADER))
     except OSError, struct.error:
         return None
-    if (flags & 0xF0, manager) == XLOG_SWITCH:
-        return bool(end == (previous_lsn // size + 1) * size)
+    if local.is_switch:
+        return end == (previous_lsn // size + 1) * size
     local_record_end = record_end(
-        previous_lsn, length, block_size=page.block_size, segment_size=size
+        previous_lsn, local.length, block_size=page.block_size, segment_size=size
     )
     return local_record_end == end

@@ -15,10 +15,9 @@ from regnal.bridges.interface import Emitter
 from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.lifecycle.apply_config import followed_upstream
 from regnal.bridges.postgres.pgdata.timeline_history import find_upgrade, read_history
-from regnal.bridges.postgres.pgdata.wal import (
+from regnal.bridges.postgres.pgdata.wal import segment_size, wal_directory
+from regnal.bridges.postgres.pgdata.wal_headers import (
     RECORD_HEADER,
-    segment_size,
-    wal_directory,
 )
 from regnal.bridges.postgres.provision.record_comparison import UNDEFINED_FILE
 from regnal.bridges.postgres.provision.wal_gaps import is_page_at

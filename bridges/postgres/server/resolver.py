@@ -6,11 +6,10 @@ would block every thread of the daemon. The addresses are therefore passed in
 file use it.
 """
 
-import contextlib
 import time
 from collections.abc import Iterator, Mapping
 
-from regnal.bridges.dns import cached_addresses, start_lookup
+from regnal.bridges.dns import cached_addresses, wait_for_addresses
 from regnal.bridges.postgres.pgdata.connection_string import (
     DEFAULTS,
     Parameters,
@@ -73,12 +72,7 @@ def _resolve(host: str, deadline: float) -> tuple[str, ...]:
     """Resolve a host name, and use the cached addresses if DNS does not respond. Raises
     OSError.
     """
-    timeout = max(0.0, deadline - time.monotonic())
+    timeout = deadline - time.monotonic()
     if cached_addresses(host):
         timeout = min(timeout, CACHED_LOOKUP_TIMEOUT)
-    with contextlib.suppress(TimeoutError):
-        if problem := start_lookup(host).result(timeout):
-            raise problem
-    if not (addresses := cached_addresses(host)):
-        raise OSError(f"{host}: the DNS lookup timed out")
-    return addresses
+    return wait_for_addresses(host, timeout, strict=True)

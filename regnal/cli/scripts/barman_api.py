@@ -19,6 +19,7 @@ from urllib3.exceptions import (
 )
 
 from regnal.bridges.error_text import describe_exception
+from regnal.bridges.http_pool import create_pool
 from regnal.bridges.tls_client import create_client_context
 from regnal.messages.base import Seconds
 
@@ -56,12 +57,11 @@ class BackupApi:
     ) -> None:
         self._url = (url if "://" in url else f"http://{url}").rstrip("/")
         self._retry_policy = retry_policy
-        self._pool = urllib3.PoolManager(
-            ssl_context=create_client_context(),
+        self._pool = create_pool(
+            create_client_context(),
             cert_file=cert_file,
             key_file=key_file,
             timeout=REQUEST_TIMEOUT,
-            retries=False,
         )
 
     def check(self) -> None:

@@ -7,7 +7,7 @@ import pytest
 
 from regnal.bridges.backups import wal_filter
 from regnal.bridges.postgres.pgdata.wal import FIRST_PAGE
-from regnal.bridges.postgres.pgdata.wal_records import crc32c
+from regnal.bridges.postgres.pgdata.wal_headers import record_checksum
 
 PAGE, SIZE, ADDRESS = 8192, 2 * 8192, 1 << 24
 FIRST_BODY, BODY = PAGE - 40, SIZE - 40 - 24
@@ -19,7 +19,7 @@ def create_record(path: bytes) -> bytes:
     data = struct.pack("=I", 16385) + path + b"\0"
     body = bytes([0xFF, len(data)]) + data
     header = struct.pack("=IIQBB2x", 24 + len(body), 7, ADDRESS + 8, 0, 5)
-    return header + struct.pack("=I", crc32c(body + header)) + body
+    return header + struct.pack("=I", record_checksum(header + bytes(4) + body)) + body
 
 
 def segment(records: bytes, continued: int = 0) -> bytes:

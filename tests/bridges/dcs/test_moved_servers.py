@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from regnal.bridges.dcs.clock import boottime
-from regnal.bridges.dcs.http.resolver import HostResolver, connect_to_host
+from regnal.bridges.dcs.http.connect import connect_to_host
 from regnal.bridges.dcs.interface import DCS, ReconfigurableDCS
 from regnal.runtime.open_dcs import open_dcs
 from tests.bridges.dcs.offset_clock import OffsetClock
@@ -128,14 +128,13 @@ def test_name_is_resolved_again_after_a_failed_connection(
             return [(socket.AF_INET, socket.SOCK_STREAM, 0, "", (addresses[0], 0))]
 
         monkeypatch.setattr(socket, "getaddrinfo", look_up)
-        names = HostResolver()
         with pytest.raises(OSError, match="refused"):
-            connect_to_host(names, "moved.example", port, TIMEOUT)
+            connect_to_host("moved.example", port, TIMEOUT)
         addresses[0] = "127.0.0.1"
 
         def is_reached() -> bool:
             try:
-                connect_to_host(names, "moved.example", port, TIMEOUT).close()
+                connect_to_host("moved.example", port, TIMEOUT).close()
             except ConnectionRefusedError:
                 return False
             return True

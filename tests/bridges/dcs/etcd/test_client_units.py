@@ -33,7 +33,6 @@ from regnal.bridges.dcs.etcd3.protocol import (
 )
 from regnal.bridges.dcs.http.endpoints import Endpoints
 from regnal.bridges.dcs.http.line_stream import LineStream, StreamEnded
-from regnal.bridges.dcs.http.resolver import HostResolver
 from regnal.bridges.dcs.http.retry import AttemptResult, FailoverClient, ServerFailed
 from regnal.bridges.dcs.http.srv import SrvDomain
 from regnal.bridges.dcs.interface import DCSUnavailable
@@ -430,22 +429,3 @@ def test_read_that_matches_the_cache_advances_its_revision() -> None:
     cache.compare([], 91, now=100.0)
     assert cache.revision == 90
     assert cache.is_lagging(100.1 + MAX_WATCH_LAG)
-
-
-def test_ip_addresses_need_no_dns() -> None:
-    names = HostResolver()
-    assert names.addresses("127.0.0.1", 80, 0.0)[0].socket_address == ("127.0.0.1", 80)
-    assert names.addresses("::1", 80, 0.0)[0].family == socket.AF_INET6
-    assert names._thread is None
-
-
-def test_resolved_name_is_cached() -> None:
-    names = HostResolver()
-    assert names.addresses("localhost", 80, 5.0)
-    assert names.addresses("localhost", 80, 0.0)
-
-
-def test_unresolvable_name_raises_an_error() -> None:
-    names = HostResolver()
-    with pytest.raises(OSError, match="nowhere"):
-        names.addresses("nowhere.invalid", 80, 5.0)

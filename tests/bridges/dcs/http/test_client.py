@@ -7,14 +7,13 @@ from contextlib import closing
 import pytest
 
 from regnal.bridges.dcs.http.client import HttpClient, NoHttpResponse
-from regnal.bridges.dcs.http.resolver import HostResolver
 
 
 def test_timeout_is_reported_without_an_unrounded_number() -> None:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     with (
         socket.create_server(("127.0.0.1", 0)) as unresponsive,
-        closing(HttpClient(HostResolver(), context)) as client,
+        closing(HttpClient(context)) as client,
         pytest.raises(NoHttpResponse, match=r"timed out$"),
     ):
         client.send("GET", f"http://127.0.0.1:{unresponsive.getsockname()[1]}/", 0.2)

@@ -13,7 +13,7 @@ import pytest
 import yaml
 
 from regnal.bridges.dcs.clock import boottime
-from regnal.bridges.dcs.http.resolver import HostResolver, connect_to_host
+from regnal.bridges.dcs.http.connect import connect_to_host
 from regnal.bridges.dcs.interface import (
     DCSDenied,
     DCSMisconfigured,
@@ -449,7 +449,7 @@ def test_keepalive_detects_a_dead_connection_within_the_minimum_ttl() -> None:
     """
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
-        with connect_to_host(HostResolver(), "127.0.0.1", port, TIMEOUT) as connection:
+        with connect_to_host("127.0.0.1", port, TIMEOUT) as connection:
             assert connection.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE) == 1
             idle, interval, count = (
                 connection.getsockopt(socket.IPPROTO_TCP, option)

@@ -15,6 +15,7 @@ from regnal.bridges.dcs.raft.settings import raft_settings
 from tests.bridges.dcs.raft.nodes import SharedNode
 from tests.bridges.dcs.raft.test_outages import deadline_in, open_dcs_on, open_observer
 from tests.bridges.dcs.raft.test_voters import all_are_voters
+from tests.dns_cache import forget_lookups
 from tests.faults.network import DEVICE, Network, needs_namespaces
 from tests.servers.sockets import listening_sockets
 from tests.waiting import wait_for
@@ -151,6 +152,7 @@ def test_node_that_restarts_without_dns_accepts_its_partner(
 
     zone.clear()
     first.shut_down()
+    forget_lookups()
 
     wait_for("two voters again", all_are_voters(start(a, "b.test"), second))
 

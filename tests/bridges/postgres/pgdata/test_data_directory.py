@@ -19,7 +19,9 @@ from regnal.bridges.postgres.pgdata.data_directory import (
     remove,
     system_identifier,
 )
-from regnal.bridges.postgres.pgdata.wal import FIRST_PAGE
+from regnal.bridges.postgres.pgdata.wal_headers import (
+    FIRST_PAGE,
+)
 from tests.bridges.postgres.recorder import MemberHarness
 from tests.bridges.postgres.servers import options_for
 

@@ -5,7 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from regnal.bridges.postgres.pgdata.wal import FIRST_PAGE
+from regnal.bridges.postgres.pgdata.wal_headers import (
+    FIRST_PAGE,
+)
 from regnal.bridges.postgres.restore import directories as module
 from regnal.bridges.postgres.restore.directories import (
     RestoreDirectories,

@@ -8,10 +8,9 @@ from unittest.mock import Mock
 
 import pytest
 
-from regnal.bridges.postgres.pgdata.wal import (
+from regnal.bridges.postgres.pgdata.wal import MIN_SEGMENT_SIZE, segment_name
+from regnal.bridges.postgres.pgdata.wal_headers import (
     FIRST_PAGE,
-    MIN_SEGMENT_SIZE,
-    segment_name,
 )
 from regnal.bridges.postgres.restore.wal import (
     available_segments,
