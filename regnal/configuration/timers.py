@@ -55,16 +55,27 @@ MINIMUM_MARGIN = 1.0
 """Minimum number of seconds that any lease reserves for stopping PostgreSQL."""
 
 
-def lease_duration(
-    timings: ClusterTimings, requested: float | None, watchdog_margin: float | None
-) -> tuple[float, list[str]]:
-    """Return the lease duration in seconds, and any warnings. It is `ttl`, or less if
-    `fencing.lease` (`requested`) is set.
+def shortest_lease(
+    loop_wait: float, retry_timeout: float, watchdog_margin: float | None
+) -> float:
+    """Return the shortest allowed lease in seconds.
 
     A renewal starts after `loop_wait` and can take `retry_timeout`. After that, there
     must still be time to stop the primary, including by the watchdog. `watchdog_margin`
     is the watchdog's safety margin, -1 for half of the lease, or None if the watchdog
     is off.
+    """
+    minimum = loop_wait + retry_timeout + MINIMUM_MARGIN
+    if watchdog_margin is None:
+        return minimum
+    return 2 * minimum if watchdog_margin < 0 else minimum + watchdog_margin
+
+
+def lease_duration(
+    timings: ClusterTimings, requested: float | None, watchdog_margin: float | None
+) -> tuple[float, list[str]]:
+    """Return the lease duration in seconds, and any warnings. It is `ttl`, or less if
+    `fencing.lease` (`requested`) is set, down to `shortest_lease`.
     """
     if requested is None:
         return float(timings.ttl), []
@@ -72,25 +83,19 @@ def lease_duration(
         return float(timings.ttl), [
             f"fencing.lease {requested:g} is more than ttl: {timings.ttl} is used"
         ]
-    base_minimum = timings.loop_wait + timings.retry_timeout + MINIMUM_MARGIN
-    minimum = base_minimum
-    formula = (
-        f"loop_wait {timings.loop_wait} + retry_timeout {timings.retry_timeout} + 1"
-    )
-    if watchdog_margin is not None and watchdog_margin < 0:
-        minimum, formula = (
-            2 * base_minimum,
-            f"twice {formula}, for watchdog.safety_margin -1",
-        )
-    elif watchdog_margin is not None:
-        minimum += watchdog_margin
-        formula += f" + watchdog.safety_margin {watchdog_margin:g}"
+    loop_wait, retry_timeout = timings.loop_wait, timings.retry_timeout
+    minimum = shortest_lease(loop_wait, retry_timeout, watchdog_margin)
     if requested >= minimum:
         return requested, []
+    formula = f"loop_wait {loop_wait} + retry_timeout {retry_timeout} + 1"
+    if watchdog_margin is not None and watchdog_margin < 0:
+        formula = f"twice {formula}, for watchdog.safety_margin -1"
+    elif watchdog_margin is not None:
+        formula += f" + watchdog.safety_margin {watchdog_margin:g}"
     used = min(minimum, float(timings.ttl))
     remedy = (
         "; it would be sufficient with watchdog.mode off"
-        if requested >= base_minimum
+        if requested >= shortest_lease(loop_wait, retry_timeout, None)
         else ""
     )
     return used, [

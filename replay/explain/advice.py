@@ -12,6 +12,8 @@ from typing import Any
 
 from regnal.actors.shared.cross_site import REMOTE_MODES
 from regnal.actors.shared.failover_forecast import UNCONFIRMED_COMMIT_LEVELS
+from regnal.configuration.schema_cluster import MIN_TTL
+from regnal.configuration.timers import shortest_lease
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.postgres import PostgresCloned
 from regnal.replay.evidence.decoding import (
@@ -25,9 +27,6 @@ from regnal.replay.evidence.polled_roles import find_absent_members
 from regnal.replay.explain.findings import CauseFinding
 from regnal.replay.explain.outage_context import OutageContext
 from regnal.replay.explain.report import Advice, Loss
-
-MIN_TTL: Seconds = 20.0
-"""The minimum allowed `ttl`."""
 
 MIN_GAIN: Seconds = 2.0
 
@@ -137,18 +136,13 @@ def advise_shorter_lease(inputs: AdviceInput) -> Iterator[Advice]:
 
 
 def _compute_shortest_lease(settings: RecordedSettings) -> Seconds | None:
-    """Return the shortest allowed lease, or None if the settings are unknown.
-
-    See `regnal.configuration.timers.lease_duration`.
-    """
+    """Return the shortest allowed lease, or None if the settings are unknown."""
     loop_wait, retry_timeout = settings.get("loop_wait"), settings.get("retry_timeout")
     if loop_wait is None or retry_timeout is None:
         return None
-    minimum: Seconds = loop_wait + retry_timeout + 1
-    if settings.get("watchdog_mode") == "off":
-        return minimum
-    margin: Seconds = settings.get("watchdog_safety_margin", 0)
-    return 2 * minimum if margin < 0 else minimum + margin
+    is_off = settings.get("watchdog_mode") == "off"
+    margin = None if is_off else settings.get("watchdog_safety_margin", 0)
+    return shortest_lease(loop_wait, retry_timeout, margin)
 
 
 def advise_immediate_failover(inputs: AdviceInput) -> Iterator[Advice]:
