@@ -27,6 +27,9 @@ class Step[S]:
     facts: Mapping[str, Fact] = field(default_factory=lambda: MappingProxyType({}))
     """The values on which the rule based its decision, for the journal."""
 
+    from_tasks: tuple[Message, ...] = ()
+    """The messages in `emitted` that come from the actor's tasks instead of the rule."""
+
     @property
     def is_state_only(self) -> bool:
         """Return True if the message only updated the state, so there is no decision to

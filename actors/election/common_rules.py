@@ -130,6 +130,16 @@ COMMON = Table(
     ),
 )
 
+COMMON_WITHOUT_SHUTDOWN = COMMON.without(
+    switchover.leave_postgres_alone_when_paused,
+    leader_shutdown.withdraw_the_hand_over_before_exiting,
+    switchover.stop_postgres_for_the_shutdown,
+    leader_shutdown.let_the_lease_go_at_the_end,
+    switchover.complete_the_shutdown,
+    leader_shutdown.wait_for_the_successor_before_exiting,
+)
+"""The common rules of a daemon that is not shutting down."""
+
 RULES_BEFORE_INITIAL_STATE: tuple[Rule[Election], ...] = (
     lease.step_down_before_the_lease_ends,
     lease.step_down_without_a_lease,

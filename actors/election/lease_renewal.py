@@ -43,18 +43,12 @@ def run_periodic_tasks(
 ) -> tuple[Election, tuple[Message, ...]]:
     """Run the tasks that are due. Return the new state and the messages to emit."""
     emitted: list[Message] = []
-    state = _start_cycle(state, now, emitted)
-    state = _poll_if_due(state, emitted)
-    state = _reconnect_if_due(state, emitted)
-    state = _withdraw_ineligibility(state, now, emitted)
-    state = _publish_missed_heartbeats(state, now, emitted)
-    state = _renew(state, now, emitted)
-    state = _release_expired_lease(state, now, emitted)
-    state = _set_wakeup_timer(state, now, emitted)
+    for task in PERIODIC_TASKS:
+        state = task(state, now, emitted)
     return state, tuple(emitted)
 
 
-def _start_cycle(state: Election, now: Instant, emitted: list[Message]) -> Election:
+def start_cycle(state: Election, now: Instant, emitted: list[Message]) -> Election:
     """Every `loop_wait`, poll PostgreSQL, mark the lease for renewal and set the next
     timer.
     """
@@ -74,7 +68,9 @@ def _start_cycle(state: Election, now: Instant, emitted: list[Message]) -> Elect
     )
 
 
-def _poll_if_due(state: Election, emitted: list[Message]) -> Election:
+def poll_postgres_if_due(
+    state: Election, now: Instant, emitted: list[Message]
+) -> Election:
     """Poll PostgreSQL at once if the DCS shows a new standby or newer WAL.
 
     The choice of synchronous standbys needs a new standby's LSN promptly.
@@ -86,7 +82,9 @@ def _poll_if_due(state: Election, emitted: list[Message]) -> Election:
     return replace(state, following=replace(state.following, look_due=False))
 
 
-def _reconnect_if_due(state: Election, emitted: list[Message]) -> Election:
+def reconnect_standby_if_due(
+    state: Election, now: Instant, emitted: list[Message]
+) -> Election:
     """Make the standby reconnect to its restarted upstream, where commits may wait for
     it (REPL-32).
     """
@@ -96,7 +94,7 @@ def _reconnect_if_due(state: Election, emitted: list[Message]) -> Election:
     return replace(state, following=replace(state.following, reconnect_due=False))
 
 
-def _withdraw_ineligibility(
+def withdraw_ineligibility(
     state: Election, now: Instant, emitted: list[Message]
 ) -> Election:
     """Withdraw the published reason for not taking over once the cluster has a leader
@@ -127,7 +125,7 @@ def _withdraw_ineligibility(
     return replace(state, race=replace(state.race, unfit=None))
 
 
-def _publish_missed_heartbeats(
+def publish_missed_heartbeats(
     state: Election, now: Instant, emitted: list[Message]
 ) -> Election:
     """Publish or withdraw the wait for an unresponsive leader that still holds the key."""
@@ -138,7 +136,7 @@ def _publish_missed_heartbeats(
     return replace(state, race=replace(state.race, unfit=reason))
 
 
-def _renew(state: Election, now: Instant, emitted: list[Message]) -> Election:
+def renew_lease(state: Election, now: Instant, emitted: list[Message]) -> Election:
     """Renew the lease if a renewal is due and this member intends to keep it."""
     early_at = _early_renewal_at(state)
     is_due = state.lease.renewal_due or (early_at is not None and now >= early_at)
@@ -182,13 +180,13 @@ def _early_renewal_at(state: Election) -> Instant | None:
     return None if limit is None else until - ttl + limit
 
 
-def _release_expired_lease(
+def release_expired_lease(
     state: Election, now: Instant, emitted: list[Message]
 ) -> Election:
-    """Send a release for an expired lease, which may reach the DCS only after an
-    outage.
+    """Release in the DCS an expired lease that this member has dropped.
 
-    One attempt is enough, because no later request renews that lease.
+    The release may reach the DCS only after an outage. One attempt is enough, because no later
+    request renews that lease.
     """
     if not state.lease.is_over or state.lease.asking is not None:
         return state
@@ -210,9 +208,7 @@ def intends_to_keep_lease(state: Election) -> bool:
     )
 
 
-def _set_wakeup_timer(
-    state: Election, now: Instant, emitted: list[Message]
-) -> Election:
+def set_wakeup_timer(state: Election, now: Instant, emitted: list[Message]) -> Election:
     """Set the wakeup timer to the earliest time at which a rule may start to apply."""
     wake_at = next_wakeup_time(state, now)
     if wake_at is None or wake_at == state.wake_at:
@@ -274,3 +270,16 @@ def next_wakeup_time(state: Election, now: Instant) -> Instant | None:
         instants.append(state.peers_are_fresh_until)
     future = [instant for instant in instants if instant is not None and instant > now]
     return min(future) if future else None
+
+
+PERIODIC_TASKS = (
+    start_cycle,
+    poll_postgres_if_due,
+    reconnect_standby_if_due,
+    withdraw_ineligibility,
+    publish_missed_heartbeats,
+    renew_lease,
+    release_expired_lease,
+    set_wakeup_timer,
+)
+"""The tasks, in the order in which they run. Each appends its messages to `emitted`."""

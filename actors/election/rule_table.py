@@ -39,6 +39,11 @@ class Table(NamedTuple):
             for rule in (entry.rules if isinstance(entry, Sublist) else (entry,))
         )
 
+    def without(self, *removed: ElectionRule) -> Table:
+        return self._replace(
+            entries=tuple(one for one in self.entries if one not in removed)
+        )
+
     def rules_for(self, state: Informed) -> Iterator[ElectionRule]:
         for entry in self.entries:
             if not isinstance(entry, Sublist):

@@ -39,7 +39,7 @@ block the rules after it. Moving a rule can therefore cause split-brain or data 
 even though every rule still passes its own tests.
 `tests/actors/election/test_rule_order.py` lists the pairs whose order matters for
 safety, with the reasons. `regnal rules` prints the tables, with the first paragraph of
-each rule's docstring.
+each rule's docstring and the messages that it can emit (`emissions.py`).
 
 Journals store rule names, so the names cannot change. In them, "store" means the DCS,
 "race" an election, and `take_writes` accepting writes. The invariants that the rules
@@ -61,10 +61,14 @@ from regnal.actors.election import (
     switchover,
     upgrade,
 )
-from regnal.actors.election.common_rules import COMMON, RULES_BEFORE_INITIAL_STATE
+from regnal.actors.election.common_rules import (
+    COMMON,
+    COMMON_WITHOUT_SHUTDOWN,
+    RULES_BEFORE_INITIAL_STATE,
+)
 from regnal.actors.election.lease_renewal import run_periodic_tasks
-from regnal.actors.election.rule_table import ElectionRule, merge
-from regnal.actors.election.situations import SITUATIONS, situation
+from regnal.actors.election.rule_table import ElectionRule, Table, merge
+from regnal.actors.election.situations import SHUTTING_DOWN, SITUATIONS, situation
 from regnal.actors.election.state import Election, Informed, is_informed
 from regnal.actors.election.update import update
 from regnal.actors.foreign.update import after_unknown_result
@@ -225,12 +229,19 @@ def handle(
         emitted=emitted,
         rule=step.rule or AWAITING_INITIAL_STATE,
         facts=step.facts,
+        from_tasks=(*refusals, *periodic),
     )
 
 
 def rules_for(state: Informed) -> Iterable[ElectionRule]:
     """Return the rules that can fire in `state`, in order of precedence."""
-    return chain(COMMON.rules_for(state), situation(state).rules_for(state))
+    table = situation(state)
+    return chain(common_table(table).rules_for(state), table.rules_for(state))
+
+
+def common_table(table: Table) -> Table:
+    """Return the common rules that precede the table of a situation."""
+    return COMMON if table is SHUTTING_DOWN else COMMON_WITHOUT_SHUTDOWN
 
 
 def _set_response_deadline(state: Election, emitted: tuple[Message, ...]) -> Election:

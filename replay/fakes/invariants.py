@@ -6,6 +6,9 @@ Each check returns a description of the violation, or None if the invariant hold
 
 from collections.abc import Callable, Collection, Iterable, Sequence
 
+from regnal.actors.election.emissions import find_unlisted_emission
+from regnal.actors.election.rules import ELECTION
+from regnal.actors.member import ActorResult
 from regnal.actors.shared.authority import Authority
 from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.base import LSN, Bytes, MemberName, Timeline
@@ -264,3 +267,10 @@ def is_fenced_again(
         return False
     allows_takeover = keys.sync is not None and keys.sync.takeover_state is not None
     return is_guarded and keys.holder == name and not allows_takeover
+
+
+def find_emission_violation(result: ActorResult) -> str | None:
+    """Check that the election emits only the messages that `regnal rules` shows."""
+    if result.actor != ELECTION.name or result.step is None:
+        return None
+    return find_unlisted_emission(result.step)

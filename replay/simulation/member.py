@@ -18,7 +18,9 @@ from regnal.messages.envelope import Envelope
 from regnal.messages.incidents import IncidentsRecalled, OwnTerm
 from regnal.messages.takeover import CrossSiteChanged
 from regnal.messages.timers import CancelTimer, SetTimer, TimerFired
+from regnal.replay.fakes.invariants import find_emission_violation
 from regnal.replay.simulation.host import SimulatedHost
+from regnal.replay.simulation.invariants import InvariantViolation
 from regnal.replay.simulation.recording import Recorder
 from regnal.replay.simulation.scheduler import Scheduler
 
@@ -264,6 +266,9 @@ class SimulatedMember:
             emitted = daemon.stamper.from_actor(result.actor, envelope, step)
             if self._recorder is not None:
                 self._recorder.step(result.actor, envelope, step, emitted)
+            if (violation := find_emission_violation(result)) is not None:
+                now = self._scheduler.now
+                raise InvariantViolation(f"{now:.3f}: on {self.name}, {violation}")
             for one in emitted:
                 if isinstance(one.message, CrossSiteChanged):
                     self.has_announced_fallback = not one.message.is_cross_site

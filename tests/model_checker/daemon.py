@@ -27,6 +27,7 @@ from regnal.messages.base import Command, MemberName, Message
 from regnal.messages.daemon import ShutdownCompleted
 from regnal.messages.envelope import Envelope, HybridTime
 from regnal.messages.timers import CancelTimer, SetTimer, TimerFired
+from regnal.replay.fakes.invariants import find_emission_violation
 from tests.model_checker.canonical import NOW, Token, TokenTable, shift_time
 
 MODELED_ACTORS: tuple[ActorDefinition[Any], ...] = (
@@ -208,6 +209,8 @@ class DaemonTransitions:
         emitted: list[Message] = []
         for result in results:
             step = result.step_or_raise()
+            violation = find_emission_violation(result)
+            assert violation is None, violation
             # Moving by zero seconds normalizes old timestamps whose exact value no
             # longer matters.
             states[result.actor] = shift_time(step.state, 0)

@@ -12,6 +12,7 @@ from unittest.mock import patch
 
 from regnal.actors.election import rules
 from regnal.actors.facts import Facts
+from regnal.replay.fakes import invariants
 from tests.model_checker.bounds import ModelBounds
 from tests.model_checker.explore import InitialState
 
@@ -66,8 +67,9 @@ class Mutant:
 
 @contextmanager
 def patched(*patches: Patch) -> Iterator[None]:
+    """Apply the patches. A mutant may emit any message, because its harm must expose it."""
     with ExitStack() as stack:
-        for one in patches:
+        for one in (*patches, always(invariants, "find_unlisted_emission", None)):
             new = one.transform(getattr(one.where, one.name))
             stack.enter_context(patch.object(one.where, one.name, new))
         yield

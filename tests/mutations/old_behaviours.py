@@ -106,8 +106,8 @@ def _trust_dcs_view(completed: Any) -> Any:
     return lambda memory, cluster: cluster
 
 
-def _keep_the_key(let_go: Any) -> Any:
-    return lambda view, now, emitted: view
+def _keep_the_key(tasks: Any) -> Any:
+    return [one for one in tasks if one is not lease_renewal.release_expired_lease]
 
 
 OLD_BEHAVIOURS: tuple[OldBehavior, ...] = (
@@ -166,7 +166,7 @@ OLD_BEHAVIOURS: tuple[OldBehavior, ...] = (
     OldBehavior(
         "keep the leader key after stepping down while the DCS is reachable",
         (
-            Patch(lease_renewal, "_release_expired_lease", _keep_the_key),
+            Patch(lease_renewal, "PERIODIC_TASKS", _keep_the_key),
             without_rules(
                 lease.let_an_ended_lease_go, foreign.let_go_of_a_key_that_is_no_right
             ),

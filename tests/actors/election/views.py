@@ -8,6 +8,7 @@ rules are about. A test changes the fields that matter to it with `replace`,
 from dataclasses import dataclass, replace
 from typing import Any
 
+from regnal.actors.election.emissions import find_unlisted_emission
 from regnal.actors.election.rules import ELECTION
 from regnal.actors.election.state import Election
 from regnal.actors.election.substates import BootstrapState, FencingState, LeaseState
@@ -196,7 +197,9 @@ def stopped_at(lsn: int) -> ControlData:
 
 
 def decide(given: Election, when: Message = WAKE, at: Instant = NOW) -> Step[Election]:
-    return run_step(ELECTION, given, envelope(when, at))
+    step = run_step(ELECTION, given, envelope(when, at))
+    assert find_unlisted_emission(step) is None
+    return step
 
 
 Expected = Message | type[Message]
