@@ -40,7 +40,7 @@ def import_isolated(name: str) -> ModuleType:
     """Return a private copy of the installed module `name`, such as `regnal.journal.hlc`.
 
     Its classes are distinct from those of the running process. Only `import` statements
-    are redirected, so the module must not load others with `import_module`.
+    are redirected, so a name that the module passes to `import_module` must be relative.
     """
     if _IsolatedFinder not in sys.meta_path:
         sys.meta_path.insert(0, _IsolatedFinder)
