@@ -48,7 +48,7 @@ def wait_for_addresses(host: str, timeout: Seconds, *, strict: bool) -> tuple[st
         problem = start_lookup(host).result(max(0.0, timeout))
     addresses = cached_addresses(host)
     if not addresses or (problem and strict):
-        raise problem or OSError(f"{host}: the DNS resolver did not respond")
+        raise problem or OSError(f"{host}: the DNS lookup timed out")
     return addresses
 
 

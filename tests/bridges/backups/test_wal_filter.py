@@ -6,8 +6,7 @@ from pathlib import Path
 import pytest
 
 from regnal.bridges.backups import wal_filter
-from regnal.bridges.postgres.pgdata.wal import FIRST_PAGE
-from regnal.bridges.postgres.pgdata.wal_headers import record_checksum
+from regnal.bridges.postgres.pgdata.wal_headers import FIRST_PAGE, record_checksum
 
 PAGE, SIZE, ADDRESS = 8192, 2 * 8192, 1 << 24
 FIRST_BODY, BODY = PAGE - 40, SIZE - 40 - 24
