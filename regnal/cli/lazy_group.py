@@ -15,6 +15,7 @@ from click.shell_completion import CompletionItem
 
 from regnal.bridges.error_text import without_errno
 from regnal.cli.terminal import escaping_output
+from regnal.operations.errors import CommandError, PromptAborted
 
 ARGUMENTS_KEY = "regnal.arguments"
 """The key in click's `Context.meta` of the program's arguments, as they were typed."""
@@ -89,8 +90,8 @@ class LazyGroup(click.Group):
         return command
 
     def invoke(self, ctx: click.Context) -> Any:
-        """Run the command. Remove Python's notation from its error message, and point out
-        an option of this group that was given after the command.
+        """Run the command. Pass its errors to click without Python's notation, and point
+        out an option of this group that was given after the command.
         """
         try:
             return super().invoke(ctx)
@@ -102,6 +103,10 @@ class LazyGroup(click.Group):
                 f"`{ctx.command_path}`.",
                 error.ctx,
             ) from error
+        except PromptAborted as error:
+            raise click.Abort from error
+        except CommandError as error:
+            raise click.ClickException(without_errno(str(error))) from error
         except click.ClickException as error:
             error.message = without_errno(error.message)  # type: ignore[misc]  # a new exception would lose its subclass
             raise

@@ -9,10 +9,9 @@ import json
 from collections.abc import Callable
 from typing import Any
 
-import click
-
-from regnal.cli.ctl.session import ClusterHandle
 from regnal.messages.cluster import ClusterView
+from regnal.operations.errors import CommandError
+from regnal.operations.session import ClusterHandle
 from regnal.operations.settings import dynamic_configuration
 
 MAXIMUM_ATTEMPTS = 5
@@ -30,13 +29,13 @@ def update_config_entry(
     `change` receives the current value, or None if there is none. It returns the new
     value, or None to remove the entry. `precondition` receives the snapshot that the
     write replaces, and raises an exception to prevent the write. Raise
-    click.ClickException on failure.
+    CommandError on failure.
     """
     for _ in range(MAXIMUM_ATTEMPTS):
         view = cluster.read()
         document = dynamic_configuration(view)
         if document is None:
-            raise click.ClickException(
+            raise CommandError(
                 f"The cluster {cluster.scope} has no configuration in the DCS"
             )
         if precondition is not None:
@@ -47,6 +46,4 @@ def update_config_entry(
         text = json.dumps(document, separators=(",", ":"))
         if cluster.dcs.write_config(text, view.config_revision):
             return
-    raise click.ClickException(
-        "The configuration is being changed concurrently: try again"
-    )
+    raise CommandError("The configuration is being changed concurrently: try again")

@@ -7,8 +7,6 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-import click
-
 from regnal.bridges.dcs.clock import boottime
 from regnal.bridges.dcs.interface import (
     AlarmDCS,
@@ -24,6 +22,7 @@ from regnal.bridges.dcs.interface import (
 from regnal.bridges.dcs.read_timeout import DEFAULT_RETRY_TIMEOUT
 from regnal.messages.base import Instant, JsonText, MemberName, Seconds
 from regnal.messages.cluster import ClusterView, FailsafeMember, LeaderStatus, Revision
+from regnal.operations.errors import CommandError
 from regnal.runtime.client_options import DCSOptions
 
 CALL_TIMEOUT: Seconds = 10.0
@@ -89,7 +88,7 @@ DCSOpener = Callable[[DCSOptions], CtlDCS]
 @dataclass
 class ClusterDCSClient:
     """The DCS client for one cluster. It connects on first use and raises failures as
-    click.ClickException.
+    CommandError.
     """
 
     options: DCSOptions
@@ -199,22 +198,22 @@ class ClusterDCSClient:
         try:
             return _run_with_timeout(work, timeout + GRACE)
         except (DCSMisconfigured, DCSUnsupported) as error:
-            raise click.ClickException(str(error)) from error
+            raise CommandError(str(error)) from error
         except DCSDenied as error:
             raise self._error(error, "check the credentials in that section") from error
         except DCSUnavailable as error:
             remedy = "check that it runs, and that this address is the right one"
             raise self._error(error, remedy) from error
 
-    def _error(self, error: Exception, remedy: str) -> click.ClickException:
+    def _error(self, error: Exception, remedy: str) -> CommandError:
         section = self.options.section
         addresses = format_endpoints(self.options.options)
-        return click.ClickException(
+        return CommandError(
             f"No response from the DCS {section}{addresses}: {error}; {remedy}"
         )
 
 
-def is_dcs_outage(error: click.ClickException) -> bool:
+def is_dcs_outage(error: CommandError) -> bool:
     """Return True if `ClusterDCSClient` raised `error` because the DCS did not respond."""
     return isinstance(error.__cause__, DCSUnavailable)
 

@@ -9,25 +9,24 @@ that has not stopped the cluster is known only on its host.
 from contextlib import suppress
 from pathlib import Path
 
-import click
-
 from regnal.actors.shared.pitr import parse_restore
 from regnal.actors.shared.upgrade import parse_upgrade
 from regnal.bridges.postgres.restore.owner import restore_staging_directory
 from regnal.bridges.postgres.restore.pending import read_pending
-from regnal.cli.ctl.invocation import suggested_command
-from regnal.cli.ctl.session import CtlSession
 from regnal.messages.cluster import ClusterView
+from regnal.operations.errors import CommandError
+from regnal.operations.frontend import suggested_command
+from regnal.operations.session import Session
 from regnal.operations.settings import dynamic_configuration
 
 ROLL_KEY = "roll"
 
 
 def _reject_during_roll(view: ClusterView) -> None:
-    """Raise click.ClickException if the DCS has the record of an unfinished roll."""
+    """Raise CommandError if the DCS has the record of an unfinished roll."""
     roll = (dynamic_configuration(view) or {}).get(ROLL_KEY)
     if isinstance(roll, dict):
-        raise click.ClickException(
+        raise CommandError(
             f"A roll is in progress (started by {roll.get('by')} at "
             f"{roll.get('began')}), and it could restart a host at any time. Let it "
             f"finish, or cancel it with `{suggested_command('roll', '--abandon')}`, then rerun "
@@ -37,18 +36,18 @@ def _reject_during_roll(view: ClusterView) -> None:
 
 
 def _reject_during_restore(view: ClusterView) -> None:
-    """Raise click.ClickException if a restore is neither accepted nor undone."""
+    """Raise CommandError if a restore is neither accepted nor undone."""
     restore = parse_restore(view.config)
     if restore is not None and not restore.is_accepted:
-        raise click.ClickException(
+        raise CommandError(
             f"A restore is in progress on {restore.host or 'an unknown member'}. Finish it "
             f"with `{suggested_command('restore', '--accept')}`, or cancel it with "
             f"`{suggested_command('restore', '--undo')}`, then rerun this command"
         )
 
 
-def reject_during_local_restore(session: CtlSession, scope: str) -> None:
-    """Raise click.ClickException if a restore on this host has not stopped the cluster yet. A new
+def reject_during_local_restore(session: Session, scope: str) -> None:
+    """Raise CommandError if a restore on this host has not stopped the cluster yet. A new
     timeline would make its data unusable.
     """
     data = (session.document.get("postgresql") or {}).get("data_dir")
@@ -56,7 +55,7 @@ def reject_during_local_restore(session: CtlSession, scope: str) -> None:
         return
     with suppress(OSError):  # This user may have no access to the data.
         if pending := read_pending(restore_staging_directory(Path(data).absolute())):
-            raise click.ClickException(
+            raise CommandError(
                 f"A restore to {pending.to} is in progress on this host. Finish it with "
                 f"`{suggested_command('restore', '--accept')}`, or cancel it with "
                 f"`{suggested_command('restore', '--undo')}`, then rerun this command"
@@ -64,16 +63,16 @@ def reject_during_local_restore(session: CtlSession, scope: str) -> None:
 
 
 def _reject_during_upgrade(view: ClusterView) -> None:
-    """Raise click.ClickException if an upgrade is neither finished nor undone."""
+    """Raise CommandError if an upgrade is neither finished nor undone."""
     upgrade = parse_upgrade(view.config)
     if upgrade is not None and upgrade.step == "switching":
-        raise click.ClickException(
+        raise CommandError(
             f"The upgrade to PostgreSQL {upgrade.new_version} is not finished. Follow it with "
             f"`{suggested_command('upgrade', '--to', str(upgrade.new_version))}`, or cancel it with "
             f"`{suggested_command('upgrade', '--undo')}`"
         )
     if upgrade is not None and upgrade.step == "undoing":
-        raise click.ClickException(
+        raise CommandError(
             f"The upgrade to PostgreSQL {upgrade.new_version} is being undone. Follow that with "
             f"`{suggested_command('upgrade', '--undo')}`, or cancel it with "
             f"`{suggested_command('upgrade', '--finish')}`"
@@ -81,7 +80,7 @@ def _reject_during_upgrade(view: ClusterView) -> None:
     if upgrade is not None and upgrade.is_active:
         can_undo = upgrade.held is not None or view.leader is None
         undo = f" or `{suggested_command('upgrade', '--undo')}`" if can_undo else ""
-        raise click.ClickException(
+        raise CommandError(
             f"The upgrade to PostgreSQL {upgrade.new_version} is not finished. Run "
             f"`{suggested_command('upgrade', '--finish')}`{undo}, then rerun this command"
         )
@@ -96,7 +95,7 @@ def check_restore_may_run(view: ClusterView) -> None:
     _reject_during_roll(view)
     upgrade = parse_upgrade(view.config)
     if upgrade is not None and upgrade.step == "upgraded" and view.leader is None:
-        raise click.ClickException(
+        raise CommandError(
             f"The upgrade to PostgreSQL {upgrade.new_version} is not finished. If every upgraded "
             "member is lost, stop the daemons of the others, run "
             f"`{suggested_command('edit-config', '-s', 'upgrade=null')}`, and rerun this command"

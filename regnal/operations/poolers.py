@@ -7,14 +7,14 @@ from collections import Counter
 from collections.abc import Sequence
 from typing import Any, Literal
 
-import click
-
-from regnal.cli.ctl.rest import CtlMemberClient
-from regnal.cli.ctl.session import ClusterHandle, CtlSession
-from regnal.cli.ctl.times import log_timestamp
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView, MemberView
+from regnal.operations.errors import CommandError
+from regnal.operations.frontend import notify
+from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.rest_client import MemberUnreachable
+from regnal.operations.session import ClusterHandle, Session
+from regnal.operations.timestamps import log_timestamp
 
 HoldMode = Literal["try", "must"]
 
@@ -27,16 +27,8 @@ TRANSACTION_TIMEOUT: Seconds = 10.0
 FOLLOW_TIMEOUT: Seconds = 15.0
 """Limit of the wait for the poolers after a switchover. They normally need under a second."""
 
-hold_option = click.option(
-    "--hold",
-    type=click.Choice(("try", "must")),
-    default="try",
-    show_default=True,
-    help="If a pooler cannot pause all of its clients, continue (try) or abort (must). With must, also fail if a pooler does not follow the switchover",
-)
 
-
-class HoldRefused(click.ClickException):
+class HoldRefused(CommandError):
     """`--hold must` was given, and it is not confirmed that all clients can be paused."""
 
     def __init__(self, reason: str) -> None:
@@ -52,7 +44,7 @@ def describe_missing_poolers(leader: MemberView) -> str:
 
 
 def check_pooler_clients(
-    session: CtlSession, view: ClusterView, hold: HoldMode
+    session: Session, view: ClusterView, hold: HoldMode
 ) -> Sequence[str]:
     """Print the clients that the poolers cannot pause during a switchover, and return the
     names of the poolers.
@@ -85,11 +77,11 @@ def check_pooler_clients(
         for client in pooler["blocking"]
     ]
     if unpausable:
-        click.echo("These clients cannot be paused, and will lose their connections:")
-        click.echo("\n".join(unpausable))
+        notify("These clients cannot be paused, and will lose their connections:")
+        notify("\n".join(unpausable))
     unknown = [pooler for pooler in poolers if pooler.get("error")]
     for pooler in unknown:
-        click.echo(
+        notify(
             f"Could not determine whether {pooler['name']} can pause its clients: "
             f"{pooler['error']}"
         )
@@ -99,7 +91,7 @@ def check_pooler_clients(
 
 
 def wait_for_poolers(
-    session: CtlSession,
+    session: Session,
     cluster: ClusterHandle,
     names: Sequence[str],
     former: MemberName | None,
@@ -115,14 +107,12 @@ def wait_for_poolers(
     while True:
         try:
             reason = _obstacle_to_following(client, cluster.read(), names, former)
-        except (MemberUnreachable, click.ClickException) as error:
+        except (MemberUnreachable, CommandError) as error:
             reason = f"could not query the poolers: {error}"
         if reason is None or time.monotonic() >= deadline:
             return reason
         if reason == previous != printed:  # A single occurrence is normal.
-            click.echo(
-                f"{log_timestamp()} Waiting up to {FOLLOW_TIMEOUT:g} s: {reason}"
-            )
+            notify(f"{log_timestamp()} Waiting up to {FOLLOW_TIMEOUT:g} s: {reason}")
             printed = reason
         previous = reason
         time.sleep(POLL_INTERVAL)
@@ -174,7 +164,7 @@ def _settled_report(client: CtlMemberClient, leader: MemberView) -> dict[str, An
         )
     ):
         if elapsed and not is_announced:
-            click.echo(
+            notify(
                 "Waiting up to 6 s for open transactions and the poolers' reports, because of "
                 "--hold must"
             )

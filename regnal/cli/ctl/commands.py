@@ -15,8 +15,10 @@ from typing import NoReturn
 import click
 
 from regnal.cli.colors import apply_no_color
+from regnal.cli.ctl.frontend import TERMINAL
 from regnal.cli.ctl.invocation import REJECTED_KEY, Invocation, is_patronictl
 from regnal.cli.lazy_group import LazyCommand, LazyGroup
+from regnal.operations.frontend import install_frontend
 
 _LEVEL_VARIABLES = ("LOGLEVEL", "PATRONI_LOGLEVEL", "PATRONI_LOG_LEVEL")
 """Environment variables that set the log level. The last one that is set takes
@@ -159,6 +161,7 @@ def ctl(
     """Command-line interface for interacting with a cluster."""
     _log_to_stderr()
     apply_no_color(context)
+    install_frontend(TERMINAL)
     context.obj = Invocation(config_file, dcs_url, insecure, context.obj)
 
 

@@ -15,6 +15,7 @@ from regnal.cli.ctl.invocation import Invocation
 from regnal.cli.ctl.session import CtlSession
 from regnal.configuration.schema import DYNAMIC_SCHEMA
 from regnal.messages.cluster import ClusterView
+from regnal.operations.errors import CommandError
 
 Completer = Callable[[click.Context, click.Parameter, str], list[str]]
 
@@ -25,7 +26,7 @@ def completer(list_words: Callable[[click.Context], Iterable[str]]) -> Completer
             return sorted(
                 {word for word in list_words(context) if word.startswith(prefix)}
             )
-        except click.ClickException:
+        except CommandError:
             return []
 
     return complete

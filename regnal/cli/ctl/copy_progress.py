@@ -3,9 +3,9 @@
 from typing import NamedTuple
 
 from regnal.cli.ctl.backups.progress import describe_progress
-from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.messages.base import Bytes, Seconds
 from regnal.messages.cluster import MemberView
+from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.rest_client import MemberUnreachable
 
 REQUEST_TIMEOUT: Seconds = 1.0

@@ -20,7 +20,7 @@ from regnal.cli.analysis.sources import (
 )
 from regnal.cli.ctl.incident_completion import complete_incidents
 from regnal.cli.ctl.member_selection import group_option
-from regnal.cli.ctl.session import ClusterHandle, CtlSession, pass_session
+from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.cli.progress import show_progress
 from regnal.configuration.connect_addresses import api_url
 from regnal.journal.progress import Progress
@@ -28,6 +28,8 @@ from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView
 from regnal.messages.frozen import replace
 from regnal.messages.settings import COORDINATOR_GROUP
+from regnal.operations.errors import CommandError
+from regnal.operations.session import ClusterHandle
 from regnal.replay.explain.investigation import LATEST
 from regnal.replay.sources.journal_set import (
     JournalSet,
@@ -111,13 +113,13 @@ def _open_journals(
         view = cluster.read()
         is_worker = cluster.group not in (None, COORDINATOR_GROUP)
         groups = cluster.dcs.read_groups() if is_worker else {}
-    except click.ClickException as error:
+    except CommandError as error:
         section = session.document.get("restapi") or {}
         if not section.get("listen"):
             raise  # no local member to fall back on
         local_url = api_url(section)
         click.echo(
-            f"Warning: {error.message}\nDiscovering the members through {local_url}",
+            f"Warning: {error}\nDiscovering the members through {local_url}",
             err=True,
         )
         return open_journals(

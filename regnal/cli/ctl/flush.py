@@ -17,12 +17,14 @@ from regnal.cli.ctl.member_selection import (
     select_members,
 )
 from regnal.cli.ctl.pause import leader_first
-from regnal.cli.ctl.rest import CtlMemberClient, report_response
-from regnal.cli.ctl.session import ClusterHandle, CtlSession, pass_session
-from regnal.cli.ctl.times import log_timestamp
+from regnal.cli.ctl.rest import report_response
+from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.messages.cluster import ClusterView, Revision
 from regnal.operations.groups import Groups
+from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.rest_client import MemberUnreachable
+from regnal.operations.session import ClusterHandle
+from regnal.operations.timestamps import log_timestamp
 
 
 @click.command("flush")

@@ -17,11 +17,11 @@ from regnal.cli.ctl.incident_lists import (
 )
 from regnal.cli.ctl.list import format_option
 from regnal.cli.ctl.member_selection import cluster_argument, group_option
-from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.cli.table import Format, column, print_table
 from regnal.console.incident_lists import ServedIncident
 from regnal.messages.cluster import ClusterView
+from regnal.operations.member_client import CtlMemberClient
 
 COLUMNS = (
     column("TL", align_right=True),

@@ -6,7 +6,7 @@ import click
 
 from regnal.cli.ctl.completion import completer, open_session, read_cluster
 from regnal.cli.ctl.incident_lists import gather_incidents
-from regnal.cli.ctl.rest import CtlMemberClient
+from regnal.operations.member_client import CtlMemberClient
 
 
 @completer

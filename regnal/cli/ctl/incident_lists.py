@@ -3,7 +3,6 @@
 from collections.abc import Iterable, Sequence
 from datetime import timedelta
 
-from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.console.incident_lists import (
     IncidentsUnsupported,
     ServedIncident,
@@ -15,6 +14,7 @@ from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView, HistoryLine, MemberView
 from regnal.messages.frozen import frozen
 from regnal.messages.incidents import format_outage_duration
+from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.rest_client import MemberUnreachable
 
 

@@ -14,7 +14,7 @@ from regnal.cli.ctl.incident_lists import (
 )
 from regnal.cli.ctl.list import format_option
 from regnal.cli.ctl.member_selection import cluster_argument, group_option
-from regnal.cli.ctl.rest import CtlMemberClient, report_rejection
+from regnal.cli.ctl.rest import report_rejection
 from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.cli.table import Format, Row, column, print_table
 from regnal.console.incident_lists import (
@@ -24,6 +24,7 @@ from regnal.console.incident_lists import (
     fold_outages,
 )
 from regnal.messages.cluster import ClusterView
+from regnal.operations.member_client import CtlMemberClient
 
 COLUMNS = (
     column("Name"),

@@ -69,6 +69,22 @@ def suggested_command(*arguments: str) -> str:
     return shlex.join([*words, *arguments])
 
 
+def current_command() -> str:
+    """Return the running command with the arguments that were given, quoted for a shell."""
+    context = click.get_current_context()
+    words = [context.info_name or ""]
+    for parameter in context.command.params:
+        value = context.params.get(parameter.name or "")
+        for one in value if isinstance(value, tuple) else (value,):
+            if one is None or one is False:
+                continue
+            if isinstance(parameter, click.Option):
+                words.append(parameter.opts[0])
+            if one is not True:
+                words.append(str(one))
+    return suggested_command(*words)
+
+
 def print_hint(text: str) -> None:
     """Print a hint on standard error, unless the program was called as `patronictl`.
 

@@ -8,11 +8,11 @@ import json
 from datetime import UTC, datetime, timedelta
 
 from regnal.cli.ctl.incident_lists import incident_for_history_entry
-from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.cli.ctl.session import CtlSession
 from regnal.console.incident_lists import parse_timestamp
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView
+from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.rest_client import MemberUnreachable
 
 MAXIMUM_AGE = timedelta(days=7)

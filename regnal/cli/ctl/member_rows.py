@@ -7,19 +7,18 @@ malformed value in the DCS, produces an empty cell.
 import json
 from collections.abc import Mapping, Sequence
 from typing import Any, NamedTuple
-from urllib.parse import urlsplit
 
 from regnal.actors.shared.stale_status import for_display, is_stale
 from regnal.actors.shared.upstreams import configured_upstream
 from regnal.cli.table import Column, Row, column, yaml_flow
 from regnal.messages.base import LSN, Seconds, format_lsn
 from regnal.messages.cluster import ClusterView, MemberView, Tags
+from regnal.operations.addresses import POSTGRES_PORT, member_address
 from regnal.operations.groups import Groups
 from regnal.operations.settings import ClusterSettings
 from regnal.verdict.model import Verdict
 
 MEGABYTE = 1024 * 1024
-POSTGRES_PORT = 5432
 
 MAXIMUM_REASON_LENGTH = 50
 """The maximum length of a pending-restart reason in the `pretty` format. Longer values
@@ -224,18 +223,6 @@ def _lag(leader: LSN | None, member: LSN | None) -> int | None:
 
 def lsn_text(lsn: LSN | None) -> str:
     return format_lsn(lsn) if lsn else "unknown"
-
-
-def member_address(member: MemberView) -> tuple[str, int] | None:
-    """Return the host and port of the member's PostgreSQL, or None if it publishes no
-    valid `conn_url`.
-    """
-    try:
-        parts = urlsplit(member.conn_url or "")
-        port = parts.port
-    except ValueError:
-        return None
-    return (parts.hostname, port or POSTGRES_PORT) if parts.hostname else None
 
 
 def _needs_ports(members: Sequence[MemberView]) -> bool:

@@ -9,6 +9,7 @@ from regnal.cli.ctl.completion import complete_members, complete_scope
 from regnal.cli.ctl.invocation import failures, print_hint
 from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView, MemberView
+from regnal.operations.frontend import confirm_or_abort
 from regnal.operations.groups import GroupMember, Groups
 from regnal.operations.settings import ClusterSettings
 
@@ -33,6 +34,14 @@ def role_option[F: Callable[..., Any]](text: str) -> Callable[[F], F]:
 
 
 group_option = click.option("--group", type=int, default=None, help="Citus group")
+hold_option = click.option(
+    "--hold",
+    type=click.Choice(("try", "must")),
+    default="try",
+    show_default=True,
+    help="If a pooler cannot pause all of its clients, continue (try) or abort (must). With must, also fail if a pooler does not follow the switchover",
+)
+
 force_option = click.option(
     "--force", is_flag=True, help="Do not ask for confirmation at any point"
 )
@@ -108,16 +117,11 @@ def select_members(
     return found
 
 
-def confirm_or_abort(question: str, abort_message: str, *, force: bool) -> None:
-    if not force and not click.confirm(question):
-        raise click.ClickException(abort_message)
-
-
 def confirm_members(
     action: str, members: Sequence[GroupMember], *, force: bool
 ) -> None:
     """Ask the user to confirm the action on these members, unless `force` is set. Raise
-    ClickException if the user declines.
+    CommandError if the user declines.
     """
     names = ", ".join(one.member.name for one in members)
     confirm_or_abort(

@@ -7,11 +7,13 @@ import click
 
 from regnal.cli.ctl.invocation import print_hint
 from regnal.cli.ctl.member_selection import cluster_argument, group_option
-from regnal.cli.ctl.rest import CtlMemberClient, report_rejection
-from regnal.cli.ctl.session import ClusterHandle, CtlSession, pass_session
+from regnal.cli.ctl.rest import report_rejection
+from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView, MemberView
+from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.rest_client import MemberUnreachable, RestResponse
+from regnal.operations.session import ClusterHandle
 from regnal.operations.settings import ClusterSettings
 
 Verb = Literal["pause", "resume"]

@@ -15,7 +15,6 @@ import psycopg2.extras
 from regnal.cli.ctl.completion import complete_members
 from regnal.cli.ctl.invocation import print_hint
 from regnal.cli.ctl.list import repeat, watch_options
-from regnal.cli.ctl.member_rows import member_address
 from regnal.cli.ctl.member_selection import (
     cluster_argument,
     group_members_with_role,
@@ -24,6 +23,7 @@ from regnal.cli.ctl.member_selection import (
 )
 from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.cli.table import FORMATS, Format, column, format_bordered, yaml_text
+from regnal.operations.addresses import member_address
 from regnal.operations.groups import Groups
 
 CONNECT_TIMEOUT = 5

@@ -25,12 +25,13 @@ from regnal.cli.ctl.member_selection import (
     members_argument,
     one_cluster_argument,
 )
-from regnal.cli.ctl.rest import CtlMemberClient, report_rejection, report_response
+from regnal.cli.ctl.rest import report_rejection, report_response
 from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.cli.terminal import CLEAR_LINE
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import MemberView
 from regnal.operations.groups import GroupMember, Groups
+from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.rest_client import MemberUnreachable, RestResponse
 
 POLL_INTERVAL: Seconds = 2.0

@@ -1,21 +1,10 @@
-"""Helpers for the commands that send requests to the members' REST API."""
-
-import sys
-from importlib.metadata import version
-from platform import python_version
+"""Print the responses of the members' REST API, and record rejections."""
 
 import click
 
-from regnal.bridges.http.member_pools import CertificateUnusable
 from regnal.cli.ctl.invocation import failures
-from regnal.cli.ctl.session import CtlSession
-from regnal.messages.base import Seconds
 from regnal.messages.cluster import MemberView
 from regnal.operations.rest_client import (
-    READ_TIMEOUT,
-    MemberUnreachable,
-    Method,
-    RestClient,
     RestResponse,
 )
 
@@ -24,59 +13,6 @@ CONDITIONS_NOT_SATISFIED = "restart conditions are not satisfied"
 because of its version or role. It counts as a failure only if PostgreSQL is not running,
 in which case the conditions are unknown.
 """
-
-
-class CtlMemberClient:
-    """A REST client that tracks which members did not respond."""
-
-    def __init__(self, session: CtlSession) -> None:
-        agent = f"Regnal/{version('regnal')} Python/{python_version()} {sys.platform}"
-        self._client = RestClient(session.client, agent)
-        self._unreachable: list[str] = []
-
-    def request(
-        self,
-        member: MemberView,
-        method: Method,
-        path: str,
-        body: dict[str, object] | None = None,
-        *,
-        timeout: Seconds = READ_TIMEOUT,
-    ) -> RestResponse:
-        """Send one request to a member. Raise MemberUnreachable if it does not respond."""
-        try:
-            return self._client.request(member, method, path, body, timeout=timeout)
-        except CertificateUnusable as error:
-            raise click.ClickException(str(error)) from error
-
-    def request_or_report(
-        self,
-        member: MemberView,
-        method: Method,
-        path: str,
-        body: dict[str, object] | None,
-        action: str,
-        *,
-        timeout: Seconds = READ_TIMEOUT,
-    ) -> RestResponse | None:
-        """Send one request to a member. If it does not respond, print the failure,
-        store it for `finish`, and return None.
-        """
-        try:
-            return self.request(member, method, path, body, timeout=timeout)
-        except MemberUnreachable as error:
-            click.echo(f"Failed: {action} for member {member.name}, {error}")
-            self._unreachable.append(member.name)
-            return None
-
-    def finish(self) -> None:
-        """Raise click.ClickException if any member did not respond. Call this at the
-        end of a command.
-        """
-        if self._unreachable:
-            raise click.ClickException(
-                f"No response from: {', '.join(self._unreachable)}"
-            )
 
 
 def report_response(response: RestResponse, action: str, member: MemberView) -> bool:

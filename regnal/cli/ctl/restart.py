@@ -13,7 +13,6 @@ import click
 from regnal.cli.ctl.list import print_members
 from regnal.cli.ctl.member_selection import (
     confirm_members,
-    confirm_or_abort,
     force_option,
     group_option,
     members_argument,
@@ -21,19 +20,16 @@ from regnal.cli.ctl.member_selection import (
     role_option,
     select_members,
 )
-from regnal.cli.ctl.rest import CtlMemberClient, report_rejection, report_response
+from regnal.cli.ctl.rest import report_rejection, report_response
 from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.cli.ctl.times import NOW, example_time, parse_scheduled
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import MemberView
+from regnal.operations.frontend import confirm_or_abort
 from regnal.operations.groups import GroupMember
+from regnal.operations.member_client import RESTART_TIMEOUT, CtlMemberClient
 from regnal.operations.rest_client import READ_TIMEOUT, MemberUnreachable
 from regnal.operations.settings import ClusterSettings
-
-RESTART_TIMEOUT: Seconds = 3600.0
-"""Timeout for a restart request. It is long, because a large server's checkpoint and
-crash recovery are slow. After the timeout, the member continues to restart.
-"""
 
 SELF_RESTART_TIMEOUT: Seconds = 60.0
 POLL_INTERVAL: Seconds = 0.5

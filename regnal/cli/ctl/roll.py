@@ -10,15 +10,15 @@ import click
 from regnal.cli.ctl.completion import completer
 from regnal.cli.ctl.incident_lists import gather_incidents
 from regnal.cli.ctl.list import print_members
-from regnal.cli.ctl.member_selection import force_option, group_option
+from regnal.cli.ctl.member_selection import force_option, group_option, hold_option
 from regnal.cli.ctl.modes import reject_unused
-from regnal.cli.ctl.rest import CtlMemberClient
-from regnal.cli.ctl.session import ClusterHandle, CtlSession, pass_session
+from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.operations.exclusion import check_roll_may_run, reject_during_local_restore
+from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.operator import operator_name
-from regnal.operations.poolers import HoldMode, hold_option
+from regnal.operations.poolers import HoldMode
 from regnal.operations.roll.execution import RollExecution, RollOptions, RollTiming
 from regnal.operations.roll.plan import standby_limit_changes
 from regnal.operations.roll.state import (
@@ -29,6 +29,7 @@ from regnal.operations.roll.state import (
     write_roll,
 )
 from regnal.operations.roll.task import EXPECTATIONS, MAYBE, RESTART, RollTask
+from regnal.operations.session import ClusterHandle
 
 ACTIONS = ("restart", "reload")
 POLL_INTERVAL: Seconds = 1.0

@@ -17,6 +17,7 @@ from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.configuration.connect_addresses import api_url, postgres_address
 from regnal.configuration.settings import PATRONI_VERSION
 from regnal.messages.base import Seconds
+from regnal.operations.errors import CommandError
 
 PERMANENT_TTL: Seconds = 10 * 365.25 * 86400
 """A TTL of ten years, because a DCS lease must be finite."""
@@ -45,10 +46,10 @@ def scaffold_command(
         raise click.ClickException("This cluster is already initialized")
     try:
         is_done = dcs.take_leader(name, document, PERMANENT_TTL)
-    except click.ClickException as error:
+    except CommandError as error:
         dcs.delete_cluster()
         raise click.ClickException(
-            f"{error.message}; the keys written so far were removed"
+            f"{error}; the keys written so far were removed"
         ) from error
     if not is_done:
         raise click.ClickException(

@@ -24,7 +24,6 @@ from regnal.cli.ctl.invocation import (
 from regnal.cli.ctl.unknown_cluster import (
     describe_unknown_cluster,
     describe_unknown_group,
-    is_absent,
 )
 from regnal.cli.dcs_url import parse_dcs_url
 from regnal.cli.lazy_group import ARGUMENTS_KEY
@@ -34,10 +33,11 @@ from regnal.configuration.problems import ConfigurationError
 from regnal.configuration.settings import configured_group
 from regnal.configuration.tree import Document
 from regnal.messages.base import Seconds
-from regnal.messages.cluster import ClusterView
 from regnal.messages.settings import COORDINATOR_GROUP
 from regnal.operations.dcs_client import ClusterDCSClient, DCSOpener
+from regnal.operations.errors import CommandError
 from regnal.operations.groups import Groups
+from regnal.operations.session import ClusterHandle
 from regnal.runtime.client_options import DCSOptions, ctl_options, dcs_options
 
 _CREATING_COMMANDS = ("scaffold", "restore")
@@ -69,7 +69,7 @@ class CtlSession:
             try:
                 named = parse_dcs_url(self.invocation.dcs_url)
             except ValueError as error:
-                raise click.ClickException(str(error)) from error
+                raise CommandError(str(error)) from error
             document = {k: v for k, v in document.items() if k not in DCS_TYPES}
             document[named.section] = named.options
             if named.namespace is not None:
@@ -79,7 +79,7 @@ class CtlSession:
     def _read(self) -> Document:
         if (given := self.invocation.config_file) is not None:
             if not os.access(Path(given), os.R_OK):
-                raise click.ClickException(
+                raise CommandError(
                     f"Provided config file {given} not existing or no read rights. "
                     "Check the -c/--config-file parameter"
                 )
@@ -98,12 +98,12 @@ class CtlSession:
         return document
 
     def scope(self, cluster_name: str | None) -> str:
-        """Return `cluster_name`, or else the configured `scope`. Raise ClickException
+        """Return `cluster_name`, or else the configured `scope`. Raise CommandError
         if neither is set.
         """
         scope = cluster_name or self.document.get("scope")
         if not scope:
-            raise click.ClickException(
+            raise CommandError(
                 "No cluster is named: give its name, or set `scope` in the configuration"
             )
         return str(scope)
@@ -156,7 +156,7 @@ class CtlSession:
         command, program = context.info_name or "", context.find_root().info_name or ""
         if command in _CREATING_COMMANDS or context.resilient_parsing:
             return
-        with suppress(click.ClickException):  # The command itself needs no other group.
+        with suppress(CommandError):  # The command itself needs no other group.
             if groups := cluster.dcs.read_groups():
                 print_hint(describe_unknown_group(name, cluster.group, list(groups)))
                 return
@@ -175,7 +175,7 @@ class CtlSession:
 
     def _dcs_options(self, scope: str) -> DCSOptions:
         if not any(section in self.document for section in DCS_TYPES):
-            raise click.ClickException(
+            raise CommandError(
                 "Can not find suitable configuration of distributed configuration store\n"
                 f"Available implementations: {', '.join(sorted(DCS_TYPES))}; "
                 "add one such section, or use --dcs-url"
@@ -186,31 +186,6 @@ class CtlSession:
     def client(self) -> ClientOptions:
         """Return the options for connecting to the members' REST API."""
         return ctl_options(self, skip_verification=self.invocation.insecure)
-
-
-class ClusterHandle(NamedTuple):
-    """A cluster's name and the DCS client for its keys."""
-
-    scope: str
-    dcs: ClusterDCSClient
-    on_absent: Callable[[ClusterHandle], None] = lambda cluster: None
-    """A function that is called if the DCS has no such cluster."""
-
-    @property
-    def group(self) -> int | None:
-        """The Citus group, or None if this is not a Citus cluster."""
-        return self.dcs.options.group
-
-    def read(self) -> ClusterView:
-        """Return a snapshot of the cluster's keys, using a linearizable read."""
-        view = self.dcs.read()
-        if is_absent(view):
-            self.on_absent(self)
-        return view
-
-    def as_groups(self, view: ClusterView) -> Groups:
-        """Return a snapshot of this cluster together with its name and group."""
-        return Groups(self.scope, {self.group: view}, self.dcs.options)
 
 
 class GroupsHandle(NamedTuple):
@@ -259,4 +234,4 @@ def _read_document(
     try:
         return LocalSource(path, environment).read(is_complete=False).document
     except ConfigurationError as error:
-        raise click.ClickException(str(error)) from error
+        raise CommandError(str(error)) from error

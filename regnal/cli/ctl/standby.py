@@ -13,18 +13,15 @@ import click
 
 from regnal.cli.ctl.invocation import print_hint
 from regnal.cli.ctl.list import print_members
-from regnal.cli.ctl.member_selection import (
-    cluster_argument,
-    confirm_or_abort,
-    force_option,
-    group_option,
-)
+from regnal.cli.ctl.member_selection import cluster_argument, force_option, group_option
 from regnal.cli.ctl.pause import patch_config
-from regnal.cli.ctl.rest import CtlMemberClient
-from regnal.cli.ctl.session import ClusterHandle, CtlSession, pass_session
+from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.messages.settings import COORDINATOR_GROUP
+from regnal.operations.frontend import confirm_or_abort
+from regnal.operations.member_client import CtlMemberClient
+from regnal.operations.session import ClusterHandle
 from regnal.operations.settings import ClusterSettings
 
 Verb = Literal["demote", "promote"]

@@ -9,14 +9,13 @@ from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-import click
-
 from regnal.cli.ctl.copy_progress import ask_copy_status
 from regnal.cli.ctl.member_rows import StatusAge
-from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.cli.ctl.session import CtlSession
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView, MemberView
+from regnal.operations.errors import CommandError
+from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.rest_client import MemberUnreachable
 from regnal.verdict.member_problems import key_age
 
@@ -37,7 +36,7 @@ def status_ages(
 def _status_age(client: CtlMemberClient, member: MemberView) -> StatusAge:
     try:
         response = client.request(member, "GET", "patroni", timeout=REQUEST_TIMEOUT)
-    except (MemberUnreachable, click.ClickException) as error:
+    except (MemberUnreachable, CommandError) as error:
         return StatusAge(key_age(member, time.time()), str(error))
     seen_at = response.document().get("dcs_last_seen")
     if not isinstance(seen_at, int) or not 0 < seen_at < 2**63:

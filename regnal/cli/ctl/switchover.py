@@ -17,24 +17,31 @@ from regnal.bridges.dcs.interface import FailoverDraft
 from regnal.cli.ctl.completion import complete_members
 from regnal.cli.ctl.invocation import is_patronictl, print_hint
 from regnal.cli.ctl.list import print_members
-from regnal.cli.ctl.member_selection import cluster_argument, force_option, group_option
-from regnal.cli.ctl.rest import CtlMemberClient, report_rejection
-from regnal.cli.ctl.session import ClusterHandle, CtlSession, pass_session
-from regnal.cli.ctl.times import NOW, example_time, log_timestamp, parse_scheduled
-from regnal.cli.ctl.unknown_cluster import is_absent
+from regnal.cli.ctl.member_selection import (
+    cluster_argument,
+    force_option,
+    group_option,
+    hold_option,
+)
+from regnal.cli.ctl.rest import report_rejection
+from regnal.cli.ctl.session import CtlSession, pass_session
+from regnal.cli.ctl.times import NOW, example_time, parse_scheduled
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.messages.frozen import frozen, replace
+from regnal.operations.errors import CommandError
 from regnal.operations.groups import GROUP_REQUIRED
+from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.poolers import (
     HoldMode,
     check_pooler_clients,
     describe_unconfirmed_poolers,
-    hold_option,
     wait_for_poolers,
 )
 from regnal.operations.rest_client import MemberUnreachable, RestResponse
+from regnal.operations.session import ClusterHandle, is_absent
 from regnal.operations.settings import ClusterSettings
+from regnal.operations.timestamps import log_timestamp
 
 Action = Literal["switchover", "failover"]
 
@@ -502,8 +509,8 @@ def _describe_state_after_failure(cluster: ClusterHandle) -> str:
     """Return a hint that names the current leader, which a failed request can change."""
     try:
         view = cluster.read()
-    except click.ClickException as error:
-        return f"Hint: could not read the current leader: {error.message}"
+    except CommandError as error:
+        return f"Hint: could not read the current leader: {error}"
     if view.leader_name is None:
         text = "Hint: the cluster has no leader at the moment."
     else:

@@ -46,12 +46,3 @@ def example_time() -> str:
     """Return the local time one hour from now, as an example for prompts."""
     soon = datetime.now().astimezone() + timedelta(hours=1)
     return soon.strftime("%Y-%m-%dT%H:%M")
-
-
-def log_timestamp() -> str:
-    """Return the current local time, as the prefix of a result line."""
-    return datetime.now().astimezone().strftime("%Y-%m-%d %H:%M:%S.%f")[:25]
-
-
-def local_time(timestamp: datetime) -> str:
-    return timestamp.astimezone().strftime("%Y-%m-%d %H:%M:%S %Z")

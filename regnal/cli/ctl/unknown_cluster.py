@@ -8,7 +8,6 @@ import difflib
 import shlex
 from collections.abc import Mapping
 
-from regnal.messages.cluster import ClusterView
 from regnal.messages.masking import masked_text
 
 _MEMBER_ARGUMENTS: Mapping[str, str] = {
@@ -36,12 +35,6 @@ _READ_ONLY_COMMANDS = (
     "ui",
 )
 """The commands without a member argument that are safe to suggest for the whole cluster."""
-
-
-def is_absent(view: ClusterView) -> bool:
-    """Return True if the snapshot shows no trace of a cluster."""
-    keys = (view.initialize, view.config, view.leader)
-    return not view.members and all(key is None for key in keys)
 
 
 def describe_unknown_group(scope: str, group: int | None, groups: list[int]) -> str:

@@ -9,10 +9,10 @@ from regnal.cli.ctl.member_selection import (
     members_argument,
     select_members,
 )
-from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.cli.ctl.session import create_session
 from regnal.cli.version import version_text
 from regnal.messages.cluster import MemberView
+from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.rest_client import MemberUnreachable
 
 FIRST_TWO_PART_VERSION = 100000

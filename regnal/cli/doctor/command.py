@@ -48,6 +48,7 @@ from regnal.configuration.source import ConfigurationSource, EffectiveConfigurat
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.operations.dcs_client import ClusterDCSClient
+from regnal.operations.errors import CommandError
 from regnal.runtime.client_options import ctl_options, dcs_options
 from regnal.runtime.dcs_servers import dcs_layout
 from regnal.runtime.options import journal_options, postgres_options, rest_options
@@ -128,8 +129,8 @@ def _run_checks(
     yield from within_time_limit("store", check_dcs_servers(dcs_options(effective)))
     try:
         view, groups, slowest = _read_dcs(effective, daemon)
-    except click.ClickException as error:
-        text, _, remedy = error.message.partition("; ")
+    except CommandError as error:
+        text, _, remedy = str(error).partition("; ")
         yield DoctorFinding("critical", "store", text, remedy)
         return
     if view.config is not None:

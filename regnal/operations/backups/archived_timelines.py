@@ -7,8 +7,6 @@ therefore followed only while the archive shows a single continuation.
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 
-import click
-
 from regnal.bridges.backups.interface import Backup, BackupTool
 from regnal.bridges.backups.lineage import Lineage, Switches, switches_of
 from regnal.bridges.backups.wal_gaps import (
@@ -18,6 +16,8 @@ from regnal.bridges.backups.wal_gaps import (
 )
 from regnal.bridges.postgres.pgdata.timeline_history import parse_history
 from regnal.messages.base import Bytes, Timeline, format_lsn
+from regnal.operations.errors import CommandError
+from regnal.operations.frontend import notify
 
 Histories = Mapping[Timeline, Switches]
 
@@ -48,7 +48,7 @@ def lineage_from_archive(
 ) -> Lineage:
     """Return the last timeline in the archive, which may have forked before `backup`.
 
-    `recorded` is the cluster's `history` key, if that has survived. Raises click.ClickException
+    `recorded` is the cluster's `history` key, if that has survived. Raises CommandError
     if there are several candidates, and BackupToolFailed.
     """
     histories = archived_histories(tool, backup)
@@ -72,7 +72,7 @@ def lineage_from_archive(
     }
     last = last_timeline(first, later, wal or (), infer_segment_size(backup, end))
     if wal is None and later:
-        click.echo(
+        notify(
             f"WARNING: the backup tool cannot list WAL. If timeline {last} stems from a test "
             "restore, give --timeline"
         )
@@ -87,7 +87,7 @@ def last_timeline(
 ) -> Timeline:
     """Return the only timeline in which `first` and the higher timelines `later` end.
 
-    Raises click.ClickException if the history branches.
+    Raises CommandError if the history branches.
     """
     forks: dict[Timeline, int] = {}
     for switches in later.values():
@@ -112,7 +112,7 @@ def last_timeline(
             parent, lsn = later[one][-1]
             facts.append(f"forked from timeline {parent} at {format_lsn(lsn)}")
         lines.append(f"\n  timeline {one}: {', '.join(facts)}")
-    raise click.ClickException(
+    raise CommandError(
         "The archive has several histories, as a point-in-time recovery or a test restore leaves "
         "them. The cluster's own is the highest one that does not stem from a test restore. "
         f"Nothing was changed. Choose one with --timeline:{''.join(lines)}"

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
-from regnal.cli.ctl.times import local_time
 from regnal.messages.application_name import sender_name
 from regnal.operations.backups.local_member import LocalMember
+from regnal.operations.timestamps import local_time
 
 FAILURE_SQL = """SELECT last_failed_wal, last_failed_time FROM pg_stat_archiver
  WHERE last_failed_time > coalesce(last_archived_time, '-infinity')"""

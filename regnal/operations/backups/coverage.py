@@ -3,8 +3,6 @@
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-import click
-
 from regnal.bridges.backups.interface import Backup
 from regnal.bridges.backups.lineage import Lineage
 from regnal.bridges.backups.wal_gaps import (
@@ -22,11 +20,12 @@ from regnal.bridges.postgres.restore.errors import (
 )
 from regnal.bridges.postgres.restore.route import RecoveryRoute
 from regnal.bridges.postgres.restore.wal import available_segments
-from regnal.cli.ctl.times import local_time
 from regnal.messages.base import LSN, Bytes
 from regnal.operations.backups.archived_timelines import with_archived_history
 from regnal.operations.backups.local_member import LocalMember
+from regnal.operations.errors import CommandError
 from regnal.operations.restore.plan import usable_backups
+from regnal.operations.timestamps import local_time
 
 
 class Coverage(NamedTuple):
@@ -101,7 +100,7 @@ def assess_coverage(local: LocalMember, backups: Sequence[Backup]) -> Coverage:
     """Assess backups of the cluster's database system. Raises BackupToolFailed."""
     try:
         lineage = local.current_lineage(backups[-1])
-    except (click.ClickException, RestoreError) as error:
+    except (CommandError, RestoreError) as error:
         return Coverage({}, (f"The period that can be restored is unknown. {error}",))
     lineage = with_archived_history(lineage, local.tool, backups[0])
     wal = wal_directory(local.data)

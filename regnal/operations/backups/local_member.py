@@ -15,7 +15,6 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any
 
-import click
 import psycopg2
 
 from regnal.bridges.backups.barman import BarmanRepository
@@ -44,12 +43,11 @@ from regnal.bridges.postgres.restore.live_files import LiveFiles
 from regnal.bridges.postgres.restore.lock_file import lock_directory
 from regnal.bridges.postgres.restore.owner import command_runner, owner_of
 from regnal.bridges.postgres.restore.programs import programs_for
+from regnal.bridges.postgres.restore.progress import Reporter
 from regnal.bridges.postgres.restore.route import RecoveryRoute
 from regnal.bridges.postgres.restore.side_instance import SideInstance
 from regnal.bridges.postgres.restore.workspace import work_directory
 from regnal.bridges.postgres.server.roles import has_scram_rule
-from regnal.cli.ctl.backups.progress import TERMINAL
-from regnal.cli.ctl.session import CtlSession
 from regnal.configuration.backups import backup_location, local_ssh_address
 from regnal.configuration.dynamic import check_dynamic
 from regnal.configuration.problems import ConfigurationError
@@ -73,9 +71,12 @@ from regnal.operations.backups.own_timeline import (
     CURRENT_TIMELINE_SQL,
     lineage_without_leader,
 )
+from regnal.operations.errors import CommandError
+from regnal.operations.frontend import load_tracker, notify, suggested_command, warn
 from regnal.operations.restore.plan import abandoned_timeline, find_discarding_restore
 from regnal.operations.restore.recovery_path import choose_recovery_route
 from regnal.operations.restore.state import read_record
+from regnal.operations.session import Session
 
 ARCHIVE_TIMEOUT: Seconds = 60
 """Timeout for archiving one WAL segment. It is short, so that broken archiving does not
@@ -88,17 +89,17 @@ POLL_INTERVAL: Seconds = 0.5
 class LocalMember:
     def __init__(
         self,
-        session: CtlSession,
+        session: Session,
         cluster_name: str | None,
         choice: BackupChoice = NO_CHOICE,
         group: int | None = None,
     ) -> None:
         """Read the local configuration and the cluster's state. Raise
-        click.ClickException if the configuration is not that of a member.
+        CommandError if the configuration is not that of a member.
         """
         self._postgresql: dict[str, Any] = session.document.get("postgresql", {})
         if not self._postgresql.get("data_dir"):
-            raise click.ClickException(
+            raise CommandError(
                 "postgresql.data_dir is missing: run this command on a member's host, with its "
                 "configuration (-c /etc/regnal/regnal.yml)"
             )
@@ -123,10 +124,9 @@ class LocalMember:
         self._has_tried_leader = False
         view = cluster.read()
         if self._scope != self.own_scope and not (view.initialize or view.members):
-            click.echo(
+            warn(
                 f"WARNING: the DCS has no cluster named {self._scope}. If that word belongs to "
-                "a time, put the whole time in quotes",
-                err=True,
+                "a time, put the whole time in quotes"
             )
         self.restore_record = read_record(view)
         """The record of the latest cluster-wide restore, or None if there is none."""
@@ -144,7 +144,7 @@ class LocalMember:
 
     @cached_property
     def tool(self) -> BackupTool:
-        """Return the cluster's backup tool. Raise click.ClickException if none can be
+        """Return the cluster's backup tool. Raise CommandError if none can be
         determined.
         """
         user = self._owner.get("env", {}).get("USER")
@@ -163,7 +163,7 @@ class LocalMember:
         """
         found = self.tool.backups()
         for warning in self.tool.warnings():
-            click.echo(f"WARNING: {warning}")
+            notify(f"WARNING: {warning}")
         return found
 
     @contextmanager
@@ -204,7 +204,7 @@ class LocalMember:
         """Return what the backup tool needs after the cluster's data were replaced, if anything."""
         try:
             repository = self._backup_location()
-        except click.ClickException:  # Kept data need no backup tool.
+        except CommandError:  # Kept data need no backup tool.
             return None
         if not isinstance(repository, BarmanRepository):
             return None
@@ -264,7 +264,7 @@ class LocalMember:
                 remedy = (
                     "" if is_local else ", or run this command on the leader's host"
                 )
-                click.echo(
+                notify(
                     f"WARNING: could not connect to the leader {member.name} as {self.superuser}, "
                     "so archiving is not checked, and the newest WAL may be missing. If its "
                     f"PostgreSQL is running, allow this login in pg_hba.conf{remedy}: "
@@ -291,14 +291,14 @@ class LocalMember:
             self._owner,
             self.archive_current_wal,
             live,
-            TERMINAL,
+            Reporter(notify, load_tracker(), suggested_command),
         )
 
     def choose_route(self, target: RecoveryTarget) -> RecoveryRoute:
         """Choose the backup and the timeline from which to reach `target`. The timeline
         defaults to the one that the cluster was on at the target.
 
-        Raises click.ClickException and BackupToolFailed.
+        Raises CommandError and BackupToolFailed.
         """
         label, timeline = self._choice.label, self._choice.timeline
         backups = candidate_backups(self.backups, label, self.system_identifier)
@@ -310,7 +310,7 @@ class LocalMember:
         if past is None and (is_foreign or self._is_cluster_lost):
             newest = choose_backup(self.tool, backups, target)
             if is_foreign:
-                click.echo(describe_other_system(newest))
+                notify(describe_other_system(newest))
             # The timelines of another database system are unrelated to these backups.
             recorded = () if is_foreign else switches_of(self._view.history or ())
             lineage = (
@@ -337,7 +337,7 @@ class LocalMember:
                 and not isinstance(self.tool, CustomTool)
                 and timeline not in (one.timeline for one in backups)
             ):
-                raise click.ClickException(
+                raise CommandError(
                     f"Neither the cluster nor the archive has a timeline {timeline}. Choose "
                     "another --timeline; `regnalctl history` lists the earlier ones"
                 )
@@ -360,7 +360,7 @@ class LocalMember:
         return path_exists(self._own_data / "PG_VERSION")
 
     def current_lineage(self, newest: Backup | None = None) -> Lineage:
-        """Return the cluster's timeline, or the chosen one. Raises click.ClickException.
+        """Return the cluster's timeline, or the chosen one. Raises CommandError.
 
         If the cluster is lost, it is the timeline that continues the backup `newest`.
         """
@@ -452,13 +452,13 @@ class LocalMember:
         segment, archive_mode = row
         # Without PostgreSQL's archiver, the tool may be streaming the WAL.
         is_archived = self._tool_has if archive_mode == "off" else self._has_archived
-        click.echo(f"Waiting for {segment} to be archived ...")
+        notify(f"Waiting for {segment} to be archived ...")
         deadline = time.monotonic() + ARCHIVE_TIMEOUT
         while time.monotonic() < deadline:
             if is_archived(segment):
                 return str(segment)
             time.sleep(POLL_INTERVAL)
-        click.echo(
+        notify(
             f"Archiving timed out (archive_mode is {archive_mode}): the restored data may lack "
             "the most recent changes"
         )
@@ -491,7 +491,7 @@ class LocalMember:
         command = self._archive_command()
         location = detect_repository(command or "")
         if location is None and section.get("commands"):
-            raise click.ClickException(
+            raise CommandError(
                 "backup.commands is ignored, because backup.tool is not set: run "
                 "`regnalctl edit-config -s backup.tool=commands`"
             )
@@ -500,7 +500,7 @@ class LocalMember:
             if command:
                 shown = f"`{masked_command(command)}`, arguments masked"
                 problem = f"({shown}) names no known backup tool"
-            raise click.ClickException(
+            raise CommandError(
                 f"archive_command {problem}: docs/backups.md describes how to "
                 "configure a backup tool"
             )

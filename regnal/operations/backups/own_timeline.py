@@ -6,12 +6,11 @@ enabled has left one. The `history` key lists the ancestors, but not the current
 
 from pathlib import Path
 
-import click
-
 from regnal.bridges.backups.lineage import Lineage, local_switches, switches_of
 from regnal.messages.base import Timeline
 from regnal.messages.cluster import ClusterView
 from regnal.messages.postgres import ControlData
+from regnal.operations.errors import CommandError
 
 CURRENT_TIMELINE_SQL = """SELECT CASE WHEN pg_is_in_recovery()
  THEN greatest((pg_control_checkpoint()).timeline_id,
@@ -25,7 +24,7 @@ def lineage_without_leader(
     """Determine the timeline when the leader's PostgreSQL cannot be queried.
 
     `restored` is the timeline that the last accepted restore began, or 0. Raises
-    click.ClickException if the evidence is missing or contradictory.
+    CommandError if the evidence is missing or contradictory.
     """
     recorded = switches_of(view.history or ())
     leader = view.leader_member
@@ -50,7 +49,7 @@ def lineage_without_leader(
         later = [one for one in published if one > recorded[-1][0] and one >= restored]
         if len(later) == 1:
             return Lineage(later[0], recorded, "published by the members")
-    raise click.ClickException(
+    raise CommandError(
         "Could not determine the cluster's timeline: no leader responds, and the data on this "
         "host do not match `regnalctl history`. Run this command on the host of the last "
         "leader, or give --timeline to `regnalctl restore`"

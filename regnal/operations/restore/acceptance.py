@@ -10,7 +10,6 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
-import click
 import psycopg2
 
 from regnal.actors.shared.restore_steps import (
@@ -28,18 +27,19 @@ from regnal.bridges.postgres.restore.errors import (
     DatabaseDropped,
 )
 from regnal.bridges.postgres.restore.pending import PendingRestore
-from regnal.cli.ctl.invocation import suggested_command
-from regnal.cli.ctl.times import log_timestamp
 from regnal.messages.base import Seconds, Timeline
 from regnal.messages.cluster import ClusterView, LeaderStatus, MemberView
 from regnal.messages.restore import RestoreRecord
+from regnal.operations.errors import CommandError
 from regnal.operations.exclusion import check_restore_may_run
+from regnal.operations.frontend import notify, suggested_command
 from regnal.operations.restore.host import RestoreHost, format_start_time
 from regnal.operations.restore.plan import restore_blocker
 from regnal.operations.restore.preview import STRICT_MODE
 from regnal.operations.restore.state import read_record
 from regnal.operations.restore.steps import describe_unrecovered, run_steps
 from regnal.operations.settings import ClusterSettings
+from regnal.operations.timestamps import log_timestamp
 
 CHECKPOINT_SQL = "SET statement_timeout = '5min'; CHECKPOINT"
 SHORT_ROUND: Seconds = 5.0
@@ -82,19 +82,19 @@ def accept_restore(
             host.server.check_volumes(tablespaces)
             _print_plan(host, pending.to)
             return
-        click.echo(f"Accepting the restore to {pending.to}")
+        notify(f"Accepting the restore to {pending.to}")
         _prepare_swap(host, tablespaces)
         unused = check_archive(host, pending.above)
         to = pending.to
         actions[Action.STOP_CLUSTER] = lambda: _stop_cluster(host, pending)
     elif record is None:
-        raise click.ClickException(
+        raise CommandError(
             "Nothing was restored on this host: start with --to MOMENT, or run this command on "
             "the host where you did"
         )
     else:
         _reject_other_host(host, view, record)
-        click.echo(
+        notify(
             f"The restore to {record.to}, started at {format_start_time(record)}, is already "
             "accepted, and this host has no later one. No data directory is replaced"
         )
@@ -117,7 +117,7 @@ def _warn_of_dropped_databases(host: RestoreHost) -> None:
         try:
             host.server.reject_dropped_databases(host.local.superuser)
         except DatabaseDropped as error:
-            click.echo(f"WARNING: {error}")
+            notify(f"WARNING: {error}")
         except psycopg2.OperationalError:
             return  # An interrupted --accept can leave the server starting or stopping.
 
@@ -125,14 +125,14 @@ def _warn_of_dropped_databases(host: RestoreHost) -> None:
 def _reject_other_host(
     host: RestoreHost, view: ClusterView, accepted: RestoreRecord
 ) -> None:
-    """Raise click.ClickException unless the command can only be meant to resume `accepted`.
+    """Raise CommandError unless the command can only be meant to resume `accepted`.
 
     Restored data that wait on the leader's host are not visible from here.
     """
     is_unfinished = path_exists(host.server.folder)
     may_lead = view.leader_name in (None, host.member)
     if accepted.host != host.member or not (may_lead or is_unfinished):
-        raise click.ClickException(
+        raise CommandError(
             "This host has no restored data to accept, and nothing was changed. Run this command "
             f"on the host where you started the restore. The one to {accepted.to}, started at "
             f"{format_start_time(accepted)} on the host of {accepted.host}, is already accepted"
@@ -155,12 +155,12 @@ def _check_pending(
 def _reject_used_timeline(
     host: RestoreHost, view: ClusterView, above: Timeline
 ) -> None:
-    """Raise click.ClickException if two histories would have the same timeline number, which
+    """Raise CommandError if two histories would have the same timeline number, which
     would corrupt the archive and could let a standby follow without being rewound.
     """
     highest = host.highest_timeline(view)
     if highest > above:
-        raise click.ClickException(
+        raise CommandError(
             f"The cluster has begun timeline {highest} since these data were restored, so they "
             f"cannot be accepted. Discard them with `{suggested_command('restore', '--undo')}`, "
             "and restore again on the leader's host"
@@ -169,16 +169,16 @@ def _reject_used_timeline(
 
 def _require_recovered(description: str, is_recovered: bool) -> None:
     if not is_recovered:
-        raise click.ClickException(describe_unrecovered(description))
+        raise CommandError(describe_unrecovered(description))
 
 
 def _reject_blocker(blocker: str | None) -> None:
     if blocker is not None:
-        raise click.ClickException(f"Not possible: {blocker}")
+        raise CommandError(f"Not possible: {blocker}")
 
 
 def _print_plan(host: RestoreHost, description: str) -> None:
-    click.echo(
+    notify(
         f"Would accept the restore to {description}:\n"
         "- stop PostgreSQL on all members, if it is running\n"
         f"- keep the data of {host.local.data} under another name\n"
@@ -190,7 +190,7 @@ def _print_plan(host: RestoreHost, description: str) -> None:
 
 def _prepare_swap(host: RestoreHost, tablespaces: Mapping[str, Path]) -> None:
     host.has_acted = True
-    click.echo(f"{log_timestamp()} Preparing the swap; the cluster is still running")
+    notify(f"{log_timestamp()} Preparing the swap; the cluster is still running")
     host.server.refresh_passwords()
     for _ in range(MAXIMUM_ROUNDS):
         started = time.monotonic()
@@ -206,16 +206,16 @@ def check_archive(host: RestoreHost, above: Timeline) -> Timeline | None:
     """Return the timeline that the daemon's promotion will begin, if the archive is known not
     to have it, and otherwise None.
 
-    Raises click.ClickException if the archive has the timeline of the restored data.
+    Raises CommandError if the archive has the timeline of the restored data.
     """
     try:
         command = host.local.tool.restore_command(host.server.data)
-    except click.ClickException, BackupToolFailed:  # Kept data need no backup tool.
+    except CommandError, BackupToolFailed:  # Kept data need no backup tool.
         return None
     archive, timeline = host.instance.archive, host.server.final_timeline(above)
     is_used = archive.has_timeline(timeline, command)
     if is_used:
-        raise click.ClickException(
+        raise CommandError(
             f"Another server has archived timeline {timeline} since these data were restored, so "
             "they cannot be accepted. Discard them with "
             f"`{suggested_command('restore', '--undo')}`, and restore again"
@@ -231,7 +231,7 @@ def _stop_cluster(host: RestoreHost, pending: PendingRestore) -> None:
     _check_pending(host, view, pending)
     found = read_record(view)
     if found is not None and not found.is_accepted:
-        raise click.ClickException(f"{found.by} has begun another restore meanwhile")
+        raise CommandError(f"{found.by} has begun another restore meanwhile")
     record = replace(
         host.initial_record(view, found, pending.to),
         step="looking",
@@ -256,14 +256,14 @@ def _promote(
     server = host.server
     leaders = host.waits.until_stopped()
     for other in leaders - {host.member}:
-        raise click.ClickException(
+        raise CommandError(
             f"{other} became the leader while the cluster was stopping, and has the newest "
             f"data. Run `{suggested_command('restore', '--undo')}`, and restore again on the "
             "leader's host"
         )
     if record.step == "looking":
         _reject_used_timeline(host, host.cluster.read(), record.above)
-    click.echo(f"{log_timestamp()} Replacing the data directory")
+    notify(f"{log_timestamp()} Replacing the data directory")
     server.finalize(record.above, tablespaces)
     committed = server.committed
     # Record the new timeline first. If this host is lost now, a restore on
@@ -318,21 +318,21 @@ def _await_cluster(
 ) -> None:
     """`members` are those that the cluster had when the command began."""
     leader = host.waits.until_primary("a primary with the accepted data")
-    click.echo(
+    notify(
         f"{log_timestamp()} {leader} is the leader, with the data restored to {record.to}"
     )
     settings = ClusterSettings.of(host.cluster.read())
     if settings.synchronous_mode and settings.is_strict:
-        click.echo(f"{log_timestamp()} {STRICT_MODE}")
+        notify(f"{log_timestamp()} {STRICT_MODE}")
     missing = host.others.wait_until_rejoined(record, members)
     host.waits.until_writable()
     state = f"{', '.join(missing)} must still catch up" if missing else "Done"
-    click.echo(f"{log_timestamp()} {state}. Make a new backup now")
+    notify(f"{log_timestamp()} {state}. Make a new backup now")
     if (advice := host.local.advice_after_restore) is not None:
-        click.echo(advice)
+        notify(advice)
     kept = host.kept(record)
     if record.host == host.member and path_exists(kept):
         parts = "".join(
             f"  {one}\n" for one in (kept, *external_locations(kept).values())
         )
-        click.echo(f"{record.host} keeps the old data in\n{parts}until you delete them")
+        notify(f"{record.host} keeps the old data in\n{parts}until you delete them")

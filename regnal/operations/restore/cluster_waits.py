@@ -4,15 +4,15 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 
-import click
-
 from regnal.bridges.postgres.process.pid_file import find_postmaster
-from regnal.cli.ctl.session import ClusterHandle
-from regnal.cli.ctl.times import log_timestamp
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.operations.dcs_client import is_dcs_outage
+from regnal.operations.errors import CommandError
+from regnal.operations.frontend import notify
+from regnal.operations.session import ClusterHandle
 from regnal.operations.settings import ClusterSettings
+from regnal.operations.timestamps import log_timestamp
 
 POLL_INTERVAL: Seconds = 0.1
 """The interval is short, because clients cannot write during these waits."""
@@ -27,7 +27,7 @@ REPORT_INTERVAL: Seconds = 15.0
 
 
 class ClusterWaits:
-    """Each wait raises click.ClickException when it times out.
+    """Each wait raises CommandError when it times out.
 
     An outage of the DCS does not end a wait, because that would leave the cluster stopped.
     """
@@ -47,7 +47,7 @@ class ClusterWaits:
             return self._describe_running(view)
 
         if isinstance(self._observe(describe), str):
-            click.echo(f"{log_timestamp()} Stopping PostgreSQL on all members")
+            notify(f"{log_timestamp()} Stopping PostgreSQL on all members")
             self._wait("all members to stop", describe, STOP_TIMEOUT)
         return leaders
 
@@ -108,12 +108,12 @@ class ClusterWaits:
         while isinstance(found := self._observe(describe_blocker), str):
             now = time.monotonic()
             if now > started + timeout:
-                raise click.ClickException(
+                raise CommandError(
                     f"Timed out after {timeout:.0f} s waiting for {goal}: {found}"
                 )
             if now > reported + REPORT_INTERVAL:
                 reported = now
-                click.echo(f"{log_timestamp()} Waiting for {goal}: {found}")
+                notify(f"{log_timestamp()} Waiting for {goal}: {found}")
             time.sleep(POLL_INTERVAL)
         return found
 
@@ -123,8 +123,8 @@ class ClusterWaits:
         """Return the reason to keep waiting, or the cluster's state if there is none."""
         try:
             view = self._cluster.read()
-        except click.ClickException as error:
+        except CommandError as error:
             if not is_dcs_outage(error):
                 raise
-            return error.message
+            return str(error)
         return describe_blocker(view) or view

@@ -14,8 +14,6 @@ from contextlib import nullcontext
 from datetime import UTC, datetime
 from pathlib import Path
 
-import click
-
 from regnal.actors.shared.pitr import RESTORE_KEY
 from regnal.actors.shared.restore_steps import (
     Action,
@@ -36,8 +34,6 @@ from regnal.bridges.postgres.restore.route import (
     older_route,
 )
 from regnal.bridges.postgres.restore.workspace import make_directory
-from regnal.cli.ctl.invocation import suggested_command
-from regnal.cli.ctl.times import local_time, log_timestamp
 from regnal.configuration.dynamic import check_dynamic
 from regnal.configuration.dynamic_cache_file import FILE_NAME, read_cache_file
 from regnal.configuration.problems import ConfigurationError
@@ -45,8 +41,15 @@ from regnal.messages.base import LSN
 from regnal.messages.cluster import ClusterView
 from regnal.messages.restore import RestoreRecord
 from regnal.operations.backups.coverage import route_wal
+from regnal.operations.errors import CommandError
+from regnal.operations.frontend import (
+    confirm,
+    current_command,
+    notify,
+    suggested_command,
+)
 from regnal.operations.restore.acceptance import request_leadership
-from regnal.operations.restore.failures import current_command, explaining_failure
+from regnal.operations.restore.failures import explaining_failure
 from regnal.operations.restore.host import NAME_TIMESTAMP_FORMAT, RestoreHost
 from regnal.operations.restore.preview import STRICT_MODE
 from regnal.operations.restore.state import read_record
@@ -58,6 +61,7 @@ from regnal.operations.restore.steps import (
 )
 from regnal.operations.restore.survivors import find_survivor
 from regnal.operations.settings import ClusterSettings, dynamic_configuration
+from regnal.operations.timestamps import local_time, log_timestamp
 
 START_DAEMONS = "The data are restored. Start the daemon on this host and on the others"
 
@@ -91,13 +95,13 @@ def unfinished_recovery(host: RestoreHost) -> RestoreRecord | None:
 def cancel_recovery(host: RestoreHost, record: RestoreRecord, *, dry_run: bool) -> None:
     """Delete what an unfinished recovery has restored, and release the daemons."""
     if dry_run:
-        click.echo(
+        notify(
             f"Would cancel the restore to {record.to}, and delete {host.server.folder}"
         )
         return
     with host.local.lock(host.server.folder):
         cancel_restore(host, record.to)
-    click.echo(
+    notify(
         f"{log_timestamp()} Canceled the restore to {record.to}. This host has no data. If the "
         "DCS has no cluster either, a daemon creates an empty one"
     )
@@ -114,7 +118,7 @@ def recover_from_disaster(
 ) -> None:
     """Restore the data of this member, and prepare the DCS so that it becomes the leader.
 
-    `tablespaces` has the locations of the tablespaces, by OID. Raises click.ClickException,
+    `tablespaces` has the locations of the tablespaces, by OID. Raises CommandError,
     BackupToolFailed and OSError.
     """
     with (
@@ -143,8 +147,8 @@ def recover_from_disaster(
             _check_space(host, route.backup, [tablespaces[oid] for oid in backed_up])
             if dry_run:
                 return
-            if not force and not click.confirm("Begin?"):
-                raise click.ClickException("Nothing was changed")
+            if not force and not confirm("Begin?"):
+                raise CommandError("Nothing was changed")
             attempts = BackupAttempts(host, route, description)
             describe_source = attempts.describe_first
 
@@ -166,12 +170,12 @@ def recover_from_disaster(
 
             actions[Action.RECOVER] = recover
         elif description != host.current.to:
-            raise click.ClickException(
+            raise CommandError(
                 f"The data that were restored to {host.current.to} are partly installed. Repeat "
                 f"that restore, or cancel it: {suggested_command('restore', '--undo')}"
             )
         elif dry_run:
-            click.echo(
+            notify(
                 f"Would finish installing the data that were restored to {host.current.to}"
             )
             return
@@ -185,10 +189,10 @@ def _with_own_wal(host: RestoreHost, route: RecoveryRoute) -> RecoveryRoute:
     """
     found: RecoveryRoute | None = route
     while found is not None and route_wal(host.local, found).lacks_own_wal:
-        click.echo(
+        notify(
             f"WARNING: the WAL of the backup {found.backup.label} is not in the archive"
         )
-        found = older_route(host.local.tool, found, click.echo)
+        found = older_route(host.local.tool, found, notify)
     return found or route
 
 
@@ -217,11 +221,11 @@ def _check_possible(host: RestoreHost, view: ClusterView) -> None:
         if record is not None and not record.is_accepted:
             host.reject_active_remote_restore(view, record)
         return
-    raise click.ClickException(f"Cannot restore into the empty {data}: {problem}")
+    raise CommandError(f"Cannot restore into the empty {data}: {problem}")
 
 
 def _check_directories(host: RestoreHost) -> Path | None:
-    """Raise click.ClickException unless the data directory and the WAL directory are unused.
+    """Raise CommandError unless the data directory and the WAL directory are unused.
 
     Return the latter, which is a volume on pg_wal or else the configured `waldir`, or None if
     the WAL belongs on the data volume.
@@ -232,7 +236,7 @@ def _check_directories(host: RestoreHost) -> Path | None:
         one for one in entries(data) if not is_mounted or one != wal_directory(data)
     ]
     if found:
-        raise click.ClickException(
+        raise CommandError(
             f"{data} has no database, but contains {found[0].name}: empty it. To keep pg_wal on "
             "its own volume, set waldir in postgresql.basebackup"
         )
@@ -248,13 +252,13 @@ def _check_directories(host: RestoreHost) -> Path | None:
         problem = "it contains WAL, which may not be in the archive. Move it away, and keep it"
     else:
         return wal
-    raise click.ClickException(f"Cannot put the WAL into {wal}: {problem}")
+    raise CommandError(f"Cannot put the WAL into {wal}: {problem}")
 
 
 def _check_tablespaces(
     host: RestoreHost, backed_up: Mapping[str, str], given: Mapping[str, Path]
 ) -> None:
-    """Raise click.ClickException unless each tablespace of the backup has a usable location.
+    """Raise CommandError unless each tablespace of the backup has a usable location.
 
     Tablespaces that were created after the backup are known only after the recovery.
     """
@@ -264,23 +268,23 @@ def _check_tablespaces(
         if oid not in given
     ]
     if missing:
-        raise click.ClickException(
+        raise CommandError(
             "The backup has tablespaces that need a location. Create a directory for each on "
             f"every host. For the original locations, add: {' '.join(missing)}"
         )
     for oid, location in given.items():
         if sum(one.resolve() == location.resolve() for one in given.values()) > 1:
-            raise click.ClickException(
+            raise CommandError(
                 f"--tablespace {oid}: {location} is given for several tablespaces"
             )
         if location.resolve().is_relative_to(host.local.data.resolve()):
-            raise click.ClickException(
+            raise CommandError(
                 f"--tablespace {oid}: {location} is inside the data directory"
             )
         if not is_directory(location) or location.stat().st_uid != _owner(
             host.local.data
         ):
-            raise click.ClickException(
+            raise CommandError(
                 f"--tablespace {oid}: create {location} as a directory of the user who runs "
                 "PostgreSQL"
             )
@@ -293,11 +297,11 @@ def _owner(data: Path) -> int:
 def _reject_growing_archive(
     host: RestoreHost, backup: Backup, before: Sequence[str] | None
 ) -> None:
-    """Raise click.ClickException if WAL was archived since the archive had `before`."""
+    """Raise CommandError if WAL was archived since the archive had `before`."""
     added = set(host.local.tool.wal_since(backup) or ()) - set(before or ())
     if added:
         host.server.discard()
-        raise click.ClickException(
+        raise CommandError(
             f"{max(added)} was archived during the restore, so a server of this cluster is still "
             "running. Cancel this restore, or stop that server before resuming it"
         )
@@ -315,7 +319,7 @@ def _print_plan(
     configuration = (
         "in the DCS is kept" if view.initialize else "is taken from the backup"
     )
-    click.echo(
+    notify(
         f"This host has no data, and the cluster {host.cluster.scope} has no running member. It "
         f"is rebuilt from its backups, up to {description}:\n"
         f"- from the backup {backup.label} of {local_time(backup.ended)}\n"
@@ -336,7 +340,7 @@ def _check_space(
     volumes = {one.stat().st_dev: one for one in (*tablespaces, home)}.values()
     free = sum(shutil.disk_usage(one).free for one in volumes)
     if free < backup.size and not path_exists(host.server.folder):
-        raise click.ClickException(
+        raise CommandError(
             f"The backup needs {backup.size >> 20} MB, but only {free >> 20} MB are free in "
             f"{' and '.join(map(str, volumes))}. Make room, or use a host with larger volumes"
         )
@@ -386,11 +390,11 @@ def _recover(
             oid: one.resolve() for oid, one in tablespaces.items() if oid in backed_up
         }
         server.prepare(is_distributed=bool(locations), locations=locations)
-        click.echo(f"{log_timestamp()} Restoring the backup {chosen.backup.label}")
+        notify(f"{log_timestamp()} Restoring the backup {chosen.backup.label}")
         server.fetch(tool, chosen, target, record.to, archive_end=end)
 
     def replay() -> None:
-        click.echo(f"{log_timestamp()} Replaying WAL")
+        notify(f"{log_timestamp()} Replaying WAL")
         with server.aborting_on_failure():
             server.recover(record.above)
 
@@ -399,7 +403,7 @@ def _recover(
         server.reject_dropped_databases(host.local.superuser, is_final=True)
     committed = server.committed
     if committed is not None:
-        click.echo(
+        notify(
             f"{log_timestamp()} The last restored transaction was committed at {local_time(committed)}"
         )
     # A recovery to the end of the archive abandons no part of the history.
@@ -410,9 +414,7 @@ def _recover(
 def _read_without_leader(host: RestoreHost) -> ClusterView:
     view = host.cluster.read()
     if view.leader_name is not None:
-        raise click.ClickException(
-            f"{view.leader_name} has become the leader meanwhile"
-        )
+        raise CommandError(f"{view.leader_name} has become the leader meanwhile")
     return view
 
 
@@ -428,9 +430,7 @@ def _accept(host: RestoreHost, record: RestoreRecord) -> None:
     if not view.initialize:
         _restore_configuration(host, view)
     if not host.cluster.dcs.replace_initialize(system, view.initialize or ""):
-        raise click.ClickException(
-            "Another cluster has been created in the DCS meanwhile"
-        )
+        raise CommandError("Another cluster has been created in the DCS meanwhile")
     # The key lists the lost members, and only those could become the leader.
     host.cluster.dcs.clear_failsafe()
     request_leadership(host)
@@ -445,7 +445,7 @@ def _restore_configuration(host: RestoreHost, view: ClusterView) -> None:
         check_dynamic(text)
         saved = json.loads(text)
     except ConfigurationError, OSError, ValueError:
-        click.echo(
+        notify(
             "WARNING: the backup has no usable dynamic configuration, so bootstrap.dcs applies"
         )
         return
@@ -456,17 +456,17 @@ def _restore_configuration(host: RestoreHost, view: ClusterView) -> None:
         **{key: current[key] for key in ("backup", RESTORE_KEY) if key in current},
     }
     if not host.cluster.dcs.write_config(json.dumps(document), view.config_revision):
-        raise click.ClickException("The configuration is being changed concurrently")
+        raise CommandError("The configuration is being changed concurrently")
 
 
 def _await_leader(host: RestoreHost) -> None:
     state = START_DAEMONS
     if host.waits.until_primary_or_no_daemon("a primary with the restored data"):
         state = f"{host.member} is the leader, with the restored data. Start any other daemons"
-    click.echo(f"{log_timestamp()} {state}, which clone it. Then make a new backup")
+    notify(f"{log_timestamp()} {state}, which clone it. Then make a new backup")
     settings = ClusterSettings.of(host.cluster.read())
     if settings.synchronous_mode and settings.is_strict:
-        click.echo(f"{log_timestamp()} {STRICT_MODE}")
+        notify(f"{log_timestamp()} {STRICT_MODE}")
 
 
 def _describe_state(host: RestoreHost) -> list[str]:

@@ -3,8 +3,8 @@
 import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from typing import Literal
 
-import click
 import psycopg2
 
 from regnal.bridges.backups.interface import BackupToolFailed
@@ -14,13 +14,16 @@ from regnal.bridges.postgres.restore.errors import (
     RestoreError,
 )
 from regnal.bridges.postgres.restore.side_instance import MARKER_FILE, SideInstance
-from regnal.cli.ctl.invocation import suggested_command
+from regnal.operations.errors import CommandError, PromptAborted
+from regnal.operations.frontend import current_command, suggested_command
 from regnal.operations.interruption import interrupting_on_termination
 from regnal.operations.restore.host import RestoreHost
 from regnal.operations.restore.state import read_record
 
+RestoreAction = Literal["restore", "accept", "undo"]
+
 FAILURES = (
-    click.ClickException,
+    CommandError,
     BackupToolFailed,
     RestoreError,
     OperationError,
@@ -31,13 +34,13 @@ FAILURES = (
 
 @contextmanager
 def explaining_failure(describe_state: Callable[[], list[str]]) -> Iterator[None]:
-    """Turn a failure or an interruption into a click.ClickException that ends with the lines
+    """Turn a failure or an interruption into a CommandError that ends with the lines
     from `describe_state`.
     """
     with interrupting_on_termination():
         try:
             yield
-        except click.UsageError, click.Abort, click.exceptions.Exit, BrokenPipeError:
+        except PromptAborted, BrokenPipeError:
             raise
         except (KeyboardInterrupt, Exception) as error:
             lines = describe_state()
@@ -46,10 +49,10 @@ def explaining_failure(describe_state: Callable[[], list[str]]) -> Iterator[None
             if not isinstance(error, (KeyboardInterrupt, *FAILURES)):
                 traceback.print_exception(error)
             cause = str(error).strip() or "Interrupted"
-            raise click.ClickException("\n".join([cause, *lines])) from error
+            raise CommandError("\n".join([cause, *lines])) from error
 
 
-def cluster_restore_state(host: RestoreHost) -> list[str]:
+def cluster_restore_state(host: RestoreHost, action: RestoreAction) -> list[str]:
     """Describe a restore of the whole cluster, or return nothing if this command has not
     changed anything.
     """
@@ -58,12 +61,12 @@ def cluster_restore_state(host: RestoreHost) -> list[str]:
     logs = _log_lines(host.instance)
     try:
         view = host.cluster.read()
-    except click.ClickException:
+    except CommandError:
         state = "The state of the cluster is unknown, because the DCS does not respond."
         return [state, *logs, "When it responds, `regnalctl list` shows the state."]
-    record, given = read_record(view), click.get_current_context().params
+    record = read_record(view)
     # Repeating --undo does not resume the opening of kept data, but cancels it.
-    resume = [] if given.get("undo") else [f"To resume: {current_command()}"]
+    resume = [] if action == "undo" else [f"To resume: {current_command()}"]
     daemon = f"Daemon log: that of {host.member}, for example `journalctl -u regnal`"
     if record is not None and not record.is_accepted:
         state = "The cluster is stopped or stopping, and its data are unchanged."
@@ -82,7 +85,7 @@ def cluster_restore_state(host: RestoreHost) -> list[str]:
             *resume,
             f"To cancel: {suggested_command('restore', '--undo')}",
         ]
-    if given.get("accept"):
+    if action == "accept":
         state = f"The cluster has the accepted data, and {leader}."
         return [
             state,
@@ -104,22 +107,6 @@ def side_restore_state(instance: SideInstance) -> list[str]:
         return []
     remove = f"To start over, first run: {instance.remove_command}"
     return ["The cluster was not changed.", *_log_lines(instance), remove]
-
-
-def current_command() -> str:
-    """Return the running command with the arguments that were given, quoted for a shell."""
-    context = click.get_current_context()
-    words = ["restore"]
-    for parameter in context.command.params:
-        value = context.params.get(parameter.name or "")
-        for one in value if isinstance(value, tuple) else (value,):
-            if one is None or one is False:
-                continue
-            if isinstance(parameter, click.Option):
-                words.append(parameter.opts[0])
-            if one is not True:
-                words.append(str(one))
-    return suggested_command(*words)
 
 
 def _log_lines(instance: SideInstance) -> list[str]:

@@ -6,8 +6,6 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from pathlib import Path
 
-import click
-
 from regnal.actors.shared.restore_steps import (
     Action,
     RestoreFiles,
@@ -20,20 +18,22 @@ from regnal.bridges.postgres.restore.passwords import configured_roles
 from regnal.bridges.postgres.restore.pending import PendingRestore, read_pending
 from regnal.bridges.postgres.restore.server import RestoredServer, RunningCluster
 from regnal.bridges.postgres.restore.workspace import real_directory, work_directory
-from regnal.cli.ctl.rest import CtlMemberClient
-from regnal.cli.ctl.session import ClusterHandle, CtlSession
-from regnal.cli.ctl.times import local_time
 from regnal.journal.restores import JournaledStep, append_step
 from regnal.messages.base import Timeline
 from regnal.messages.cluster import ClusterView
 from regnal.messages.restore import RestoreRecord, serialize_record
 from regnal.operations.backups.choice import NO_CHOICE, BackupChoice
 from regnal.operations.backups.local_member import LocalMember
+from regnal.operations.errors import CommandError
+from regnal.operations.frontend import warn
+from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.operator import operator_name
 from regnal.operations.rest_client import MemberUnreachable
 from regnal.operations.restore.cluster_waits import ClusterWaits
 from regnal.operations.restore.replicas import OtherMembers
 from regnal.operations.restore.state import read_record, write_record
+from regnal.operations.session import ClusterHandle, Session
+from regnal.operations.timestamps import local_time
 from regnal.runtime.options import journal_directory
 
 NAME_TIMESTAMP_FORMAT = "%Y%m%dT%H%M%S"
@@ -42,7 +42,7 @@ NAME_TIMESTAMP_FORMAT = "%Y%m%dT%H%M%S"
 class RestoreHost:
     def __init__(
         self,
-        session: CtlSession,
+        session: Session,
         cluster_name: str | None,
         choice: BackupChoice = NO_CHOICE,
     ) -> None:
@@ -125,9 +125,7 @@ class RestoreHost:
                 os.chown(self._journal, owner.get("user", -1), owner.get("group", -1))
             append_step(self._journal, step)
         except OSError as error:
-            click.echo(
-                f"WARNING: could not journal the step {action}: {error}", err=True
-            )
+            warn(f"WARNING: could not journal the step {action}: {error}")
 
     @property
     def _journal(self) -> Path:
@@ -195,14 +193,12 @@ class RestoreHost:
         """
         member = self.cluster.read().member(self.member)
         if member is not None:
-            with suppress(
-                MemberUnreachable, click.ClickException
-            ):  # It only takes longer.
+            with suppress(MemberUnreachable, CommandError):  # It only takes longer.
                 self.client.request(member, "GET", "patroni?now")
 
     def require_local_restore(self, record: RestoreRecord) -> None:
         if record.host != self.member:
-            raise click.ClickException(
+            raise CommandError(
                 f"The restore is in progress on the host of {record.host}: run this command there. "
                 "If that host is lost, start again here with --to, or use --undo"
             )
@@ -210,7 +206,7 @@ class RestoreHost:
     def reject_active_remote_restore(
         self, view: ClusterView, record: RestoreRecord
     ) -> None:
-        """Raise click.ClickException if another member is running the restore and is
+        """Raise CommandError if another member is running the restore and is
         still in the DCS. A restore on a failed host can be taken over.
         """
         if any(one.name == record.host for one in view.members):

@@ -7,11 +7,11 @@ keep its key for much longer. Only the diagnosis dates the failure itself.
 
 from datetime import datetime, timedelta
 
-import click
-
-from regnal.cli.ctl.times import local_time
 from regnal.console.incident_lists import ServedIncident, parse_timestamp
 from regnal.messages.base import Seconds
+from regnal.operations.errors import CommandError
+from regnal.operations.frontend import warn
+from regnal.operations.timestamps import local_time
 
 INCIDENT_MARGIN = timedelta(seconds=1)
 
@@ -23,14 +23,14 @@ the others on its own host, within an HA cycle.
 
 def find_time_before(incident: ServedIncident, ttl: Seconds) -> datetime:
     """Return a time before the incident, and warn if it may be much earlier than
-    necessary. Raise click.ClickException if no such time is known.
+    necessary. Raise CommandError if no such time is known.
     """
     name, accuracy = incident["name"], incident.get("outage_accuracy")
     detected = datetime.fromisoformat(str(incident["began"]))
     stopped = parse_timestamp(incident.get("outage_began"))
     earliest = min(detected, stopped or detected)
     if reason := _explain_unknown_start(incident):
-        raise click.ClickException(
+        raise CommandError(
             f"Cannot determine when {name} began: {reason}. It had begun by "
             f"{local_time(earliest)}, but the failure can be earlier. See `regnalctl "
             f"explain {name}`, and give an earlier time with --to"
@@ -39,11 +39,10 @@ def find_time_before(incident: ServedIncident, ttl: Seconds) -> datetime:
     if is_witnessed and accuracy in ("measured", "at_most"):
         return earliest - INCIDENT_MARGIN
     # A leader was alive when it last renewed its key, and an HA cycle is shorter than ttl.
-    click.echo(
+    warn(
         f"Warning: the exact start of {name} is not known. It had begun by "
         f"{local_time(earliest)}; the target allows for a detection delay of {ttl:g} s "
-        "(ttl). Use --to for a later target",
-        err=True,
+        "(ttl). Use --to for a later target"
     )
     return min(earliest, detected - timedelta(seconds=ttl)) - INCIDENT_MARGIN
 

@@ -7,8 +7,6 @@ import re
 from collections.abc import Iterable
 from itertools import groupby
 
-import click
-
 from regnal.bridges.backups.interface import BackupToolFailed
 from regnal.bridges.backups.recovery_target import LsnTarget, NamedTarget
 from regnal.bridges.backups.wal_filter import UnsafeWal, without_page_headers
@@ -19,6 +17,8 @@ from regnal.bridges.postgres.restore.wal import available_segments
 from regnal.messages.base import format_lsn
 from regnal.operations.backups.local_member import LocalMember
 from regnal.operations.backups.own_timeline import CURRENT_TIMELINE_SQL
+from regnal.operations.errors import CommandError
+from regnal.operations.frontend import notify
 
 MAXIMUM_NAME_LENGTH = 63
 """Maximum length of a restore point name, in bytes (MAXFNAMELEN - 1)."""
@@ -34,26 +34,26 @@ BODY_SIZE = 74
 def reject_unknown_target(
     local: LocalMember, route: RecoveryRoute, target: NamedTarget
 ) -> None:
-    """Raise click.ClickException if the target is known not to exist."""
+    """Raise CommandError if the target is known not to exist."""
     if target.kind == "xid":
         reject_future_xid(local, route, int(target.value))
         return
-    click.echo(f"Searching the WAL for the restore point {target.value} ...")
+    notify(f"Searching the WAL for the restore point {target.value} ...")
     exists = _restore_point_exists(local, route, target.value)
     if exists is None:
-        click.echo(
+        notify(
             "WARNING: could not check the name in advance. If it is wrong, "
             f"{len(route.older) + 1} backup(s) are restored before the command fails"
         )
     elif not exists:
-        raise click.ClickException(
+        raise CommandError(
             f"There is no restore point {target.value!r} in the WAL since the oldest usable "
             "backup. Nothing was changed. Check the name, which is case-sensitive"
         )
 
 
 def reject_future_xid(local: LocalMember, route: RecoveryRoute, xid: int) -> None:
-    """Raise click.ClickException if the leader has not completed that transaction. PostgreSQL
+    """Raise CommandError if the leader has not completed that transaction. PostgreSQL
     would ignore the epoch of the ID, and could stop at another transaction.
     """
     row = local.query_leader(
@@ -63,7 +63,7 @@ def reject_future_xid(local: LocalMember, route: RecoveryRoute, xid: int) -> Non
     if row is None or row[0] != route.timeline or not route.backup.is_of(row[2]):
         return
     if xid >= row[1]:
-        raise click.ClickException(
+        raise CommandError(
             f"Transaction {xid} has not ended or does not exist: the highest "
             f"completed transaction ID is {row[1] - 1}. Nothing was changed"
         )
@@ -72,12 +72,12 @@ def reject_future_xid(local: LocalMember, route: RecoveryRoute, xid: int) -> Non
 def reject_future_lsn(
     local: LocalMember, route: RecoveryRoute, target: LsnTarget
 ) -> None:
-    """Raise click.ClickException if the leader has not written that much WAL."""
+    """Raise CommandError if the leader has not written that much WAL."""
     row = local.query_leader(
         f"SELECT ({CURRENT_TIMELINE_SQL}), pg_current_wal_insert_lsn()::text"
     )
     if row is not None and row[0] == route.timeline and target.lsn > parse_lsn(row[1]):
-        raise click.ClickException(
+        raise CommandError(
             f"The LSN {format_lsn(target.lsn)} is after the end of the WAL, which is at "
             f"{row[1]}. Nothing was changed"
         )

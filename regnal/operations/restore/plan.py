@@ -5,13 +5,12 @@ timeline it can use.
 from collections.abc import Sequence
 from datetime import datetime
 
-import click
-
 from regnal.bridges.backups.interface import Backup
 from regnal.bridges.backups.recovery_target import RecoveryTarget, TimeTarget
 from regnal.messages.base import MemberName, Timeline
 from regnal.messages.cluster import ClusterView
 from regnal.messages.restore import RestoreRecord
+from regnal.operations.errors import CommandError
 from regnal.operations.restore.state import parse_optional_time, read_record
 from regnal.operations.settings import ClusterSettings
 
@@ -105,13 +104,13 @@ def find_discarding_restore(
 
 def abandoned_timeline(discarding: RestoreRecord | None) -> Timeline | None:
     """Return the timeline that the given restore abandoned, or None if no restore is
-    given and the current history applies. Raises click.ClickException if it is unknown.
+    given and the current history applies. Raises CommandError if it is unknown.
     """
     if discarding is None:
         return None
     if discarding.replaced is not None:
         # The recorded timeline is that of the replaced system, which is not in this archive.
-        raise click.ClickException(
+        raise CommandError(
             f"The cluster's history lacks the target time: the restore to {discarding.to} "
             f"replaced the database system with data that end at {discarding.reached}. Choose "
             "an earlier time, or give --timeline with the timeline that the restored system "

@@ -2,18 +2,16 @@
 
 from collections.abc import Sequence
 
-import click
-
 from regnal.bridges.postgres.restore.directories import external_locations
 from regnal.bridges.postgres.restore.live_files import ASSUMED_SIZE
 from regnal.bridges.postgres.restore.route import RecoveryRoute
 from regnal.bridges.postgres.restore.space import VolumeNeed
-from regnal.cli.ctl.invocation import suggested_command
-from regnal.cli.ctl.times import local_time, log_timestamp
 from regnal.messages.cluster import ClusterView
 from regnal.operations.backups.coverage import route_wal
+from regnal.operations.frontend import notify, suggested_command
 from regnal.operations.restore.host import RestoreHost
 from regnal.operations.settings import ClusterSettings
+from regnal.operations.timestamps import local_time, log_timestamp
 
 STRICT_MODE = (
     "synchronous_mode_strict is on, so commits wait until a standby has been rewound or "
@@ -32,18 +30,18 @@ def print_source(
     backup = route.backup
     seconds = host.local.tool.details(backup).duration
     took = f", which took {seconds:.0f} s" if seconds else ""
-    click.echo(f"- from the backup {backup.label} of {local_time(backup.ended)}{took}")
-    click.echo(f"- along {route.timeline_text}")
-    click.echo(f"- {route_wal(host.local, route).description}")
+    notify(f"- from the backup {backup.label} of {local_time(backup.ended)}{took}")
+    notify(f"- along {route.timeline_text}")
+    notify(f"- {route_wal(host.local, route).description}")
     if not backup.size:
-        click.echo(f"- {ASSUMED_SIZE}")
+        notify(f"- {ASSUMED_SIZE}")
     for need in needs:
-        click.echo(
+        notify(
             f"- {need.needed >> 20} MB are needed in {need.directory}{need.wal_note}, "
             f"{need.free >> 20} are free"
         )
     for name, location in external_locations(host.local.data).items():
-        click.echo(f"- {name} stays in {location}")
+        notify(f"- {name} stays in {location}")
 
 
 def print_consequences(
@@ -55,31 +53,27 @@ def print_consequences(
 ) -> None:
     """`reason_to_stop` says why the cluster stops first, or is None if it keeps running."""
     if reason_to_stop is None:
-        click.echo("- the cluster keeps running until `regnalctl restore --accept`")
+        notify("- the cluster keeps running until `regnalctl restore --accept`")
     else:
-        click.echo(f"- THE CLUSTER STOPS NOW, because {reason_to_stop}")
-    click.echo(f"- {host.member} runs the restore, and keeps its old data directory")
+        notify(f"- THE CLUSTER STOPS NOW, because {reason_to_stop}")
+    notify(f"- {host.member} runs the restore, and keeps its old data directory")
     for line in host.others.describe_rejoin_plan(view, is_same_system=is_same_system):
-        click.echo(f"- {line}")
+        notify(f"- {line}")
     settings = ClusterSettings.of(view)
     if settings.synchronous_mode and settings.is_strict:
-        click.echo(f"- after the swap, {STRICT_MODE}")
+        notify(f"- after the swap, {STRICT_MODE}")
     elif settings.synchronous_mode:
-        click.echo(
-            "- after the swap, commits are not replicated until a standby follows"
-        )
-    click.echo(
-        "- unlogged tables are emptied, and --undo does not bring their rows back"
-    )
+        notify("- after the swap, commits are not replicated until a standby follows")
+    notify("- unlogged tables are emptied, and --undo does not bring their rows back")
     row = host.local.query_leader(SUBSCRIPTIONS)
     if row is not None and row[0]:
-        click.echo(
+        notify(
             f"- the subscriptions {row[0]} will not receive the discarded changes again; "
             "resynchronize them afterward"
         )
     row = host.local.query_leader(LOGICAL_SLOTS)
     if row is not None and row[0]:
-        click.echo(
+        notify(
             f"- the consumers of the logical slots {row[0]} would skip new changes; stop them "
             "before the swap, and resynchronize them afterward"
         )
@@ -102,7 +96,7 @@ def print_inspection_help(host: RestoreHost, last: str, *, is_stopped: bool) -> 
         state = (
             "The cluster is running; --accept also discards what it writes until then:"
         )
-    click.echo(
+    notify(
         f"{log_timestamp()} Recovery is complete; the last transaction was committed {last}."
         f"\nInspect the read-only server, as the owner of that directory:\n"
         f"  psql {server.login_options(host.local.superuser)} DATABASE\n"
@@ -112,7 +106,7 @@ def print_inspection_help(host: RestoreHost, last: str, *, is_stopped: bool) -> 
         f"  {restore} --undo         cancel, and keep the cluster's present data"
     )
     for oid in server.unplaced_tablespaces:
-        click.echo(
+        notify(
             f"The cluster no longer has the restored tablespace with the OID {oid}. Create a "
             f"directory for it on every host, and add --tablespace {oid}=DIR to --accept"
         )

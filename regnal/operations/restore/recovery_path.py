@@ -2,13 +2,12 @@
 
 from collections.abc import Sequence
 
-import click
-
 from regnal.bridges.backups.interface import Backup, BackupTool, BackupToolFailed
 from regnal.bridges.backups.lineage import Lineage
 from regnal.bridges.backups.recovery_target import RecoveryTarget, choose_backup
 from regnal.bridges.postgres.restore.route import RecoveryRoute, newest_in_lineage
 from regnal.messages.restore import RestoreRecord
+from regnal.operations.frontend import notify
 from regnal.operations.restore.plan import (
     abandoned_timeline,
     find_discarding_restore,
@@ -35,7 +34,7 @@ def choose_recovery_route(
     newest = choose_backup(tool, backups, target)
     timeline = lineage.timeline if lineage else abandoned_timeline(discarding)
     route = newest_in_lineage(
-        tool, backups[: backups.index(newest) + 1], timeline, lineage, click.echo
+        tool, backups[: backups.index(newest) + 1], timeline, lineage, notify
     )
     if route is None:
         raise BackupToolFailed(

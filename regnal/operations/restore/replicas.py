@@ -8,16 +8,15 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from typing import Any
 
-import click
-
-from regnal.cli.ctl.rest import CtlMemberClient
-from regnal.cli.ctl.session import ClusterHandle, CtlSession
-from regnal.cli.ctl.times import log_timestamp
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.restore import RestoreRecord
+from regnal.operations.frontend import notify
+from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.rest_client import MemberUnreachable
+from regnal.operations.session import ClusterHandle, Session
 from regnal.operations.settings import dynamic_configuration
+from regnal.operations.timestamps import log_timestamp
 
 POLL_INTERVAL: Seconds = 1.0
 REJOIN_TIMEOUT: Seconds = 300.0
@@ -44,7 +43,7 @@ PostgreSQL connects only after that.
 class OtherMembers:
     def __init__(
         self,
-        session: CtlSession,
+        session: Session,
         cluster: ClusterHandle,
         member: MemberName,
         query: Callable[[MemberView, str], Sequence[Any] | None],
@@ -89,13 +88,13 @@ class OtherMembers:
             waited = time.monotonic() - started
             if waited > ANNOUNCE_WAIT_AFTER and not is_announced:
                 is_announced = True
-                click.echo(
+                notify(
                     f"{log_timestamp()} Waiting up to {REJOIN_TIMEOUT:.0f} s for {names} "
                     "to stream from the leader"
                 )
             if waited > REJOIN_TIMEOUT:
                 member = shlex.join([self._cluster.scope, pending[0].name])
-                click.echo(
+                notify(
                     f"{log_timestamp()} {names} has not rejoined yet: `regnalctl list` shows why, and "
                     f"`regnalctl reinit {member}` reinitializes it"
                 )
@@ -161,4 +160,4 @@ class OtherMembers:
     def _report_once(self, member: MemberView, status: str) -> None:
         if member.name not in self._reported:
             self._reported.add(member.name)
-            click.echo(f"{log_timestamp()} {member.name} {status}")
+            notify(f"{log_timestamp()} {member.name} {status}")

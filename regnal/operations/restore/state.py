@@ -3,10 +3,7 @@
 from datetime import datetime
 from typing import Any
 
-import click
-
 from regnal.actors.shared.pitr import RESTORE_KEY
-from regnal.cli.ctl.session import ClusterHandle
 from regnal.messages.cluster import ClusterView
 from regnal.messages.restore import (
     RestoreRecord,
@@ -14,7 +11,9 @@ from regnal.messages.restore import (
     serialize_record,
 )
 from regnal.operations.config_keys import update_config_entry
+from regnal.operations.errors import CommandError
 from regnal.operations.exclusion import check_restore_may_run
+from regnal.operations.session import ClusterHandle
 from regnal.operations.settings import dynamic_configuration
 
 
@@ -26,7 +25,7 @@ def read_record(view: ClusterView) -> RestoreRecord | None:
 def write_record(
     cluster: ClusterHandle, record: RestoreRecord | None, before: RestoreRecord | None
 ) -> None:
-    """Replace the record `before` with `record`. Raise click.ClickException on failure,
+    """Replace the record `before` with `record`. Raise CommandError on failure,
     or if another process has changed the record.
     """
 
@@ -35,7 +34,7 @@ def write_record(
             serialize_record(before),
             serialize_record(record),
         ):
-            raise click.ClickException(
+            raise CommandError(
                 "Another process has changed this restore meanwhile: rerun this command to see "
                 "its current state"
             )

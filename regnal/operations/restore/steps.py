@@ -3,8 +3,6 @@
 from collections.abc import Callable, Mapping
 from functools import cached_property
 
-import click
-
 from regnal.actors.shared.restore_steps import (
     Action,
     Goal,
@@ -13,9 +11,10 @@ from regnal.actors.shared.restore_steps import (
 )
 from regnal.bridges.postgres.restore.route import RecoveryRoute, try_backups
 from regnal.bridges.postgres.restore.server import OTHER_TARGET
-from regnal.cli.ctl.invocation import suggested_command
 from regnal.messages.base import LSN
 from regnal.operations.backups.coverage import route_wal
+from regnal.operations.errors import CommandError
+from regnal.operations.frontend import notify, suggested_command
 from regnal.operations.restore.host import RestoreHost
 
 DescribeSource = Callable[[], Mapping[str, object]]
@@ -33,7 +32,7 @@ def run_steps(
     done = set[Action]()
     while step := next_step(goal, host.record, files := host.observe_files(), done):
         if isinstance(step, Refusal):
-            raise click.ClickException(_describe_refusal(host, step, to))
+            raise CommandError(_describe_refusal(host, step, to))
         facts = describe_source() if step == Action.RECOVER else {}
         host.begin_step(step, to, files, **facts)
         actions[step]()
@@ -67,7 +66,7 @@ class BackupAttempts:
                 fetch(chosen, self._first_end)
             replay()
 
-        try_backups(host.local.tool, self._route, to, attempt, OTHER_TARGET, click.echo)
+        try_backups(host.local.tool, self._route, to, attempt, OTHER_TARGET, notify)
 
     @cached_property
     def _first_end(self) -> LSN:

@@ -5,9 +5,9 @@ The rebuilt cluster would rewind or reinitialize them, and so discard what they 
 
 import json
 
-from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView, FailsafeMember, MemberView
+from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.rest_client import MemberUnreachable
 
 WITHOUT_DATA = "uninitialized"

@@ -24,8 +24,6 @@ from dataclasses import replace
 from datetime import datetime
 from pathlib import Path
 
-import click
-
 from regnal.actors.shared.pitr import parse_restore
 from regnal.actors.shared.restore_steps import (
     Action,
@@ -45,15 +43,19 @@ from regnal.bridges.postgres.restore.pending import PendingRestore, write_pendin
 from regnal.bridges.postgres.restore.route import RecoveryRoute
 from regnal.bridges.postgres.restore.space import VolumeNeed, volume_needs
 from regnal.bridges.postgres.restore.wal import unarchived_size
-from regnal.cli.ctl.session import CtlSession
-from regnal.cli.ctl.times import local_time, log_timestamp
 from regnal.messages.base import LSN
 from regnal.messages.cluster import ClusterView
 from regnal.messages.restore import RestoreRecord
 from regnal.operations.backups.choice import NO_CHOICE, BackupChoice
+from regnal.operations.errors import CommandError
 from regnal.operations.exclusion import check_restore_may_run
+from regnal.operations.frontend import confirm, notify
 from regnal.operations.restore.acceptance import accept_restore
-from regnal.operations.restore.failures import cluster_restore_state, explaining_failure
+from regnal.operations.restore.failures import (
+    RestoreAction,
+    cluster_restore_state,
+    explaining_failure,
+)
 from regnal.operations.restore.host import RestoreHost, format_start_time
 from regnal.operations.restore.named_targets import (
     reject_future_lsn,
@@ -72,6 +74,8 @@ from regnal.operations.restore.steps import (
     cancel_restore,
     run_steps,
 )
+from regnal.operations.session import Session
+from regnal.operations.timestamps import local_time, log_timestamp
 
 Progress = RestoreRecord | PendingRestore
 """The record of a restore that has stopped the cluster, or of one that has not."""
@@ -80,7 +84,7 @@ Progress = RestoreRecord | PendingRestore
 class RestoreWorkflow:
     def __init__(
         self,
-        session: CtlSession,
+        session: Session,
         cluster_name: str | None,
         choice: BackupChoice = NO_CHOICE,
     ) -> None:
@@ -88,19 +92,21 @@ class RestoreWorkflow:
         self._local, self._cluster, self._server = host.local, host.cluster, host.server
 
     @contextmanager
-    def exclusive(self, *, dry_run: bool) -> Iterator[RestoreWorkflow]:
-        """Reserve the local data for `restore`, `accept` or `undo`.
+    def exclusive(
+        self, action: RestoreAction, *, dry_run: bool
+    ) -> Iterator[RestoreWorkflow]:
+        """Reserve the local data for the method that `action` names.
 
-        Raises click.ClickException if they belong to another cluster or are reserved.
+        Raises CommandError if they belong to another cluster or are reserved.
         """
         if self._local.own_scope != self._cluster.scope:
-            raise click.ClickException(
+            raise CommandError(
                 f"{self._local.data} belongs to the cluster {self._local.own_scope}. Nothing was "
                 f"changed. Give the configuration of a member of {self._cluster.scope} with -c"
             )
         with (
             nullcontext() if dry_run else self._local.lock(self._server.folder),
-            explaining_failure(lambda: cluster_restore_state(self._host)),
+            explaining_failure(lambda: cluster_restore_state(self._host, action)),
         ):
             yield self
 
@@ -143,7 +149,7 @@ class RestoreWorkflow:
                 "smaller, add --stop-first",
             )
         reason_to_stop = _reason_to_stop(view, needs, is_requested=stop_first)
-        click.echo(f"The cluster {self._cluster.scope} goes back to {description}:")
+        notify(f"The cluster {self._cluster.scope} goes back to {description}:")
         print_source(host, route, needs)
         print_consequences(host, view, reason_to_stop, is_same_system=is_same_system)
         if dry_run:
@@ -156,9 +162,7 @@ class RestoreWorkflow:
             def fetch(chosen: RecoveryRoute, end: LSN) -> None:
                 nonlocal progress
                 progress = self._prepare(progress, is_distributed=self._is_distributed)
-                click.echo(
-                    f"{log_timestamp()} Restoring the backup {chosen.backup.label}"
-                )
+                notify(f"{log_timestamp()} Restoring the backup {chosen.backup.label}")
                 running = None if is_stopping else host.running
                 self._server.fetch(
                     tool, chosen, target, description, running, archive_end=end
@@ -177,12 +181,12 @@ class RestoreWorkflow:
             self._server.reject_dropped_databases(self._local.superuser)
 
     def reject_removal(self, folder: Path) -> None:
-        """Raise click.ClickException if a restore in progress needs this directory."""
+        """Raise CommandError if a restore in progress needs this directory."""
         record = self._local.restore_record
         if record is None or record.is_accepted or record.host != self._host.member:
             return
         if folder.resolve() == self._server.folder.resolve():
-            raise click.ClickException(
+            raise CommandError(
                 f"{folder} belongs to the restore in progress: nothing is removed. Use "
                 "--accept or --undo"
             )
@@ -200,24 +204,22 @@ class RestoreWorkflow:
         record, seen = self._host.read_record(view), parse_restore(view.config)
         if record is None and seen is not None:
             if dry_run:
-                click.echo(
+                notify(
                     "Would remove the key `restore`, which is not a valid restore record"
                 )
                 return
             write_record(self._cluster, None, None)
-            click.echo(
-                "Removed the key `restore`, which was not a valid restore record"
-            )
+            notify("Removed the key `restore`, which was not a valid restore record")
         elif record is not None and not record.is_accepted:
             self._cancel(view, record, dry_run=dry_run)
         elif pending is not None:
             self._discard(pending, dry_run=dry_run)
         elif record is None:
-            raise click.ClickException("Nothing was restored on this host")
+            raise CommandError("Nothing was restored on this host")
         else:
             self._check_revertible(view, record)
             description = f"the state as of {format_start_time(record)}"
-            click.echo(
+            notify(
                 f"The cluster goes back to {description}, when it was restored to {record.to}; "
                 "the data written since then is kept in a separate directory"
             )
@@ -234,7 +236,7 @@ class RestoreWorkflow:
         record = read_record(view)
         if record is not None and not record.is_accepted:
             self._host.reject_active_remote_restore(view, record)
-            click.echo(
+            notify(
                 f"{record.by} has been restoring to {record.to} since {format_start_time(record)}"
             )
             is_swapping = self._host.directories(record).has_begun
@@ -245,7 +247,7 @@ class RestoreWorkflow:
         if blocker is None and path_exists(self._local.data) and not is_swapping:
             blocker = self._data_blocker()
         if blocker is not None:
-            raise click.ClickException(f"Not possible: {blocker}")
+            raise CommandError(f"Not possible: {blocker}")
         self._server.check_location(self._local.tool)
 
     def _data_blocker(self) -> str | None:
@@ -268,13 +270,13 @@ class RestoreWorkflow:
         return not isinstance(self._local.tool, CustomTool)
 
     def _confirm(self, planned: ClusterView, *, force: bool) -> None:
-        """Raise click.ClickException unless the plan is confirmed and still applies."""
-        if not force and not click.confirm("Begin?"):
-            raise click.ClickException("Nothing was changed")
+        """Raise CommandError unless the plan is confirmed and still applies."""
+        if not force and not confirm("Begin?"):
+            raise CommandError("Nothing was changed")
         view = self._cluster.read()
         change = change_since(planned, view) or restore_blocker(view, self._host.member)
         if change is not None:
-            raise click.ClickException(
+            raise CommandError(
                 f"The plan is out of date, and nothing was changed: {change}"
             )
 
@@ -334,7 +336,7 @@ class RestoreWorkflow:
 
         `fallback_time` is recorded as the time reached if recovery replayed no commit.
         """
-        click.echo(f"{log_timestamp()} Replaying WAL")
+        notify(f"{log_timestamp()} Replaying WAL")
         with self._server.aborting_on_failure():
             committed = self._server.recover(progress.above)
         reached = committed.isoformat() if committed else fallback_time
@@ -351,12 +353,12 @@ class RestoreWorkflow:
 
     def _discard(self, pending: PendingRestore, *, dry_run: bool) -> None:
         if dry_run:
-            click.echo(
+            notify(
                 f"Would cancel the restore to {pending.to}, and delete {self._server.folder}"
             )
             return
         cancel_restore(self._host, pending.to)
-        click.echo(
+        notify(
             f"{log_timestamp()} Canceled the restore to {pending.to}. The cluster was not changed"
         )
 
@@ -366,16 +368,16 @@ class RestoreWorkflow:
         host = self._host
         host.reject_active_remote_restore(view, record)
         if dry_run:
-            click.echo(
+            notify(
                 f"Would cancel the restore to {record.to}, delete {self._server.folder} if it "
                 "exists, and restart the cluster with the data that it had before"
             )
             return
         cancel_restore(host, record.to)
-        click.echo(f"{log_timestamp()} Canceled the restore to {record.to}")
+        notify(f"{log_timestamp()} Canceled the restore to {record.to}")
         leader = host.waits.until_primary("a leader")
         host.waits.until_writable()
-        click.echo(
+        notify(
             f"{log_timestamp()} {leader} is the leader, with the data that the cluster had "
             f"when it was stopped at {format_start_time(record)}"
         )
@@ -406,7 +408,7 @@ class RestoreWorkflow:
             blocker or rename_blocker(kept) or self._server.reason_not_to_adopt(kept)
         )
         if blocker is not None:
-            raise click.ClickException(f"Not possible: {blocker}")
+            raise CommandError(f"Not possible: {blocker}")
 
     def _is_superseded(self, view: ClusterView) -> bool:
         """Return True if another member may have accepted writes that the local data lack."""
@@ -424,7 +426,7 @@ class RestoreWorkflow:
         data directory that the accepted restore kept.
         """
         tool = None
-        with suppress(click.ClickException):  # The kept data do not need the archive.
+        with suppress(CommandError):  # The kept data do not need the archive.
             tool = self._local.tool
 
         def recover(progress: Progress) -> None:
@@ -439,7 +441,7 @@ class RestoreWorkflow:
 def _reject_lack_of_space(needs: Sequence[VolumeNeed], ending: str) -> None:
     for need in needs:
         if need.free < need.needed:
-            raise click.ClickException(
+            raise CommandError(
                 f"{need.directory} has {need.free >> 20} MB free, but {need.needed >> 20} MB "
                 f"are needed in addition to the old data{need.wal_note}. {ending}"
             )

@@ -3,9 +3,9 @@
 import socket
 from concurrent.futures import ThreadPoolExecutor
 
-from regnal.cli.ctl.member_rows import member_address
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import MemberView
+from regnal.operations.addresses import member_address
 from regnal.runtime.client_options import DCSOptions
 from regnal.runtime.reachability import connect_failure, dcs_ensemble
 

@@ -7,15 +7,15 @@ from contextlib import contextmanager, suppress
 from http import HTTPStatus
 from typing import Any, NamedTuple
 
-import click
-
-from regnal.cli.ctl.rest import CtlMemberClient
-from regnal.cli.ctl.session import CtlSession
-from regnal.cli.ctl.times import log_timestamp
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import MemberView
+from regnal.operations.errors import CommandError
+from regnal.operations.frontend import notify
+from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.poolers import REQUEST_TIMEOUT, describe_missing_poolers
 from regnal.operations.rest_client import MemberUnreachable, RestResponse
+from regnal.operations.session import Session
+from regnal.operations.timestamps import log_timestamp
 
 DRAIN_TTL: Seconds = 30.0
 """How long a drain outlasts a roll that is killed."""
@@ -30,7 +30,7 @@ _UNSUPPORTED = (HTTPStatus.NOT_FOUND, HTTPStatus.NOT_IMPLEMENTED)
 class Drain(NamedTuple):
     """A request to the leader that its poolers stop using `member`."""
 
-    session: CtlSession
+    session: Session
     leader: MemberView
     member: MemberName
 
@@ -42,7 +42,7 @@ class Drain(NamedTuple):
 
         def renew() -> None:
             while not finished.wait(RENEW_INTERVAL):
-                with suppress(MemberUnreachable, click.ClickException):
+                with suppress(MemberUnreachable, CommandError):
                     self._request(client, DRAIN_TTL)
 
         renewal = threading.Thread(target=renew, daemon=True)
@@ -67,7 +67,7 @@ class Drain(NamedTuple):
         def print_once(line: str) -> None:
             if line not in printed:
                 printed.add(line)
-                click.echo(f"{log_timestamp()} {line}")
+                notify(f"{log_timestamp()} {line}")
 
         while True:
             try:

@@ -8,9 +8,9 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any
 
-from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.messages.base import LSN, MemberName, Seconds
 from regnal.messages.cluster import ClusterView, MemberView
+from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.rest_client import MemberUnreachable
 from regnal.operations.roll.plan import describe_not_streaming, with_trouble
 from regnal.operations.roll.state import MemberWork

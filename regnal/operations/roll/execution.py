@@ -6,18 +6,14 @@ from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple, NoReturn
 
-import click
-
-from regnal.cli.ctl.invocation import suggested_command
-from regnal.cli.ctl.rest import CtlMemberClient
-from regnal.cli.ctl.restart import RESTART_TIMEOUT
-from regnal.cli.ctl.session import ClusterHandle, CtlSession
-from regnal.cli.ctl.times import log_timestamp
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.operations.dcs_client import is_dcs_outage
+from regnal.operations.errors import CommandError, PromptAborted
 from regnal.operations.exclusion import check_roll_may_run
+from regnal.operations.frontend import confirm, notify, suggested_command
 from regnal.operations.interruption import interrupting_on_termination
+from regnal.operations.member_client import RESTART_TIMEOUT, CtlMemberClient
 from regnal.operations.poolers import (
     HoldMode,
     HoldRefused,
@@ -55,6 +51,8 @@ from regnal.operations.roll.state import (
     replace_roll,
 )
 from regnal.operations.roll.task import NO_RESTART, RESTART, RollTask, host_of
+from regnal.operations.session import ClusterHandle, Session
+from regnal.operations.timestamps import log_timestamp
 
 SSH_DISCONNECTED = 255
 """The exit status of ssh both if it cannot connect and if a reboot closes the connection."""
@@ -87,7 +85,7 @@ class HealthyCluster(NamedTuple):
 class RollExecution:
     def __init__(
         self,
-        session: CtlSession,
+        session: Session,
         cluster: ClusterHandle,
         task: RollTask,
         roll: Roll,
@@ -148,14 +146,14 @@ class RollExecution:
     def check_outage(self, view: ClusterView, step: RollStep) -> str | None:
         """Return why writes stop during `step`, if they do.
 
-        Raises click.ClickException if the outage lasts for a reboot and was not allowed.
+        Raises CommandError if the outage lasts for a reboot and was not allowed.
         """
         if self._task.action == "reload":
             return None
         reason = outage_reason(view, step, self.remaining_steps(view))
         is_long = self.expectation == RESTART and len(view.members) > 1
         if reason is not None and is_long and not self._options.allow_outage:
-            raise click.ClickException(
+            raise CommandError(
                 f"The cluster cannot accept writes while {step.member} is down: {reason}. "
                 "Use --allow-outage to accept that"
             )
@@ -163,7 +161,7 @@ class RollExecution:
 
     def run(self, found: Roll | None) -> None:
         """Run all steps of the roll. `found` is the roll record currently in the DCS,
-        which is replaced. Raises click.ClickException.
+        which is replaced. Raises CommandError.
         """
         self._stored = found
         self._save(replace(self._roll, runner=RollProcess.this_process()))
@@ -171,40 +169,38 @@ class RollExecution:
             try:
                 with interrupting_on_termination():
                     view, statuses = self._run_steps()
-            except KeyboardInterrupt, click.Abort:
+            except KeyboardInterrupt, PromptAborted:
                 self._stop(self._describe_interruption())
             self._write_record(None)
         except BaseException:
             # If this fails, the next invocation finds that this process has exited.
-            with suppress(click.ClickException):
+            with suppress(CommandError):
                 stopped = replace(self._roll, runner=None)
                 replace_roll(self._cluster, stopped, self._stored)
             raise
         self._check_goal(statuses)
         known = {*self._roll.members, *self._options.ignore_missing}
         if skipped := missing_members(view, known, (), from_dcs=False):
-            click.echo(
-                f"{log_timestamp()} Finished without {', '.join(skipped)} (missing)"
-            )
+            notify(f"{log_timestamp()} Finished without {', '.join(skipped)} (missing)")
         else:
-            click.echo(f"{log_timestamp()} Done")
+            notify(f"{log_timestamp()} Done")
 
     def _check_goal(self, statuses: Statuses) -> None:
-        """Raise click.ClickException unless the finished roll has had its effect."""
+        """Raise CommandError unless the finished roll has had its effect."""
         if self._unconfirmed:
-            raise click.ClickException(
+            raise CommandError(
                 f"The reload is not confirmed on {', '.join(self._unconfirmed)}: check the "
                 "log there"
             )
         pending = [name for name, one in statuses.items() if one.get("pending_restart")]
         # A member can report a changed parameter only after the plan was made.
         if due := [one for one in self._roll.skipped if one in pending]:
-            raise click.ClickException(
+            raise CommandError(
                 f"The roll has finished without {', '.join(due)}, whose pending restart was "
                 "reported after it began. Rerun the command"
             )
         if pending and self._roll.pending and self._task.action != "reload":
-            raise click.ClickException(
+            raise CommandError(
                 f"The roll has finished, but a restart is still pending on {', '.join(pending)}. "
                 f"`{suggested_command('list')}` shows the parameters"
             )
@@ -221,7 +217,7 @@ class RollExecution:
         while remaining := self.remaining_steps(healthy.view):
             step = remaining[0]
             self.check_outage(healthy.view, step)
-            click.echo(f"{log_timestamp()} {self.describe(step)}")
+            notify(f"{log_timestamp()} {self.describe(step)}")
             member = healthy.view.member(step.member)
             assert member is not None
             if step.kind == "switchover":
@@ -254,7 +250,7 @@ class RollExecution:
             if self.remaining_steps(current.view) != self.remaining_steps(healthy.view):
                 return current
             if reason is not None:
-                click.echo(f"{log_timestamp()} Continuing, although {reason}")
+                notify(f"{log_timestamp()} Continuing, although {reason}")
             return self._confirm(self._work_on(current, member))
 
     def _resume(self, healthy: HealthyCluster) -> HealthyCluster:
@@ -306,9 +302,7 @@ class RollExecution:
             self._request(member, self._task.action, None)
             if self._task.action == "reload" and not self._check_reload(work, member):
                 return work
-        elif not click.confirm(
-            f"Work on {member.name} ({host_of(member)}) now. Is it done?"
-        ):
+        elif not confirm(f"Work on {member.name} ({host_of(member)}) now. Is it done?"):
             self._fail(work, f"the work on {member.name} was not confirmed")
         work = replace(work, outcome=FINISHED)
         self._save(replace(self._roll, current=work))
@@ -321,7 +315,7 @@ class RollExecution:
         try:
             rejection = reload_rejection(self._client, member)
         except ReloadUnconfirmed as reason:
-            click.echo(f"{log_timestamp()} Not confirmed on {member.name}: {reason}")
+            notify(f"{log_timestamp()} Not confirmed on {member.name}: {reason}")
             self._unconfirmed.append(member.name)
             return False
         if rejection is not None:
@@ -341,7 +335,7 @@ class RollExecution:
         except OSError as error:
             self._fail(work, f"could not run `{command_line}`: {error.strerror}")
         if status == SSH_DISCONNECTED and self.expectation == RESTART:
-            click.echo(
+            notify(
                 f"{log_timestamp()} `{command_line}` exited with status {status}; a reboot may have closed the "
                 "connection"
             )
@@ -409,7 +403,7 @@ class RollExecution:
             else:
                 healthy_since = None
                 if reason != printed:
-                    click.echo(f"{log_timestamp()} Waiting: {reason}")
+                    notify(f"{log_timestamp()} Waiting: {reason}")
                     printed = reason
                 if now >= deadline:
                     self._stop(f"after {timeout:g} s still: {reason}")
@@ -418,15 +412,15 @@ class RollExecution:
     def _observe(self) -> HealthyCluster:
         """Return the cluster's current state if all members are healthy.
 
-        Raises NotHealthy otherwise, and click.ClickException if another process has
+        Raises NotHealthy otherwise, and CommandError if another process has
         changed the roll record or started a restore.
         """
         try:
             view = self._cluster.read()
-        except click.ClickException as error:
+        except CommandError as error:
             if not is_dcs_outage(error):
                 raise
-            raise NotHealthy(error.message) from error
+            raise NotHealthy(str(error)) from error
         check_unchanged(read_roll(view), self._stored)
         check_roll_may_run(view)
         self._roll = self._roll.with_members_of(view)
@@ -449,11 +443,11 @@ class RollExecution:
         while True:
             try:
                 replace_roll(self._cluster, roll, self._stored)
-            except click.ClickException as error:
+            except CommandError as error:
                 if not is_dcs_outage(error) or time.monotonic() >= deadline:
                     raise
                 if not printed:
-                    click.echo(f"{log_timestamp()} Waiting: {error.message}")
+                    notify(f"{log_timestamp()} Waiting: {error}")
                     printed = True
                 time.sleep(self._timing.poll_interval)
             else:
@@ -479,7 +473,7 @@ class RollExecution:
         self._stop(reason)
 
     def _stop(self, reason: str) -> NoReturn:
-        raise click.ClickException(
+        raise CommandError(
             f"Stopped: {reason}. No further member is touched. Rerun the command to resume, or "
             f"cancel with `{suggested_command('roll', '--abandon')}`"
         )

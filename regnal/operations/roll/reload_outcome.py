@@ -9,9 +9,9 @@ import time
 from contextlib import suppress
 from typing import Any
 
-from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import MemberView
+from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.rest_client import MemberUnreachable
 
 RELOAD_TIMEOUT: Seconds = 15.0

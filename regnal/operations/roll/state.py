@@ -11,16 +11,16 @@ import socket
 from dataclasses import asdict, replace
 from typing import Any
 
-import click
 import psutil
 
-from regnal.cli.ctl.session import ClusterHandle
 from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView
 from regnal.messages.frozen import frozen
 from regnal.messages.masking import masked_text
 from regnal.operations.config_keys import update_config_entry
+from regnal.operations.errors import CommandError
 from regnal.operations.exclusion import ROLL_KEY, check_roll_may_run
+from regnal.operations.session import ClusterHandle
 from regnal.operations.settings import dynamic_configuration
 
 STARTED, FINISHED, FAILED = "started", "finished", "failed"
@@ -122,14 +122,14 @@ def read_roll(view: ClusterView) -> Roll | None:
 
 
 def write_roll(cluster: ClusterHandle, roll: Roll | None) -> None:
-    """Overwrite the record unconditionally; None removes it. Raises click.ClickException."""
+    """Overwrite the record unconditionally; None removes it. Raises CommandError."""
     update_config_entry(cluster, ROLL_KEY, lambda _: _serialize(roll))
 
 
 def replace_roll(
     cluster: ClusterHandle, roll: Roll | None, before: Roll | None
 ) -> None:
-    """Replace `before` with `roll`. Raises click.ClickException if the record has changed.
+    """Replace `before` with `roll`. Raises CommandError if the record has changed.
 
     The call can be repeated after a write whose result is unknown.
     """
@@ -146,7 +146,7 @@ def replace_roll(
 
 
 def check_unchanged(found: Roll | None, expected: Roll | None) -> None:
-    """Raise click.ClickException if another process has changed the record."""
+    """Raise CommandError if another process has changed the record."""
     if found == expected:
         return
     reason = (
@@ -154,7 +154,7 @@ def check_unchanged(found: Roll | None, expected: Roll | None) -> None:
         if found is None
         else "another regnalctl process has started or taken over a roll"
     )
-    raise click.ClickException(f"Stopped: {reason}. No further member is touched")
+    raise CommandError(f"Stopped: {reason}. No further member is touched")
 
 
 def _serialize(roll: Roll | None) -> dict[str, Any] | None:

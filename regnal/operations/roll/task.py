@@ -8,12 +8,11 @@ from collections.abc import Sequence
 from itertools import combinations
 from urllib.parse import urlsplit
 
-import click
-
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import MemberView
 from regnal.messages.frozen import frozen
 from regnal.messages.masking import masked_text
+from regnal.operations.errors import CommandError
 
 RESTART, MAYBE, NO_RESTART = EXPECTATIONS = ("restart", "maybe", "no-restart")
 
@@ -70,27 +69,27 @@ class RollTask:
         return bool(text) and not _PLACEHOLDER.search(text) and "REGNAL_" not in text
 
     def reject_local_restart(self) -> None:
-        """Raise click.ClickException if every step would restart this host or its daemon."""
+        """Raise CommandError if every step would restart this host or its daemon."""
         is_local = _LOCAL_PROGRAM.match(" ".join(self.command))
         if is_local and self.names_no_member and self.default_expectation == RESTART:
-            raise click.ClickException(
+            raise CommandError(
                 "The command would act on this host at every step, even if it is the leader's. "
                 "Nothing was changed. Name the member's host, as in `-- ssh {host} reboot`"
             )
 
     def reject_shared_hosts(self, members: Sequence[MemberView]) -> None:
-        """Raise click.ClickException if the command cannot distinguish two members."""
+        """Raise CommandError if the command cannot distinguish two members."""
         if set(_PLACEHOLDER.findall(" ".join(self.command))) != {"host"}:
             return
         for one, other in combinations(members, 2):
             if host_of(one) == host_of(other):
-                raise click.ClickException(
+                raise CommandError(
                     f"{one.name} and {other.name} are both on {host_of(one)}, so the command "
                     "would stop them together. Use --allow-outage to accept that"
                 )
 
     def arguments_for(self, member: MemberView) -> list[str]:
-        """Replace `{name}` and `{host}`. Raises click.ClickException for an unsafe value.
+        """Replace `{name}` and `{host}`. Raises CommandError for an unsafe value.
 
         Quoting cannot make a value safe: `ssh`, `sh -c` and `su -c` each parse their arguments
         again, and the number of levels is unknown.
@@ -100,7 +99,7 @@ class RollTask:
             value = member.name if found[1] == "name" else host_of(member)
             if not _SHELL_SAFE.fullmatch(value):
                 variable = "REGNAL_MEMBER" if found[1] == "name" else "REGNAL_HOST"
-                raise click.ClickException(
+                raise CommandError(
                     f"Cannot replace {found[0]} with {value!r}: a shell or the command could "
                     f'interpret it. Use a script that reads "${variable}" instead'
                 )

@@ -4,18 +4,19 @@ import time
 from http import HTTPStatus
 from multiprocessing.pool import ThreadPool
 
-import click
 from pydantic import ValidationError
 
 from regnal.actors.shared.standby_clusters import defines_standby_cluster
-from regnal.cli.ctl.rest import CtlMemberClient
-from regnal.cli.ctl.session import ClusterHandle, CtlSession
 from regnal.messages.application_name import sender_key
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.frozen import frozen
 from regnal.messages.upgrade import UpgradeCheck
+from regnal.operations.errors import CommandError
+from regnal.operations.frontend import notify
+from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.rest_client import MemberUnreachable
+from regnal.operations.session import ClusterHandle, Session
 from regnal.operations.settings import ClusterSettings
 from regnal.operations.upgrade.progress import REPORT_INTERVAL, report
 from regnal.operations.upgrade.slots import (
@@ -86,14 +87,14 @@ class UpgradePlan:
 
 
 def make_plan(
-    session: CtlSession,
+    session: Session,
     view: ClusterView,
     version: int,
     held: MemberName | None,
     *,
     is_held_by_default: bool = False,
 ) -> UpgradePlan:
-    """Run all checks. Raise click.ClickException with the problems, if there are any."""
+    """Run all checks. Raise CommandError with the problems, if there are any."""
     leader = view.leader_member
     assert leader is not None
     report("Checking all members, and rehearsing pg_upgrade on a copy of the schema")
@@ -101,7 +102,7 @@ def make_plan(
     _reject(_by_text({name: check.problems for name, check in checks.items()}))
     rehearsal = checks[leader.name]
     if rehearsal.version is None or rehearsal.seconds is None:
-        raise click.ClickException("The leader has changed: rerun this command")
+        raise CommandError("The leader has changed: rerun this command")
     _reject(
         [
             *slots_that_would_be_dropped(view, rehearsal),
@@ -143,7 +144,7 @@ def make_plan(
 
 
 def _check_members(
-    session: CtlSession, view: ClusterView, version: int
+    session: Session, view: ClusterView, version: int
 ) -> dict[MemberName, UpgradeCheck]:
     """Check all members at the same time, and report the progress."""
     # Unlike ThreadPoolExecutor, this pool does not wait for its requests after Ctrl-C.
@@ -170,7 +171,7 @@ def _check_members(
 
 def read_fit_cluster(cluster: ClusterHandle) -> ClusterView:
     """Return a snapshot in which the cluster has a primary and healthy standbys. Raise
-    click.ClickException if there is none within `SETTLE_TIMEOUT`.
+    CommandError if there is none within `SETTLE_TIMEOUT`.
     """
     deadline = time.monotonic() + SETTLE_TIMEOUT
     while problems := _find_cluster_problems(view := cluster.read()):
@@ -229,12 +230,12 @@ def choose_held_back(
         member = next((one for one in eligible if one.name == requested), None)
         if member is None:
             names = ", ".join(one.name for one in eligible) or "none"
-            raise click.ClickException(
+            raise CommandError(
                 f"--hold-back {requested}: give a streaming standby that may be promoted "
                 f"({names})"
             )
         if _is_strict(view) and not can_spare(member):
-            raise click.ClickException(
+            raise CommandError(
                 f"--hold-back {requested}: commits need that standby in strict mode"
             )
         return requested
@@ -310,11 +311,11 @@ def print_plan(plan: UpgradePlan) -> None:
             "  Make sure that PgBouncer's query_wait_timeout, query_timeout and "
             "client_login_timeout exceed the pause."
         )
-    click.echo("\n".join([*lines, *(f"Warning: {note}" for note in plan.notes)]))
+    notify("\n".join([*lines, *(f"Warning: {note}" for note in plan.notes)]))
 
 
 def check_member(
-    session: CtlSession,
+    session: Session,
     member: MemberView,
     version: int,
     timeout: Seconds = CHECK_TIMEOUT,
@@ -338,7 +339,7 @@ def check_member(
 
 
 def _other_replicas(
-    session: CtlSession, view: ClusterView, leader: MemberView
+    session: Session, view: ClusterView, leader: MemberView
 ) -> list[str]:
     """Return a note on the replication clients that are not members."""
     try:
@@ -373,4 +374,4 @@ def _by_text(by_member: dict[MemberName, tuple[str, ...]]) -> list[str]:
 def _reject(problems: list[str]) -> None:
     if problems:
         lines = "".join(f"\n  {problem}" for problem in problems)
-        raise click.ClickException(f"Cannot upgrade, and nothing was changed:{lines}")
+        raise CommandError(f"Cannot upgrade, and nothing was changed:{lines}")

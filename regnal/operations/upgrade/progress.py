@@ -3,16 +3,15 @@
 import time
 from collections.abc import Callable
 
-import click
-
 from regnal.actors.shared.upgrade import parse_upgrade
-from regnal.cli.ctl.invocation import suggested_command
-from regnal.cli.ctl.session import ClusterHandle
-from regnal.cli.ctl.times import log_timestamp
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.upgrade import UpgradeCheck, UpgradeRecord
+from regnal.operations.errors import CommandError
+from regnal.operations.frontend import notify, suggested_command
+from regnal.operations.session import ClusterHandle
 from regnal.operations.settings import ClusterSettings
+from regnal.operations.timestamps import log_timestamp
 
 _COMMIT_PROBLEMS = ("COMMITS_WAIT", "UPGRADE_COMMITS_WAIT", "UPGRADE_COMMITS_ALONE")
 
@@ -39,7 +38,7 @@ FindBlocker = Callable[[ClusterView, UpgradeRecord], str | None]
 
 
 def report(text: str) -> None:
-    click.echo(f"{log_timestamp()} {text}")
+    notify(f"{log_timestamp()} {text}")
 
 
 def describe_absent_member(name: str) -> str:
@@ -50,7 +49,7 @@ def describe_absent_member(name: str) -> str:
 
 
 class UpgradeProgress:
-    """Each wait returns the latest record, and raises click.ClickException on a timeout."""
+    """Each wait returns the latest record, and raises CommandError on a timeout."""
 
     def __init__(self, cluster: ClusterHandle, record: UpgradeRecord) -> None:
         self._cluster = cluster
@@ -164,7 +163,7 @@ class UpgradeProgress:
                 if not member.has_failed and not (member.is_running and member.trouble):
                     failing_since.pop(member.name, None)
                 elif now > failing_since.setdefault(member.name, now) + FAILURE_TIMEOUT:
-                    raise click.ClickException(
+                    raise CommandError(
                         f"The primary runs PostgreSQL {record.version}, but {blocker}. Repair "
                         "or reinitialize that member, then rerun this command"
                     )
@@ -176,7 +175,7 @@ class UpgradeProgress:
             elif now < settled_at and problem in _COMMIT_PROBLEMS:
                 return reported
             elif problem == "COMMITS_WAIT":
-                raise click.ClickException(_describe_blocked_commits(record))
+                raise CommandError(_describe_blocked_commits(record))
             return blocker
 
         return self._wait("the standbys", find_blocker, LONG_TIMEOUT)
@@ -195,7 +194,7 @@ class UpgradeProgress:
                     label = {"done": "", "manual": " (to do)", "failed": " failed"}
                     text = f"{result.task.capitalize()}{label[result.status]}: {result.detail}"
                     if result in known and result.status != "failed":
-                        click.echo(f"Earlier result: {text}")
+                        notify(f"Earlier result: {text}")
                     else:
                         report(text)
             if not record.pending_tasks:
@@ -217,9 +216,7 @@ class UpgradeProgress:
 
         def find_blocker(view: ClusterView, record: UpgradeRecord) -> str | None:
             if record.version != version:
-                raise click.ClickException(
-                    f"The upgrade is now at the step `{record.step}`"
-                )
+                raise CommandError(f"The upgrade is now at the step `{record.step}`")
             leader = view.leader_member
             if leader is None or leader.role != "primary" or not leader.is_running:
                 return _describe_missing_primary(view, record)
@@ -250,7 +247,7 @@ class UpgradeProgress:
         try:
             return self._poll(goal, find_blocker, timeout)
         except KeyboardInterrupt:
-            raise click.ClickException(
+            raise CommandError(
                 "Interrupted, but the daemons continue. Rerun this command to follow them"
             ) from None
 
@@ -261,12 +258,12 @@ class UpgradeProgress:
         while True:
             try:
                 view = self._cluster.read()
-            except click.ClickException as error:
-                blocker: str | None = error.message
+            except CommandError as error:
+                blocker: str | None = str(error)
             else:
                 record = parse_upgrade(view.config)
                 if record is None or record.began != self._record.began:
-                    raise click.ClickException(
+                    raise CommandError(
                         "The record of this upgrade was removed or replaced: see `list`"
                     )
                 self._record, blocker = record, find_blocker(view, record)
@@ -274,7 +271,7 @@ class UpgradeProgress:
                 return self._record
             now = time.monotonic()
             if now > started + timeout:
-                raise click.ClickException(
+                raise CommandError(
                     f"Timed out after {timeout:.0f} s waiting for {goal}: {blocker}. The "
                     "daemons keep trying; rerun this command to wait again"
                 )

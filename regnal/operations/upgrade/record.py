@@ -2,13 +2,12 @@
 
 from typing import Any
 
-import click
-
 from regnal.actors.shared.upgrade import UPGRADE_KEY, serialize_upgrade, upgrade_in
-from regnal.cli.ctl.session import ClusterHandle
 from regnal.messages.upgrade import UpgradeRecord
 from regnal.operations.config_keys import update_config_entry
+from regnal.operations.errors import CommandError
 from regnal.operations.exclusion import check_upgrade_may_run
+from regnal.operations.session import ClusterHandle
 
 
 def start_record(
@@ -28,7 +27,7 @@ def start_record(
 def change_record(
     cluster: ClusterHandle, expected: UpgradeRecord, **fields: object
 ) -> None:
-    """Change fields of the record. Raise click.ClickException if the upgrade is at another
+    """Change fields of the record. Raise CommandError if the upgrade is at another
     step, or holds back another member, than `expected` before or after the change.
     """
 
@@ -47,7 +46,7 @@ def _position(record: UpgradeRecord) -> tuple[str | None, ...]:
     return record.began, record.step, record.held
 
 
-def _changed_meanwhile() -> click.ClickException:
-    return click.ClickException(
+def _changed_meanwhile() -> CommandError:
+    return CommandError(
         "The state of the upgrade has changed meanwhile: rerun this command"
     )

@@ -4,8 +4,6 @@ from contextlib import ExitStack, suppress
 from datetime import UTC, datetime
 from functools import partial
 
-import click
-
 from regnal.actors.shared.upgrade import (
     applies_to,
     describe_missing_slots,
@@ -13,24 +11,24 @@ from regnal.actors.shared.upgrade import (
     parse_upgrade,
 )
 from regnal.bridges.http.status_document import parse_status
-from regnal.cli.ctl.invocation import suggested_command
-from regnal.cli.ctl.member_selection import confirm_or_abort
-from regnal.cli.ctl.rest import CtlMemberClient
-from regnal.cli.ctl.session import ClusterHandle, CtlSession
-from regnal.cli.ctl.times import local_time
 from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.messages.frozen import frozen
 from regnal.messages.upgrade import UpgradeRecord
+from regnal.operations.errors import CommandError
 from regnal.operations.exclusion import (
     check_upgrade_may_run,
     reject_during_local_restore,
 )
+from regnal.operations.frontend import confirm_or_abort, notify, suggested_command
+from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.operator import operator_name
 from regnal.operations.poolers import check_pooler_clients
 from regnal.operations.rest_client import MemberUnreachable
 from regnal.operations.roll.drain import Drain
+from regnal.operations.session import ClusterHandle, Session
 from regnal.operations.settings import ClusterSettings, dynamic_configuration
+from regnal.operations.timestamps import local_time
 from regnal.operations.upgrade.plan import (
     UpgradePlan,
     check_member,
@@ -56,9 +54,9 @@ UNCHANGED = "Nothing was changed"
 
 @frozen
 class UpgradeWorkflow:
-    """Each method raises click.ClickException on failure."""
+    """Each method raises CommandError on failure."""
 
-    session: CtlSession
+    session: Session
     cluster: ClusterHandle
     dry_run: bool
     force: bool
@@ -69,18 +67,18 @@ class UpgradeWorkflow:
         view = self.cluster.read()
         previous = parse_upgrade(view.config)
         if previous is not None and previous.step == "failed":
-            click.echo(
+            notify(
                 f"The upgrade of {_local(previous.began)} was abandoned: {previous.error}"
             )
         if previous is not None and _is_resumable(previous, view, version):
-            click.echo(
+            notify(
                 f"{previous.by} started the upgrade to PostgreSQL {version} at "
                 f"{_local(previous.began)}"
             )
             if hold_back is not None or not may_hold:
-                click.echo("--hold-back and --no-hold-back have no effect any more")
+                notify("--hold-back and --no-hold-back have no effect any more")
             if self.dry_run:
-                click.echo(
+                notify(
                     f"Its step is `{previous.step}`. Without --dry-run, this command retries "
                     "the failed tasks and waits for the rest"
                 )
@@ -110,30 +108,28 @@ class UpgradeWorkflow:
         view = self.cluster.read()
         record = _committed_record(view)
         if record.step == "undone":
-            raise click.ClickException(
+            raise CommandError(
                 f"The upgrade to PostgreSQL {record.new_version} is undone, so it cannot be finished"
             )
         if record.step == "finished":
-            click.echo(f"The upgrade to PostgreSQL {record.new_version} is finished")
+            notify(f"The upgrade to PostgreSQL {record.new_version} is finished")
             self.upgrade(record.new_version, None, may_hold=True)
             return
         _reject_pause(view)
         if record.step == "undoing":
-            click.echo("The undo has not taken effect, and will be canceled.")
+            notify("The undo has not taken effect, and will be canceled.")
         elif not _has_primary(view, record):
-            raise click.ClickException(
+            raise CommandError(
                 f"No primary runs PostgreSQL {record.new_version}, so the old data are kept. "
                 f"Repair the leader, or run `{suggested_command('upgrade', '--undo')}`"
             )
         if record.held is not None and is_held_back(view, record.held):
-            click.echo(
+            notify(
                 f"{record.held} will be upgraded or cloned, and its data of PostgreSQL "
                 f"{record.old_version} deleted. The upgrade can then no longer be undone."
             )
         elif record.step == "upgraded":
-            click.echo(
-                "No member is held back, so the upgrade is only marked finished."
-            )
+            notify("No member is held back, so the upgrade is only marked finished.")
         if self.dry_run:
             return
         confirm_or_abort("Continue?", UNCHANGED, force=self.force)
@@ -143,7 +139,7 @@ class UpgradeWorkflow:
         else:
             change_record(self.cluster, record, held=None)
         if record.held is not None and view.member(record.held) is None:
-            click.echo(describe_absent_member(record.held))
+            notify(describe_absent_member(record.held))
         self._wait_for_tasks(self._wait_for_members(record), earlier=record)
 
     def undo(self) -> None:
@@ -154,7 +150,7 @@ class UpgradeWorkflow:
             return
         record = _committed_record(view)
         if record.step == "finished":
-            raise click.ClickException(
+            raise CommandError(
                 "The upgrade is finished, and can no longer be undone. To read a backup of "
                 f"PostgreSQL {record.old_version}, restore it with --beside"
             )
@@ -165,7 +161,7 @@ class UpgradeWorkflow:
             confirm_or_abort("Undo the upgrade?", UNCHANGED, force=self.force)
             # A standby may have been upgraded while the prompt was open.
             if held not in self._find_old_data(self.cluster.read(), record):
-                raise click.ClickException(
+                raise CommandError(
                     f"{held} can no longer take over. {UNCHANGED}: rerun this command"
                 )
             change_record(self.cluster, record, step="undoing", held=held)
@@ -173,7 +169,7 @@ class UpgradeWorkflow:
             report(f"Stopping PostgreSQL {record.new_version} on all members")
         elif self.dry_run:
             state = "completed" if record.step == "undone" else "requested"
-            click.echo(f"The undo has already been {state}")
+            notify(f"The undo has already been {state}")
             return
         else:
             self._retry_failed_tasks(record)
@@ -182,19 +178,19 @@ class UpgradeWorkflow:
             change_record(self.cluster, record, step="upgraded")
             report(f"Canceling the undo, because {failure}")
         if progress.until_primary().step != "undone":
-            raise click.ClickException("The undo was canceled")
+            raise CommandError("The undo was canceled")
         progress.until_standbys_follow()
         # Until the undo has taken effect, the record has the results of the upgrade.
         earlier = record if record.step == "undone" else None
         _reject_failed_tasks(self._wait_for_completion(progress, earlier))
-        click.echo(f"The cluster runs PostgreSQL {record.old_version} again")
+        notify(f"The cluster runs PostgreSQL {record.old_version} again")
 
     def _start(
         self, plan: UpgradePlan, planned: ClusterView, previous: UpgradeRecord | None
     ) -> UpgradeRecord:
         view = read_fit_cluster(self.cluster)
         if _membership(view) != _membership(planned):
-            raise click.ClickException(
+            raise CommandError(
                 f"The leader or the members have changed since the checks. {UNCHANGED}: rerun "
                 "this command"
             )
@@ -224,11 +220,11 @@ class UpgradeWorkflow:
         if decided.step == "failed":
             report(f"The upgrade was abandoned: {decided.error}")
             progress.until_primary()
-            raise click.ClickException(
+            raise CommandError(
                 f"The upgrade failed, and the cluster stays on PostgreSQL {record.old_version}"
             )
         if not progress.until_primary().uses_new_version:
-            raise click.ClickException("The upgrade was undone")
+            raise CommandError("The upgrade was undone")
         record = progress.until_standbys_follow()
         if record.step == "upgraded" and record.held is None:
             change_record(self.cluster, record, step="finished")
@@ -241,24 +237,22 @@ class UpgradeWorkflow:
             UpgradeProgress(self.cluster, record), earlier
         )
         if not record.uses_new_version:
-            raise click.ClickException("The upgrade was undone")
-        click.echo(f"The cluster runs PostgreSQL {record.version}")
+            raise CommandError("The upgrade was undone")
+        notify(f"The cluster runs PostgreSQL {record.version}")
         view = self.cluster.read()
         if _has_logical_slots(view, record):
-            click.echo(
+            notify(
                 "The standbys copy the logical slots again. Avoid a switchover until "
                 f"`{suggested_command('list')}` no longer says that a slot would not survive"
             )
         if record.step == "upgraded" and record.held is not None:
             is_held = is_held_back(view, record.held)
             state = "is held back" if is_held else "no longer has the old data"
-            click.echo(
+            notify(
                 f"{record.held} {state}. Once you have tested the application, run "
                 f"`{suggested_command('upgrade', '--finish')}`"
             )
-            with suppress(
-                click.ClickException
-            ):  # it is unreachable, or has been cloned
+            with suppress(CommandError):  # it is unreachable, or has been cloned
                 position = self._find_old_data(view, record).get(record.held)
                 _warn_of_missing_wal(record.held, position, record)
         _reject_failed_tasks(record)
@@ -271,17 +265,17 @@ class UpgradeWorkflow:
             partial(check_member, self.session, timeout=STATUS_TIMEOUT)
         )
         if slots := describe_missing_slots(record):
-            click.echo(f"Warning: {slots}")
+            notify(f"Warning: {slots}")
         return record
 
     def _cancel(self, record: UpgradeRecord) -> None:
-        click.echo("The upgrade is not committed yet. Canceling it loses no data.")
+        notify("The upgrade is not committed yet. Canceling it loses no data.")
         if not self.dry_run:
             change_record(self.cluster, record, step="failed", error="it was canceled")
             progress = UpgradeProgress(self.cluster, record)
             progress.until_primary()
             self._wait_for_completion(progress, None)
-            click.echo("The upgrade was canceled")
+            notify("The upgrade was canceled")
 
     def _retry_failed_tasks(self, record: UpgradeRecord) -> None:
         kept = tuple(result for result in record.results if result.status != "failed")
@@ -296,9 +290,7 @@ class UpgradeWorkflow:
                 drain = Drain(self.session, view.leader_member, member.name)
                 drains.enter_context(drain.active())
                 if obstacle := drain.wait(DRAIN_TIMEOUT, needs_pooler=False):
-                    click.echo(
-                        f"Warning: readers may lose their connections: {obstacle}"
-                    )
+                    notify(f"Warning: readers may lose their connections: {obstacle}")
 
     def _print_undo_plan(self, view: ClusterView, record: UpgradeRecord) -> MemberName:
         """Print what an undo loses, and return the member that would become the leader."""
@@ -308,7 +300,7 @@ class UpgradeWorkflow:
             self._find_old_data(view, record).items(),
             key=lambda one: (one[1] or 0, one[0] == record.held),
         )
-        click.echo(
+        notify(
             f"{held} will become the leader on PostgreSQL {record.old_version}. The upgraded "
             "members will be cloned from it, or, if create_replica_methods lacks basebackup, from "
             "a new full backup.\n"
@@ -318,9 +310,9 @@ class UpgradeWorkflow:
         )
         leader = view.leader_member
         if leader is not None and _has_primary(view, record):
-            click.echo(f"To keep any of them, dump them from {leader.name} first.")
+            notify(f"To keep any of them, dump them from {leader.name} first.")
         if ClusterSettings.of(view).is_strict:
-            click.echo(
+            notify(
                 "Writes wait until a standby has been cloned, because of synchronous_mode_strict."
             )
         _warn_of_missing_wal(held, position, record)
@@ -336,7 +328,7 @@ class UpgradeWorkflow:
         if _has_primary(view, record):
             check = check_member(self.session, member, record.old_version)
             if check.problems:
-                raise click.ClickException(
+                raise CommandError(
                     f"{member.name}: {'; '.join(check.problems)}. {UNCHANGED}"
                 )
 
@@ -365,7 +357,7 @@ class UpgradeWorkflow:
             else:
                 ineligible.append(member.name)
         if ineligible and not found:
-            raise click.ClickException(
+            raise CommandError(
                 f"The data of PostgreSQL {record.old_version} are on {', '.join(ineligible)}, "
                 "but the tag nofailover or failover_priority forbids a promotion. Remove the tag, "
                 "reload that daemon, and rerun this command"
@@ -377,7 +369,7 @@ class UpgradeWorkflow:
                 advice = f"start the daemon of {record.held}, unless it has lost them"
             else:
                 advice = f"{record.held} has been cloned since the upgrade"
-            raise click.ClickException(
+            raise CommandError(
                 f"No reachable member has the data of PostgreSQL {record.old_version}: {advice}"
             )
         return found
@@ -387,11 +379,9 @@ def _warn_of_missing_wal(
     held: MemberName, position: int | None, record: UpgradeRecord
 ) -> None:
     if position is None:
-        click.echo(
-            f"Warning: it is unknown whether {held} has all earlier transactions"
-        )
+        notify(f"Warning: it is unknown whether {held} has all earlier transactions")
     elif position < record.end_lsn:
-        click.echo(
+        notify(
             f"Warning: {held} lacks the last {record.end_lsn - position} bytes of WAL from "
             "before the upgrade, so an undo also loses the transactions in them"
         )
@@ -407,7 +397,7 @@ def _is_resumable(record: UpgradeRecord, view: ClusterView, version: int) -> boo
 
 def _reject_pause(view: ClusterView) -> None:
     if ClusterSettings.of(view).paused:
-        raise click.ClickException("The cluster is paused: resume it first")
+        raise CommandError("The cluster is paused: resume it first")
 
 
 def _has_logical_slots(view: ClusterView, record: UpgradeRecord) -> bool:
@@ -421,11 +411,9 @@ def _has_logical_slots(view: ClusterView, record: UpgradeRecord) -> bool:
 def _committed_record(view: ClusterView) -> UpgradeRecord:
     record = parse_upgrade(view.config)
     if record is not None and record.step == "switching":
-        raise click.ClickException(
-            "The upgrade is not committed yet: wait, or use --undo"
-        )
+        raise CommandError("The upgrade is not committed yet: wait, or use --undo")
     if record is None or not applies_to(record, view):
-        raise click.ClickException("The cluster has no upgrade to finish or undo")
+        raise CommandError("The cluster has no upgrade to finish or undo")
     return record
 
 
@@ -442,7 +430,7 @@ def _membership(view: ClusterView) -> tuple[str | None, ...]:
 
 def _reject_failed_tasks(record: UpgradeRecord) -> None:
     if record.failed_tasks:
-        raise click.ClickException(
+        raise CommandError(
             f"The cluster is running, but these tasks failed: {', '.join(record.failed_tasks)}. "
             "Remove the cause or perform them by hand, and then run "
             f"`{suggested_command('upgrade', *record.retry_options)}`"

@@ -2,10 +2,10 @@
 
 from types import SimpleNamespace
 
-import click
 import pytest
 
 from regnal.bridges.postgres.restore.pending import PendingRestore, write_pending
+from regnal.operations.errors import CommandError
 from regnal.operations.exclusion import (
     check_restore_may_run,
     check_roll_may_run,
@@ -21,9 +21,7 @@ CHECKS = (check_restore_may_run, check_roll_may_run, check_upgrade_may_run)
 @pytest.mark.parametrize("check", CHECKS)
 @pytest.mark.parametrize("step", ["switching", "upgraded", "undoing"])
 def test_unfinished_upgrade_rejects_every_operation(check, step):
-    with pytest.raises(
-        click.ClickException, match=r"18 is (not finished|being undone)"
-    ):
+    with pytest.raises(CommandError, match=r"18 is (not finished|being undone)"):
         check(view("pg1", config=upgrade_config(step)))
 
 
@@ -41,7 +39,7 @@ def test_ended_upgrade_rejects_no_operation(check, step):
     ],
 )
 def test_upgrade_is_rejected_during_another_operation(config, message):
-    with pytest.raises(click.ClickException, match=message):
+    with pytest.raises(CommandError, match=message):
         check_upgrade_may_run(view("pg1", config=config))
 
 
@@ -52,5 +50,5 @@ def test_restore_that_awaits_acceptance_rejects_other_operations_on_its_host(tmp
     reject_during_local_restore(session, "demo")
     write_pending(tmp_path / "data.restored", PendingRestore("noon", 1))
     reject_during_local_restore(session, "other")
-    with pytest.raises(click.ClickException, match="restore to noon is in progress"):
+    with pytest.raises(CommandError, match="restore to noon is in progress"):
         reject_during_local_restore(session, "demo")

@@ -9,18 +9,19 @@ from regnal.bridges.backups.interface import Backup
 from regnal.bridges.postgres.restore.owner import verification_directory
 from regnal.bridges.postgres.restore.reading import read_every_row
 from regnal.bridges.postgres.restore.verification_lock import reserve_for_verification
+from regnal.cli.ctl.backups.choice_options import choice_options
 from regnal.cli.ctl.backups.tool_errors import report_tool_errors
 from regnal.cli.ctl.citus_limits import SIDE_INSTANCE, reject_citus
 from regnal.cli.ctl.invocation import suggested_command
 from regnal.cli.ctl.member_selection import cluster_argument, group_option
 from regnal.cli.ctl.modes import reject_unused
 from regnal.cli.ctl.session import CtlSession, pass_session
-from regnal.cli.ctl.times import local_time
 from regnal.cli.table import column, print_table
 from regnal.operations.backups.archiver import archiving_problems
-from regnal.operations.backups.choice import BackupChoice, choice_options
+from regnal.operations.backups.choice import BackupChoice
 from regnal.operations.backups.coverage import Coverage, assess_coverage, route_wal
 from regnal.operations.backups.local_member import LocalMember
+from regnal.operations.timestamps import local_time
 
 COLUMNS = (
     column("label", title="Backup"),

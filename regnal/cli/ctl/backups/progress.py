@@ -8,8 +8,7 @@ from contextlib import contextmanager, suppress
 
 import click
 
-from regnal.bridges.postgres.restore.progress import STALL_TIME, Reporter
-from regnal.cli.ctl.invocation import suggested_command
+from regnal.bridges.postgres.restore.progress import STALL_TIME
 from regnal.cli.terminal import CLEAR_LINE
 from regnal.messages.base import Bytes, Seconds
 
@@ -90,6 +89,3 @@ def format_bar(done: Bytes, total: Bytes) -> str:
     if done >= total:
         return ""
     return f"[{'#' * (BAR_WIDTH * done // total):{BAR_WIDTH}}] "
-
-
-TERMINAL = Reporter(click.echo, showing_progress, suggested_command)

@@ -12,6 +12,7 @@ from regnal.bridges.postgres.restore.errors import (
     RestoreError,
 )
 from regnal.messages.masking import masked_text
+from regnal.operations.errors import CommandError
 
 
 def report_tool_errors[F: Callable[..., Any]](command: F) -> F:
@@ -28,9 +29,10 @@ def report_tool_errors[F: Callable[..., Any]](command: F) -> F:
             raise click.ClickException(masked_text(str(error))) from error
         except click.UsageError:
             raise
-        except click.ClickException as error:  # It can quote archive_command.
-            masked = masked_text(error.message)
-            if masked == error.message:
+        except (CommandError, click.ClickException) as error:
+            # It can quote archive_command.
+            masked = masked_text(str(error))
+            if masked == str(error):
                 raise
             raise click.ClickException(masked) from None
 

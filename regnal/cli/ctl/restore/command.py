@@ -12,6 +12,7 @@ from regnal.bridges.postgres.restore.owner import (
     verification_directory,
 )
 from regnal.bridges.postgres.restore.route import RecoveryRoute
+from regnal.cli.ctl.backups.choice_options import choice_options
 from regnal.cli.ctl.backups.tool_errors import report_tool_errors
 from regnal.cli.ctl.citus_limits import RESTORE, SIDE_INSTANCE, reject_citus
 from regnal.cli.ctl.member_selection import cluster_argument, force_option
@@ -19,7 +20,7 @@ from regnal.cli.ctl.modes import reject_unused
 from regnal.cli.ctl.restore.target import parse_recovery_target, target_before_incident
 from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.cli.ctl.times import NOW
-from regnal.operations.backups.choice import BackupChoice, choice_options
+from regnal.operations.backups.choice import BackupChoice
 from regnal.operations.backups.coverage import route_wal
 from regnal.operations.backups.local_member import LocalMember
 from regnal.operations.restore.disaster import (
@@ -155,12 +156,12 @@ def restore_command(
         cancel_recovery(host, record, dry_run=dry_run)
     elif accept:
         with RestoreWorkflow(session, cluster_name).exclusive(
-            dry_run=dry_run
+            "accept", dry_run=dry_run
         ) as workflow:
             workflow.accept(dry_run=dry_run, tablespaces=locations)
     elif undo:
         with RestoreWorkflow(session, cluster_name).exclusive(
-            dry_run=dry_run
+            "undo", dry_run=dry_run
         ) as workflow:
             workflow.undo(dry_run=dry_run, force=force, stop_first=stop_first)
     else:
@@ -189,7 +190,7 @@ def restore_command(
             raise click.UsageError(TABLESPACE_USE)
         else:
             with RestoreWorkflow(session, cluster_name, choice).exclusive(
-                dry_run=dry_run
+                "restore", dry_run=dry_run
             ) as workflow:
                 workflow.restore(
                     target,

@@ -14,11 +14,12 @@ from regnal.bridges.backups.recovery_target import (
 )
 from regnal.bridges.postgres.pgdata.wal import parse_lsn
 from regnal.cli.ctl.incident_lists import gather_incidents
-from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.cli.ctl.session import CtlSession
-from regnal.cli.ctl.times import NOW, local_time, read_time
+from regnal.cli.ctl.times import NOW, read_time
 from regnal.events.translator_state import configured_ttl
+from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.restore.incident_start import find_time_before
+from regnal.operations.timestamps import local_time
 
 NAMED_TARGET = re.compile(r"(xid|name):(.+)", re.DOTALL)
 LSN_PATTERN = re.compile(r"[0-9A-Fa-f]{1,8}/[0-9A-Fa-f]{1,8}")

@@ -5,8 +5,6 @@ import logging
 import threading
 from typing import Any
 
-import click
-
 from regnal.actors.facts import Facts
 from regnal.actors.rest.cluster import cluster_document, without_leader
 from regnal.bridges.dcs.clock import boottime
@@ -20,6 +18,7 @@ from regnal.messages.base import Instant, Seconds
 from regnal.messages.cluster import ClusterView
 from regnal.messages.frozen import replace
 from regnal.operations.dcs_client import ClusterDCSClient
+from regnal.operations.errors import CommandError
 from regnal.runtime.dcs_servers import dcs_layout
 
 logger = logging.getLogger(__name__)
@@ -117,8 +116,8 @@ class ClusterMonitor:
         while not self._stopping.is_set():
             try:
                 self._update(self._dcs.read())
-            except click.ClickException as error:
-                self._fail(error.message)
+            except CommandError as error:
+                self._fail(str(error))
             except Exception as error:  # top level of the thread
                 logger.exception("Could not read the cluster %s.", self.scope)
                 self._fail(f"Could not read the cluster: {error}")

@@ -3,12 +3,11 @@
 from collections.abc import Mapping, Sequence
 from contextlib import closing
 
-import click
-
 from regnal.cli.ctl.session import CtlSession
 from regnal.cli.ctl.ui.monitor import ClusterMonitor
 from regnal.console.survey import member_fetcher
 from regnal.messages.identity import cluster_name
+from regnal.operations.errors import CommandError
 
 MAX_CLUSTERS = 200
 """The number of clusters that are shown. Each one needs a thread and a DCS connection."""
@@ -56,9 +55,9 @@ class Namespace:
             return sorted(set(self._scopes))
         try:
             found = self._lister.list_scopes()
-        except click.ClickException as error:
+        except CommandError as error:
             # The account may have access to the configured cluster only.
-            self.error = f"Could not list the clusters. {error.message}"
+            self.error = f"Could not list the clusters. {error}"
             known = (one.scope for one in self.monitors.values())
             return sorted({*known, *filter(None, [self._own_scope])})
         self.error = None
@@ -73,7 +72,7 @@ class Namespace:
         try:
             with closing(self._session.new_dcs_client(scope)) as dcs:
                 return list(dcs.read_groups()) or [None]
-        except click.ClickException:  # The monitors show the error.
+        except CommandError:  # The monitors show the error.
             return [one.group for one in known] or [None]
 
     def _monitor(self, clusters: list[tuple[str, int | None]]) -> None:

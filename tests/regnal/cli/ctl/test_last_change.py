@@ -10,8 +10,8 @@ import pytest
 
 from regnal.cli.ctl.invocation import Invocation
 from regnal.cli.ctl.last_change import describe_last_change, format_age
-from regnal.cli.ctl.rest import CtlMemberClient
 from regnal.cli.ctl.session import CtlSession
+from regnal.operations.member_client import CtlMemberClient
 from tests.regnal.cli.ctl.runs import Ctl, dcs_with
 from tests.regnal.cli.ctl.test_incidents import (
     DIAGNOSIS,

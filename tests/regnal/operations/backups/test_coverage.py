@@ -4,20 +4,20 @@ from datetime import UTC, datetime
 from pathlib import Path
 from unittest.mock import Mock
 
-import click
 import pytest
 
 from regnal.bridges.backups.interface import Backup, BackupDetails, BackupToolFailed
 from regnal.bridges.backups.lineage import Lineage, Switches, history_text
 from regnal.bridges.backups.wal_gaps import usable_along
 from regnal.bridges.postgres.restore.route import RecoveryRoute
-from regnal.cli.ctl.times import local_time
 from regnal.operations.backups.archived_timelines import (
     last_timeline,
     lineage_from_archive,
 )
 from regnal.operations.backups.choice import candidate_backups
 from regnal.operations.backups.coverage import describe_coverage, route_wal
+from regnal.operations.errors import CommandError
+from regnal.operations.timestamps import local_time
 from tests.bridges.backups.test_wal_gaps import segment_names
 
 SIZE = 16 << 20
@@ -93,7 +93,7 @@ def test_single_continuation_in_the_archive_is_followed() -> None:
 def test_branching_archive_needs_a_timeline(
     later: dict[int, Switches], last: int
 ) -> None:
-    with pytest.raises(click.ClickException, match="Choose one with --timeline"):
+    with pytest.raises(CommandError, match="Choose one with --timeline"):
         last_timeline(1, later, segment_names(1, 2, last))
 
 
@@ -105,7 +105,7 @@ def test_recovery_to_before_the_newest_backup_is_not_overlooked(timeline: int) -
     tool.histories.return_value = {k: history_text(v) for k, v in histories.items()}
     tool.details.return_value = BackupDetails(1, 8 * SIZE + 100, timeline)
     tool.wal_since.return_value = segment_names(timeline, 8, 9)
-    with pytest.raises(click.ClickException, match="timeline 3: forked"):
+    with pytest.raises(CommandError, match="timeline 3: forked"):
         lineage_from_archive(tool, backup(timeline, 8))
     assert lineage_from_archive(tool, backup(timeline, 8), histories[3]).timeline == 3
 

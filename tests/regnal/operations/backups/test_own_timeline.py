@@ -2,7 +2,6 @@
 
 from pathlib import Path
 
-import click
 import pytest
 
 from regnal.bridges.backups.lineage import Lineage, Switches, history_text
@@ -10,6 +9,7 @@ from regnal.bridges.postgres.pgdata.timeline_history import history_name
 from regnal.messages.cluster import HistoryLine
 from regnal.messages.postgres import ControlData
 from regnal.operations.backups.own_timeline import lineage_without_leader
+from regnal.operations.errors import CommandError
 from tests.actors.builders import member, view
 
 PRIMARY, STANDBY = "shut down", "shut down in recovery"
@@ -61,7 +61,7 @@ def test_timeline_without_a_leader(
     )
     cluster = view(member("pg1", timeline=published), leader=None, history=lines)
     if expected is None:
-        with pytest.raises(click.ClickException, match="Could not determine"):
+        with pytest.raises(CommandError, match="Could not determine"):
             lineage_without_leader(cluster, tmp_path, control, 0)
     else:
         assert (

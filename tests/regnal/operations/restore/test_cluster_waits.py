@@ -4,7 +4,6 @@ from contextlib import nullcontext
 from pathlib import Path
 from typing import Any
 
-import click
 import pytest
 
 from regnal.bridges.dcs.interface import DCSUnavailable
@@ -12,6 +11,7 @@ from regnal.cli.ctl.invocation import Invocation
 from regnal.cli.ctl.session import CtlSession
 from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView
+from regnal.operations.errors import CommandError
 from regnal.operations.restore import cluster_waits
 from regnal.operations.restore.cluster_waits import ClusterWaits
 from tests.regnal.cli.ctl.runs import Ctl, dcs_with
@@ -59,11 +59,7 @@ def test_strict_mode_without_a_standby_is_no_success(
     )
     file = Ctl(tmp_path, dcs).file
     session = CtlSession(Invocation(str(file), None, False), lambda _: dcs)
-    with (
-        nullcontext()
-        if state
-        else pytest.raises(click.ClickException, match="no eligible")
-    ):
+    with nullcontext() if state else pytest.raises(CommandError, match="no eligible"):
         ClusterWaits(
             session.cluster("demo"), MemberName("n1"), tmp_path
         ).until_writable()

@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import Mock
 
-import click
 import pytest
 import yaml
 
@@ -19,6 +18,7 @@ from regnal.cli.ctl.invocation import Invocation
 from regnal.cli.ctl.session import CtlSession
 from regnal.journal.restores import read_steps
 from regnal.operations.backups.local_member import LocalMember
+from regnal.operations.errors import CommandError, PromptAborted
 from regnal.operations.restore import disaster
 from tests.bridges.postgres.conftest import as_postgres
 from tests.bridges.postgres.servers import BIN_DIR, SUPERUSER
@@ -322,7 +322,7 @@ def test_recovery_replays_all_archived_wal(
     """Neither a raised setting, nor a failed fetch, nor an interruption shortens it."""
 
     def interrupt(*_: Any) -> None:
-        raise click.ClickException("interrupted before the swap")
+        raise CommandError("interrupted before the swap")
 
     def write(value: int) -> None:
         server.sql(f"INSERT INTO kept VALUES ({value})")
@@ -362,7 +362,7 @@ def test_time_of_the_last_commit_survives_a_restart_during_recovery(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The raised setting makes the server restart from a checkpoint after that commit."""
-    monkeypatch.setattr(disaster, "_swap", Mock(side_effect=click.Abort))
+    monkeypatch.setattr(disaster, "_swap", Mock(side_effect=PromptAborted))
     with archived_by("pgbackrest") as server:
         ctl = replacement_of(server, tmp_path, server.folder / "new")
         server.sql("INSERT INTO kept VALUES (2)")

@@ -11,9 +11,10 @@ import pytest
 
 from regnal.bridges.postgres.restore.live_files import LiveFiles
 from regnal.bridges.postgres.restore.owner import owner_of, restore_staging_directory
+from regnal.bridges.postgres.restore.progress import Reporter
 from regnal.bridges.postgres.restore.server import RestoredServer
 from regnal.bridges.postgres.restore.side_instance import SideInstance
-from regnal.cli.ctl.backups.progress import TERMINAL
+from regnal.operations.frontend import load_tracker, notify, suggested_command
 from tests.bridges.postgres.conftest import as_postgres
 from tests.bridges.postgres.servers import BIN_DIR, initdb
 from tests.servers.scratch import SCRATCH
@@ -40,7 +41,7 @@ def server(kept: Path) -> Iterator[RestoredServer]:
         owner_of(data),
         lambda: None,
         LiveFiles(data),
-        TERMINAL,
+        Reporter(notify, load_tracker(), suggested_command),
     )
     restored = RestoredServer(side_instance, data, BIN_DIR, "postgres")
     yield restored

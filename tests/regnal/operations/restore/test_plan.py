@@ -4,7 +4,6 @@ from dataclasses import replace
 from datetime import UTC, datetime, timedelta
 from typing import Any
 
-import click
 import pytest
 
 from regnal.bridges.backups.interface import Backup
@@ -16,6 +15,7 @@ from regnal.bridges.backups.recovery_target import (
 )
 from regnal.messages.cluster import FailoverRequest, Tags
 from regnal.messages.restore import RestoreRecord
+from regnal.operations.errors import CommandError
 from regnal.operations.restore.plan import (
     abandoned_timeline,
     find_discarding_restore,
@@ -92,7 +92,7 @@ def test_target_in_an_abandoned_interval_selects_the_abandoned_timeline(
 def test_time_that_a_change_of_the_database_system_discarded_needs_a_timeline() -> None:
     replacing = replace(FIRST, system="7", replaced="8")
     for latest in (replacing, replace(EARLIER, previous=replacing)):
-        with pytest.raises(click.ClickException, match="--timeline"):
+        with pytest.raises(CommandError, match="--timeline"):
             abandoned_timeline(find_discarding_restore(TimeTarget(at(20)), latest))
     for minute in (5, 35):
         assert find_discarding_restore(TimeTarget(at(minute)), replacing) is None

@@ -4,7 +4,6 @@ import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-import click
 import psycopg2
 import pytest
 
@@ -15,6 +14,7 @@ from regnal.cli.ctl.restore.target import parse_recovery_target
 from regnal.cli.ctl.session import CtlSession
 from regnal.operations.backups.choice import BackupChoice
 from regnal.operations.backups.local_member import LocalMember
+from regnal.operations.errors import CommandError
 from regnal.operations.restore.recovery_path import choose_recovery_route
 from tests.bridges.postgres.servers import BIN_DIR
 from tests.regnal.cli.ctl.runs import CONFIGURATION, Ctl, dcs_with
@@ -156,7 +156,7 @@ def test_unknown_timeline_is_rejected_before_the_restore_begins(
     local_member: LocalMember,
 ) -> None:
     local_member._choice = BackupChoice(timeline=7)
-    with pytest.raises(click.ClickException, match="has a timeline 7"):
+    with pytest.raises(CommandError, match="has a timeline 7"):
         local_member.choose_route(None)
 
 

@@ -4,14 +4,14 @@ import json
 from dataclasses import replace
 from pathlib import Path
 
-import click
 import pytest
 
 from regnal.actors.shared.pitr import parse_restore
-from regnal.cli.ctl.session import ClusterHandle
 from regnal.messages.restore import RETAINED_RESTORES, RestoreRecord
 from regnal.operations.dcs_client import ClusterDCSClient
+from regnal.operations.errors import CommandError
 from regnal.operations.restore.state import read_record, write_record
+from regnal.operations.session import ClusterHandle
 from regnal.runtime.client_options import DCSOptions
 from tests.regnal.cli.ctl.runs import Ctl, dcs_with
 from tests.regnal.operations.restore.test_plan import FIRST, SECOND
@@ -48,7 +48,7 @@ def test_record_changed_by_another_process_is_not_overwritten(
 ) -> None:
     write_record(cluster, STARTED, None)
     write_record(cluster, replace(STARTED, host="pg2"), STARTED)
-    with pytest.raises(click.ClickException, match="Another process"):
+    with pytest.raises(CommandError, match="Another process"):
         write_record(cluster, replace(STARTED, step="looking"), STARTED)
     found = read_record(cluster.read())
     assert found is not None

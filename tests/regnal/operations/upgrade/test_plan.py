@@ -4,13 +4,13 @@ import json
 from typing import Any
 from unittest.mock import Mock
 
-import click
 import pytest
 
 from regnal.actors.shared.upgrade import describe_upgrade
 from regnal.messages.cluster import ClusterView, SyncState
 from regnal.messages.frozen import replace
 from regnal.messages.upgrade import UpgradeRecord, UpgradeTaskResult
+from regnal.operations.errors import CommandError
 from regnal.operations.upgrade import plan
 from regnal.operations.upgrade.workflow import UpgradeWorkflow
 from tests.actors.builders import member, view
@@ -54,7 +54,7 @@ def cluster(*standbys: str, **config: Any) -> ClusterView:
 def test_strict_mode_may_be_given_as_a_string() -> None:
     lenient = cluster("pg2", synchronous_mode_strict="false")
     assert plan.choose_held_back(lenient, "pg2") == "pg2"
-    with pytest.raises(click.ClickException, match="in strict mode"):
+    with pytest.raises(CommandError, match="in strict mode"):
         plan.choose_held_back(cluster("pg2", synchronous_mode_strict="on"), "pg2")
 
 

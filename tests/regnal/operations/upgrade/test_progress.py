@@ -4,13 +4,13 @@ import json
 from pathlib import Path
 from unittest.mock import Mock
 
-import click
 import pytest
 
 from regnal.cli.ctl.invocation import Invocation
 from regnal.cli.ctl.session import CtlSession
 from regnal.messages.reasons import because
 from regnal.messages.upgrade import UpgradeCheck
+from regnal.operations.errors import CommandError
 from regnal.operations.upgrade import progress
 from tests.actors.builders import member, view
 from tests.regnal.cli.ctl.runs import CONFIG, Ctl, dcs_with
@@ -63,7 +63,7 @@ def test_leader_that_stops_for_the_upgrade_is_not_listed_as_faulty(tmp_path) -> 
 
 def test_interrupted_wait_says_that_the_upgrade_continues() -> None:
     cluster = Mock(**{"read.side_effect": KeyboardInterrupt})
-    with pytest.raises(click.ClickException, match="the daemons continue"):
+    with pytest.raises(CommandError, match="the daemons continue"):
         progress.UpgradeProgress(cluster, UPGRADED).until_decided()
 
 
@@ -78,9 +78,7 @@ def test_wait_fails_if_commits_stay_blocked_after_a_standby_has_vanished(
         view(leader, member("pg3", timeline=1), config=config),
         view(leader, config=config),
     ]
-    with pytest.raises(
-        click.ClickException, match=r"commits are blocked.* upgrade pg2"
-    ):
+    with pytest.raises(CommandError, match=r"commits are blocked.* upgrade pg2"):
         progress.UpgradeProgress(cluster, UPGRADED).until_standbys_follow()
     assert "the daemon of pg3 is not running" in capsys.readouterr().out
 
