@@ -156,10 +156,7 @@ class Facts:
 
     @property
     def is_replay_stalled(self) -> bool:
-        is_reported = (
-            self.settings is not None and self.settings.protocol >= TERM_PROTOCOL
-        )
-        return is_reported and self.replay is not None and self.replay.is_stalled
+        return self.replay is not None and self.replay.is_stalled
 
     @property
     def keeps_terms(self) -> bool:

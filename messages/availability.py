@@ -37,13 +37,6 @@ MIN_REPORT_AFTER: Seconds = 2.0
 MIN_RECORDED_HANG: Seconds = 3.0
 """Shortest hang that is reported afterward, if it ends before `REPORT_AFTER`."""
 
-HANG_TROUBLES = frozenset(
-    str(because("CLIENTS_WAIT", step=one)) for one in HANG_DESCRIPTIONS.values()
-)
-"""The values of `trouble` in the member key of a server that hangs. Members of release
-`0ef1748` compare them, so their wording must not change.
-"""
-
 
 def probe_interval_factor(frozen_after: Seconds) -> float:
     """Return the factor, at most 1, by which to scale the probe's intervals, so that a

@@ -11,11 +11,6 @@ from typing import TypeAlias
 
 from regnal.messages.base import Value
 
-QUOTING_PROTOCOL = 6
-"""First protocol version whose actors quote a member's problem in REST errors and in the verdict
-on early takeover. The journals of earlier releases have the general sentences.
-"""
-
 ParameterValue: TypeAlias = str | int | float | bool | None
 
 

@@ -111,11 +111,8 @@ class Callbacks(Value):
 
 
 PROTOCOL = 6
-"""Version of the protocol between Regnal members.  From 2 on, a standby reports when it has left
-a deposed leader, and heartbeats are signed with the cluster key.  From 3 on, standbys check that
-their takeover votes can reach each other.  From 4 on, a primary publishes the LSN at which its
-timeline began.  From 5 on, members keep the term record.  From 6 on, the leader keeps the roster
-of members, members publish their risks, and they can take over early on Kubernetes."""
+"""Version of the protocol between Regnal members. Patroni publishes none, which counts as 0.
+Lower versions appear in stored journals (docs/wire-contract.md 2.1)."""
 
 
 class Settings(Value):

@@ -9,7 +9,8 @@ from typing import NamedTuple
 from regnal.messages.base import Instant, MemberName, Seconds, Timeline, Value
 
 TERM_PROTOCOL = 5
-"""First protocol version whose members keep the term record."""
+"""First protocol version whose members keep the term record. A member below it counts as Patroni,
+because it can lead without a claim."""
 
 
 def term_id(holder: MemberName, ancestors: int, now: Instant) -> str:

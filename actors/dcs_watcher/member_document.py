@@ -21,12 +21,6 @@ from regnal.messages.settings import Settings
 _STATES_WITH_POSITION = ("running", "restarting", "starting")
 _POSITION_KEYS = frozenset({"xlog_location", "receive_lsn", "replay_lsn"})
 
-TIMELINE_START_PROTOCOL = 4
-"""First protocol version whose primaries publish `timeline_start`."""
-
-TROUBLE_CODE_PROTOCOL = 5
-LOCAL_COMMITS_PROTOCOL = 6
-
 
 def build_member_content(own: MemberStatus) -> dict[str, Any]:
     """Return the member key's content, without its timestamp. `own.is_known` must be
@@ -41,9 +35,8 @@ def build_member_content(own: MemberStatus) -> dict[str, Any]:
         "state": own.published_state,
         "role": own.role,
         "version": settings.version,
+        "protocol": settings.protocol,
     }
-    if settings.protocol:
-        content["protocol"] = settings.protocol
     if settings.proxy_url:
         content["proxy_url"] = settings.proxy_url
     if settings.site:
@@ -53,18 +46,17 @@ def build_member_content(own: MemberStatus) -> dict[str, Any]:
         content["tags"] = tags
     if status.process != "absent":
         content |= _server_fields(status, own.published_state)
-    is_start_known = status.is_primary and status.timeline_start
-    if settings.protocol >= TIMELINE_START_PROTOCOL and is_start_known:
+    if status.is_primary and status.timeline_start:
         content["timeline_start"] = status.timeline_start
     names = status.synchronous_standby_names
     if settings.is_synchronous and own.role == "primary" and names is not None:
         content["synchronous_standby_names"] = names
-    if settings.protocol >= LOCAL_COMMITS_PROTOCOL and status.allows_local_commits:
+    if status.allows_local_commits:
         content["local_commits"] = True
     cluster = own.cluster and with_deleted_sync(own.dcs_memory, own.cluster)
     sync = cluster.sync if cluster else None
     is_voting = settings.synchronous_mode == "quorum" or (sync and sync.quorum > 0)
-    if settings.protocol and is_voting and cluster:
+    if is_voting and cluster:
         detached = detached_at(cluster, status)
         if detached is not None:
             content["detached"] = detached
@@ -92,8 +84,7 @@ def build_member_content(own: MemberStatus) -> dict[str, Any]:
         content["replay_stalled"] = True
     if (problem := find_problem(own)) is not None:
         content["trouble"] = describe_problem(own)
-        if settings.protocol >= TROUBLE_CODE_PROTOCOL:
-            content["trouble_code"] = problem.code
+        content["trouble_code"] = problem.code
     if takeover_blocker(own) is not None:
         content["no_takeover"] = takeover_blocker(own)
     if failover_blocker(own) is not None:

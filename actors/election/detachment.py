@@ -128,7 +128,7 @@ def _has_detached(state: Informed, voter: PeerStatus, now: Instant) -> bool:
     if member is not None and member.detached == str(state.cluster.sync.revision):
         return not _is_ahead(state, voter)
     if member is not None and not member.protocol:
-        return True  # Patroni and older releases never report
+        return True  # Patroni never reports
     # It has no access to the DCS, or its daemon has stopped since it voted.
     return _is_overdue(state, now) and not voter.streams
 

@@ -262,7 +262,7 @@ def claim_the_term_of_the_primary(
 def _needs_claim(state: Informed, now: Instant) -> bool:
     record, granted = state.term, state.authority(now)
     if granted == "foreign":
-        # The record takes effect when the last member of an earlier release has gone.
+        # The record takes effect when the last Patroni member has gone.
         if state.phase != "primary" or not state.may_publish_as_leader(now):
             return False
         if state.dcs_memory.lost_at is not None or state.leader != state.member:

@@ -25,7 +25,7 @@ from regnal.actors.shared.member_problems import describe_problem, obsolete_data
 from regnal.messages.base import JsonText, Message
 from regnal.messages.frozen import replace
 from regnal.messages.operations import IntentFailed, IntentFulfilled, IntentRefused
-from regnal.messages.reasons import QUOTING_PROTOCOL, Reason
+from regnal.messages.reasons import Reason
 from regnal.messages.requests import (
     RestartCancelRequested,
     RestartRequested,
@@ -267,13 +267,12 @@ def restart_blocker(rest: RestState, filters: RestartFilters) -> str | None:
     if _was_stopped_in_pause(rest):
         return None
     if rest.phase not in ("primary", "standby", *FOLLOWING_PHASES) or status is None:
-        return _failure_text(rest, describe_problem(rest))
+        return _failure_text(describe_problem(rest))
     return None
 
 
-def _failure_text(rest: RestState, reason: Reason | str | None) -> str:
-    is_quoted = rest.settings is not None and rest.settings.protocol >= QUOTING_PROTOCOL
-    return f"restart failed: {reason}" if reason and is_quoted else "restart failed"
+def _failure_text(reason: Reason | str | None) -> str:
+    return f"restart failed: {reason}" if reason else "restart failed"
 
 
 def action_in_progress(rest: RestState) -> str | None:
@@ -324,7 +323,7 @@ def handle_restart_result(
         case IntentFulfilled():
             return finish_pending(rest, waiting.request, 200, "restarted successfully")
         case IntentFailed(reason=reason):
-            text = _failure_text(rest, reason)
+            text = _failure_text(reason)
             return finish_pending(rest, waiting.request, 503, text)
         case IntentRefused(reason=reason):
             return finish_pending(rest, waiting.request, 503, str(reason))

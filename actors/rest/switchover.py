@@ -32,7 +32,7 @@ from regnal.messages.cluster import (
 from regnal.messages.dcs_commands import WriteFailover
 from regnal.messages.frozen import replace
 from regnal.messages.probes import PeersProbed, PeerStatus, ProbePeers, ProbeTarget
-from regnal.messages.reasons import QUOTING_PROTOCOL, Reason, because
+from regnal.messages.reasons import Reason, because
 from regnal.messages.requests import SwitchoverCancelRequested, SwitchoverRequested
 from regnal.messages.timers import CancelTimer, SetTimer, TimerFired
 
@@ -392,8 +392,8 @@ def _check_outcome(
 
 def _quote_problems(rest: RestState, waiting: LeaderChange) -> str:
     """Return what the members that take part in the change report, to be appended to an error."""
-    view, settings = rest.cluster, rest.settings
-    if view is None or settings is None or settings.protocol < QUOTING_PROTOCOL:
+    view = rest.cluster
+    if view is None:
         return ""
     return "".join(
         f"; {member.name} reports: {member.trouble}"

@@ -17,8 +17,8 @@ Standing = Literal["current", "rolled_back", "forked", "foreign"]
 - `rolled_back`: The DCS has lost writes that the member has seen. The member writes its record and
   its configuration back, and follows no replaced primary meanwhile.
 - `forked`: Neither descends from the other. The member keeps its data and stays out.
-- `foreign`: No record can be trusted, because a member runs Patroni or an earlier release, or has
-  led since. The rules in `actors/foreign/` apply instead.
+- `foreign`: No record can be trusted, because a member runs Patroni, or has led since.
+  The rules in `actors/foreign/` apply instead.
 """
 
 Authority = Literal["holder"] | Standing
@@ -50,7 +50,7 @@ def compare_records(stored: ClusterView | None, cluster: ClusterView) -> Standin
     if _is_mixed(cluster):
         return "foreign"
     if found is None:
-        # If only `sync` is missing, an administrator or an earlier release has deleted it.
+        # If only `sync` is missing, an administrator or Patroni has deleted it.
         is_wiped = cluster.sync is None and not cluster.is_initialized
         return "rolled_back" if is_wiped else "foreign"
     if own.is_later_than(found) or _lacks_own_config(found, own):

@@ -236,7 +236,7 @@ def _checked_against_voters(
         verdict = because("CANDIDATE_NOT_SYNCHRONOUS", member=name)
         return replace(candidate, verdict=verdict)
     # The most advanced listed member gets the same votes, so it is elected instead. One
-    # that runs an earlier release would wait for this candidate.
+    # that runs Patroni would wait for this candidate.
     end = max(c.position or 0 for c in listed)
     best = [
         cluster.member(c.member) for c in listed if c.may_lead and c.position == end

@@ -3,9 +3,6 @@
 from regnal.messages.cluster import ClusterView
 from regnal.messages.settings import CrossSiteMode, Settings
 
-CROSS_SITE_PROTOCOL = 5
-"""The first protocol version whose members apply `synchronous_cross_site`."""
-
 REMOTE_MODES: tuple[CrossSiteMode, ...] = ("remote_only", "prefer_remote", "balanced")
 """The modes in which commits wait for another site if they can."""
 

@@ -15,7 +15,6 @@ from regnal.actors.shared.candidates import (
     running_primary,
 )
 from regnal.actors.shared.cross_site import (
-    CROSS_SITE_PROTOCOL,
     REMOTE_MODES,
     commits_leave_site,
     effective_mode,
@@ -144,7 +143,7 @@ def _do_commits_wait(view: ClusterView, settings: Settings) -> bool:
 
 def settings_as_leader(member: MemberView | None, settings: Settings) -> Settings:
     """Return the settings by which `member` would choose the sites of its standbys."""
-    site = member.site if member and member.protocol >= CROSS_SITE_PROTOCOL else None
+    site = member.site if member and member.protocol else None
     return settings.model_copy(update={"site": site})
 
 

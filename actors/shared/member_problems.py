@@ -20,7 +20,6 @@ from regnal.messages.operations import (
 )
 from regnal.messages.reasons import (
     NO_LEADER_REMEDIES,
-    QUOTING_PROTOCOL,
     Reason,
     because,
 )
@@ -152,7 +151,7 @@ def _takeover_obstacle(own: MemberStatus) -> Reason | None:
     sync = own.cluster.sync if own.cluster else None
     if settings is None or found is None or sync is None or not found.is_standby:
         return None
-    if settings.takeover_after is None or settings.protocol < QUOTING_PROTOCOL:
+    if settings.takeover_after is None:
         return None
     if sync.takeover_state is not None or not sync.lists(own.member):
         return None

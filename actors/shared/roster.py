@@ -5,9 +5,6 @@ from collections.abc import Collection
 from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView, KnownMember
 
-ROSTER_PROTOCOL = 6
-"""First protocol version whose leaders keep the roster."""
-
 MAX_ABSENT = 32
 """The limit for platforms that name each new member differently, and retire none."""
 

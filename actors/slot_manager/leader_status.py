@@ -2,13 +2,13 @@
 2.5).
 """
 
-from regnal.actors.shared.roster import ROSTER_PROTOCOL, updated_roster
+from regnal.actors.shared.roster import updated_roster
 from regnal.actors.shared.slot_names import slot_name
 from regnal.actors.shared.slot_positions import position_of
 from regnal.actors.slot_manager.desired import permanent_slots, retained_slots
 from regnal.actors.slot_manager.state import SlotManager
 from regnal.messages.base import LSN, Instant
-from regnal.messages.cluster import KnownMember, LeaderStatus, SlotPosition
+from regnal.messages.cluster import LeaderStatus, SlotPosition
 
 
 def leader_status(manager: SlotManager, now: Instant) -> LeaderStatus | None:
@@ -23,9 +23,7 @@ def leader_status(manager: SlotManager, now: Instant) -> LeaderStatus | None:
         return None
     if not manager.is_primary and not manager.settings.is_standby_cluster:
         return None
-    roster: tuple[KnownMember, ...] = ()
-    if manager.settings.protocol >= ROSTER_PROTOCOL:
-        roster = updated_roster(manager.cluster, manager.settings.retired_members)
+    roster = updated_roster(manager.cluster, manager.settings.retired_members)
     if not manager.can_advance_slots or not manager.settings.use_slots:
         return LeaderStatus(optime=status.position, roster=roster)
     members = _member_slots(manager, now) if manager.retains_slots else ()

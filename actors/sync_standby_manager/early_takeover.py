@@ -52,7 +52,7 @@ from regnal.messages.application_name import sender_key
 from regnal.messages.base import Instant, Seconds
 from regnal.messages.dcs_commands import ReadCluster
 from regnal.messages.frozen import replace
-from regnal.messages.reasons import QUOTING_PROTOCOL, Reason, because
+from regnal.messages.reasons import Reason, because
 from regnal.messages.takeover import (
     MIN_BACKLOG,
     RECEIVER_STOP_MIN_VERSION,
@@ -378,8 +378,8 @@ def _blocker(manager: SyncManager, now: Instant) -> Reason | None:
 
 def _unready_standby(manager: SyncManager, names: Collection[str]) -> Reason | None:
     """Return why a synchronous standby is not ready according to its member key, or None."""
-    settings, cluster = manager.settings, manager.cluster
-    if settings is None or cluster is None or settings.protocol < QUOTING_PROTOCOL:
+    cluster = manager.cluster
+    if cluster is None:
         return None
     version = manager.postgres.server_version if manager.postgres else 0
     if 0 < version < RECEIVER_STOP_MIN_VERSION:

@@ -92,9 +92,6 @@ RECEIVER_STOP_TIMEOUT: Seconds = 3.0
 VOTES_PER_INTERVAL = 8
 """Number of times that a vote is sent per `takeover_after` interval."""
 
-VOTE_PATH_PROTOCOL = 3
-"""First protocol version whose members test the path of their votes."""
-
 
 def end_the_promise(
     state: TakeoverState, now: Instant
@@ -475,12 +472,12 @@ def _listen_without_timeout(state: TakeoverState) -> ListenForLeader | None:
 def _voters_to_test(state: TakeoverState) -> tuple[tuple[ProbeTarget, ...], int]:
     """Return the other standbys whose votes must be shown to arrive, and how many must.
 
-    Members of earlier releases take no part in the test, and are assumed to pass it.
+    Patroni members take no part in the test, and are assumed to pass it.
     """
     cluster = state.cluster
     assert cluster is not None
     sync = cluster.sync
-    testing = {m.name for m in cluster.members if m.protocol >= VOTE_PATH_PROTOCOL}
+    testing = {m.name for m in cluster.members if m.protocol}
     if sync is None or sync.leader != cluster.leader_name or sync.leader not in testing:
         return (), 0
     voters = tuple(one for one in state.other_standbys(sync) if one.name in testing)

@@ -1,7 +1,7 @@
 """The state of the takeover actor on a standby."""
 
 from regnal.actors.facts import Facts
-from regnal.actors.shared.cross_site import CROSS_SITE_PROTOCOL, REMOTE_MODES
+from regnal.actors.shared.cross_site import REMOTE_MODES
 from regnal.actors.shared.sites import site_of
 from regnal.messages.base import LSN, Instant, MemberName, Timeline
 from regnal.messages.cluster import Revision, SyncState
@@ -159,7 +159,7 @@ class TakeoverState(Facts):
             one.name
             for one in cluster.members
             if site and one.site == site and one.name != cluster.leader_name
-            if one.api_url and one.is_running and one.protocol >= CROSS_SITE_PROTOCOL
+            if one.api_url and one.is_running and one.protocol
         )
 
     @property

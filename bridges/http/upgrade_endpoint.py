@@ -50,9 +50,7 @@ class UpgradeEndpoint:
             cancelled.set()  # ends the check if the client has disconnected
         if result is None:
             return text(409, "Another check of an upgrade is in progress")
-        # The command of release 0ef1748 rejects a field that it does not know.
-        unset = {"commits"} if result.commits is None else None
-        return Response(200, result.model_dump_json(exclude=unset).encode(), JSON)
+        return Response(200, result.model_dump_json().encode(), JSON)
 
     def _run(
         self, version: int, leader_url: str | None, cancelled: threading.Event

@@ -137,6 +137,4 @@ def _retry(action: Callable[[], None]) -> None:
 
 
 if __name__ == "__main__":
-    # An agent of an earlier release that is still running passes an argument.
-    dsn = sys.argv[1] if len(sys.argv) > 1 else os.environ[CONSOLE_VARIABLE]
-    run_timer(Console(dsn), sys.stdin.fileno())
+    run_timer(Console(os.environ[CONSOLE_VARIABLE]), sys.stdin.fileno())

@@ -23,7 +23,6 @@ from regnal.events.translator_state import (
     TranslatorState,
     configured_seconds,
     configured_ttl,
-    publishes_hang,
 )
 from regnal.messages.availability import report_delay
 from regnal.messages.base import LSN, Instant, MemberName, Message, Seconds
@@ -139,7 +138,7 @@ def hang_events(
     if term is None or cluster.leader_name != term.leader:
         return memory, []
     leader = cluster.leader_member if term.leader != reporter.member else None
-    if leader is not None and publishes_hang(leader):
+    if leader is not None and leader.is_hanging:
         since = now - report_delay(configured_seconds(cluster.config, "frozen_after"))
         return _add(memory, envelope, term.leader, _HANG_SYMPTOM, since)
     if _HANG_SYMPTOM in _symptoms(memory) and _is_leading(leader):

@@ -11,7 +11,6 @@ from typing import Any, Literal, NamedTuple
 from pydantic import BaseModel, ConfigDict, field_serializer, model_validator
 
 from regnal.actors.facts import Facts
-from regnal.messages.availability import HANG_TROUBLES
 from regnal.messages.base import (
     LSN,
     Bytes,
@@ -23,7 +22,7 @@ from regnal.messages.base import (
     Timeline,
     WallTime,
 )
-from regnal.messages.cluster import ClusterView, MemberView
+from regnal.messages.cluster import ClusterView
 
 MAXIMUM_INCIDENTS = 20
 MAXIMUM_REQUESTS = 50
@@ -470,13 +469,6 @@ def _legacy_cluster(stored: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def publishes_hang(member: MemberView) -> bool:
-    """Return `member.is_hanging`. A running daemon of release 0ef1748, whose views lack that
-    property, imports this module after its package has been upgraded.
-    """
-    return getattr(member, "is_hanging", member.trouble in HANG_TROUBLES)
-
-
 def _failed_at(
     term: ObservedTerm | None, view: ClusterView, now: Instant
 ) -> Instant | None:
@@ -485,7 +477,7 @@ def _failed_at(
     leader = view.leader_member
     if leader is None:
         return None
-    return now if leader.state == "crashed" or publishes_hang(leader) else None
+    return now if leader.state == "crashed" or leader.is_hanging else None
 
 
 def _stopping_at(

@@ -383,8 +383,6 @@ class PoolerAgent:
     async def _hold(
         self, leader: MemberAddress, command_id: str, timeout: Seconds, limit: Seconds
     ) -> None:
-        if command_id == self._failed_command:
-            await asyncio.sleep(RETRY_DELAY)  # Release 38cfe64 repeats the command.
         self._pause = ClientPause(command_id, time.monotonic() + limit, leader.name)
         self._reload_deferred_until = time.monotonic() + timeout + RELOAD_DEFERRAL
         blocking = await self._pause_clients(leader, timeout, limit)

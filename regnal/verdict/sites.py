@@ -5,7 +5,6 @@ from contextlib import suppress
 from typing import NamedTuple
 
 from regnal.actors.shared.cross_site import (
-    CROSS_SITE_PROTOCOL,
     REMOTE_MODES,
     effective_mode,
 )
@@ -142,11 +141,9 @@ def _member_warnings(
     member: MemberView, is_leader: bool, settings: Settings
 ) -> Iterator[SiteWarning]:
     mode = settings.synchronous_cross_site if settings.is_synchronous else "any"
-    is_old = member.protocol < CROSS_SITE_PROTOCOL
-    upgrade = f"run this release of Regnal on {member.name}, with a site"
-    if is_old and mode != "any":
-        product = "an earlier Regnal" if member.runs_regnal else "Patroni"
-        text = f"{member.name} runs {product}, which ignores {_OPTION} as the leader"
+    upgrade = f"run Regnal on {member.name}, with a site"
+    if not member.protocol and mode != "any":
+        text = f"{member.name} runs Patroni, which ignores {_OPTION} as the leader"
         yield SiteWarning(text, upgrade)
     if member.site:
         return

@@ -67,7 +67,6 @@ from regnal.messages.settings import (
 )
 from regnal.messages.status import PublishStatus, StatusSnapshot
 from regnal.messages.takeover import PromiseFound
-from regnal.messages.term_record import TERM_PROTOCOL
 from regnal.replay.fakes.configuration import (
     changed_settings,
     count_edits,
@@ -681,7 +680,7 @@ class SimulatedCluster:
             }
             host = self.hosts[name]
             if host.runs_patroni:
-                values["protocol"] = TERM_PROTOCOL - 1
+                values["protocol"] = 0
             if host.has_failing_hook:
                 values["callbacks"] = {"pre_promote": True}
             known = self._settings_of[name] = with_lease(Settings(**values), host.lease)

@@ -11,7 +11,6 @@ from regnal.actors.dcs_watcher.actor import DCS_WATCHER
 from regnal.actors.dcs_watcher.state import DcsWatcher
 from regnal.journal.hlc import parse_hlc
 from regnal.messages.application_name import PLACEHOLDER
-from regnal.messages.availability import HANG_TROUBLES
 from regnal.messages.backups import BackupsNotWatched, BackupsObserved
 from regnal.messages.base import Message
 from regnal.messages.candidacy import CandidacyJudged
@@ -129,6 +128,7 @@ def test_member_key_of_primary_has_expected_fields() -> None:
         "state": "running",
         "role": "primary",
         "version": "4.1.5",
+        "protocol": 0,
         "xlog_location": 83886408,
         "timeline": 3,
     }
@@ -147,6 +147,7 @@ def test_the_key_of_a_standby_has_both_positions() -> None:
         "state": "running",
         "role": "replica",
         "version": "4.1.5",
+        "protocol": 0,
         "tags": {"clonefrom": True},
         "xlog_location": 900,
         "receive_lsn": 900,
@@ -846,7 +847,9 @@ def test_member_key_reports_invalid_data_directory() -> None:
 def test_hang_of_the_leader_is_recorded_when_it_begins_and_ends() -> None:
     healthy = cluster_observed("pg1", "pg2", leader="pg2")
     hung = cluster_observed(
-        "pg1", member("pg2", trouble=min(HANG_TROUBLES)), leader="pg2"
+        "pg1",
+        member("pg2", trouble="it hangs", trouble_code="CLIENTS_WAIT"),
+        leader="pg2",
     )
     harness = start_actor(DCS_WATCHER, healthy).receive(hung)
     assert harness.emitted == (LeaderHangChanged(is_hanging=True),)

@@ -89,7 +89,7 @@ def test_restart_request_responds_after_completion() -> None:
                 reason=because("START_TIMEOUT", seconds=300),
                 request="r1",
             ),
-            "restart failed",
+            "restart failed: PostgreSQL did not accept connections within 300 s",
             id="failed",
         ),
         pytest.param(

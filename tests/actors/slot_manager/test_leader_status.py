@@ -4,7 +4,12 @@ import pytest
 
 from regnal.actors.slot_manager.actor import SLOT_MANAGER
 from regnal.messages.base import Message
-from regnal.messages.cluster import KeyUnconfirmed, LeaderStatus, SlotPosition
+from regnal.messages.cluster import (
+    KeyUnconfirmed,
+    KnownMember,
+    LeaderStatus,
+    SlotPosition,
+)
 from regnal.messages.dcs_commands import WriteStatus
 from regnal.messages.postgres import (
     PostgresPromoted,
@@ -31,6 +36,10 @@ def test_the_leader_publishes_its_position_and_its_slots() -> None:
     )
     assert harness.of(WriteStatus)[0].status == LeaderStatus(
         optime=83886500,
+        roster=tuple(
+            KnownMember(name=name, api_url=f"http://{name}:8008/patroni")
+            for name in ("pg1", "pg2")
+        ),
         slots=(
             SlotPosition(name="pg1", lsn=83886500),
             SlotPosition(name="pg2", lsn=83886408),

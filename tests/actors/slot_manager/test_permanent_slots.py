@@ -3,7 +3,7 @@
 import pytest
 
 from regnal.actors.slot_manager.actor import SLOT_MANAGER
-from regnal.messages.cluster import LeaderStatus, Tags
+from regnal.messages.cluster import KnownMember, LeaderStatus, Tags
 from regnal.messages.dcs_commands import WriteStatus
 from regnal.messages.postgres import (
     AdvanceSlot,
@@ -126,9 +126,10 @@ def test_logical_slots_require_postgres_11() -> None:
         acquired(),
         primary(server_version=100023),
     )
+    roster = (KnownMember(name="pg1", api_url="http://pg1:8008/patroni"),)
     assert harness.emitted == (
         LogicalSlotsNotSupported(names=("cdc",), server_version=100023),
-        WriteStatus(status=LeaderStatus(optime=1000), deadline=110.0),
+        WriteStatus(status=LeaderStatus(optime=1000, roster=roster), deadline=110.0),
     )
     assert harness.receive(primary(server_version=100023)).emitted == ()
 

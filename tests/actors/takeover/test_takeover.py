@@ -616,14 +616,14 @@ def test_standby_with_a_promise_acknowledges_nothing_without_a_leader_key() -> N
 
 
 @pytest.mark.parametrize(
-    ("older", "voters", "needed"),
+    ("patroni", "voters", "needed"),
     [(None, ["pg3", "pg4"], 2), ("pg3", ["pg4"], 1), ("pg1", [], 0)],
 )
 def test_path_of_the_votes_is_tested_among_members_that_can(
-    older: str | None, voters: list[str], needed: int
+    patroni: str | None, voters: list[str], needed: int
 ) -> None:
     """TAKE-10"""
-    members = (member(name, protocol=2 if name == older else 3) for name in MEMBERS)
+    members = (member(name, protocol=0 if name == patroni else 6) for name in MEMBERS)
     command = following(cluster(*members)).state.listening
     assert command is not None
     assert [voter.name for voter in command.voters] == voters

@@ -16,7 +16,6 @@ from regnal.events.translator_state import INITIAL_STATE, TranslatorState
 from regnal.journal.public_events import EventReader
 from regnal.journal.reader import JournalRecord, scan
 from regnal.messages.application_name import PLACEHOLDER
-from regnal.messages.availability import HANG_TROUBLES
 from regnal.messages.base import Message, kind_of
 from regnal.messages.cluster import (
     ClusterObserved,
@@ -498,7 +497,9 @@ def leader_is(state: str) -> ClusterObserved:
         (
             (
                 leader_is("stopping"),
-                published(state="stopping", trouble=min(HANG_TROUBLES)),
+                published(
+                    state="stopping", trouble="it hangs", trouble_code="CLIENTS_WAIT"
+                ),
             ),
             None,
         ),
@@ -758,7 +759,7 @@ def test_unreadable_reader_state_is_ignored() -> None:
     assert read("pg1", (), "rubbish").saved_state == read("pg1", ()).saved_state
 
 
-HANGING = published(trouble=min(HANG_TROUBLES))
+HANGING = published(trouble="it hangs", trouble_code="CLIENTS_WAIT")
 
 
 def test_outage_of_a_hung_leader_starts_before_it_reports_the_hang() -> None:
@@ -801,8 +802,12 @@ def test_a_duration_that_includes_later_trouble_is_no_lower_bound(trouble):
     "signs",
     [
         (DCS_LOST, STREAM_ENDED, DCS_BACK),
-        (DCS_LOST, DCS_BACK, published(trouble=min(HANG_TROUBLES))),
-        (STREAM_ENDED, published(trouble=min(HANG_TROUBLES))),
+        (
+            DCS_LOST,
+            DCS_BACK,
+            published(trouble="it hangs", trouble_code="CLIENTS_WAIT"),
+        ),
+        (STREAM_ENDED, published(trouble="it hangs", trouble_code="CLIENTS_WAIT")),
         (published(state="crashed"), *[LEADING] * 5, STREAM_ENDED),
     ],
 )
