@@ -1,6 +1,6 @@
 """Announce the leader's WAL position to the standbys that get its heartbeats.
 
-The position has a datagram of its own, which earlier releases ignore. The daemon sends it,
+The position has a datagram of its own. The daemon sends it,
 because the guard does not query PostgreSQL.
 """
 

@@ -139,9 +139,7 @@ def _format_age(age: Seconds) -> str:
 def _build_error(response: urllib3.BaseHTTPResponse) -> NoMemberResponse:
     body = response.read(200).decode(errors="replace").strip()
     if response.status == 404:
-        return NoMemberResponse(
-            "it has no event stream: it runs Patroni or an older version of Regnal"
-        )
+        return NoMemberResponse("it has no event stream: it runs Patroni")
     text = f"it returned {response.status}: {body}"
     if response.status in ACCESS_REMEDIES:
         return AccessDenied(f"{text}; {ACCESS_REMEDIES[response.status]}")

@@ -123,8 +123,8 @@ class PoolerEndpoint:
             pooler = _Pooler(report, time.monotonic(), pending_poll)
             self._poolers[report.key] = pooler
             instruction = self._process_report(report)
-            is_draining = report.drained is not None and (
-                bool(report.readers) or set(report.drained) != set(self._drained())
+            is_draining = bool(report.readers) or set(report.drained) != set(
+                self._drained()
             )
         try:
             if instruction is None:
@@ -230,7 +230,7 @@ class PoolerEndpoint:
         poolers = [
             {
                 "name": one.name,
-                "drained": None if one.drained is None else member in one.drained,
+                "drained": member in one.drained,
                 "readers": one.readers,
                 "error": one.error,
             }

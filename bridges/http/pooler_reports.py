@@ -23,9 +23,7 @@ class InvalidPoolerReport(Exception):
 
 @frozen
 class PoolerReport:
-    """The status that a pooler agent sends with each poll. Agents of release 38cfe64
-    send only the first four fields.
-    """
+    """The status that a pooler agent sends with each poll."""
 
     name: str
     databases: tuple[str, ...]
@@ -51,10 +49,8 @@ class PoolerReport:
     sessions: Mapping[int, str]
     """The clients that hold a connection to the leader, by backend PID."""
 
-    drained: tuple[MemberName, ...] | None
-    """The members to which the pooler sends no new readers, or None if the agent does
-    not support draining.
-    """
+    drained: tuple[MemberName, ...]
+    """The members to which the pooler sends no new readers."""
 
     readers: tuple[str, ...]
     """The clients that still use a drained member."""
@@ -78,7 +74,7 @@ def parse_report(document: Document) -> PoolerReport:
         failed=_text(document, "failed", "the ID of a hold command"),
         error=_text(document, "error", "a short string"),
         sessions=_sessions(document),
-        drained=_texts(document, "drained") if "drained" in document else None,
+        drained=_texts(document, "drained"),
         readers=_texts(document, "readers"),
     )
 

@@ -123,7 +123,7 @@ class Prober:
 
     async def _probe_daemon(self, target: ProbeTarget, timeout: Seconds) -> PeerStatus:
         try:
-            # `?now` requests a fresh status. Patroni and older releases ignore it.
+            # `?now` requests a fresh status. Patroni ignores it.
             url = f"{target.api_url}?now"
             response = await self._call(target, "GET", url, timeout)
             status = parse_status(target.name, response.body)

@@ -405,7 +405,7 @@ _RESPONSES: Mapping[str, Schema] = {
             _object(
                 "name drained readers",
                 name=STRING,
-                drained=typed("boolean|null"),
+                drained=BOOLEAN,
                 readers=_STRINGS,
                 error=_OPTIONAL_STRING,
             )

@@ -93,7 +93,7 @@ def _reset_revisions(cluster: dict[str, Any]) -> None:
 
 
 def _content(view: ClusterView) -> dict[str, object]:
-    """Keep the term record outside `cluster`, where earlier releases reject unknown fields."""
+    """Keep the term record outside `cluster`, where release 0.4.0 reads it after a downgrade."""
     cluster = view.model_dump(exclude={"sync": {"term"}}, exclude_defaults=True)
     if view.term is None:
         return {"cluster": cluster}

@@ -72,9 +72,8 @@ _MAX_ERROR_SIZE: Bytes = 2000
 _AGENT = "regnal"
 
 _REMEDIES = {
-    400: "it runs an older version, whose journal `regnal` can read only from its directory",
     **ACCESS_REMEDIES,
-    404: "it has no journal: it runs another product, or an older version",
+    404: "it has no journal: it runs another product",
     503: "other clients are reading its journal, or it has none; try again later",
 }
 """Advice for the user, keyed by the HTTP status of the response."""

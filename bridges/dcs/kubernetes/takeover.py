@@ -15,7 +15,7 @@ between the first two writes, and a candidate can fail at any point.
 Two plain writes are not enough. If the write of the leader object is delayed, the former leader
 can reclaim `sync` and resume writing, and the delayed write then takes its valid lease.
 
-Patroni and release 0.3.0 ignore announcements, so no takeover is attempted while they run.
+Patroni ignores announcements, so no takeover is attempted while a member runs it.
 The functions of this module are pure; `lock.py` makes the requests.
 """
 

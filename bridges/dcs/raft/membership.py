@@ -176,7 +176,7 @@ class Membership:
             return
         connected = {node for node in raft.otherNodes if raft.isNodeConnected(node)}
         if not connected <= raft._SyncObj__transport.nodes_with_voter_list:
-            return  # an older release would ignore the new list
+            return  # Patroni would ignore the new list
         voters = {node.id for node in (raft.selfNode, *raft.otherNodes)}
         joining = joining_nodes(self._state.entries)
         new_voters = next_voters(voters, joining, self._find_absent(raft))
@@ -275,7 +275,7 @@ class AdmissionRequest:
 
     def _query(self, partner: str) -> bool:
         status = self._send(partner, ["status"])
-        # Nodes of older releases and of other programs do not report voters.
+        # Nodes of Patroni and of other programs do not report voters.
         if not isinstance(status, dict) or "voters" not in status:
             return False
         address = self._settings.self_addr

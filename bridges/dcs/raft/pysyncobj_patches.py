@@ -82,7 +82,7 @@ class RaftTransport(TCPTransport):  # type: ignore[misc]  # untyped library
     def __init__(self, *arguments: Any) -> None:
         self._pinged_at = 0.0
         self.nodes_with_voter_list: set[Any] = set()
-        """The connected nodes that use the replicated voter list. Older releases count
+        """The connected nodes that use the replicated voter list. Patroni nodes count
         only their configured partners.
         """
 

@@ -56,7 +56,7 @@ def read_rebuild_marker(path: Path) -> RebuildMarker | None:
 
 def write_rebuild_marker(path: Path, marker: RebuildMarker) -> None:
     """Write the marker durably.  Raises OSError."""
-    # Earlier releases take each string in the list for a directory to empty.
+    # Release 0.4.0 reads the record from a list after a downgrade.
     record = {
         "data_volume": marker.data_volume,
         "volumes": {str(name): one for name, one in marker.volumes.items()},

@@ -177,7 +177,7 @@ def test_unknown_transactions_are_reported_as_unknown() -> None:
 
 @pytest.mark.usefixtures("short_polls")
 def test_drain_is_passed_to_the_agents_until_it_expires() -> None:
-    """ROLL-05: `old` is an agent of release 38cfe64."""
+    """ROLL-05"""
 
     def drain(ttl: float) -> list[tuple[object, ...]]:
         response = api.request("POST", "/drain", {"member": "pg2", "ttl": ttl})
@@ -189,10 +189,10 @@ def test_drain_is_passed_to_the_agents_until_it_expires() -> None:
         return api.request("POST", "/poolers", {**REPORT, **changes}).document
 
     with serving() as api:
-        assert poll(name="old") == poll(drained=[]) == {}
-        assert drain(3600) == [(False, []), (None, [])]
+        assert poll(drained=[]) == {}
+        assert drain(3600) == [(False, [])]
         assert poll(drained=["pg2"], readers=["report"]) == {"drain": ["pg2"]}
-        assert drain(0.01) == [(True, ["report"]), (None, [])]
+        assert drain(0.01) == [(True, ["report"])]
         wait_for("the drain to expire", lambda: poll(drained=[]) == {})
 
 
