@@ -111,7 +111,7 @@ class GuardBridge:
         daemon started. An adopted guard then keeps its earlier state.
         """
 
-        self._member, self._keyring = heartbeat_identity or ("", Keyring(None, clock))
+        self._member, self._keyring = heartbeat_identity or ("", Keyring(clock))
         self._guard_key = b""
         """The key with which the guard signs heartbeats."""
 
@@ -206,7 +206,7 @@ class GuardBridge:
         if (lsn := read_position()) is None:
             return
         targets = envelope.message.to
-        key = self._keyring.key_for(target.name for target in targets)
+        key = self._keyring.cluster_key
         for recipient in filter(None, map(find_member_address, targets)):
             send_position(self._member, lsn, key, recipient)
 
@@ -294,7 +294,7 @@ class GuardBridge:
         emitted: list[Message] = []
         request, key, targets = None, self._guard_key, self._guard_targets
         if command is not None and isinstance(command.message, SendBeats):
-            key = self._keyring.key_for(target.name for target in command.message.to)
+            key = self._keyring.cluster_key
             found = map(find_member_address, command.message.to)
             targets = tuple(map(heartbeat_address, found))
         is_new_key = is_sent and key != self._guard_key

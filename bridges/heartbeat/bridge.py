@@ -299,7 +299,7 @@ class HeartbeatBridge:
         for target in targets:
             recipient = find_member_address(target)
             if recipient is not None:
-                key = self._keyring.key_for((target.name,))
+                key = self._keyring.cluster_key
                 udp_socket.send(sign_datagram(key, text), recipient)
 
     def _receive_stop_notice(self, notice: str) -> None:

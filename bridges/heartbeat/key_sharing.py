@@ -73,7 +73,6 @@ class KeySharing:
         """Record the newest DCS snapshot, which has the fingerprint of the cluster key.
         This does not block.
         """
-        self._keyring.update_members(view.members)
         self._view = view
         if self._is_due():
             self._changed.set()

@@ -14,22 +14,15 @@ def secret_option(document: Document) -> tuple[str, str] | None:
 
 
 def configured_key(document: Document) -> bytes | None:
-    """Return the key, or None if the DCS keeps it or no secret is configured."""
+    """Return the key, or None if the DCS keeps it or no secret is configured. The secret defaults
+    to the replication password.
+    """
     if (path := secret_option(document)) is None:
         return None
     section, option = path
-    return _derive(document, document[section].get(option)) or replication_key(document)
-
-
-def replication_key(document: Document) -> bytes | None:
-    """Return the key for the replication password, which releases before protocol 2 use."""
-    accounts = document["postgresql"]["authentication"]
-    return _derive(document, accounts.get("replication", {}).get("password"))
-
-
-def _derive(document: Document, secret: str | None) -> bytes | None:
-    """Return None without a secret, because anyone could compute that key."""
+    replication = document["postgresql"]["authentication"].get("replication", {})
+    secret = document[section].get(option) or replication.get("password")
     if not secret:
-        return None
+        return None  # Anyone could compute the key of an empty secret.
     text = f"{document['scope']}\n{secret}"
     return hashlib.blake2b(text.encode(), digest_size=32).digest()

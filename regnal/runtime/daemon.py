@@ -49,7 +49,7 @@ from regnal.bridges.postgres.executor.bridge import PostgresBridge
 from regnal.bridges.postgres.process.pid_file import find_postmaster
 from regnal.bridges.watchdog.bridge import WatchdogBridge
 from regnal.bridges.watchdog.last_reset import last_reset
-from regnal.configuration.heartbeat_key import configured_key, replication_key
+from regnal.configuration.heartbeat_key import configured_key
 from regnal.configuration.log_setup import LogSystem, log_options
 from regnal.configuration.source import ConfigurationSource, EffectiveConfiguration
 from regnal.console.source import ClusterConsole
@@ -171,9 +171,7 @@ class Daemon:
             self._bus.emitter("postgres"),
             boot_clock,
         )
-        self._keyring = keyring = Keyring(
-            replication_key(effective.document), boot_clock
-        )
+        self._keyring = keyring = Keyring(boot_clock)
         self._adopt_configured_key(effective)
         self._data_dir = postgres_options(effective).data_dir
         self._guard = GuardBridge(

@@ -1,4 +1,4 @@
-"""Datagrams are signed with a random key, and with the password only during an upgrade."""
+"""Datagrams are signed with a random key, which can be replaced."""
 
 import socket
 from collections.abc import Iterator
@@ -24,42 +24,26 @@ from regnal.messages.takeover import (
     SendBeats,
     StopBeats,
 )
-from tests.actors.builders import member
 from tests.bridges.guard.fake_postgres import EmittedMessages, command_envelope
 from tests.servers.ports import free_port
 from tests.waiting import TIMEOUT, wait_for
 
 LOOPBACK = "127.0.0.1"
-LEGACY = b"derived from the password"
-OLD = member("pg2", hlc="1")
-UPGRADED = member("pg2", hlc="1", protocol=2)
-PATRONI = member("pg3", hlc=None)
+REPLACED = b"the previous cluster key"
 
 
-def test_legacy_key_is_used_only_while_an_old_member_is_present() -> None:
+def test_replaced_key_is_accepted_only_for_a_while() -> None:
     time = [0.0]
-    keyring = Keyring(LEGACY, lambda: time[0])
-    keyring.update_members((UPGRADED, PATRONI))
-    assert keyring.accepted_keys() == (keyring.cluster_key,)
-
-    keyring.update_members((OLD, PATRONI))
-    time[0] += 10 * OVERLAP
-    assert keyring.key_for(("pg2", "pg4")) == LEGACY
-    assert keyring.key_for(("pg4",)) == keyring.cluster_key
-
-    keyring.update_members((UPGRADED, PATRONI))
-    assert keyring.key_for(("pg2",)) == keyring.cluster_key
-    assert LEGACY in keyring.accepted_keys()
+    keyring = Keyring(lambda: time[0])
+    first = keyring.cluster_key
+    keyring.adopt(b"new")
+    assert keyring.accepted_keys() == (b"new", first)
     time[0] += OVERLAP
-    assert keyring.accepted_keys() == (keyring.cluster_key,)
+    assert keyring.accepted_keys() == (b"new",)
 
 
-def test_without_a_password_only_the_cluster_key_is_used() -> None:
-    keyring = Keyring(None, boot_clock)
-    keyring.update_members((OLD,))
-    assert keyring.key_for(("pg2",)) == keyring.cluster_key
-    assert keyring.accepted_keys() == (keyring.cluster_key,)
-    assert keyring.cluster_key != Keyring(None, boot_clock).cluster_key
+def test_each_keyring_starts_with_its_own_key() -> None:
+    assert Keyring(boot_clock).cluster_key != Keyring(boot_clock).cluster_key
 
 
 @pytest.fixture
@@ -73,8 +57,9 @@ def peer() -> Iterator[socket.socket]:
 def test_standby_acknowledges_with_the_key_of_the_heartbeat(
     peer: socket.socket,
 ) -> None:
-    keyring, emitter, port = Keyring(LEGACY, boot_clock), EmittedMessages(), free_port()
-    keyring.update_members((OLD,))
+    keyring, emitter, port = Keyring(boot_clock), EmittedMessages(), free_port()
+    keyring.adopt(REPLACED)
+    keyring.adopt(b"new")
     bridge = HeartbeatBridge(
         "pg2", HeartbeatAddress("", LOOPBACK, port), keyring, emitter, boot_clock
     )
@@ -97,7 +82,7 @@ def test_standby_acknowledges_with_the_key_of_the_heartbeat(
 
     try:
         wait_for(
-            "an acknowledgment with the legacy key", lambda: is_acknowledged(LEGACY)
+            "an acknowledgment with the replaced key", lambda: is_acknowledged(REPLACED)
         )
         wait_for(
             "an acknowledgment with the cluster key",
@@ -112,7 +97,7 @@ def test_standby_acknowledges_with_the_key_of_the_heartbeat(
 
 @pytest.mark.server
 def test_standby_listens_once_another_program_has_freed_its_port(peer, caplog) -> None:
-    keyring, port = Keyring(None, boot_clock), free_port()
+    keyring, port = Keyring(boot_clock), free_port()
     bridge = HeartbeatBridge(
         "pg2",
         HeartbeatAddress("", LOOPBACK, port),
@@ -148,11 +133,11 @@ def test_standby_listens_once_another_program_has_freed_its_port(peer, caplog) -
 
 
 @pytest.mark.server
-def test_guard_changes_to_the_cluster_key_when_the_standby_is_upgraded(
+def test_guard_changes_to_a_new_cluster_key(
     peer: socket.socket, tmp_path: Path
 ) -> None:
-    keyring = Keyring(LEGACY, boot_clock)
-    keyring.update_members((OLD,))
+    keyring = Keyring(boot_clock)
+    keyring.adopt(REPLACED)
     guard = GuardBridge(
         tmp_path,
         tmp_path / "guard.jsonl",
@@ -168,8 +153,8 @@ def test_guard_changes_to_the_cluster_key_when_the_standby_is_upgraded(
         guard.perform(
             command_envelope(SendBeats(to=to, needed=1, after=1.0, binding=False))
         )
-        assert verify_datagram(LEGACY, peer.recv(MAX_PACKET_SIZE))
-        keyring.update_members((UPGRADED,))
+        assert verify_datagram(REPLACED, peer.recv(MAX_PACKET_SIZE))
+        keyring.adopt(b"new")
         wait_for(
             "the new key",
             lambda: verify_datagram(keyring.cluster_key, peer.recv(MAX_PACKET_SIZE)),

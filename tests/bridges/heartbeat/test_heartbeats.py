@@ -61,7 +61,7 @@ LOOPBACK = "127.0.0.1"
 
 
 def keyring() -> Keyring:
-    ring = Keyring(None, boot_clock)
+    ring = Keyring(boot_clock)
     ring.adopt(KEY)
     return ring
 
