@@ -25,13 +25,17 @@ from regnal.actors.shared.early_takeover import early_takeover_status
 from regnal.actors.shared.sites import known_sites, site_of
 from regnal.actors.shared.votes import is_not_ahead, required_votes
 from regnal.messages.base import Bytes, MemberName, Seconds
+from regnal.messages.booleans import BOOLEANS
 from regnal.messages.cluster import ClusterView, MemberView, SyncState
 from regnal.messages.frozen import frozen, replace
 from regnal.messages.probes import PeerStatus
 from regnal.messages.reasons import Reason, because
 from regnal.messages.settings import Settings
 
-UNCONFIRMED_COMMIT_LEVELS = ("off", "local", "false", "no", "0")
+UNCONFIRMED_COMMIT_LEVELS = (
+    "local",
+    *(word for word, is_on in BOOLEANS.items() if not is_on),
+)
 """Values of `synchronous_commit` with which commits wait for no standby."""
 
 

@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 
+from regnal.messages.booleans import as_boolean
 from regnal.messages.cluster import MemberRisk
 
 MEMINFO = Path("/proc/meminfo")
@@ -13,7 +14,7 @@ POOLS = Path("/sys/kernel/mm/hugepages")
 def check_huge_pages(
     settings: Mapping[str, str], pools: Path = POOLS
 ) -> Iterator[MemberRisk]:
-    if settings.get("huge_pages", "").lower() not in ("on", "true", "yes", "1"):
+    if not as_boolean(settings.get("huge_pages")):
         return
     try:
         size_kb = int(settings.get("huge_page_size", 0)) or _read_default_size_kb()

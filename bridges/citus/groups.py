@@ -7,9 +7,9 @@ from contextlib import suppress
 
 from regnal.bridges.dcs.clock import boottime
 from regnal.bridges.dcs.interface import DCS, DCSUnavailable
-from regnal.bridges.schema.values import parse_boolean
 from regnal.bridges.threads import try_start_thread
 from regnal.messages.base import Instant, Seconds
+from regnal.messages.booleans import as_boolean
 from regnal.messages.citus import GroupMember, GroupStatus
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.settings import COORDINATOR_GROUP
@@ -90,11 +90,10 @@ def _lacks_required_standby(view: ClusterView) -> bool:
     if view.sync is None or view.sync.leader is None or view.sync.standbys:
         return False
     try:
-        return parse_boolean(
-            json.loads(view.config or "{}").get("synchronous_mode_strict", False)
-        )
+        is_strict = json.loads(view.config or "{}").get("synchronous_mode_strict")
     except ValueError, AttributeError:
         return False
+    return as_boolean(is_strict) is True
 
 
 def _summarize(member: MemberView) -> GroupMember:

@@ -10,9 +10,7 @@ from typing import Any
 
 from regnal.bridges.dcs.interface import DCSMisconfigured
 from regnal.messages.base import Seconds
-
-TRUE_WORDS = frozenset({"true", "yes", "on", "1"})
-FALSE_WORDS = frozenset({"false", "no", "off", "0", ""})
+from regnal.messages.booleans import as_boolean
 
 
 class DCSSection:
@@ -46,12 +44,10 @@ class DCSSection:
 
     def flag(self, option: str, default: bool = False) -> bool:
         value = self._options.get(option, default)
-        word = str(value).strip().lower()
-        if word in TRUE_WORDS:
-            return True
-        if word in FALSE_WORDS or value is None:
-            return False
-        raise self.invalid(option, value, "expected true or false")
+        flag = False if value in (None, "") else as_boolean(value)
+        if flag is None:
+            raise self.invalid(option, value, "expected true or false")
+        return flag
 
     def seconds(self, option: str, default: Seconds) -> Seconds:
         value = self._options.get(option)

@@ -20,6 +20,7 @@ from regnal.bridges.http.endpoints import CITUS_ENDPOINTS
 from regnal.bridges.http.get_handlers import split_target
 from regnal.bridges.http.http1 import HttpRequest
 from regnal.messages.base import Observation, RequestId
+from regnal.messages.booleans import as_boolean
 from regnal.messages.citus import CitusNotice, CitusNoticePosted, NoticeType
 from regnal.messages.requests import (
     AcknowledgementRequested,
@@ -345,13 +346,7 @@ def _flag(document: Document, name: str) -> bool:
     them.
     """
     value = document.get(name)
-    flag = _FLAGS.get(str(value).strip().lower())
+    flag = False if value in (None, "") else as_boolean(value)
     if flag is None:
         raise InvalidRequest(400, f"{name} must be true or false")
     return flag
-
-
-_FLAGS = {
-    **dict.fromkeys(("true", "yes", "on", "1"), True),
-    **dict.fromkeys(("false", "no", "off", "0", "none", ""), False),
-}

@@ -18,13 +18,13 @@ from regnal.bridges.schema.addresses import (
     parse_addresses,
 )
 from regnal.bridges.schema.values import (
-    parse_boolean,
     parse_integer,
     parse_real,
     parse_size,
     parse_time,
 )
 from regnal.messages.base import Value
+from regnal.messages.booleans import as_boolean
 from regnal.messages.frozen import frozen
 from regnal.messages.settings import Settings
 
@@ -117,10 +117,10 @@ class HeaderName:
 @frozen
 class Boolean:
     def parse(self, value: object, written: str | None) -> bool:
-        try:
-            return parse_boolean(value)
-        except ValueError as error:
-            raise InvalidValue(str(error), "specify on or off") from error
+        found = as_boolean(value)
+        if found is None:
+            raise InvalidValue("is not a boolean", "specify on or off")
+        return found
 
 
 @frozen

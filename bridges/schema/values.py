@@ -1,21 +1,10 @@
-"""Parse Booleans, numbers, sizes and durations in configuration values.
+"""Parse numbers, sizes and durations in configuration values.
 
 Each function raises ValueError with a human-readable reason for an invalid value.
 """
 
 import math
 from fractions import Fraction
-
-BOOLEANS = {
-    "on": True,
-    "true": True,
-    "yes": True,
-    "1": True,
-    "off": False,
-    "false": False,
-    "no": False,
-    "0": False,
-}
 
 SIZES = {"B": 1, "kB": 1024, "MB": 1024**2, "GB": 1024**3, "TB": 1024**4}
 TIMES = {
@@ -30,16 +19,6 @@ _MAX_NUMBER_LENGTH = 40
 """Maximum length of a number in characters, which is more than any option needs."""
 
 _LARGEST = 2**63 - 1
-
-
-def parse_boolean(value: object) -> bool:
-    """Parse on/off, true/false, yes/no or 1/0, case-insensitively."""
-    if isinstance(value, bool):
-        return value
-    found = BOOLEANS.get(str(value).strip().lower())
-    if found is None:
-        raise ValueError("is not a boolean")
-    return found
 
 
 def parse_integer(value: object) -> int:

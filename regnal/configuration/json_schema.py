@@ -27,10 +27,11 @@ from regnal.bridges.schema.types import (
     Text,
     Time,
 )
-from regnal.bridges.schema.values import BOOLEANS, SIZES, TIMES
+from regnal.bridges.schema.values import SIZES, TIMES
 from regnal.configuration.legacy_names import DYNAMIC_ALIASES, LOCAL_ALIASES
 from regnal.configuration.schema import LOCAL_SCHEMA
 from regnal.configuration.secret_files import secret_file_options
+from regnal.messages.booleans import BOOLEANS
 
 Schema: TypeAlias = dict[str, Any]
 

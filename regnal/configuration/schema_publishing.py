@@ -19,14 +19,12 @@ from regnal.bridges.schema.types import (
     Text,
     Time,
 )
+from regnal.messages.booleans import BOOLEANS
 
 ON_OFF_ALIASES = {
-    "true": "on",
-    "false": "off",
-    "yes": "on",
-    "no": "off",
-    "1": "on",
-    "0": "off",
+    word: "on" if value else "off"
+    for word, value in BOOLEANS.items()
+    if word not in ("on", "off")
 }
 """Alternative spellings of `on` and `off`."""
 

@@ -10,6 +10,7 @@ import re
 from dataclasses import replace
 
 from regnal.bridges.postgres.guc.rules import ParameterRule
+from regnal.messages.booleans import BOOLEANS
 from regnal.messages.frozen import frozen
 
 MEMORY_UNITS = {"B": 1, "kB": 2**10, "MB": 2**20, "GB": 2**30, "TB": 2**40}
@@ -20,16 +21,6 @@ TIME_UNITS = {
     "min": 60 * 10**6,
     "h": 3600 * 10**6,
     "d": 86400 * 10**6,
-}
-BOOLEANS = {
-    "true": True,
-    "false": False,
-    "yes": True,
-    "no": False,
-    "on": True,
-    "off": False,
-    "1": True,
-    "0": False,
 }
 _NUMBER = re.compile(
     r"\s*(?P<number>[-+]?(?:0[xX][0-9A-Fa-f]+|(?:\d+\.?\d*|\.\d+)(?:[eE][-+]?\d+)?))"

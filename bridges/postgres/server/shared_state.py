@@ -31,6 +31,7 @@ from regnal.bridges.postgres.server.recovery_files import read_recovery_conf
 from regnal.bridges.postgres.server.shared_session import SharedSession
 from regnal.bridges.postgres.server.start_diagnosis import find_start_error
 from regnal.messages.base import Seconds, Timeline
+from regnal.messages.booleans import BOOLEANS
 from regnal.messages.citus import CoordinatorNotified, NotifyCoordinator
 from regnal.messages.cluster import HistoryLine
 from regnal.messages.poolers import PoolerConfirmation
@@ -66,10 +67,6 @@ RELOAD_DELAY: Seconds = 0.1
 
 MAX_RELOAD_RETRIES = 20
 """Logins that are tried after a repair of pg_hba.conf. Each failure appears in the server log."""
-
-BOOLEANS = {"on": "on", "true": "on", "yes": "on"} | dict.fromkeys(
-    ("off", "false", "no"), "off"
-)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
@@ -377,7 +374,7 @@ class LocalServer:
         )
 
 
-def _canonical(value: str) -> str:
+def _canonical(value: str) -> str | bool:
     """Normalize a setting, so that equivalent spellings compare equal."""
     lowered = value.strip().lower()
     return BOOLEANS.get(lowered, lowered)

@@ -13,12 +13,12 @@ from regnal.bridges.schema.addresses import (
     parse_addresses,
 )
 from regnal.bridges.schema.values import (
-    parse_boolean,
     parse_integer,
     parse_real,
     parse_size,
     parse_time,
 )
+from regnal.messages.booleans import as_boolean
 
 JSON_VALUES = st.recursive(
     st.none() | st.booleans() | st.integers() | st.floats() | st.text(),
@@ -33,7 +33,7 @@ JSON_VALUES = st.recursive(
     + [(text, False) for text in ("off", "Off", "false", "no", "0", 0, False)],
 )
 def test_booleans_are_parsed(text: object, value: bool) -> None:
-    assert parse_boolean(text) is value
+    assert as_boolean(text) is value
 
 
 @pytest.mark.parametrize(
@@ -108,7 +108,7 @@ def test_invalid_number_raises_value_error(value: object) -> None:
 
 @given(JSON_VALUES)
 def test_any_value_is_parsed_or_a_value_error(value: object) -> None:
-    for parse in (parse_boolean, parse_integer, parse_real, parse_size, parse_time):
+    for parse in (as_boolean, parse_integer, parse_real, parse_size, parse_time):
         with contextlib.suppress(ValueError):
             parse(value)
 
