@@ -26,6 +26,9 @@ from regnal.messages.term_record import Term
 Revision = int | str
 """A version of a DCS key. The value is opaque and is compared for equality."""
 
+PRIORITY_TAGS = {"nofailover": "failover_priority", "nosync": "sync_priority"}
+"""The flags for which a priority of 0 or less is equivalent. If both are set, the flag wins."""
+
 
 class Tags(Value):
     """The tags from a member's configuration."""

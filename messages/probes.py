@@ -1,6 +1,6 @@
 """Messages for querying other members through their REST APIs."""
 
-from typing import ClassVar, Literal
+from typing import ClassVar, Literal, Self
 
 from regnal.messages.base import (
     LSN,
@@ -13,6 +13,7 @@ from regnal.messages.base import (
     Timeline,
     Value,
 )
+from regnal.messages.cluster import MemberView, Tags
 from regnal.messages.term_record import Term
 
 
@@ -45,7 +46,11 @@ class ProbePeers(Command):
 
 
 class PeerStatus(Value):
-    """The current status that one member reported."""
+    """The current status that one member reported.
+
+    It has one builder for each source: `parse_status` for a response, `of_member` for a member
+    key, `local_peer_status` for a member's own state, and `unanswered`.
+    """
 
     name: MemberName
     answered: bool
@@ -90,6 +95,10 @@ class PeerStatus(Value):
     """
 
     nofailover: bool = False
+    """True if the member's tags forbid its promotion. Older journals can have False together
+    with a `failover_priority` that forbids it.
+    """
+
     failover_priority: int = 1
     watchdog_failed: bool = False
     barred: bool = False
@@ -133,6 +142,39 @@ class PeerStatus(Value):
     """The member's hybrid logical clock when it responded, or None if it does not run
     Regnal.
     """
+
+    @classmethod
+    def unanswered(cls, name: MemberName, error: str | None = None) -> Self:
+        return cls(name=name, answered=False, error=error)
+
+    @classmethod
+    def of_member(
+        cls, member: MemberView, position: LSN | None, timeline: Timeline | None
+    ) -> Self:
+        """Return the status according to the member's key. The caller supplies the end of its
+        WAL, which is out of date in the key.
+        """
+        return cls(
+            name=member.name,
+            answered=True,
+            role=member.role,
+            state=member.state,
+            timeline=timeline,
+            position=position,
+            barred=member.barred,
+            refuses_clients=member.refuses_clients,
+            disk_full=member.disk_full,
+            replay_stalled=member.replay_stalled,
+        ).with_tags(member.tags)
+
+    def with_tags(self, tags: Tags) -> Self:
+        """Return a copy with everything that an election needs to know of the member's tags."""
+        return self.model_copy(
+            update={
+                "nofailover": not tags.may_lead,
+                "failover_priority": tags.failover_priority,
+            }
+        )
 
     @property
     def is_impaired(self) -> bool:

@@ -1,4 +1,4 @@
-"""Adding a rule or a DCS backend changes one place, as CONTRIBUTING.md describes.
+"""Adding a rule, a DCS backend, a tag or a message changes one place, as CONTRIBUTING.md describes.
 
 `regnal/configuration/test_schema_entry.py` checks the same for options. Each test edits a copy
 of the program as a developer would, and runs it.
@@ -40,6 +40,41 @@ from regnal.bridges.dcs.interface import DCSMisconfigured
 
 def open_dcs(request):
     raise DCSMisconfigured(f"the {request.options['door']} door is locked")
+"""
+
+TAGGED_FAILOVER = """
+from pathlib import Path
+
+from regnal.replay.simulation.world import SimulatedCluster
+from tests.regnal.configuration.builders import document, load_config
+from tests.scenarios.simulated.builders import ACTORS, wait_for_another_primary
+
+def fail_over(**tags):
+    settings = load_config(document(tags=tags), directory=Path()).settings
+    overrides = {"c": {"tags": settings.tags}}
+    world = SimulatedCluster(("a", "b", "c"), ACTORS, overrides=overrides)
+    world.start("a")
+    world.run(10)
+    world.start("b", "c")
+    world.run(30)
+    world.kill_host("a")
+    seconds = wait_for_another_primary(world, "a", 90)
+    return *world.primaries, seconds
+
+preferred, usual = fail_over(failover_priority=5)
+elected, seconds = fail_over(failover_priority=5, draining="yes")
+print("c is preferred:", preferred == "c")
+print("c is passed over:", elected != "c")
+print("the others do not wait for c:", seconds < usual + 1)
+"""
+
+MESSAGE = """
+from typing import Literal
+
+from regnal.messages.base import Observation
+
+class DoorOpened(Observation):
+    kind: Literal["door_opened"] = "door_opened"
 """
 
 
@@ -107,3 +142,29 @@ def test_new_dcs_needs_only_a_package_and_a_registry_entry(copy):
     assert "the back door is locked" in run(
         copy, *ctl, "list", REGNAL_ATTIC_DOOR="back"
     )
+
+
+@pytest.mark.slow
+def test_new_tag_needs_only_a_field_and_an_option(copy):
+    tags = copy / "messages/cluster.py"
+    change(tags, "    nostream: bool", "    draining: bool = False\n    nostream: bool")
+    change(tags, "not self.nofailover", "not self.draining and not self.nofailover")
+    change(
+        copy / "configuration/schema_daemon.py",
+        '"nostream": Option(',
+        '"draining": Option(Boolean()), "nostream": Option(',
+    )
+
+    path = os.pathsep.join((str(copy.parent), str(Path(__file__).parents[1])))
+    assert run(copy, "-c", TAGGED_FAILOVER, PYTHONPATH=path).splitlines() == [
+        "c is preferred: True",
+        "c is passed over: True",
+        "the others do not wait for c: True",
+    ]
+
+
+@pytest.mark.slow
+def test_new_message_needs_only_a_class(copy):
+    (copy / "messages/doors.py").write_text(MESSAGE)
+    program = "from regnal.journal.decoding import MESSAGE_TYPES; print(*MESSAGE_TYPES)"
+    assert "door_opened" in run(copy, "-c", program).split()

@@ -9,6 +9,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from regnal.messages.base import JsonText
+from regnal.messages.booleans import as_boolean
 from regnal.messages.term_record import Term
 
 MAXIMUM_DEPTH = 64
@@ -70,11 +71,9 @@ def as_unsigned(value: Any) -> int | None:
     return value if isinstance(value, int) and 0 <= value < 1 << 64 else None
 
 
-def as_bool(value: Any) -> bool:
-    """Interpret the common spellings of true. Any other value is false."""
-    if isinstance(value, str):
-        return value.strip().lower() in ("true", "yes", "on", "1")
-    return value is True or value == 1
+def is_true(value: Any) -> bool:
+    """Return True if `value` is a spelling of true."""
+    return as_boolean(value) is True
 
 
 def object_to_json(value: Any) -> JsonText | None:

@@ -8,17 +8,17 @@ from typing import Any
 from urllib.parse import parse_qsl
 
 from regnal.bridges.dcs.json_values import (
-    as_bool,
     as_text,
     as_unsigned,
-    compact_json,
+    is_true,
     object_to_json,
     parse_object,
     replace_surrogates,
 )
+from regnal.bridges.dcs.tags import parse_tags
 from regnal.bridges.schema.addresses import HostPort, postgres_url
 from regnal.messages.base import MemberName
-from regnal.messages.cluster import MemberRisk, MemberView, SlotAtRisk, Tags
+from regnal.messages.cluster import MemberRisk, MemberView, SlotAtRisk
 
 
 @lru_cache(maxsize=256)  # most keys are unchanged between snapshots
@@ -45,20 +45,20 @@ def parse_member(name: MemberName, text: str) -> MemberView:
         replication_state=as_text(data.get("replication_state")),
         timeline=as_unsigned(data.get("timeline")) or None,
         tags=parse_tags(data.get("tags")),
-        pending_restart=as_bool(data.get("pending_restart")),
+        pending_restart=is_true(data.get("pending_restart")),
         pending_restart_reason=object_to_json(data.get("pending_restart_reason")),
         scheduled_restart=object_to_json(data.get("scheduled_restart")),
-        paused=as_bool(data.get("pause")),
+        paused=is_true(data.get("pause")),
         checkpoint_after_promote=_boolean(data.get("checkpoint_after_promote")),
         hlc=as_text(data.get("hlc")),
-        barred=as_bool(data.get("barred")),
-        replay_stalled=as_bool(data.get("replay_stalled")),
-        refuses_clients=as_bool(data.get("refuses_clients")),
-        disk_full=as_bool(data.get("disk_full")),
+        barred=is_true(data.get("barred")),
+        replay_stalled=is_true(data.get("replay_stalled")),
+        refuses_clients=is_true(data.get("refuses_clients")),
+        disk_full=is_true(data.get("disk_full")),
         trouble=as_text(data.get("trouble")),
         trouble_code=as_text(data.get("trouble_code")),
         slots_at_risk=_slots_at_risk(data.get("slots_at_risk")),
-        local_commits=as_bool(data.get("local_commits")),
+        local_commits=is_true(data.get("local_commits")),
         risks=_risks(data.get("risks")),
         other_collations=as_text(data.get("other_collations")),
         citus_problems=_texts(data.get("citus_problems")),
@@ -73,40 +73,6 @@ def parse_member(name: MemberName, text: str) -> MemberView:
         disputes=as_text(data.get("disputes")),
         document=text,
     )
-
-
-def parse_tags(value: Any) -> Tags:
-    """Parse the tags that Regnal uses. An invalid value is treated as unset."""
-    tags = value if isinstance(value, dict) else {}
-    nofailover = tags.get("nofailover")
-    nosync = tags.get("nosync")
-    return Tags(
-        nofailover=as_bool(nofailover),
-        failover_priority=_parse_priority(tags.get("failover_priority"), nofailover),
-        clonefrom=as_bool(tags.get("clonefrom")),
-        noloadbalance=as_bool(tags.get("noloadbalance")),
-        replicatefrom=as_text(tags.get("replicatefrom")) or None,
-        nosync=as_bool(nosync),
-        sync_priority=_parse_priority(tags.get("sync_priority"), nosync),
-        nostream=as_bool(tags.get("nostream")),
-        document=compact_json(tags),
-    )
-
-
-def _parse_priority(value: Any, forbidden: Any) -> int:
-    """Parse a failover or sync priority. An explicit `nofailover: false` or `nosync:
-    false` overrides a priority of 0 or less.
-    """
-    negative = isinstance(value, str) and value.startswith("-")
-    if isinstance(value, float):
-        value = int(value) if abs(value) < 1 << 31 else None
-    is_below_zero = negative or (isinstance(value, int) and value < 0)
-    number = 0 if is_below_zero else as_unsigned(value)
-    if number is None:
-        return 1
-    if number == 0 and forbidden is not None and not as_bool(forbidden):
-        return 1
-    return number
 
 
 def _conn_url(data: dict[str, Any]) -> str | None:

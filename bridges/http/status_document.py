@@ -5,7 +5,8 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any, Literal
 
-from regnal.bridges.dcs.json_values import as_text, parse_term
+from regnal.bridges.dcs.json_values import as_text, is_true, parse_term
+from regnal.bridges.dcs.tags import parse_tags
 from regnal.messages.base import MemberName
 from regnal.messages.probes import PeerStatus
 
@@ -29,7 +30,6 @@ def parse_status(name: MemberName, body: bytes) -> PeerStatus:
     if author not in (None, name):
         raise ValueError(f"the member {author!r} responds at its address")
     role = document.get("role")
-    tags = _mapping(document.get("tags"))
     xlog = _mapping(document.get("xlog", document.get("wal")))
     wal_end = _mapping(document.get("wal_end"))
     streams = document.get("replication_state") == "streaming"
@@ -45,19 +45,17 @@ def parse_status(name: MemberName, body: bytes) -> PeerStatus:
         end=_wal_end_status(xlog, wal_end),
         may_be_replaying=not streams and _may_be_replaying(xlog, started_at),
         streams=streams,
-        nofailover=_as_bool(tags.get("nofailover")),
-        failover_priority=_failover_priority(tags),
-        watchdog_failed=_as_bool(document.get("watchdog_failed")),
-        barred=_as_bool(document.get("barred")),
-        refuses_clients=_as_bool(document.get("refuses_clients")),
-        disk_full=_as_bool(document.get("disk_full")),
-        replay_stalled=_as_bool(document.get("replay_stalled")),
-        stands_aside=_as_bool(document.get("stands_aside")),
-        diverged=_as_bool(document.get("diverged")),
-        dcs_lost_data=_as_bool(document.get("dcs_lost_data")),
+        watchdog_failed=is_true(document.get("watchdog_failed")),
+        barred=is_true(document.get("barred")),
+        refuses_clients=is_true(document.get("refuses_clients")),
+        disk_full=is_true(document.get("disk_full")),
+        replay_stalled=is_true(document.get("replay_stalled")),
+        stands_aside=is_true(document.get("stands_aside")),
+        diverged=is_true(document.get("diverged")),
+        dcs_lost_data=is_true(document.get("dcs_lost_data")),
         sync_revision=_number(document.get("sync_revision")),
         term=parse_term(document.get("term")),
-    )
+    ).with_tags(parse_tags(document.get("tags")))
 
 
 def _parse_document(body: bytes) -> Mapping[str, Any]:
@@ -91,7 +89,7 @@ def _wal_end_status(
     (KNOW-01).
     """
     if wal_end:
-        return "known" if _as_bool(wal_end.get("is_known")) else "unknown"
+        return "known" if is_true(wal_end.get("is_known")) else "unknown"
     # A standby that has received nothing since it started may have more WAL on disk
     # than it reports.
     return "not_said" if xlog.get("received_location") == 0 else "known"
@@ -123,28 +121,3 @@ def _mapping(value: Any) -> Mapping[str, Any]:
 
 def _number(value: Any) -> int | None:
     return value if type(value) is int and value >= 0 else None
-
-
-def _integer(value: Any) -> int:
-    """Parse a priority tag, which may be a string. Return the default of 1 if it is
-    invalid.
-    """
-    try:
-        return int(value)
-    except TypeError, ValueError, OverflowError:
-        return 1
-
-
-def _failover_priority(tags: Mapping[str, Any]) -> int:
-    """Return the failover priority. An explicit `nofailover: false` overrides a
-    priority of 0 or less.
-    """
-    priority = _integer(tags.get("failover_priority", 1))
-    allowed = tags.get("nofailover") is not None and not _as_bool(tags["nofailover"])
-    return max(priority, 1) if allowed else priority
-
-
-def _as_bool(value: Any) -> bool:
-    if isinstance(value, str):
-        return value.lower() in ("true", "yes", "on", "1")
-    return bool(value)

@@ -319,6 +319,7 @@ TAGS = Section(
     {
         "nofailover": Option(
             Boolean(),
+            fallback=True,  # an invalid value must not lift an exclusion
             description="Whether the member is excluded from promotion.",
             risk="The cluster has one failover candidate fewer.",
         ),
@@ -337,7 +338,9 @@ TAGS = Section(
             ),
         ),
         "noloadbalance": Option(
-            Boolean(), description="Whether the replica health checks return 503."
+            Boolean(),
+            fallback=True,
+            description="Whether the replica health checks return 503.",
         ),
         "replicatefrom": Option(
             Text(),
@@ -345,6 +348,7 @@ TAGS = Section(
         ),
         "nosync": Option(
             Boolean(),
+            fallback=True,
             description="Whether the member is excluded as a synchronous standby.",
         ),
         "sync_priority": Option(

@@ -4,6 +4,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
+from regnal.bridges.dcs.tags import parse_tags
 from regnal.bridges.schema.addresses import parse_address, postgres_url
 from regnal.bridges.schema.types import Option, Section
 from regnal.configuration.connect_addresses import api_url, postgres_address
@@ -13,7 +14,7 @@ from regnal.configuration.schema import DYNAMIC_SCHEMA, LOCAL_SCHEMA
 from regnal.configuration.timers import ClusterTimings, adjust_timings, lease_duration
 from regnal.configuration.tree import Document
 from regnal.messages.base import JsonText
-from regnal.messages.cluster import Tags
+from regnal.messages.cluster import PRIORITY_TAGS, Tags
 from regnal.messages.settings import (
     PROTOCOL,
     Callbacks,
@@ -204,43 +205,44 @@ def _standby_cluster(
 def make_tags(
     section: Mapping[str, Any], raw: Mapping[str, Any]
 ) -> tuple[Tags, list[str]]:
-    """Return the tags and any warnings. If a boolean tag contradicts a priority, the
-    boolean wins. The published values are those in `raw`.
+    """Return the tags of the validated `section`, and any warnings. `raw` has the values as they
+    were written.
     """
-    published = {
+    warnings = [
+        f"tags.{flag} and tags.{priority} contradict each other: {flag} takes precedence"
+        for flag, priority in PRIORITY_TAGS.items()
+        if flag in section
+        and priority in section
+        and section[flag] != (section[priority] <= 0)
+    ]
+    document = json.dumps(_published_tags(section, raw))
+    return parse_tags(dict(section)).model_copy(update={"document": document}), warnings
+
+
+def _published_tags(
+    section: Mapping[str, Any], raw: Mapping[str, Any]
+) -> dict[str, Any]:
+    """Return each tag as it was written, unless the other members would then read a value other
+    than the one in effect, as they might if it is invalid.
+    """
+    published = dict(raw)
+    for name in raw.keys() & Tags.model_fields.keys():
+        theirs = getattr(parse_tags({name: raw[name]}), name)
+        if theirs == getattr(parse_tags({name: section.get(name)}), name):
+            continue
+        if name in section:
+            published[name] = section[name]
+        else:
+            del published[name]
+    return {
         name: value
-        for name, value in raw.items()
+        for name, value in published.items()
         if value or name not in _PUBLISHED_ONLY_IF_TRUE
     }
-    known = {name: section[name] for name in _TAG_DEFAULTS if name in section}
-    tags = Tags(**known, document=json.dumps(published))
-    warnings = []
-    for flag, number in (
-        ("nofailover", "failover_priority"),
-        ("nosync", "sync_priority"),
-    ):
-        if flag in section and number in section:
-            forbids = section[number] <= 0
-            if forbids != section[flag]:
-                warnings.append(
-                    f"tags.{flag} and tags.{number} contradict each other: {flag} takes "
-                    "precedence"
-                )
-    if section.get("nofailover") is False and tags.failover_priority <= 0:
-        tags = tags.model_copy(update={"failover_priority": 1})
-    if section.get("nosync") is False and tags.sync_priority <= 0:
-        tags = tags.model_copy(update={"sync_priority": 1})
-    return tags, warnings
 
 
 _PUBLISHED_ONLY_IF_TRUE = ("clonefrom", "noloadbalance", "nostream")
 """Tags that are not published when they are false, as in Patroni."""
-
-_TAG_DEFAULTS: Mapping[str, Any] = {
-    name: field.default
-    for name, field in Tags.model_fields.items()
-    if name != "document"
-}
 
 
 def _takeover_blocker(document: Document, lease: float) -> str | None:

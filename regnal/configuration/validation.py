@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from regnal.bridges.schema.types import (
+    Boolean,
     Choice,
     InvalidValue,
     Items,
@@ -175,7 +176,9 @@ class _Validator:
                 reason,
                 error.remedy,
                 is_critical=is_critical,
-                fallback=node.fallback if isinstance(node.kind, Choice) else None,
+                fallback=node.fallback
+                if isinstance(node.kind, Boolean | Choice)
+                else None,
             )
             return _INVALID if node.fallback is None else node.fallback
 

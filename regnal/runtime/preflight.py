@@ -48,6 +48,7 @@ from regnal.configuration.schema_cluster import (
 )
 from regnal.configuration.tree import Document
 from regnal.journal.paths import default_directory
+from regnal.messages.cluster import PRIORITY_TAGS
 from regnal.runtime.client_options import HasConfiguration, dcs_options
 from regnal.runtime.options import journal_options, postgres_options
 from regnal.runtime.reachability import (
@@ -204,10 +205,7 @@ def _check_tags(tags: Mapping[str, Any]) -> Iterator[ConfigurationProblem]:
     """Yield a problem for each pair of tags that set the same thing. The daemon only
     warns about these.
     """
-    for flag, number in (
-        ("nofailover", "failover_priority"),
-        ("nosync", "sync_priority"),
-    ):
+    for flag, number in PRIORITY_TAGS.items():
         if flag in tags and number in tags:
             yield ConfigurationProblem(
                 f"tags.{flag}",

@@ -12,7 +12,7 @@ from regnal.actors.shared.stale_status import for_display, is_stale
 from regnal.actors.shared.upstreams import configured_upstream
 from regnal.cli.table import Column, Row, column, yaml_flow
 from regnal.messages.base import LSN, Seconds, format_lsn
-from regnal.messages.cluster import ClusterView, MemberView, Tags
+from regnal.messages.cluster import PRIORITY_TAGS, ClusterView, MemberView, Tags
 from regnal.operations.addresses import POSTGRES_PORT, member_address
 from regnal.operations.groups import Groups
 from regnal.operations.settings import ClusterSettings
@@ -127,13 +127,12 @@ def absent_rows(verdict: Verdict, group: int | None) -> list[dict[str, Any]]:
 def without_default_tags(row: Row) -> dict[str, Any]:
     tags, defaults = row.get("Tags", {}), Tags().model_dump()
     # `nofailover: false` overrides a priority of 0, and `nosync: false` likewise.
-    overrides = {"nofailover": "failover_priority", "nosync": "sync_priority"}
     shown = {
         name: value
         for name, value in tags.items()
         if name not in defaults
         or value != defaults[name]
-        or tags.get(overrides.get(name), 1) != 1
+        or tags.get(PRIORITY_TAGS.get(name), 1) != 1
     }
     others = {key: value for key, value in row.items() if key != "Tags"}
     return others | ({"Tags": shown} if shown else {})

@@ -10,7 +10,7 @@ from regnal.actors.shared.restore_steps import (
     Action,
     RestoreFiles,
 )
-from regnal.bridges.dcs.member_values import parse_tags
+from regnal.bridges.dcs.tags import parse_tags
 from regnal.bridges.host.files import path_exists
 from regnal.bridges.postgres.restore.directories import RestoreDirectories
 from regnal.bridges.postgres.restore.owner import owner_of, restore_staging_directory

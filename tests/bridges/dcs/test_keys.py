@@ -11,7 +11,8 @@ from hypothesis import strategies as st
 from regnal.bridges.dcs import keys
 from regnal.bridges.dcs.interface import FailoverDraft, SyncDraft
 from regnal.bridges.dcs.keys import KeySpace, StoredKey, cluster_view
-from regnal.bridges.dcs.member_values import parse_member, parse_tags
+from regnal.bridges.dcs.member_values import parse_member
+from regnal.bridges.dcs.tags import parse_tags
 from regnal.messages.cluster import (
     ClusterView,
     FailoverRequest,

@@ -174,7 +174,7 @@ def test_pool_and_queue_sizes_have_defaults_and_minimums(
         ("postgresql.callbacks.on_start", {"a": 1}),
         ("postgresql.parameters.work_mem", {"a": 1}),
         ("watchdog.safety_margin", "wide"),
-        ("tags.nofailover", "maybe"),
+        ("tags.nostream", "maybe"),
         ("tags.failover_priority", 1.5),
         ("journal.fsync", "maybe"),
     ],
