@@ -6,7 +6,6 @@ from regnal.actors.election.state import Election, Informed
 from regnal.actors.shared.candidates import (
     ElectionCandidate,
     has_more_wal,
-    own_peer_status,
     rank_candidates,
 )
 from regnal.actors.shared.sites import site_of
@@ -86,18 +85,21 @@ def local_peer_status(state: Informed) -> PeerStatus:
     it.
     """
     postgres = state.postgres
-    return own_peer_status(
-        state.settings,
-        state.position,
-        postgres.end_timeline,
-        unfenced=state.fencing.answer == "failed",
+    return PeerStatus(
+        name=state.settings.name,
+        answered=True,
+        role="replica",
+        state="running",
+        timeline=postgres.end_timeline,
+        position=state.position,
+        watchdog_failed=state.fencing.answer == "failed",
         barred=state.is_barred,
-        end_is_unknown=postgres.end_is_unknown,
+        end="unknown" if postgres.end_is_unknown else "known",
         diverged=postgres.has_diverged,
         refuses_clients=state.refuses_every_client,
         disk_full=postgres.full_disk is not None,
         replay_stalled=state.is_replay_stalled,
-    )
+    ).with_tags(state.settings.tags)
 
 
 def own_candidate(

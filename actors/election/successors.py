@@ -127,18 +127,10 @@ def _streaming_peers(state: Informed) -> tuple[PeerStatus, ...]:
     one.
     """
     return tuple(
-        PeerStatus(
-            name=member.name,
-            answered=True,
-            state=member.state,
-            timeline=state.postgres.timeline or member.timeline,
-            position=_confirmed_lsn(state, member.name),
-            nofailover=not member.tags.may_lead,
-            failover_priority=member.tags.failover_priority,
-            barred=member.barred,
-            refuses_clients=member.refuses_clients,
-            disk_full=member.disk_full,
-            replay_stalled=member.replay_stalled,
+        PeerStatus.of_member(
+            member,
+            _confirmed_lsn(state, member.name),
+            state.postgres.timeline or member.timeline,
         )
         for member in state.cluster.members
         if member.name != state.member

@@ -65,41 +65,6 @@ STARTING_STATES = ("starting", "restarting")
 """Member states in which PostgreSQL is expected to accept connections soon."""
 
 
-def own_peer_status(
-    settings: Settings,
-    position: LSN,
-    timeline: Timeline,
-    *,
-    unfenced: bool,
-    barred: bool,
-    end_is_unknown: bool = False,
-    diverged: bool = False,
-    refuses_clients: bool = False,
-    disk_full: bool = False,
-    replay_stalled: bool = False,
-) -> PeerStatus:
-    """Return this member's status in the form in which the other members would receive
-    it.
-    """
-    return PeerStatus(
-        name=settings.name,
-        answered=True,
-        role="replica",
-        state="running",
-        timeline=timeline,
-        position=position,
-        nofailover=not settings.tags.may_lead,
-        failover_priority=settings.tags.failover_priority,
-        watchdog_failed=unfenced,
-        barred=barred,
-        end="unknown" if end_is_unknown else "known",
-        diverged=diverged,
-        refuses_clients=refuses_clients,
-        disk_full=disk_full,
-        replay_stalled=replay_stalled,
-    )
-
-
 def rank_candidates(
     peers: tuple[PeerStatus, ...],
     cluster: ClusterView,

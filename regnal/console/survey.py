@@ -123,7 +123,7 @@ async def _query_status(
         body = await fetch(member, "patroni?now")
         status = parse_status(member.name, body.encode())
     except (MemberRequestFailed, ValueError) as error:
-        return PeerStatus(name=member.name, answered=False, error=str(error)), {}
+        return PeerStatus.unanswered(member.name, str(error)), {}
     return status, parse_object(body)
 
 

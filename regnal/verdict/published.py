@@ -12,7 +12,7 @@ def published_responses(view: ClusterView) -> Responses:
 
 def _published_status(member: MemberView, view: ClusterView) -> PeerStatus:
     if is_stale(view, member):
-        return PeerStatus(name=member.name, answered=False)
+        return PeerStatus.unanswered(member.name)
     position = member.position
     if member.replication_state == "streaming":
         # The keys were written at different times, which would look like lag. Regnal
@@ -22,16 +22,7 @@ def _published_status(member: MemberView, view: ClusterView) -> PeerStatus:
             position = max(optime, *(one.position or 0 for one in view.members))
         else:
             position = max(optime, position)
-    return PeerStatus(
-        name=member.name,
-        answered=True,
-        role=member.role,
-        state=member.state,
-        timeline=member.timeline,
-        position=position,
-        nofailover=not member.tags.may_lead or member.no_failover is not None,
-        barred=member.barred,
-        refuses_clients=member.refuses_clients,
-        disk_full=member.disk_full,
-        replay_stalled=member.replay_stalled,
-    )
+    status = PeerStatus.of_member(member, position, member.timeline)
+    if member.no_failover is None:
+        return status
+    return status.model_copy(update={"nofailover": True})

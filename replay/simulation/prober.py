@@ -72,8 +72,7 @@ class SimulatedProber:
                 return
             is_reported = True
             peers = tuple(
-                responses.get(t.name)
-                or PeerStatus(name=t.name, answered=False, error="timed out")
+                responses.get(t.name) or PeerStatus.unanswered(t.name, "timed out")
                 for t in command.targets
             )
             outcome = PeersProbed(
@@ -98,7 +97,7 @@ class SimulatedProber:
 
         for target in command.targets:
             if target.within is not None:
-                silent = PeerStatus(name=target.name, answered=False, error="timed out")
+                silent = PeerStatus.unanswered(target.name, "timed out")
                 scheduler.after(target.within, partial(record, silent))
             delay = self._cluster.network.latency(self._member.name, target.name)
             scheduler.after(delay, lambda target=target: arrive(target))  # type: ignore[misc]
@@ -115,11 +114,10 @@ class SimulatedProber:
             writes = status.is_accepting and status.in_recovery is False
         published = self._cluster.get_status_document(name)
         if published is None or not self._cluster.is_daemon_responsive(name):
-            return PeerStatus(
-                name=name, answered=False, error="refused", takes_writes=writes
-            )
-        # Use the published status, although under load the server has advanced since.
-        reported = parse_status(name, published.encode())
+            reported = PeerStatus.unanswered(name, "refused")
+        else:
+            # Use the published status, although under load the server has advanced since.
+            reported = parse_status(name, published.encode())
         return reported.model_copy(update={"takes_writes": writes})
 
     def _request_failsafe(

@@ -265,16 +265,9 @@ class ExternalState:
 
     def _rewrite_peer(self, peer: PeerStatus, timestamp: Timestamp) -> PeerStatus:
         if self.is_down(peer.name, timestamp):
-            return PeerStatus(name=peer.name, answered=False, error=DOWN)
+            return PeerStatus.unanswered(peer.name, DOWN)
         tags = self.tags.get(peer.name)
-        if tags is None or not peer.answered:
-            return peer
-        return peer.model_copy(
-            update={
-                "nofailover": not tags.may_lead,
-                "failover_priority": tags.failover_priority,
-            }
-        )
+        return peer if tags is None or not peer.answered else peer.with_tags(tags)
 
     def _rewrite_vote(self, vote: FailsafeVote, timestamp: Timestamp) -> FailsafeVote:
         if not self.is_down(vote.name, timestamp):

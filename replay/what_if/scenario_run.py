@@ -10,8 +10,9 @@ from collections import Counter
 from collections.abc import Callable
 from math import inf, nextafter
 
+from regnal.actors.election.ranking import local_peer_status
 from regnal.actors.election.rules import ELECTION
-from regnal.actors.election.state import Election
+from regnal.actors.election.state import Election, Informed, is_informed
 from regnal.actors.registry import ALL_ACTORS
 from regnal.messages.base import Instant, MemberName, Seconds
 from regnal.messages.cluster import ClusterObserved, ClusterView
@@ -284,7 +285,7 @@ class ScenarioRun:
         that another member recorded. Return None if the response cannot be determined.
         """
         if self.external.is_down(name, timestamp):
-            return PeerStatus(name=name, answered=False, error=DOWN)
+            return PeerStatus.unanswered(name, DOWN)
         rerun = self.reruns.get(name)
         if rerun is None or not self._is_running(name, timestamp):
             return self.external.get_recorded_response(name, timestamp)
@@ -293,6 +294,8 @@ class ScenarioRun:
         )
         if not isinstance(state, Election) or state.settings is None:
             return None
+        if not is_informed(state):
+            return self.external.get_recorded_response(name, timestamp)
         return _build_peer_status(state)
 
     def _is_running(self, name: MemberName, timestamp: Timestamp) -> bool:
@@ -303,23 +306,12 @@ class ScenarioRun:
         )
 
 
-def _build_peer_status(state: Election) -> PeerStatus:
+def _build_peer_status(state: Informed) -> PeerStatus:
     """Return the status that the member's REST API would report in this election state."""
-    postgres, settings = state.postgres, state.settings
-    assert settings is not None
-    accepts = postgres is not None and postgres.is_accepting
-    return PeerStatus(
-        name=state.member,
-        answered=True,
-        role="primary" if postgres is not None and postgres.is_primary else "replica",
-        state="running" if accepts else "stopped",
-        timeline=postgres.timeline if postgres is not None else None,
-        position=state.position if accepts else None,
-        nofailover=not settings.tags.may_lead,
-        failover_priority=settings.tags.failover_priority,
-        watchdog_failed=state.fencing.answer == "failed",
-        barred=state.is_barred,
-    )
+    postgres = state.postgres
+    stopped = {} if postgres.is_accepting else {"state": "stopped", "position": None}
+    role = "primary" if postgres.is_primary else "replica"
+    return local_peer_status(state).model_copy(update={"role": role, **stopped})
 
 
 def _reflects_action_of(
