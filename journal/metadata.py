@@ -124,6 +124,18 @@ def summarize_start_records(found: Sequence[Segment]) -> JournalSummary:
     )
 
 
+def find_regnal_versions(
+    directory: Path, *, since: str | None = None, until: str | None = None
+) -> tuple[str, ...]:
+    """Return the versions that wrote the segments in the time range, oldest first. Raises
+    OSError.
+    """
+    found = select_segments(list_segments(directory), since=since, until=until)
+    starts = (_parse_start(first_record(segment) or {}) for segment in found)
+    versions = (start.versions.get("regnal") for start in starts)
+    return tuple(dict.fromkeys(filter(None, versions)))
+
+
 def find_last_configuration(found: Sequence[Segment]) -> RecordedConfiguration | None:
     """Return the last configuration in these segments, or None if there is none.
 

@@ -2,6 +2,7 @@
 
 import json
 from dataclasses import asdict
+from importlib.metadata import version
 from typing import Any
 
 import click
@@ -15,6 +16,7 @@ from regnal.cli.analysis.sources import (
     source_options,
 )
 from regnal.cli.progress import show_progress
+from regnal.journal.metadata import find_regnal_versions
 from regnal.journal.reader import JournalWindow
 from regnal.replay.playback.diff import ABSENT, FieldChange
 from regnal.replay.playback.verify import ReplayDifference, Verification
@@ -58,10 +60,26 @@ def verify_command(as_json: bool, is_full: bool, **source_arguments: Any) -> Non
             for journal, result in results:
                 text = format_verification(result, style=colorize, is_full=is_full)
                 click.echo(f"{journal.member or '?'} ({journal.origin}): {text}")
+                if not result.is_same:
+                    _print_other_versions(journal, window)
         print_source_warnings(case)
     is_compared = any(result.steps or result.states for _, result in results)
     if not is_compared or not all(result.is_same for _, result in results):
         raise click.exceptions.Exit(1)
+
+
+def _print_other_versions(journal: MemberJournal, window: JournalWindow) -> None:
+    """Say that the differences may come from a change of version, if there was one."""
+    own = version("regnal")
+    found = find_regnal_versions(
+        journal.directory, since=window.since, until=window.until
+    )
+    if others := [one for one in found if one != own]:
+        click.echo(
+            f"\n  Regnal {' and '.join(others)} wrote this journal, and this version ({own}) "
+            "decides differently.\n  That does not mean that the journal is damaged, "
+            "and `regnal explain` still reports what was recorded.\n"
+        )
 
 
 def _verify_journals(

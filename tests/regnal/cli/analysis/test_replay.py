@@ -66,6 +66,15 @@ def test_verify_shows_each_difference_as_a_diff_and_fails(other: Path) -> None:
     assert "\x1b[" not in result.output
 
 
+def test_verify_says_that_another_version_wrote_a_journal_that_differs() -> None:
+    result = run("verify", DEMO_JOURNALS / "pg2")
+    assert result.exit_code == 1
+    assert re.search(
+        r"Regnal 0\.1\.0 wrote this journal, and this version \(.+\) decides differently",
+        result.output,
+    )
+
+
 def test_verify_json_contains_every_difference(other: Path) -> None:
     (document,) = documents("verify", other)
     assert document["member"] == "pg2"
