@@ -15,6 +15,7 @@ from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.rest_client import MemberUnreachable
 from regnal.operations.session import ClusterHandle, Session
 from regnal.operations.timestamps import log_timestamp
+from regnal.operations.waiting import on_change, wait_while
 
 HoldMode = Literal["try", "must"]
 
@@ -102,20 +103,30 @@ def wait_for_poolers(
     An agent registers with a new leader only after it has tried to update PgBouncer, so a
     report without an error is the confirmation.
     """
-    client, deadline = CtlMemberClient(session), time.monotonic() + FOLLOW_TIMEOUT
-    previous, printed = None, None
-    while True:
+    client, previous = CtlMemberClient(session), ""
+
+    def find_obstacle() -> str | None:
         try:
-            reason = _obstacle_to_following(client, cluster.read(), names, former)
+            return _obstacle_to_following(client, cluster.read(), names, former)
         except (MemberUnreachable, CommandError) as error:
-            reason = f"could not query the poolers: {error}"
-        if reason is None or time.monotonic() >= deadline:
-            return reason
-        if reason == previous != printed:  # A single occurrence is normal.
-            notify(f"{log_timestamp()} Waiting up to {FOLLOW_TIMEOUT:g} s: {reason}")
-            printed = reason
+            return f"could not query the poolers: {error}"
+
+    @on_change
+    def report(reason: str) -> None:
+        notify(f"{log_timestamp()} Waiting up to {FOLLOW_TIMEOUT:g} s: {reason}")
+
+    def report_repeated(reason: str) -> None:
+        nonlocal previous
+        if reason == previous:  # A single occurrence is normal.
+            report(reason)
         previous = reason
-        time.sleep(POLL_INTERVAL)
+
+    return wait_while(
+        find_obstacle,
+        timeout=FOLLOW_TIMEOUT,
+        interval=POLL_INTERVAL,
+        report=report_repeated,
+    )
 
 
 def _obstacle_to_following(

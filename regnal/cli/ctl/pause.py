@@ -1,6 +1,5 @@
 """`pause` and `resume`: disable and re-enable automatic failover."""
 
-import time
 from typing import Literal
 
 import click
@@ -15,6 +14,7 @@ from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.rest_client import MemberUnreachable, RestResponse
 from regnal.operations.session import ClusterHandle
 from regnal.operations.settings import ClusterSettings
+from regnal.operations.waiting import wait_while
 
 Verb = Literal["pause", "resume"]
 
@@ -123,14 +123,15 @@ def _wait(
     that remain after `timeout`. These include a leader without a member key, and a member
     whose key has disappeared.
     """
-    deadline = time.monotonic() + timeout
     expected = {one.name for one in before.members}
     if before.leader_name is not None:
         expected.add(before.leader_name)
-    while True:
+
+    def find_pending() -> set[MemberName]:
         members = cluster.read().members
-        expected |= {one.name for one in members}
-        pending = expected - {one.name for one in members if one.paused == should_pause}
-        if not pending or time.monotonic() >= deadline:
-            return sorted(pending)
-        time.sleep(POLL_INTERVAL)
+        expected.update(one.name for one in members)
+        return expected - {one.name for one in members if one.paused == should_pause}
+
+    return sorted(
+        wait_while(find_pending, timeout=timeout, interval=POLL_INTERVAL) or ()
+    )

@@ -4,9 +4,9 @@ reloads their configuration.
 
 import random
 import re
-import time
 from collections.abc import Sequence
 from datetime import datetime
+from typing import Any
 
 import click
 
@@ -30,6 +30,7 @@ from regnal.operations.groups import GroupMember
 from regnal.operations.member_client import RESTART_TIMEOUT, CtlMemberClient
 from regnal.operations.rest_client import READ_TIMEOUT, MemberUnreachable
 from regnal.operations.settings import ClusterSettings
+from regnal.operations.waiting import wait_while
 
 SELF_RESTART_TIMEOUT: Seconds = 60.0
 POLL_INTERVAL: Seconds = 0.5
@@ -209,16 +210,21 @@ def _wait_for_self_restart(client: CtlMemberClient, member: MemberView) -> bool:
     A standby restarts itself when the primary comes back with a higher
     `max_connections`.
     """
-    deadline = time.monotonic() + SELF_RESTART_TIMEOUT
-    while time.monotonic() < deadline:
-        try:
-            status = client.request(member, "GET", "patroni").document()
-        except MemberUnreachable:
+    status: dict[str, Any] = {}
+
+    def is_restarting() -> bool:
+        nonlocal status
+        status = client.request(member, "GET", "patroni").document()
+        return status.get("state") != "running"
+
+    try:
+        if wait_while(
+            is_restarting, timeout=SELF_RESTART_TIMEOUT, interval=POLL_INTERVAL
+        ):
             return False
-        if status.get("state") == "running":
-            return not status.get("pending_restart")
-        time.sleep(POLL_INTERVAL)
-    return False
+    except MemberUnreachable:
+        return False
+    return not status.get("pending_restart")
 
 
 @click.command("reload")

@@ -5,7 +5,7 @@ Both change `standby_cluster` in the dynamic configuration, and then wait until 
 leader is running in the new role.
 """
 
-import threading
+import math
 from datetime import datetime
 from typing import Literal
 
@@ -23,6 +23,7 @@ from regnal.operations.frontend import confirm_or_abort
 from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.session import ClusterHandle
 from regnal.operations.settings import ClusterSettings
+from regnal.operations.waiting import wait_while
 
 Verb = Literal["demote", "promote"]
 
@@ -135,12 +136,11 @@ def _wait(cluster: ClusterHandle, verb: Verb, old_leader: MemberName) -> None:
     There is no timeout. Raise ClickException if the original leader is stopped and
     reports a problem.
     """
-    sleeper = threading.Event()
-    while True:
+
+    def describe_unfinished() -> str | None:
         view = cluster.read()
         if _is_done(view, verb, old_leader):
-            click.echo(f"{_now()} cluster is successfully {verb}d")
-            return
+            return None
         member = view.member(old_leader)
         is_starting = member is not None and member.state == "starting"
         if member and member.has_failed and not is_starting:
@@ -148,12 +148,16 @@ def _wait(cluster: ClusterHandle, verb: Verb, old_leader: MemberName) -> None:
                 f"{_NOUNS[verb]} is not complete. {old_leader}: {member.trouble}"
             )
         leader = view.leader_member
-        click.echo(
+        return (
             f"{_now()} cluster is unlocked: {view.leader is None}, "
             f"leader role: {leader and leader.role}, "
             f"leader state: {leader and leader.state}"
         )
-        sleeper.wait(POLL_INTERVAL)
+
+    wait_while(
+        describe_unfinished, timeout=math.inf, interval=POLL_INTERVAL, report=click.echo
+    )
+    click.echo(f"{_now()} cluster is successfully {verb}d")
 
 
 def _is_done(view: ClusterView, verb: Verb, old_leader: MemberName) -> bool:

@@ -6,7 +6,6 @@ leader. If that member does not respond, the request is written to the `failover
 the DCS, which the daemons watch.
 """
 
-import time
 from typing import Literal
 
 import click
@@ -42,6 +41,7 @@ from regnal.operations.rest_client import MemberUnreachable, RestResponse
 from regnal.operations.session import ClusterHandle, is_absent
 from regnal.operations.settings import ClusterSettings
 from regnal.operations.timestamps import log_timestamp
+from regnal.operations.waiting import on_change, wait_while
 
 Action = Literal["switchover", "failover"]
 
@@ -427,19 +427,25 @@ def _wait_for_successor(
     """
     # The lease of an unreachable leader must expire first.
     timeout = ClusterSettings.of(before).ttl + _response_timeout(before)
-    deadline, printed = time.monotonic() + timeout, None
-    while reason := _obstacle_to_succession(view := cluster.read(), before.leader_name):
-        if time.monotonic() >= deadline:
-            if view.failover is not None:
-                reason += ". The DCS still has a request, which may be executed later"
-            report_rejection(
-                f"{request.action.title()} result unknown after {timeout:g} s: {reason}"
-            )
-            return False
-        if reason != printed:
-            print_hint(f"Waiting up to {timeout:g} s: {reason}")
-            printed = reason
-        time.sleep(POLL_INTERVAL)
+    view = before
+
+    def find_obstacle() -> str | None:
+        nonlocal view
+        view = cluster.read()
+        return _obstacle_to_succession(view, before.leader_name)
+
+    def report(reason: str) -> None:
+        print_hint(f"Waiting up to {timeout:g} s: {reason}")
+
+    if reason := wait_while(
+        find_obstacle, timeout=timeout, interval=POLL_INTERVAL, report=on_change(report)
+    ):
+        if view.failover is not None:
+            reason += ". The DCS still has a request, which may be executed later"
+        report_rejection(
+            f"{request.action.title()} result unknown after {timeout:g} s: {reason}"
+        )
+        return False
     if request.candidate in (None, view.leader_name):
         return True
     report_rejection(

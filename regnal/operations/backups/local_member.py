@@ -7,7 +7,6 @@ import shlex
 import shutil
 import socket
 import tempfile
-import time
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from dataclasses import replace
@@ -77,6 +76,7 @@ from regnal.operations.restore.plan import abandoned_timeline, find_discarding_r
 from regnal.operations.restore.recovery_path import choose_recovery_route
 from regnal.operations.restore.state import read_record
 from regnal.operations.session import Session
+from regnal.operations.waiting import wait_while
 
 ARCHIVE_TIMEOUT: Seconds = 60
 """Timeout for archiving one WAL segment. It is short, so that broken archiving does not
@@ -453,11 +453,12 @@ class LocalMember:
         # Without PostgreSQL's archiver, the tool may be streaming the WAL.
         is_archived = self._tool_has if archive_mode == "off" else self._has_archived
         notify(f"Waiting for {segment} to be archived ...")
-        deadline = time.monotonic() + ARCHIVE_TIMEOUT
-        while time.monotonic() < deadline:
-            if is_archived(segment):
-                return str(segment)
-            time.sleep(POLL_INTERVAL)
+        if not wait_while(
+            lambda: not is_archived(segment),
+            timeout=ARCHIVE_TIMEOUT,
+            interval=POLL_INTERVAL,
+        ):
+            return str(segment)
         notify(
             f"Archiving timed out (archive_mode is {archive_mode}): the restored data may lack "
             "the most recent changes"

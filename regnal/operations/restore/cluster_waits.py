@@ -1,6 +1,5 @@
 """Wait until the daemons have acted on the record of a restore."""
 
-import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -13,6 +12,7 @@ from regnal.operations.frontend import notify
 from regnal.operations.session import ClusterHandle
 from regnal.operations.settings import ClusterSettings
 from regnal.operations.timestamps import log_timestamp
+from regnal.operations.waiting import periodically, wait_while
 
 POLL_INTERVAL: Seconds = 0.1
 """The interval is short, because clients cannot write during these waits."""
@@ -104,17 +104,26 @@ class ClusterWaits:
         describe_blocker: Callable[[ClusterView], str | None],
         timeout: Seconds,
     ) -> ClusterView:
-        started = reported = time.monotonic()
-        while isinstance(found := self._observe(describe_blocker), str):
-            now = time.monotonic()
-            if now > started + timeout:
-                raise CommandError(
-                    f"Timed out after {timeout:.0f} s waiting for {goal}: {found}"
-                )
-            if now > reported + REPORT_INTERVAL:
-                reported = now
-                notify(f"{log_timestamp()} Waiting for {goal}: {found}")
-            time.sleep(POLL_INTERVAL)
+        found: ClusterView | str = ""
+
+        def is_blocked() -> bool:
+            nonlocal found
+            found = self._observe(describe_blocker)
+            return isinstance(found, str)
+
+        def report(_: object) -> None:
+            notify(f"{log_timestamp()} Waiting for {goal}: {found}")
+
+        wait_while(
+            is_blocked,
+            timeout=timeout,
+            interval=POLL_INTERVAL,
+            report=periodically(REPORT_INTERVAL, report),
+        )
+        if isinstance(found, str):
+            raise CommandError(
+                f"Timed out after {timeout:.0f} s waiting for {goal}: {found}"
+            )
         return found
 
     def _observe(

@@ -17,6 +17,7 @@ from regnal.operations.rest_client import MemberUnreachable
 from regnal.operations.session import ClusterHandle, Session
 from regnal.operations.settings import dynamic_configuration
 from regnal.operations.timestamps import log_timestamp
+from regnal.operations.waiting import wait_while
 
 POLL_INTERVAL: Seconds = 1.0
 REJOIN_TIMEOUT: Seconds = 300.0
@@ -83,23 +84,27 @@ class OtherMembers:
         including the members of `known` that have left the DCS.
         """
         started, is_announced = time.monotonic(), False
-        while pending := self._pending_members(restore):
-            names = ", ".join(one.name for one in pending)
+
+        def find_pending() -> list[MemberName]:
+            nonlocal is_announced
+            pending = [one.name for one in self._pending_members(restore)]
             waited = time.monotonic() - started
-            if waited > ANNOUNCE_WAIT_AFTER and not is_announced:
+            if pending and waited > ANNOUNCE_WAIT_AFTER and not is_announced:
                 is_announced = True
                 notify(
-                    f"{log_timestamp()} Waiting up to {REJOIN_TIMEOUT:.0f} s for {names} "
-                    "to stream from the leader"
+                    f"{log_timestamp()} Waiting up to {REJOIN_TIMEOUT:.0f} s for "
+                    f"{', '.join(pending)} to stream from the leader"
                 )
-            if waited > REJOIN_TIMEOUT:
-                member = shlex.join([self._cluster.scope, pending[0].name])
-                notify(
-                    f"{log_timestamp()} {names} has not rejoined yet: `regnalctl list` shows why, and "
-                    f"`regnalctl reinit {member}` reinitializes it"
-                )
-                break
-            time.sleep(POLL_INTERVAL)
+            return pending
+
+        if names := wait_while(
+            find_pending, timeout=REJOIN_TIMEOUT, interval=POLL_INTERVAL
+        ):
+            member = shlex.join([self._cluster.scope, names[0]])
+            notify(
+                f"{log_timestamp()} {', '.join(names)} has not rejoined yet: `regnalctl list` "
+                f"shows why, and `regnalctl reinit {member}` reinitializes it"
+            )
         view = self._cluster.read()
         states = {one.name: one.replication_state for one in view.members}
         others = {*states, *(one.name for one in known)}

@@ -1,7 +1,6 @@
 """Move the readers of a standby to other members before a roll stops it."""
 
 import threading
-import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager, suppress
 from http import HTTPStatus
@@ -16,6 +15,7 @@ from regnal.operations.poolers import REQUEST_TIMEOUT, describe_missing_poolers
 from regnal.operations.rest_client import MemberUnreachable, RestResponse
 from regnal.operations.session import Session
 from regnal.operations.timestamps import log_timestamp
+from regnal.operations.waiting import wait_while
 
 DRAIN_TTL: Seconds = 30.0
 """How long a drain outlasts a roll that is killed."""
@@ -61,41 +61,46 @@ class Drain(NamedTuple):
 
         With `needs_pooler`, a leader without any registered pooler is an obstacle.
         """
-        deadline, printed = time.monotonic() + timeout, set[str]()
-        client = CtlMemberClient(self.session)
+        client, printed = CtlMemberClient(self.session), set[str]()
+        rejection: str | None = None
 
         def print_once(line: str) -> None:
             if line not in printed:
                 printed.add(line)
                 notify(f"{log_timestamp()} {line}")
 
-        while True:
+        def find_obstacle() -> str | None:
+            nonlocal rejection
             try:
                 response = self._request(client, DRAIN_TTL)
             except MemberUnreachable as error:
-                reason: str | None = str(error)
-            else:
-                if response.status in _UNSUPPORTED:
-                    return None
-                poolers = response.document().get("poolers", ())
-                for pooler in poolers:
-                    if pooler["drained"] is None:
-                        print_once(
-                            f"Warning: pooler {pooler['name']} is too old to move its "
-                            f"readers off {self.member}"
-                        )
-                reason = next(filter(None, map(self._obstacle, poolers)), None)
-                if needs_pooler and not poolers:
-                    reason = describe_missing_poolers(self.leader)
-                if response.status != HTTPStatus.OK:
-                    return (
-                        f"{self.leader.name} responded with HTTP {response.status}: "
-                        f"{response.text}"
+                return str(error)
+            if response.status in _UNSUPPORTED:
+                return None
+            poolers = response.document().get("poolers", ())
+            for pooler in poolers:
+                if pooler["drained"] is None:
+                    print_once(
+                        f"Warning: pooler {pooler['name']} is too old to move its "
+                        f"readers off {self.member}"
                     )
-            if reason is None or time.monotonic() >= deadline:
-                return reason
-            print_once(f"Waiting up to {timeout:g} s: {reason}")
-            time.sleep(POLL_INTERVAL)
+            if response.status != HTTPStatus.OK:
+                rejection = (
+                    f"{self.leader.name} responded with HTTP {response.status}: "
+                    f"{response.text}"
+                )
+                return None
+            if needs_pooler and not poolers:
+                return describe_missing_poolers(self.leader)
+            return next(filter(None, map(self._obstacle, poolers)), None)
+
+        obstacle = wait_while(
+            find_obstacle,
+            timeout=timeout,
+            interval=POLL_INTERVAL,
+            report=lambda reason: print_once(f"Waiting up to {timeout:g} s: {reason}"),
+        )
+        return rejection or obstacle
 
     def _obstacle(self, pooler: Mapping[str, Any]) -> str | None:
         name, readers = pooler["name"], pooler["readers"]

@@ -53,6 +53,7 @@ from regnal.operations.roll.state import (
 from regnal.operations.roll.task import NO_RESTART, RESTART, RollTask, host_of
 from regnal.operations.session import ClusterHandle, Session
 from regnal.operations.timestamps import log_timestamp
+from regnal.operations.waiting import wait_while
 
 SSH_DISCONNECTED = 255
 """The exit status of ssh both if it cannot connect and if a reboot closes the connection."""
@@ -439,20 +440,31 @@ class RollExecution:
         The write is retried during a DCS outage, because the rebooting host can also be
         a DCS server.
         """
-        deadline, printed = time.monotonic() + self._timing.timeout, False
-        while True:
+        is_announced = False
+
+        def try_write() -> CommandError | None:
             try:
                 replace_roll(self._cluster, roll, self._stored)
             except CommandError as error:
-                if not is_dcs_outage(error) or time.monotonic() >= deadline:
+                if not is_dcs_outage(error):
                     raise
-                if not printed:
-                    notify(f"{log_timestamp()} Waiting: {error}")
-                    printed = True
-                time.sleep(self._timing.poll_interval)
-            else:
-                self._stored = roll
-                return
+                return error
+            self._stored = roll
+            return None
+
+        def announce(outage: CommandError) -> None:
+            nonlocal is_announced
+            if not is_announced:
+                is_announced = True
+                notify(f"{log_timestamp()} Waiting: {outage}")
+
+        if outage := wait_while(
+            try_write,
+            timeout=self._timing.timeout,
+            interval=self._timing.poll_interval,
+            report=announce,
+        ):
+            raise outage
 
     def _request(
         self, member: MemberView, path: str, body: dict[str, object] | None

@@ -5,7 +5,6 @@ and later records whether it applied or rejected its files.
 """
 
 import json
-import time
 from contextlib import suppress
 from typing import Any
 
@@ -13,6 +12,7 @@ from regnal.messages.base import Seconds
 from regnal.messages.cluster import MemberView
 from regnal.operations.member_client import CtlMemberClient
 from regnal.operations.rest_client import MemberUnreachable
+from regnal.operations.waiting import wait_while
 
 RELOAD_TIMEOUT: Seconds = 15.0
 RECENT_RECORDS = "journal?since=30s"
@@ -32,22 +32,27 @@ def reload_rejection(client: CtlMemberClient, member: MemberView) -> str | None:
     """
     if not member.runs_regnal:
         raise ReloadUnconfirmed("Patroni does not report the result")
-    deadline = time.monotonic() + RELOAD_TIMEOUT
-    while True:
+    rejection: str | None = None
+
+    def find_obstacle() -> str | None:
+        nonlocal rejection
         try:
             response = client.request(member, "GET", RECENT_RECORDS)
         except MemberUnreachable as error:
-            reason = str(error)
-        else:
-            match _latest_outcome(response.text):
-                case {"type": "configuration_applied"}:
-                    return None
-                case {"type": "configuration_rejected", "data": {"error": rejection}}:
-                    return str(rejection)
-            reason = f"GET /journal shows no result (HTTP {response.status})"
-        if time.monotonic() >= deadline:
-            raise ReloadUnconfirmed(reason)
-        time.sleep(POLL_INTERVAL)
+            return str(error)
+        match _latest_outcome(response.text):
+            case {"type": "configuration_applied"}:
+                return None
+            case {"type": "configuration_rejected", "data": {"error": cause}}:
+                rejection = str(cause)
+                return None
+        return f"GET /journal shows no result (HTTP {response.status})"
+
+    if reason := wait_while(
+        find_obstacle, timeout=RELOAD_TIMEOUT, interval=POLL_INTERVAL
+    ):
+        raise ReloadUnconfirmed(reason)
+    return rejection
 
 
 def _latest_outcome(journal: str) -> Any:

@@ -1,6 +1,5 @@
 """Check every member, and print the plan of an upgrade."""
 
-import time
 from http import HTTPStatus
 from multiprocessing.pool import ThreadPool
 
@@ -24,6 +23,7 @@ from regnal.operations.upgrade.slots import (
     lost_physical_slots,
     slots_that_would_be_dropped,
 )
+from regnal.operations.waiting import wait_while
 
 CHECK_TIMEOUT: Seconds = 4 * 3600.0
 """The rehearsal takes as long as a dump and two restores of the schema."""
@@ -173,11 +173,18 @@ def read_fit_cluster(cluster: ClusterHandle) -> ClusterView:
     """Return a snapshot in which the cluster has a primary and healthy standbys. Raise
     CommandError if there is none within `SETTLE_TIMEOUT`.
     """
-    deadline = time.monotonic() + SETTLE_TIMEOUT
-    while problems := _find_cluster_problems(view := cluster.read()):
-        if time.monotonic() > deadline:
-            _reject(problems)
-        time.sleep(POLL_INTERVAL)
+    view: ClusterView | None = None
+
+    def find_problems() -> list[str]:
+        nonlocal view
+        view = cluster.read()
+        return _find_cluster_problems(view)
+
+    if problems := wait_while(
+        find_problems, timeout=SETTLE_TIMEOUT, interval=POLL_INTERVAL
+    ):
+        _reject(problems)
+    assert view is not None
     return view
 
 

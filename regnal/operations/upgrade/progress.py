@@ -12,6 +12,7 @@ from regnal.operations.frontend import notify, suggested_command
 from regnal.operations.session import ClusterHandle
 from regnal.operations.settings import ClusterSettings
 from regnal.operations.timestamps import log_timestamp
+from regnal.operations.waiting import periodically, wait_while
 
 _COMMIT_PROBLEMS = ("COMMITS_WAIT", "UPGRADE_COMMITS_WAIT", "UPGRADE_COMMITS_ALONE")
 
@@ -245,40 +246,38 @@ class UpgradeProgress:
         self, goal: str, find_blocker: FindBlocker, timeout: Seconds
     ) -> UpgradeRecord:
         try:
-            return self._poll(goal, find_blocker, timeout)
+            blocker = wait_while(
+                lambda: self._observe(find_blocker),
+                timeout=timeout,
+                interval=POLL_INTERVAL,
+                report=periodically(
+                    REPORT_INTERVAL, lambda text: report(f"Waiting for {goal}: {text}")
+                ),
+            )
         except KeyboardInterrupt:
             raise CommandError(
                 "Interrupted, but the daemons continue. Rerun this command to follow them"
             ) from None
+        if blocker:
+            raise CommandError(
+                f"Timed out after {timeout:.0f} s waiting for {goal}: {blocker}. The "
+                "daemons keep trying; rerun this command to wait again"
+            )
+        return self._record
 
-    def _poll(
-        self, goal: str, find_blocker: FindBlocker, timeout: Seconds
-    ) -> UpgradeRecord:
-        started = reported = time.monotonic()
-        while True:
-            try:
-                view = self._cluster.read()
-            except CommandError as error:
-                blocker: str | None = str(error)
-            else:
-                record = parse_upgrade(view.config)
-                if record is None or record.began != self._record.began:
-                    raise CommandError(
-                        "The record of this upgrade was removed or replaced: see `list`"
-                    )
-                self._record, blocker = record, find_blocker(view, record)
-            if blocker is None:
-                return self._record
-            now = time.monotonic()
-            if now > started + timeout:
-                raise CommandError(
-                    f"Timed out after {timeout:.0f} s waiting for {goal}: {blocker}. The "
-                    "daemons keep trying; rerun this command to wait again"
-                )
-            if now > reported + REPORT_INTERVAL:
-                reported = now
-                report(f"Waiting for {goal}: {blocker}")
-            time.sleep(POLL_INTERVAL)
+    def _observe(self, find_blocker: FindBlocker) -> str | None:
+        """Read the latest record, and return the reason to keep waiting, if there is one."""
+        try:
+            view = self._cluster.read()
+        except CommandError as error:
+            return str(error)
+        record = parse_upgrade(view.config)
+        if record is None or record.began != self._record.began:
+            raise CommandError(
+                "The record of this upgrade was removed or replaced: see `list`"
+            )
+        self._record = record
+        return find_blocker(view, record)
 
 
 def _describe_blocked_commits(record: UpgradeRecord) -> str:

@@ -5,7 +5,8 @@ from itertools import chain, repeat
 
 import pytest
 
-from regnal.cli.ctl import pause, reinit, switchover
+from regnal.cli.ctl import reinit
+from regnal.operations import waiting
 from tests.regnal.cli.ctl.runs import Ctl, dcs_with, member_key
 from tests.servers.fake_member import fake_members
 
@@ -29,9 +30,9 @@ class Clock:
 
 @pytest.fixture
 def members(monkeypatch):
-    for module in (pause, reinit, switchover):
-        monkeypatch.setattr(module, "time", Clock())
-        monkeypatch.setattr(module, "POLL_INTERVAL", 0.0)
+    monkeypatch.setattr(waiting, "time", Clock())
+    monkeypatch.setattr(reinit, "time", Clock())
+    monkeypatch.setattr(reinit, "POLL_INTERVAL", 0.0)
     monkeypatch.setattr(reinit, "IDLE_TIMEOUT", 10.0)
     with fake_members("n1", "n2", "n3") as servers:
         for server in servers.values():
