@@ -8,11 +8,18 @@ from typing import Any, NamedTuple
 
 from regnal.actors.shared.standby_clusters import defines_standby_cluster
 from regnal.bridges.schema.types import default_of
+from regnal.configuration.dynamic import dynamic_values
 from regnal.messages.base import Seconds
 from regnal.messages.cluster import ClusterView
 
-_TRUE = frozenset({"on", "true", "yes", "1"})
-_FALSE = frozenset({"off", "false", "no", "0"})
+_OPTIONS = (
+    "loop_wait",
+    "pause",
+    "synchronous_mode",
+    "synchronous_mode_strict",
+    "synchronous_node_count",
+    "ttl",
+)
 
 
 class ClusterSettings(NamedTuple):
@@ -33,19 +40,18 @@ class ClusterSettings(NamedTuple):
 
     @classmethod
     def of(cls, cluster: ClusterView) -> ClusterSettings:
-        config = dynamic_configuration(cluster) or {}
+        values = dynamic_values(dynamic_configuration(cluster) or {}, _OPTIONS)
         is_standby = defines_standby_cluster(cluster.config)
-        given_mode = config.get("synchronous_mode")
-        mode = "off" if given_mode is None else str(given_mode).strip().lower()
+        mode = "off" if is_standby else values["synchronous_mode"]
         return cls(
-            paused=str(config.get("pause", "")).lower() in _TRUE,
-            loop_wait=_seconds(config.get("loop_wait"), default_of("loop_wait")),
-            synchronous_mode=not is_standby and mode not in _FALSE,
-            is_quorum_mode=not is_standby and mode == "quorum",
+            paused=values["pause"],
+            loop_wait=max(1.0, float(values["loop_wait"])),
+            synchronous_mode=mode != "off",
+            is_quorum_mode=mode == "quorum",
             is_standby_cluster=is_standby,
-            is_strict=str(config.get("synchronous_mode_strict", "")).lower() in _TRUE,
-            synchronous_node_count=_count(config.get("synchronous_node_count")),
-            ttl=_seconds(config.get("ttl"), default_of("ttl")),
+            is_strict=values["synchronous_mode_strict"],
+            synchronous_node_count=max(1, values["synchronous_node_count"]),
+            ttl=max(1.0, float(values["ttl"])),
         )
 
 
@@ -58,17 +64,3 @@ def dynamic_configuration(cluster: ClusterView) -> dict[str, Any] | None:
     except ValueError, RecursionError:
         return None
     return value if isinstance(value, dict) else None
-
-
-def _count(value: Any) -> int:
-    try:
-        return max(1, int(value))
-    except TypeError, ValueError, OverflowError:
-        return 1
-
-
-def _seconds(value: Any, default: Seconds) -> Seconds:
-    try:
-        return max(1.0, float(value))
-    except TypeError, ValueError, OverflowError:
-        return default
