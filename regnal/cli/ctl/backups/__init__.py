@@ -1,3 +1,1 @@
-"""`regnalctl backup`, and the code for restoring a backup that it shares with
-`regnalctl restore`.
-"""
+"""`regnalctl backup`, and the options and output that it shares with `regnalctl restore`."""

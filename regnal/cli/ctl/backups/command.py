@@ -1,14 +1,10 @@
 """`backup`: list the available backups, and optionally test the newest one."""
 
-import time
 from collections.abc import Mapping, Sequence
 
 import click
 
 from regnal.bridges.backups.interface import Backup
-from regnal.bridges.postgres.restore.owner import verification_directory
-from regnal.bridges.postgres.restore.reading import read_every_row
-from regnal.bridges.postgres.restore.verification_lock import reserve_for_verification
 from regnal.cli.ctl.backups.choice_options import choice_options
 from regnal.cli.ctl.backups.tool_errors import report_tool_errors
 from regnal.cli.ctl.citus_limits import SIDE_INSTANCE, reject_citus
@@ -19,8 +15,9 @@ from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.cli.table import column, print_table
 from regnal.operations.backups.archiver import archiving_problems
 from regnal.operations.backups.choice import BackupChoice
-from regnal.operations.backups.coverage import Coverage, assess_coverage, route_wal
+from regnal.operations.backups.coverage import Coverage, assess_coverage
 from regnal.operations.backups.local_member import LocalMember
+from regnal.operations.backups.verification import verify_backup
 from regnal.operations.timestamps import local_time
 
 COLUMNS = (
@@ -86,7 +83,7 @@ def backup_command(
             f"`{suggested_command('restore', '--latest', '--backup', backups[-1].label)}`"
         )
     if verify:
-        _verify(local, choice.label)
+        verify_backup(local, choice.label)
     elif coverage.is_empty:
         raise click.ClickException("No backup can be restored. Take a new one")
 
@@ -106,33 +103,3 @@ def _print_backups(backups: Sequence[Backup], notes: Mapping[Backup, str]) -> No
     ]
     optional = (one for one in OPTIONAL_COLUMNS if any(row[one.key] for row in rows))
     print_table((*COLUMNS, *optional), rows, "pretty")
-
-
-def _verify(local: LocalMember, label: str | None) -> None:
-    """Test a backup: restore it to a temporary server, read every row, and remove the server."""
-    route = local.choose_route(None)
-    started = time.monotonic()
-    server = local.side_instance(verification_directory(local.data))
-    wal = route_wal(local, route, uses_local_wal=False)
-    # The tool may have expired the WAL that follows an older backup.
-    last_wal = None if label is None else wal.last_before_gap
-    if last_wal is not None:
-        click.echo(
-            f"The WAL after {last_wal} is not in the archive, so the test ends there"
-        )
-    with reserve_for_verification(server):
-        server.create(
-            local.tool,
-            route,
-            None,
-            "the end of the archive",
-            local.superuser,
-            last_listed=wal.last_listed,
-            last_wal=last_wal,
-        )
-        read_every_row(server, local.superuser)
-    name = "The newest backup" if label is None else f"The backup {label}"
-    click.echo(
-        f"{name} in the history of timeline {route.timeline} was restored, and every "
-        f"row of it read, in {time.monotonic() - started:.0f} s"
-    )

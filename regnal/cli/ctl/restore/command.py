@@ -1,17 +1,10 @@
 """`restore`: point-in-time recovery of the whole cluster, or into a separate instance."""
 
-import time
-from contextlib import ExitStack
 from pathlib import Path
 
 import click
 
-from regnal.bridges.backups.recovery_target import NamedTarget, RecoveryTarget
-from regnal.bridges.postgres.restore.owner import (
-    restore_staging_directory,
-    verification_directory,
-)
-from regnal.bridges.postgres.restore.route import RecoveryRoute
+from regnal.bridges.backups.recovery_target import NamedTarget
 from regnal.cli.ctl.backups.choice_options import choice_options
 from regnal.cli.ctl.backups.tool_errors import report_tool_errors
 from regnal.cli.ctl.citus_limits import RESTORE, SIDE_INSTANCE, reject_citus
@@ -21,15 +14,14 @@ from regnal.cli.ctl.restore.target import parse_recovery_target, target_before_i
 from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.cli.ctl.times import NOW
 from regnal.operations.backups.choice import BackupChoice
-from regnal.operations.backups.coverage import route_wal
 from regnal.operations.backups.local_member import LocalMember
+from regnal.operations.restore.beside import remove_side_instance, restore_side_instance
 from regnal.operations.restore.disaster import (
     cancel_recovery,
     is_disaster_recovery,
     recover_from_disaster,
     unfinished_recovery,
 )
-from regnal.operations.restore.failures import explaining_failure, side_restore_state
 from regnal.operations.restore.host import RestoreHost
 from regnal.operations.restore.named_targets import reject_future_xid
 from regnal.operations.restore.workflow import RestoreWorkflow
@@ -144,7 +136,7 @@ def restore_command(
         reject_citus(session, "restore", RESTORE)
     locations = dict(map(_parse_tablespace, tablespaces))
     if remove is not None:
-        _remove_side_instance(session, cluster_name, remove, dry_run=dry_run)
+        remove_side_instance(session, cluster_name, remove, dry_run=dry_run)
     elif (accept or undo) and (
         record := unfinished_recovery(host := RestoreHost(session, cluster_name))
     ):
@@ -179,7 +171,7 @@ def restore_command(
             route = local.choose_route(target)
             if isinstance(target, NamedTarget) and target.kind == "xid":
                 reject_future_xid(local, route, int(target.value))
-            _restore_side_instance(
+            restore_side_instance(
                 local, Path(beside), route, target, description, dry_run=dry_run
             )
         elif is_disaster_recovery(host := RestoreHost(session, cluster_name, choice)):
@@ -208,68 +200,3 @@ def _parse_tablespace(text: str) -> tuple[str, Path]:
             f"--tablespace {text}: give an OID and an absolute path, such as 16384=/srv/space"
         )
     return oid, Path(directory).resolve()
-
-
-def _remove_side_instance(
-    session: CtlSession, cluster_name: str | None, folder: Path, *, dry_run: bool
-) -> None:
-    local = LocalMember(session, cluster_name)
-    server = local.side_instance(folder)
-    with ExitStack() as stack:
-        # A directory of --beside has no lock, because its parent need not be writable.
-        for own in (
-            restore_staging_directory(local.data),
-            verification_directory(local.data),
-        ):
-            if own.resolve() == folder.resolve() and not dry_run:
-                stack.enter_context(local.lock(own))
-        RestoreWorkflow(session, cluster_name).reject_removal(folder)
-        if dry_run:
-            server.check_removable()
-            stop = "stop the server in it and " if server.is_running() else ""
-            click.echo(f"{folder}: would {stop}delete the directory")
-            return
-        server.remove()
-    click.echo(f"{folder} is removed")
-
-
-def _restore_side_instance(
-    local: LocalMember,
-    folder: Path,
-    route: RecoveryRoute,
-    target: RecoveryTarget,
-    description: str,
-    *,
-    dry_run: bool,
-) -> None:
-    server, started = local.side_instance(folder), time.monotonic()
-    server.check_usable(route.backup.size, local.tool)
-    if dry_run:
-        server.check_free_space(route.backup.size)
-        click.echo(
-            f"Would restore the backup {route.backup.label} into {server.folder}, replay WAL "
-            f"along {route.timeline_text} up to {description}, and start a read-only server there"
-        )
-        if not route.backup.size:
-            click.echo("The size of the backup is unknown, so it may not fit")
-        return
-    with explaining_failure(lambda: side_restore_state(server)):
-        server.create(
-            local.tool,
-            route,
-            target,
-            description,
-            local.superuser,
-            last_listed=route_wal(local, route, uses_local_wal=False).last_listed,
-            diverged_wal=local.diverged_wal
-            if route.backup.is_of(local.system_identifier)
-            else None,
-        )
-    login = server.login_options(local.superuser)
-    click.echo(
-        f"Restored the data up to {description} in {time.monotonic() - started:.0f} s. Unlogged "
-        "tables are empty. As the owner of the directory, run:\n"
-        f"  psql {login} DATABASE      # inspect the data; the server is read-only\n"
-        f"  pg_dump {login} -t TABLE DATABASE > table.sql\n"
-        f"  {server.remove_command}"
-    )
