@@ -16,6 +16,7 @@ from regnal.actors.rest.responses import (
 from regnal.actors.rest.schedule import BadSchedule, parse_schedule
 from regnal.actors.rest.state import LeaderChange, PendingSwitchoverCancel, RestState
 from regnal.actors.rule_list import RuleResult
+from regnal.actors.shared.candidates import ineligibility_reason
 from regnal.actors.shared.collation_consent import reason_for_consent
 from regnal.actors.shared.sites import best_at_site, describe_missing_candidate
 from regnal.actors.shared.upgrade import UPGRADE_IN_PROGRESS, is_switching
@@ -31,8 +32,8 @@ from regnal.messages.cluster import (
 )
 from regnal.messages.dcs_commands import WriteFailover
 from regnal.messages.frozen import replace
-from regnal.messages.probes import PeersProbed, PeerStatus, ProbePeers, ProbeTarget
-from regnal.messages.reasons import Reason, because
+from regnal.messages.probes import PeersProbed, ProbePeers, ProbeTarget
+from regnal.messages.reasons import Reason
 from regnal.messages.requests import SwitchoverCancelRequested, SwitchoverRequested
 from regnal.messages.timers import CancelTimer, SetTimer, TimerFired
 
@@ -266,19 +267,6 @@ def candidates_were_probed(
         )
         return replace(rejection, facts={"peers": probed.peers})
     return write_failover_key(rest, leader_change, received_at)
-
-
-def ineligibility_reason(peer: PeerStatus) -> Reason | None:
-    """Return why the member's own status makes it ineligible, or None if it does not."""
-    if not peer.answered:
-        return because("CANDIDATE_NOT_REACHABLE", member=peer.name)
-    if peer.state != "running":
-        return because("CANDIDATE_NOT_RUNNING", member=peer.name)
-    if peer.nofailover or peer.failover_priority <= 0:
-        return because("CANDIDATE_NOFAILOVER", member=peer.name)
-    if peer.watchdog_failed:
-        return because("CANDIDATE_WATCHDOG", member=peer.name)
-    return because("CANDIDATE_BARRED", member=peer.name) if peer.barred else None
 
 
 def switchover_was_refused(

@@ -352,6 +352,32 @@ def _site(peer: PeerStatus, cluster: ClusterView, settings: Settings) -> str | N
     return site_of(peer.name, cluster.members)
 
 
+def ineligibility_reason(
+    peer: PeerStatus, *, in_election: bool = False
+) -> Reason | None:
+    """Return why the member's own status makes it ineligible, or None if it does not.
+
+    A switchover or failover request needs a member that reports a running server. An election
+    needs its LSN, accepts a status without a state, and may wait for a server that is starting.
+    """
+    name = peer.name
+    if not peer.answered:
+        return because("CANDIDATE_NOT_REACHABLE", member=name)
+    if in_election and peer.state in STARTING_STATES:
+        return because("CANDIDATE_STARTING", member=name)
+    if peer.state != "running" and not (in_election and peer.state is None):
+        return because("CANDIDATE_NOT_RUNNING", member=name)
+    if in_election and peer.position is None:
+        return because("CANDIDATE_NOT_REACHABLE", member=name)
+    if peer.nofailover or peer.failover_priority <= 0:
+        return because("CANDIDATE_NOFAILOVER", member=name)
+    if peer.watchdog_failed:
+        return because("CANDIDATE_WATCHDOG", member=name)
+    if peer.barred:
+        return because("CANDIDATE_BARRED", member=name)
+    return None
+
+
 def _verdict(
     peer: PeerStatus,
     cluster: ClusterView,
@@ -362,20 +388,9 @@ def _verdict(
     name = peer.name
     if requested is not None and name != requested:
         return because("CANDIDATE_NOT_ASKED_FOR", member=name)
-    if not peer.answered:
-        return because("CANDIDATE_NOT_REACHABLE", member=name)
-    if peer.state in STARTING_STATES:
-        return because("CANDIDATE_STARTING", member=name)
-    if peer.state not in ("running", None):
-        return because("CANDIDATE_NOT_RUNNING", member=name)
-    if peer.position is None:
-        return because("CANDIDATE_NOT_REACHABLE", member=name)
-    if peer.nofailover or peer.failover_priority <= 0:
-        return because("CANDIDATE_NOFAILOVER", member=name)
-    if peer.watchdog_failed:
-        return because("CANDIDATE_WATCHDOG", member=name)
-    if peer.barred:
-        return because("CANDIDATE_BARRED", member=name)
+    if (reason := ineligibility_reason(peer, in_election=True)) is not None:
+        return reason
+    assert peer.position is not None
     if not allow_asynchronous and not _sync_allows(cluster.sync, settings, name):
         return because("CANDIDATE_NOT_SYNCHRONOUS", member=name)
     if not _failsafe_allows(cluster, settings, name):

@@ -4,7 +4,7 @@ verdict.
 
 from collections.abc import Iterator
 
-from regnal.actors.rest.switchover import ineligibility_reason
+from regnal.actors.shared.candidates import ineligibility_reason
 from regnal.messages.base import MemberName
 from regnal.messages.probes import PeersProbed
 from regnal.replay.evidence.decoding import CandidatesJudged, JudgedCandidate
