@@ -64,7 +64,7 @@ def fail_over(**tags):
 preferred, usual = fail_over(failover_priority=5)
 elected, seconds = fail_over(failover_priority=5, draining="yes")
 print("c is preferred:", preferred == "c")
-print("c is passed over:", elected != "c")
+print("c is not elected:", elected != "c")
 print("the others do not wait for c:", seconds < usual + 1)
 """
 
@@ -158,7 +158,7 @@ def test_new_tag_needs_only_a_field_and_an_option(copy):
     path = os.pathsep.join((str(copy.parent), str(Path(__file__).parents[1])))
     assert run(copy, "-c", TAGGED_FAILOVER, PYTHONPATH=path).splitlines() == [
         "c is preferred: True",
-        "c is passed over: True",
+        "c is not elected: True",
         "the others do not wait for c: True",
     ]
 
