@@ -211,7 +211,7 @@ def _tables_as_mermaid(tables: Sequence[Table]) -> list[str]:
 
 
 def _emissions(rule: Function) -> list[str]:
-    listed = RULE_EMISSIONS.get(rule) or TASK_EMISSIONS.get(rule, ())
+    listed = (*RULE_EMISSIONS.get(rule, ()), *TASK_EMISSIONS.get(rule, ()))
     return sorted(one.__name__ for one in listed)
 
 
