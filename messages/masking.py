@@ -26,6 +26,8 @@ from regnal.messages.shell_commands import (
 
 MASK = "***"
 
+_WHOLE_MASK = re.compile(r"(?<![\w*])\*\*\*(?:[0-9a-f]{8})?(?![\w*])")
+
 _PROBE = "Probe0Probe0Probe0Probe0"
 """A value that every rule for secrets accepts, including that for tokens in URLs."""
 
@@ -82,17 +84,15 @@ def masked(value: Any) -> Any:
     return value
 
 
-def find_masks(document: Any, path: str = "") -> Iterator[str]:
+def find_masks(document: Any) -> Iterator[tuple[str, ...]]:
     """Yield the paths of the options that have a mask in the place of a secret. Asterisks
     anywhere else are ordinary text.
     """
     for name, value in document.items() if isinstance(document, dict) else ():
-        probed = json.dumps({name: value}).replace(MASK, _PROBE)
-        if _PROBE not in probed:
-            continue
-        if json.dumps(masked(json.loads(probed))).count(_PROBE) < probed.count(_PROBE):
-            inner = list(find_masks(value, f"{path}{name}."))
-            yield from inner or [f"{path}{name}"]
+        probed, count = _WHOLE_MASK.subn(_PROBE, json.dumps({name: value}))
+        if count and json.dumps(masked(json.loads(probed))).count(_PROBE) < count:
+            inner = [(name, *path) for path in find_masks(value)]
+            yield from inner or [(name,)]
 
 
 def masked_command(command: str, mask: Masking = lambda secret: MASK) -> str:

@@ -20,8 +20,8 @@ SECRET_NAME = re.compile(
 """Names of options, arguments and parameters whose value is not shown."""
 
 _SECRET_SUFFIX = re.compile(
-    r"(?:(?:[-_.]|api|account|auth|(?-i:[a-z](?=K)))key|pwd|credentials?|authorization"
-    r"|signature|connection.?string|(?<![a-z])(?:auth|bearer|pass|pw|sas))\d*$",
+    r"(?:(?:[-_.\d]|api|account|auth|(?-i:[a-z](?=K)))key|pwd|credentials?|authorization"
+    r"|signature|connection.?string|(?<![a-z])(?:auth|bearer|jwt|pass|pw|sas))\d*$",
     re.IGNORECASE,
 )
 _HARMLESS_VARIABLE = re.compile(
@@ -129,7 +129,16 @@ _HINTS = (
     *(b"=", b" -", b'"-', b"|", b"<<<", b"pass", b"pw", b"secret", b"token"),
     # Other separators before an option, and JSON escapes, which can hide any hint.
     *(b"'-", b"\t-", b"\n-", b"\r-", rb"\t-", rb"\n-", rb"\r-", rb"\/", rb"\u00"),
-    *(b"auth", b"credential", b"signature", b"string", b"bearer", b"sas", b"cookie"),
+    *(
+        b"auth",
+        b"credential",
+        b"signature",
+        b"string",
+        b"bearer",
+        b"jwt",
+        b"sas",
+        b"cookie",
+    ),
     *(b"alias set", b"host add", b"<(", b".pem"),
     *(b"_command", b" command", b'"command', b"callbacks"),
     *(b"pre_promote", b"before_stop", b"post_init", b"post_bootstrap"),

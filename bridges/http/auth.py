@@ -12,7 +12,7 @@ import logging
 from collections.abc import Callable, Iterable
 from concurrent.futures import Future
 from enum import Enum, auto
-from typing import Protocol
+from typing import Any, Protocol
 
 from regnal.bridges.dns import start_lookup
 from regnal.bridges.http.browsers import (
@@ -21,22 +21,24 @@ from regnal.bridges.http.browsers import (
     is_from_browser,
 )
 from regnal.bridges.http.callers import (
+    api_urls,
     is_listed,
     member_hosts,
     parse_network,
 )
 from regnal.bridges.http.http1 import HttpRequest
+from regnal.bridges.http.member_inquiry import MemberInquiry, source_addresses
 from regnal.bridges.http.options import RestOptions
 from regnal.bridges.http.responses import Response, text
-from regnal.messages.base import Seconds
+from regnal.messages.base import MemberName, Seconds
 from regnal.messages.cluster import ClusterView
 
 logger = logging.getLogger(__name__)
 
 LOOKUP_TIMEOUT: Seconds = 2.0
-"""Time for which a request waits for DNS, or for the DCS to list the Citus groups."""
+"""Time for which a request waits for each of DNS, the Citus groups and the members' addresses."""
 
-MEMBER_LOOKUP_TIMEOUT: Seconds = 0.3
+MEMBER_LOOKUP_TIMEOUT: Seconds = 0.25
 """The same for a request between members, whose sender waits for only 2 s."""
 
 MAX_LOGGED_ADDRESSES = 20
@@ -46,7 +48,7 @@ AUTHENTICATE = (("WWW-Authenticate", 'Basic realm="Patroni"'),)
 
 MEMBERS_ONLY = (
     "restapi has no password, client certificate or allowlist, so it accepts changes and "
-    "requests for the journal only from the members' hosts"
+    "requests for the journal only from the members' known addresses"
 )
 MEMBERS_ONLY_REMEDY = (
     "set restapi.authentication on every member, or list the client, 127.0.0.1 and the "
@@ -84,9 +86,15 @@ class AccessControl:
     """The access checks of one server. Only its thread may call the coroutines."""
 
     def __init__(
-        self, options: RestOptions, view: Callable[[], ClusterView | None]
+        self,
+        options: RestOptions,
+        view: Callable[[], ClusterView | None],
+        inquiry: MemberInquiry | None = None,
     ) -> None:
-        """`view` is a fast function that returns the last snapshot of the DCS."""
+        """`view` is a fast function that returns the last snapshot of the DCS. Without
+        `inquiry`, only the addresses that the members publish identify them.
+        """
+        self._inquiry = inquiry
         self._view = view
         self._logged: set[str] = set()
         self.citus_groups: CitusGroups | None = None
@@ -136,24 +144,58 @@ class AccessControl:
         with_absent = is_between_members or options.is_members_only
         if not with_absent and not options.allowlist_include_members:
             return await is_listed(address, options.allowlist, timeout)
-        entries = self._allowed_hosts(with_absent=with_absent)
-        if await is_listed(address, entries, timeout):
+        checked: set[str] = set()
+        for refresh in (None, self._refresh_groups, self._refresh_sources):
+            if refresh and (refreshed := refresh()) is not None:
+                await asyncio.wait([refreshed], timeout=timeout)
+            added = self._allowed_hosts(with_absent=with_absent) - checked
+            if await is_listed(address, added, timeout):
+                return True
+            checked |= added
+        return False
+
+    async def is_leading(self, name: MemberName) -> bool:
+        """Return True if the member confirms, at its published address, that it leads. Without a
+        snapshot of the DCS, nobody can be asked, but this member cannot be elected either.
+        """
+        view = self._view()
+        if view is None or self._inquiry is None:
             return True
-        if self.citus_groups is None:
-            return False
-        # Only the coordinator's leader reads the groups regularly.
-        refreshed = asyncio.wrap_future(self.citus_groups.refresh())
-        await asyncio.wait([refreshed], timeout=timeout)
-        added = self._allowed_hosts(with_absent=with_absent) - entries
-        return await is_listed(address, added, timeout)
+        url = api_urls(view, with_absent=True).get(name)
+        return url is not None and await self._inquiry.is_leading(name, url)
+
+    def own_sources(self) -> list[str]:
+        """Return the addresses from which this host connects to the members."""
+        return source_addresses(
+            host
+            for view in self._views()
+            for host in member_hosts(view, with_absent=True)
+        )
+
+    def _refresh_groups(self) -> asyncio.Future[Any] | None:
+        """Only the coordinator's leader reads the Citus groups regularly."""
+        groups = self.citus_groups
+        return asyncio.wrap_future(groups.refresh()) if groups else None
+
+    def _refresh_sources(self) -> asyncio.Future[Any] | None:
+        urls = self._api_urls(with_absent=True)
+        return self._inquiry.refresh(urls) if self._inquiry else None
+
+    def _views(self) -> tuple[ClusterView | None, ...]:
+        return self._view(), *(self.citus_groups.views() if self.citus_groups else ())
+
+    def _api_urls(self, *, with_absent: bool) -> set[str]:
+        return {
+            url
+            for view in self._views()
+            for url in api_urls(view, with_absent=with_absent).values()
+        }
 
     def _allowed_hosts(self, *, with_absent: bool) -> set[str]:
-        groups = self.citus_groups.views() if self.citus_groups else ()
+        urls = self._api_urls(with_absent=with_absent)
         return set(self._options.allowlist).union(
-            *(
-                member_hosts(view, with_absent=with_absent)
-                for view in (self._view(), *groups)
-            )
+            self._inquiry.sources(urls) if self._inquiry else (),
+            *(member_hosts(view, with_absent=with_absent) for view in self._views()),
         )
 
     def _log_rejection(self, address: str) -> None:

@@ -1,5 +1,6 @@
 """The HTTP bridge, which serves the REST API and sends requests to other members."""
 
+import contextlib
 import importlib.metadata
 import logging
 import math
@@ -7,11 +8,14 @@ import platform
 import time
 from collections.abc import Callable, Sequence
 
+from regnal.bridges.dns import find_addresses
 from regnal.bridges.http.auth import AccessControl, CitusGroups
+from regnal.bridges.http.callers import member_hosts
 from regnal.bridges.http.console_endpoint import ConsoleSource
 from regnal.bridges.http.event_stream import EventEndpoint, EventSource
 from regnal.bridges.http.explain_endpoint import Explain, ExplainEndpoint
 from regnal.bridges.http.journal_stream import JournalReader, JournalSource
+from regnal.bridges.http.member_inquiry import MemberInquiry
 from regnal.bridges.http.options import ClientOptions, RestOptions, UnusableOptions
 from regnal.bridges.http.pooler_endpoint import PoolerEndpoint, QueryTransactions, Wait
 from regnal.bridges.http.prober import CheckPostgres, Prober
@@ -27,7 +31,7 @@ from regnal.bridges.http.upgrade_endpoint import UpgradeEndpoint
 from regnal.bridges.interface import Clock, Emitter, HybridClock
 from regnal.bridges.metric import Measurement
 from regnal.messages.base import Command, MemberName, Message, Seconds
-from regnal.messages.cluster import ClusterView, KeyWritten
+from regnal.messages.cluster import ClusterObserved, ClusterView, KeyWritten
 from regnal.messages.envelope import Envelope, PartName
 from regnal.messages.poolers import PoolerConfirmation
 from regnal.messages.probes import AskFailsafe, ProbePeers
@@ -77,7 +81,9 @@ class HttpBridge:
         self._explainer = ExplainEndpoint(explain) if explain else None
         self._events = EventEndpoint(events) if events else None
         self._poolers = PoolerEndpoint(member, query_transactions)
-        self._access = AccessControl(options, view)
+        self._prober = Prober(client, emitter, clock, hybrid_clock, check_postgres)
+        inquiry = MemberInquiry(lambda: self._prober.client)
+        self._access = AccessControl(options, view, inquiry)
         self._service = RestRouter(
             name=member,
             scope=scope,
@@ -102,7 +108,6 @@ class HttpBridge:
             access=self._access,
         )
         self._server = HttpServer(self._service, options)
-        self._prober = Prober(client, emitter, clock, hybrid_clock, check_postgres)
 
     @property
     def name(self) -> PartName:
@@ -149,6 +154,8 @@ class HttpBridge:
                 and not envelope.message.is_cached
             ):
                 self.record_dcs_contact()
+            elif isinstance(envelope.message, ClusterObserved):
+                _resolve_members(envelope.message.view)
 
     def hold_clients(
         self, wait: Wait, hold_for: Seconds = 0.0
@@ -216,6 +223,13 @@ class HttpBridge:
         for endpoint in (self._reader, self._explainer, self._events):
             if endpoint is not None:
                 endpoint.stop()
+
+
+def _resolve_members(view: ClusterView) -> None:
+    """Keep the members' addresses in the DNS cache, because DNS can fail together with the DCS."""
+    for host in member_hosts(view, with_absent=False):
+        with contextlib.suppress(OSError):
+            find_addresses(host, timeout=0.0)
 
 
 def server_header() -> str:

@@ -2,9 +2,9 @@
 
 from urllib.parse import urlsplit
 
-from regnal.bridges.http.callers import parse_address
 from regnal.bridges.http.http1 import HttpRequest
 from regnal.bridges.http.options import RestOptions
+from regnal.bridges.schema.addresses import parse_ip_address
 
 _CORS = "access-control-allow-origin"
 
@@ -45,7 +45,7 @@ def has_foreign_host(options: RestOptions, request: HttpRequest) -> bool:
     except ValueError:
         return True
     own_names = ("localhost", options.connect_host.lower(), options.listen_host.lower())
-    return not host or (host not in own_names and parse_address(host) is None)
+    return not host or (host not in own_names and parse_ip_address(host) is None)
 
 
 def _allowed_origin(options: RestOptions) -> str:

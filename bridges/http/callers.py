@@ -7,10 +7,9 @@ from collections.abc import Iterable, Iterator
 from urllib.parse import urlsplit
 
 from regnal.bridges.dns import cached_addresses, is_unknown_name, start_lookup
-from regnal.messages.base import Seconds
-from regnal.messages.cluster import ClusterView
-
-IPAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
+from regnal.bridges.schema.addresses import parse_ip_address
+from regnal.messages.base import MemberName, Seconds
+from regnal.messages.cluster import ClusterView, FailsafeMember, KnownMember, MemberView
 
 
 async def is_listed(address: str, entries: Iterable[str], timeout: Seconds) -> bool:
@@ -18,7 +17,7 @@ async def is_listed(address: str, entries: Iterable[str], timeout: Seconds) -> b
 
     If DNS fails or does not respond within `timeout`, a name has its last known addresses.
     """
-    caller = parse_address(address)
+    caller = parse_ip_address(address)
     if caller is None:
         return False
     networks = {entry: parse_network(entry) for entry in entries}
@@ -28,46 +27,35 @@ async def is_listed(address: str, entries: Iterable[str], timeout: Seconds) -> b
     if lookups:
         await asyncio.wait(map(asyncio.wrap_future, lookups.values()), timeout=timeout)
     return any(
-        caller in map(parse_address, cached_addresses(name))
+        caller in map(parse_ip_address, cached_addresses(name))
         for name, lookup in lookups.items()
         if not is_unknown_name(lookup)
     )
 
 
-def member_hosts(view: ClusterView | None, *, with_absent: bool) -> Iterator[str]:
-    """Yield the hosts of the members' REST APIs and PostgreSQL servers.
+def api_urls(view: ClusterView | None, *, with_absent: bool) -> dict[MemberName, str]:
+    """Return the URLs of the members' REST APIs.
 
     An absent member has no key, as while its daemon is stopped, and has not been retired.
     """
     if view is None:
-        return
-    urls = [url for one in view.members for url in (one.api_url, one.conn_url)]
-    if with_absent:
-        roster = view.status.roster if view.status else ()
-        urls += [one.api_url for one in roster]
-        urls += [one.api_url for one in view.failsafe or ()]
-    for url in urls:
+        return {}
+    roster = view.status.roster if view.status else ()
+    absent = (*roster, *(view.failsafe or ())) if with_absent else ()
+    known: tuple[KnownMember | FailsafeMember | MemberView, ...] = (
+        *absent,
+        *view.members,
+    )
+    return {one.name: one.api_url for one in known if one.api_url}
+
+
+def member_hosts(view: ClusterView | None, *, with_absent: bool) -> Iterator[str]:
+    """Yield the hosts of the members' REST APIs and PostgreSQL servers."""
+    servers = (one.conn_url or "" for one in view.members) if view else ()
+    for url in (*api_urls(view, with_absent=with_absent).values(), *servers):
         with contextlib.suppress(ValueError):
-            if host := urlsplit(url or "").hostname:
+            if host := urlsplit(url).hostname:
                 yield host
-
-
-def parse_address(address: str) -> IPAddress | None:
-    """Parse an IP address without its zone, or return None. IPv4-mapped addresses from
-    a dual-stack listener become IPv4.
-    """
-    try:
-        parsed = ipaddress.ip_address(address.partition("%")[0])
-    except ValueError:
-        return None
-    if isinstance(parsed, ipaddress.IPv6Address) and parsed.ipv4_mapped is not None:
-        return parsed.ipv4_mapped
-    return parsed
-
-
-def is_loopback(host: str) -> bool:
-    address = parse_address(host)
-    return host == "localhost" or (address is not None and address.is_loopback)
 
 
 def parse_network(

@@ -161,6 +161,10 @@ _GET: Mapping[str, Endpoint] = {
         "Get the progress of the member's clone or rewind",
         {200: _json("Progress", "The progress, or an empty object if there is none.")},
     ),
+    "sources": Endpoint(
+        "List the addresses from which the member connects to the others",
+        {200: Reply("The IP addresses.", {JSON: array(STRING)})},
+    ),
     "ui": Endpoint(
         "Get the web interface", {200: Reply("The page.", {"text/html": STRING})}
     ),

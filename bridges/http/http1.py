@@ -15,13 +15,13 @@ from typing import Any, Protocol
 import httptools
 
 from regnal.bridges.http.bodies import MAXIMUM_BYTES
-from regnal.bridges.http.callers import is_loopback
 from regnal.bridges.http.responses import (
     RenderedResponse,
     Response,
     ResponseFormat,
     text,
 )
+from regnal.bridges.schema.addresses import is_loopback
 from regnal.messages.base import Seconds
 from regnal.messages.frozen import frozen
 

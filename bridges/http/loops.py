@@ -2,7 +2,6 @@
 
 import asyncio
 import logging
-import socket
 import ssl
 import threading
 from collections.abc import Callable, Coroutine
@@ -73,16 +72,6 @@ class LoopThread:
             self.loop.run_forever()
         finally:
             self.loop.close()
-
-
-async def start_resolver_threads() -> None:
-    """Start the threads in which the running loop resolves names, without a DNS request.
-
-    libuv would start them at the first lookup, and aborts the process if it cannot. For a
-    leader, that lookup can be a failsafe request months later.
-    """
-    numeric = socket.NI_NUMERICHOST | socket.NI_NUMERICSERV
-    await asyncio.get_running_loop().getnameinfo(("127.0.0.1", 0), numeric)
 
 
 async def _cancel_all() -> None:

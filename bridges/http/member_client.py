@@ -12,6 +12,7 @@ from urllib.parse import SplitResult, urlsplit
 
 import httptools
 
+from regnal.bridges.dns import cached_addresses, start_lookup
 from regnal.bridges.http.certificate_files import hash_files, member_context
 from regnal.bridges.http.hlc_header import STAMP_HEADER
 from regnal.bridges.http.options import ClientOptions, UnusableOptions
@@ -21,6 +22,9 @@ logger = logging.getLogger(__name__)
 
 MAX_RESPONSE_SIZE = 1 << 20
 """Maximum response size in bytes. A status document takes 1 to 2 kB."""
+
+CACHED_LOOKUP_TIMEOUT: Seconds = 0.25
+"""Time to wait for DNS if a name has been resolved before."""
 
 MAX_STAMP_LENGTH = 200
 """Maximum length of an accepted hybrid clock timestamp. A valid one is about a third as
@@ -133,10 +137,10 @@ class MemberClient:
                 self._context = await asyncio.to_thread(client_context, self._options)
             except UnusableOptions as error:
                 raise MemberRequestFailed(str(error)) from error
-        reader, writer = await asyncio.open_connection(
+        reader, writer = await _connect(
             parts.hostname,
             parts.port or (443 if secure else 80),
-            ssl=self._context if secure else None,
+            self._context if secure else None,
         )
         try:
             length = None if body is None else len(body)
@@ -163,6 +167,27 @@ class MemberClient:
                 f"Content-Length: {length}\r\n",
             ]
         return "".join([*lines, "\r\n"]).encode("latin-1", "replace")
+
+
+async def _connect(
+    host: str, port: int, context: ssl.SSLContext | None
+) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    """Connect to the first address that accepts. If DNS fails, use the last known addresses."""
+    lookup = start_lookup(host)
+    if not lookup.done():
+        timeout = CACHED_LOOKUP_TIMEOUT if cached_addresses(host) else None
+        await asyncio.wait([asyncio.wrap_future(lookup)], timeout=timeout)
+    problem = lookup.result() if lookup.done() else None
+    for address in cached_addresses(host):
+        try:
+            return await asyncio.open_connection(
+                address, port, ssl=context, server_hostname=host if context else None
+            )
+        except ssl.SSLError:
+            raise
+        except OSError as error:
+            problem = error
+    raise problem or OSError(f"{host} has no address")
 
 
 def _digest(options: ClientOptions) -> str:

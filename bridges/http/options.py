@@ -10,6 +10,7 @@ from dataclasses import field
 from pathlib import Path
 from typing import Literal
 
+from regnal.bridges.placeholder import PLACEHOLDER
 from regnal.messages.base import Seconds
 from regnal.messages.frozen import frozen
 
@@ -113,10 +114,10 @@ class RestOptions:
     @property
     def is_members_only(self) -> bool:
         """True if no access control is configured, so that only the local host and the
-        members may send protected requests.
+        members may send protected requests. A password that anyone can guess does not count.
         """
         return not (
-            self.credentials
+            (self.credentials and self.credentials.password not in ("", PLACEHOLDER))
             or self.requires_certificate
             or self.allowlist
             or self.allowlist_include_members

@@ -8,7 +8,7 @@ import logging
 from collections.abc import Callable
 from typing import TypeAlias
 
-from regnal.bridges.http.loops import LoopThread, start_resolver_threads
+from regnal.bridges.http.loops import LoopThread
 from regnal.bridges.http.member_client import (
     MemberClient,
     MemberRequestFailed,
@@ -54,7 +54,7 @@ class Prober:
         check_postgres: CheckPostgres,
     ) -> None:
         self._check_postgres = check_postgres
-        self._client = MemberClient(options, must_load=False)
+        self.client = MemberClient(options, must_load=False)
         self._hybrid_clock = hybrid_clock
         self._emitter = emitter
         self._clock = clock
@@ -62,14 +62,13 @@ class Prober:
 
     def start(self) -> None:
         self._thread.start()
-        self._thread.submit(start_resolver_threads())
 
     def stop(self) -> None:
         self._thread.stop()
 
     def reconfigure(self, options: ClientOptions) -> None:
         """Raise UnusableOptions instead of replacing usable options with unusable ones."""
-        self._client = MemberClient(options, must_load=self._client.has_loaded)
+        self.client = MemberClient(options, must_load=self.client.has_loaded)
 
     def perform(self, envelope: Envelope[Command]) -> None:
         command: Message = envelope.message
@@ -176,7 +175,7 @@ class Prober:
         """
         started_at = self._clock()
         stamp = self._hybrid_clock.export()
-        response = await self._client.call(method, url, timeout, body, stamp)
+        response = await self.client.call(method, url, timeout, body, stamp)
         if response.stamp is not None:
             # Merge the timestamp now, because other members may take longer to respond.
             skew = self._hybrid_clock.merge_from_response(

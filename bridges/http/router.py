@@ -22,6 +22,7 @@ from regnal.bridges.http.console_endpoint import (
     CONSOLE_ENDPOINTS,
     ConsoleSource,
     await_incidents,
+    json_document,
     respond_to_console,
 )
 from regnal.bridges.http.copy_progress import CopyProgress
@@ -118,6 +119,11 @@ It receives the current document, the submitted one, and whether that is a patch
 """
 
 MAX_WARNING_LENGTH = 300
+
+UNCONFIRMED_LEADER = (
+    "Access is denied: the request is from an unknown address, and the member that it names "
+    "does not respond as the leader at its restapi.connect_address"
+)
 
 WriteUntil = Callable[[], Instant]
 """A fast, thread-safe function that returns the time at which PostgreSQL must start
@@ -326,6 +332,8 @@ class RestRouter:
                 return self._overview()
             if name in CONSOLE_ENDPOINTS and request.method == "GET":
                 return respond_to_console(self._console, name, query)
+            if name == "sources" and request.method == "GET":
+                return json_document(self._access.own_sources())
             if name == "ui" and request.method == "GET":
                 return PAGE
             if name == "progress" and request.method == "GET":
@@ -341,6 +349,7 @@ class RestRouter:
                 "ui",
                 "metrics",
                 "progress",
+                "sources",
                 "openapi.json",
                 *CONSOLE_ENDPOINTS,
             ):
@@ -454,12 +463,14 @@ class RestRouter:
         except post_handlers.InvalidRequest as invalid:
             self._reject(request, invalid.status, invalid.why)
             return text(invalid.status, invalid.why)
-        if (
-            isinstance(message, FailsafePosted)
-            and message.slots
-            and not await self._access.allows_address(request, Purpose.COORDINATION)
-        ):
-            # Any address can get consent, but advancing a slot cannot be undone.
+        if isinstance(
+            message, FailsafePosted
+        ) and not await self._access.allows_address(request, Purpose.COORDINATION):
+            # Address translation may hide the leader. Consent delays a failover, so the leader
+            # must be running, and advancing a slot cannot be undone at all.
+            if not await self._access.is_leading(message.name):
+                self._reject(request, 403, UNCONFIRMED_LEADER)
+                return text(403, UNCONFIRMED_LEADER)
             message = message.model_copy(update={"slots": ()})
         warnings = self._build_warning_headers(message)
         response = await self._emit_and_wait(request_id, message)

@@ -2,6 +2,7 @@
 brackets.
 """
 
+import ipaddress
 import re
 from urllib.parse import quote
 
@@ -94,3 +95,23 @@ def _split(text: str, default_port: int | None) -> tuple[str, str]:
         return text, str(default_port)
     host, _, port = text.rpartition(":")
     return host, port
+
+
+def parse_ip_address(
+    address: str,
+) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
+    """Parse an IP address without its zone, or return None. IPv4-mapped addresses from
+    a dual-stack listener become IPv4.
+    """
+    try:
+        parsed = ipaddress.ip_address(address.partition("%")[0])
+    except ValueError:
+        return None
+    if isinstance(parsed, ipaddress.IPv6Address) and parsed.ipv4_mapped is not None:
+        return parsed.ipv4_mapped
+    return parsed
+
+
+def is_loopback(host: str) -> bool:
+    address = parse_ip_address(host)
+    return host == "localhost" or (address is not None and address.is_loopback)

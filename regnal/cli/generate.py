@@ -12,6 +12,7 @@ from typing import Any
 import click
 from psycopg2 import ProgrammingError, extensions
 
+from regnal.bridges.placeholder import PLACEHOLDER
 from regnal.bridges.postgres.pgdata.controlled_parameters import (
     CONTROLLED_NAMES,
     controlled_values,
@@ -24,7 +25,6 @@ from regnal.bridges.postgres.server.introspection import (
     ServerInventory,
     inspect_server,
 )
-from regnal.bridges.postgres.server.roles import PLACEHOLDER
 from regnal.bridges.schema.addresses import HostPort, bracket_ipv6
 from regnal.cli.configuration_text import format_configuration, write_configuration
 from regnal.cli.sample import LAG_LIMIT_COMMENT, sample_document, with_variables

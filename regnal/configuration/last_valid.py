@@ -9,7 +9,12 @@ from copy import deepcopy
 from itertools import takewhile
 from typing import NamedTuple
 
-from regnal.configuration.dynamic import check_dynamic, parameter_problems, read_dynamic
+from regnal.configuration.dynamic import (
+    check_dynamic,
+    mask_problems,
+    parameter_problems,
+    read_dynamic,
+)
 from regnal.configuration.problems import (
     ConfigurationError,
     ConfigurationProblem,
@@ -108,7 +113,11 @@ def describe_invalid_values(
 
 
 def _invalid_options(result: ValidationResult) -> dict[_Option, ConfigurationProblem]:
-    invalid = result.invalid | parameter_problems(result.document)
+    invalid = (
+        result.invalid
+        | parameter_problems(result.document)
+        | mask_problems(result.document)
+    )
     return {_option_of(path): problem for path, problem in invalid.items()}
 
 

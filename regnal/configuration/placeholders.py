@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from regnal.bridges.postgres.server.roles import PLACEHOLDER
+from regnal.bridges.placeholder import PLACEHOLDER
 from regnal.configuration.problems import ConfigurationProblem, OptionPath, format_path
 
 

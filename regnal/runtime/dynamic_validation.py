@@ -4,10 +4,13 @@ apply are rejected up front.
 
 import json
 
-from regnal.configuration.dynamic import check_dynamic, parameter_problems
+from regnal.configuration.dynamic import (
+    check_dynamic,
+    mask_problems,
+    parameter_problems,
+)
 from regnal.configuration.problems import ConfigurationError, ConfigurationProblem
 from regnal.messages.base import JsonText
-from regnal.messages.masking import MASK, find_masks
 
 
 def dynamic_configuration_problems(document: JsonText) -> list[ConfigurationProblem]:
@@ -16,15 +19,7 @@ def dynamic_configuration_problems(document: JsonText) -> list[ConfigurationProb
         result = check_dynamic(document)
     except ConfigurationError as error:
         return list(error.problems)
-    masks = [
-        ConfigurationProblem(
-            path,
-            f"has the mask {MASK} in the place of a secret",
-            "give the real value; `regnalctl show-config` has it, and so has GET /config "
-            "for a client that may change the configuration",
-        )
-        for path in find_masks(json.loads(document))
-    ]
+    masks = mask_problems(json.loads(document)).values()
     return [*masks, *result.problems, *parameter_problems(result.document).values()]
 
 

@@ -15,9 +15,10 @@ from hypothesis import strategies as st
 from regnal.actors.rest.actor import REST
 from regnal.bridges.http import explain_endpoint, health, journal_stream, post_handlers
 from regnal.bridges.http.auth import decode_basic
-from regnal.bridges.http.callers import parse_address, parse_network
+from regnal.bridges.http.callers import parse_network
 from regnal.bridges.http.get_handlers import split_target
 from regnal.bridges.http.http1 import HttpRequest
+from regnal.bridges.schema.addresses import parse_ip_address
 from regnal.messages.requests import Caller, RequestAnswered
 from tests.actors.rest.requests import leader, replica
 from tests.bridges.http.api_harness import RunningApi, respond_with, serving
@@ -110,7 +111,7 @@ def test_any_query_string_is_parsed_or_rejected(query: str) -> None:
 def test_any_credentials_or_address_raise_no_error(text: str) -> None:
     decode_basic(f"Basic {text}")
     decode_basic(text)
-    parse_address(text)
+    parse_ip_address(text)
     parse_network(text)
 
 

@@ -7,10 +7,12 @@ A node's connections need not come from its address: its host may have a second 
 address translation, or have a name that cannot be resolved at the moment. This node therefore
 also sends a random token to each node's address, and that node returns it on a new connection.
 The source of that connection is accepted from then on, and is stored for the next start.
+
+A node of release 0.4.0 returns no token. On files from that release, a voter that has not
+returned one yet is therefore accepted from the address at which it introduces itself.
 """
 
 import contextlib
-import ipaddress
 import json
 import logging
 import secrets
@@ -27,6 +29,7 @@ from regnal.bridges.dcs.raft.membership import (
 from regnal.bridges.dcs.raft.pysyncobj_patches import RaftTransport
 from regnal.bridges.dcs.raft.settings import RaftSettings
 from regnal.bridges.dns import find_addresses, invalidate
+from regnal.bridges.schema.addresses import is_loopback, parse_ip_address
 from regnal.bridges.threads import try_start_thread
 from regnal.messages.base import Seconds
 
@@ -43,14 +46,22 @@ WARNING_INTERVAL: Seconds = 60.0
 
 TOKEN_BYTES = 16
 
+UPGRADED = "upgraded"
+"""The entry of the sources that marks files from before the filter."""
+
 
 class FilteringTransport(RaftTransport):
     """The transport of a voting node that has no password."""
 
-    def __init__(self, settings: RaftSettings, *arguments: Any) -> None:
+    def __init__(
+        self, settings: RaftSettings, sources: dict[str, str], *arguments: Any
+    ) -> None:
         self._settings = settings
-        self._sources = _load_sources(settings.sources_file)
+        self._sources = sources
         """The IP address from which each node last returned its token."""
+
+        self._claimed: dict[str, str] = {}
+        """The IP address from which each voter without a token has introduced itself."""
 
         self._tokens: dict[str, str] = {}
         self._senders: dict[tuple[str, str], threading.Thread | None] = {}
@@ -65,7 +76,9 @@ class FilteringTransport(RaftTransport):
 
     def _onIncomingMessageReceived(self, connection: Any, message: Any) -> None:  # noqa: N802  # the library's name
         # The filter's messages are tuples, which a node without a filter rejects silently.
-        match _source_of(connection), message:
+        if source := _source_of(connection):
+            self._record_claim(source, message)
+        match source, message:
             case None, _:
                 pass
             case _, tuple(("return_token", str(address), str(token))):
@@ -96,10 +109,15 @@ class FilteringTransport(RaftTransport):
         return {*self._settings.partner_addrs, *voters}
 
     def _is_accepted(self, source: str) -> bool:
-        return ipaddress.ip_address(source).is_loopback or any(
-            source == self._sources.get(address) or source in self._resolve(address)
+        sources = self._claimed | self._sources
+        return is_loopback(source) or any(
+            source == sources.get(address) or source in self._resolve(address)
             for address in self._node_addresses()
         )
+
+    def _record_claim(self, source: str, message: Any) -> None:
+        if UPGRADED in self._sources and any(message == one.id for one in self._nodes):
+            self._claimed[message] = source
 
     def _resolve(self, address: str) -> set[str]:
         """Return the node's last known IP addresses, without waiting for DNS."""
@@ -159,15 +177,17 @@ def _source_of(connection: Any) -> str | None:
         host: str = connection._TcpConnection__socket.getpeername()[0]
     except OSError:
         return None
-    # An IPv6 socket reports an IPv4 peer with this prefix.
-    return host.removeprefix("::ffff:") if "." in host else host
+    return str(parse_ip_address(host))
 
 
-def _load_sources(file: Path) -> dict[str, str]:
+def load_sources(settings: RaftSettings) -> dict[str, str]:
+    """Return the stored addresses of the nodes. Call this before the journal is created."""
     try:
-        return dict(json.loads(file.read_text()))
+        return dict(json.loads(settings.sources_file.read_text()))
     except FileNotFoundError:
-        return {}
+        sources = {UPGRADED: ""} if settings.journal_file.exists() else {}
+    _save_sources(settings.sources_file, json.dumps(sources))
+    return sources
 
 
 @on_disk_thread

@@ -19,7 +19,7 @@ from pysyncobj import FAIL_REASON, SyncObj, SyncObjException
 from regnal.bridges.dcs.interface import DCSUnavailable
 from regnal.bridges.dcs.raft.demote_voter import VoteSuspension, others_have_quorum
 from regnal.bridges.dcs.raft.disk import DiskFailed, DiskWorker
-from regnal.bridges.dcs.raft.host_filter import FilteringTransport
+from regnal.bridges.dcs.raft.host_filter import FilteringTransport, load_sources
 from regnal.bridges.dcs.raft.log_storage import finish_compaction, use_durable_storage
 from regnal.bridges.dcs.raft.membership import (
     FIRST_ELECTION_DELAY,
@@ -227,13 +227,15 @@ class RaftNode:
         self.map = RaftMap(self._clock, self._on_change)
         replica = ReplicatedMap(self.map)
         self._membership = Membership(settings, self._clock, replica, self.map)
-        filtering = partial(FilteringTransport, settings)
+        transport: Callable[..., RaftTransport] = RaftTransport
+        if settings.filters_hosts:
+            transport = partial(FilteringTransport, settings, load_sources(settings))
         raft = SyncObj(
             settings.self_addr,
             self._membership.partners,
             configuration,
             consumers=[replica],
-            transportClass=filtering if settings.filters_hosts else RaftTransport,
+            transportClass=transport,
         )
         close_pipe_when_unused(raft)
         try:

@@ -1,6 +1,5 @@
 """Parse the `raft` section: node addresses, data directory and timings."""
 
-import ipaddress
 import os
 from collections.abc import Mapping
 from dataclasses import field
@@ -9,6 +8,8 @@ from typing import Any
 
 from regnal.bridges.dcs.interface import DCSMisconfigured
 from regnal.bridges.dcs.options import DCSSection
+from regnal.bridges.placeholder import PLACEHOLDER
+from regnal.bridges.schema.addresses import is_loopback
 from regnal.messages.base import Seconds
 from regnal.messages.frozen import frozen
 
@@ -89,6 +90,10 @@ def raft_settings(options: Mapping[str, Any], observer: bool) -> RaftSettings:
             raise DCSMisconfigured(
                 "raft: neither self_addr nor partner_addrs is set: list the Raft nodes"
             )
+    if section.text("password") == PLACEHOLDER:
+        raise DCSMisconfigured(
+            f"raft.password: is the placeholder {PLACEHOLDER}; replace it with a secret"
+        )
     bind_addr = section.text("bind_addr")
     if not bind_addr and self_addr is not None and _is_loopback(self_addr):
         bind_addr = self_addr
@@ -107,11 +112,7 @@ def raft_settings(options: Mapping[str, Any], observer: bool) -> RaftSettings:
 
 def _is_loopback(address: str) -> bool:
     """Names are not resolved: Debian maps a host's own name to loopback, but only locally."""
-    host = address.rpartition(":")[0]
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"
+    return is_loopback(address.rpartition(":")[0])
 
 
 def _partners(section: DCSSection) -> tuple[str, ...]:

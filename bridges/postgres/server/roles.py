@@ -10,6 +10,7 @@ from contextlib import closing
 from dataclasses import field
 from typing import Any
 
+from regnal.bridges.placeholder import PLACEHOLDER
 from regnal.bridges.postgres.errors import OperationError
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.conninfo import (
@@ -30,11 +31,6 @@ from regnal.messages.frozen import frozen
 from regnal.messages.reasons import because
 
 logger = logging.getLogger(__name__)
-
-PLACEHOLDER = "#FIXME"
-"""The value that Regnal's and Patroni's generators write where the administrator must supply
-one. It is public, so it must never become a password.
-"""
 
 CONNECT_TIMEOUT = 30.0
 """Connection timeout, in seconds. A server that has just started can be busy."""

@@ -6,19 +6,20 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from email.utils import parsedate_to_datetime
+from http import HTTPStatus
 from urllib.parse import urlsplit
 
 from regnal.bridges.http.auth import MEMBERS_ONLY, MEMBERS_ONLY_REMEDY
-from regnal.bridges.http.callers import is_loopback
 from regnal.bridges.http.member_pools import (
     CertificateExpired,
+    CertificateRejected,
     CertificateUnusable,
     MemberPools,
     NoMemberResponse,
     read_some,
 )
 from regnal.bridges.http.options import ClientOptions, RestOptions
-from regnal.bridges.schema.addresses import HostPort
+from regnal.bridges.schema.addresses import HostPort, is_loopback
 from regnal.cli.doctor.findings import DoctorFinding
 from regnal.messages.base import Bytes, Seconds
 from regnal.messages.cluster import ClusterView, MemberView
@@ -80,12 +81,20 @@ def _check_api(member: MemberView, options: ClientOptions) -> Iterator[DoctorFin
         yield from check_clock_skew(
             member.name, response.headers.get("Date", ""), sent_at, time.time()
         )
+        yield from _check_credentials(member, base, pools)
     except CertificateExpired as error:
         yield DoctorFinding(
             "warning",
             member.name,
             f"its REST API at {base} cannot be used: {error}",
             "install a new certificate on that host, and send SIGHUP to its daemon",
+        )
+    except CertificateRejected as error:
+        yield DoctorFinding(
+            "warning",
+            member.name,
+            f"the certificate of its REST API at {base} is not trusted here: {error}",
+            "set ctl.cacert to the CA that signed it; failsafe mode and elections need that",
         )
     except (NoMemberResponse, CertificateUnusable) as error:
         yield DoctorFinding(
@@ -97,6 +106,29 @@ def _check_api(member: MemberView, options: ClientOptions) -> Iterator[DoctorFin
         )
     finally:
         pools.close()
+
+
+def _check_credentials(
+    member: MemberView, base: str, pools: MemberPools
+) -> Iterator[DoctorFinding]:
+    """Send a protected request that does nothing. Patroni has none."""
+    response = pools.request("HEAD", f"{base}/candidates", read_timeout=PROBE_TIMEOUT)
+    response.release_conn()
+    if response.status == HTTPStatus.UNAUTHORIZED:
+        yield DoctorFinding(
+            "warning",
+            member.name,
+            "it rejects this host's REST API password, so failsafe mode and regnalctl fail",
+            "give all members the same restapi.authentication",
+        )
+    elif response.status == HTTPStatus.FORBIDDEN:
+        yield DoctorFinding(
+            "note",
+            member.name,
+            "it rejects changes from this host, and may reject its failsafe requests",
+            "set ctl.certfile if it requires a client certificate; otherwise add the "
+            "address from which this host connects to its restapi.allowlist",
+        )
 
 
 def check_clock_skew(

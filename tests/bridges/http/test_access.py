@@ -19,14 +19,17 @@ from regnal.bridges.http.endpoints import ENDPOINTS
 from regnal.bridges.http.explain_endpoint import ExplainResult
 from regnal.bridges.http.options import BasicCredentials
 from regnal.bridges.tls_client import create_client_context
+from regnal.cli.doctor.members import check_members
 from regnal.messages.cluster import FailsafeMember, KnownMember, LeaderStatus
 from regnal.messages.requests import RequestRejected
 from regnal.runtime.dynamic_validation import dynamic_configuration_error
 from tests.actors.builders import member, view
 from tests.bridges.http.api_harness import (
+    CLIENT,
     PLAIN,
     FixedJournal,
     primary,
+    replica,
     respond_with,
     serving,
 )
@@ -43,6 +46,7 @@ from tests.waiting import wait_for
 
 MEMBER, LISTED, STRANGER = "10.77.0.2", "10.77.0.3", "10.77.0.4"
 ACCOUNT = BasicCredentials("admin", "pw")
+EMPTY = BasicCredentials("admin", "")
 SECRET = "Ar7chiveK3y"
 CONFIG = {
     "ttl": 30,
@@ -55,7 +59,7 @@ CONFIG = {
 PUBLIC = {
     *(name for (_, name), one in ENDPOINTS.items() if one.is_health_check),
     *("patroni", "cluster", "history", "config", "failsafe", "metrics", "progress"),
-    *("incidents", "ui", "overview", "forecast", "trends", "openapi.json"),
+    *("incidents", "ui", "overview", "forecast", "trends", "openapi.json", "sources"),
 }
 """What anyone may read. Every other route must be protected."""
 
@@ -76,6 +80,7 @@ CALLERS = {
 
 ADMITTED = {
     "none": {"member", "loopback", "own address"},
+    "empty password": {"member", "loopback", "own address"},
     "password": {"authenticated"},
     "certificate": {"authenticated"},
     "allowlist": {"listed"},
@@ -118,7 +123,7 @@ def protected_by(protection, signer):
     )
     return replace(
         PLAIN,
-        credentials=ACCOUNT if protection == "password" else None,
+        credentials={"password": ACCOUNT, "empty password": EMPTY}.get(protection),
         tls=tls if protection == "certificate" else None,
         allowlist=(LISTED,) if "allowlist" in protection else (),
         allowlist_include_members="members" in protection,
@@ -127,6 +132,8 @@ def protected_by(protection, signer):
 
 def become(api, caller, protection, signer):
     api.client_address, headers = CALLERS[caller]
+    if protection == "empty password":
+        headers = {"Authorization": EMPTY.authorization()}
     if protection == "certificate":
         api.tls = create_client_context(str(signer.certificate))
         api.tls.check_hostname = False
@@ -139,7 +146,7 @@ def may_use(route, caller, protection):
     method, name = route
     if method in ("GET", "HEAD", "OPTIONS") and name in PUBLIC:
         return True
-    if name == "failsafe" and protection in ("none", "members"):
+    if name == "failsafe" and protection in ("none", "empty password", "members"):
         return True
     if name in ("failsafe", "citus", "mpp") and "allowlist" in protection:
         return caller in ("listed", "member")
@@ -175,7 +182,7 @@ def test_each_route_admits_only_its_callers(protection, tmp_path):
 def test_page_of_another_site_cannot_use_an_admitted_browser(protection, tmp_path):
     signer = create_ca(tmp_path)
     pages = [{"Origin": "http://site.example"}, {"Origin": "null"}]
-    if protection not in ("password", "certificate"):
+    if protection not in ("password", "empty password", "certificate"):
         # The site's name resolves to the member. A browser keeps passwords by name, and
         # compares the name with the certificate.
         pages += [
@@ -283,27 +290,72 @@ def test_other_evidence_identifies_a_members_host(cluster):
 
 @needs_network_namespace
 @pytest.mark.parametrize("cluster", [None, view(at(MEMBER)), view(at("pg2.invalid"))])
-def test_requests_that_end_an_outage_come_from_any_address(cluster):
+def test_notices_of_a_promotion_come_from_any_address(cluster):
     def check():
         with listening(view=cluster) as api:
             for kind in ("before_promote", "after_promote", "before_demote"):
                 status = status_for(api, STRANGER, "/citus", NOTICE | {"type": kind})
                 assert status == (403 if kind == "before_demote" else 200)
-            assert status_for(api, STRANGER, "/failsafe", FAILSAFE) == 200
 
     in_namespace(check)
 
 
 @needs_network_namespace
-def test_only_a_known_address_advances_slots_in_failsafe_mode():
+def test_unknown_address_gets_consent_only_for_a_running_leader_and_moves_no_slot():
+    body = FAILSAFE | {"name": "pg2", "slots": {"cdc": 7}}
+
     def check():
+        with serving(replace(PLAIN, listen_host=MEMBER, listen_port=8008)) as leader:
+            leader.publish(primary())
+            with listening() as api:
+                for address, slots in ((MEMBER, (("cdc", 7),)), (STRANGER, ())):
+                    assert status_for(api, address, "/failsafe", body) == 200
+                    assert api.daemon.next_message().slots == slots
+                assert status_for(api, STRANGER, "/failsafe", FAILSAFE) == 403
+                leader.publish(replica())
+                assert status_for(api, STRANGER, "/failsafe", body) == 403
         with listening() as api:
-            for address, slots in ((MEMBER, (("cdc", 7),)), (STRANGER, ())):
-                body = FAILSAFE | {"slots": {"cdc": 7}}
-                assert status_for(api, address, "/failsafe", body) == 200
-                assert api.daemon.next_message().slots == slots
+            assert status_for(api, STRANGER, "/failsafe", body) == 403
+        with listening(view=None) as api:
+            assert status_for(api, STRANGER, "/failsafe", body) == 200
 
     in_namespace(check)
+
+
+@needs_network_namespace
+@pytest.mark.parametrize(
+    ("allowlist", "path"), [((), "/reload"), ((MEMBER,), "/failsafe")]
+)
+def test_member_may_connect_from_a_second_address(allowlist, path):
+    def check():
+        route = f"route replace local {ADDRESS} dev lo table local src {LISTED}"
+        subprocess.run(["ip", *route.split()], check=True)
+        options = replace(PLAIN, listen_host=MEMBER, listen_port=8008)
+        with (
+            serving(options, view=view(at(ADDRESS, "pg1"))),
+            listening(replace(PLAIN, allowlist=allowlist)) as api,
+        ):
+            wait_for("the inquiry", lambda: status_for(api, "", path, FAILSAFE) == 200)
+            assert api.daemon.emitted.queue[-1].caller.address == LISTED
+            assert status_for(api, STRANGER, path, FAILSAFE) == 403
+
+    in_namespace(check)
+
+
+@pytest.mark.parametrize(
+    ("changes", "severities"),
+    [
+        ({"credentials": ACCOUNT}, []),
+        ({"credentials": BasicCredentials("admin", "other")}, ["warning"]),
+        ({"allowlist": (LISTED,)}, ["note"]),
+    ],
+)
+def test_doctor_reports_a_member_that_rejects_this_host(changes, severities):
+    with serving(replace(PLAIN, **changes)) as api:
+        url = f"http://127.0.0.1:{api.port}/patroni"
+        cluster = view(member("pg1", api_url=url, conn_url=None))
+        findings = check_members(cluster, replace(CLIENT, credentials=ACCOUNT))
+        assert [one.severity for one in findings] == severities
 
 
 @needs_network_namespace

@@ -5,8 +5,6 @@ import json
 import queue
 import socket
 import ssl
-import subprocess
-import sys
 import threading
 import time
 from collections.abc import Callable, Iterator
@@ -18,6 +16,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from regnal.bridges.dns import cached_addresses
 from regnal.bridges.http.get_handlers import initial_snapshot
 from regnal.bridges.http.member_client import MemberClient
 from regnal.bridges.http.member_pools import CertificateRejected, MemberPools
@@ -34,6 +33,7 @@ from regnal.messages.probes import (
     ProbeTarget,
 )
 from regnal.messages.requests import FailsafePosted, ResponseHeader
+from tests.actors.builders import cluster_observed, member
 from tests.bridges.http.api_harness import (
     CLIENT,
     PLAIN,
@@ -49,7 +49,7 @@ from tests.bridges.http.test_tls import certificate
 from tests.servers.http_responder import http_responder
 from tests.servers.ports import free_port
 from tests.thread_limit import limit_threads
-from tests.waiting import TIMEOUT, assert_not_blocked
+from tests.waiting import TIMEOUT, assert_not_blocked, wait_for
 
 DOCUMENT = json.dumps(
     {
@@ -194,28 +194,30 @@ def test_probe_has_a_result_if_no_thread_can_be_started(
     assert (peer.answered, peer.takes_writes) == (False, None)
 
 
-COUNT_THREADS_OF_A_LOOKUP = """
-import os
-from tests.bridges.http.test_prober import probe, serving
+@pytest.mark.parametrize("failure", ["error", "hang", "no thread"])
+def test_failsafe_request_reaches_a_named_member_without_dns(monkeypatch, failure):
+    resolve, is_down, is_over = socket.getaddrinfo, threading.Event(), threading.Event()
 
-with serving() as api:
-    probe(api, "http://127.0.0.1:1/patroni")
-    before = set(os.listdir("/proc/self/task"))
-    probe(api, "http://localhost:1/patroni")
-    print(len(set(os.listdir("/proc/self/task")) - before))
-"""
+    def look_up(host, *arguments, **options):
+        if not is_down.is_set():
+            return resolve("127.0.0.1", *arguments, **options)
+        if failure == "hang":
+            is_over.wait()
+        raise socket.gaierror(socket.EAI_AGAIN, "no response")
 
-
-@pytest.mark.slow
-def test_first_name_lookup_starts_no_thread() -> None:
-    """libuv's threads exist once per process, so the test needs a new one."""
-    output = subprocess.check_output(
-        [sys.executable, "-c", COUNT_THREADS_OF_A_LOOKUP],
-        cwd=Path(__file__).parents[3],
-        text=True,
-        timeout=TIMEOUT,
-    )
-    assert output.strip() == "0"
+    monkeypatch.setattr(socket, "getaddrinfo", look_up)
+    with serving(responder=respond_with(200, "Accepted")) as other, serving() as api:
+        named = url(other).replace("127.0.0.1", "pg2.test")
+        observed = cluster_observed(member("pg2", api_url=named, conn_url=None))
+        api.bridge.observe("dcs", envelope(observed), None)
+        wait_for("the lookup", lambda: cached_addresses("pg2.test"))
+        is_down.set()
+        with monkeypatch.context() as patch:
+            if failure == "no thread":
+                limit_threads(patch, 0)
+            (vote,) = request_failsafe(api, named).votes
+        is_over.set()
+    assert vote.accepted, vote.error
 
 
 # Parsing of status documents.

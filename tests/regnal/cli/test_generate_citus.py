@@ -2,8 +2,8 @@
 
 import pytest
 
+from regnal.bridges.placeholder import PLACEHOLDER
 from regnal.bridges.postgres.server.introspection import ServerInventory
-from regnal.bridges.postgres.server.roles import PLACEHOLDER
 from regnal.cli.generate import build_configuration
 from regnal.cli.sample import sample
 from regnal.configuration.backups import default_archive_parameters

@@ -114,3 +114,13 @@ def test_warning_shows_no_secret(start):
     effective = running.with_dynamic(config(option, {}))
     assert "hunter2" in value_of(option, effective)
     assert "hunter2" not in str(effective.warnings)
+
+
+def test_mask_that_patroni_has_stored_leaves_the_real_value_in_effect(start):
+    option, daemon = "postgresql.parameters.archive_command", start()
+    daemon.with_dynamic(config(option, "cp %p /archive/%f"))
+
+    effective = daemon.with_dynamic(config(option, "cp *** %p %f"))
+
+    assert value_of(option, effective) == "cp %p /archive/%f"
+    assert any(f"{option}: has the mask" in one for one in effective.warnings)

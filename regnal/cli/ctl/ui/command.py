@@ -8,10 +8,9 @@ from contextlib import ExitStack, contextmanager
 
 import click
 
-from regnal.bridges.http.callers import is_loopback
 from regnal.bridges.http.options import BasicCredentials, RestOptions, UnusableOptions
 from regnal.bridges.http.server import HttpServer
-from regnal.bridges.schema.addresses import HostPort
+from regnal.bridges.schema.addresses import HostPort, is_loopback
 from regnal.cli.ctl.session import CtlSession, pass_session
 from regnal.cli.ctl.ui.namespace import Namespace
 from regnal.cli.ctl.ui.server import ConsoleApplication

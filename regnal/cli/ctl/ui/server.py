@@ -18,7 +18,6 @@ from regnal.bridges.http.auth import AccessControl
 from regnal.bridges.http.bodies import InvalidBody, parse_object
 from regnal.bridges.http.bridge import server_header
 from regnal.bridges.http.browsers import has_foreign_host
-from regnal.bridges.http.callers import is_loopback
 from regnal.bridges.http.console_endpoint import (
     await_incidents,
     json_document,
@@ -29,6 +28,7 @@ from regnal.bridges.http.member_pools import CertificateUnusable
 from regnal.bridges.http.options import RestOptions
 from regnal.bridges.http.page import CLUSTER_LIST_SCRIPTS, PAGE, build_page
 from regnal.bridges.http.responses import Response, ResponseFormat, text
+from regnal.bridges.schema.addresses import is_loopback
 from regnal.cli.ctl.ui.monitor import ClusterMonitor
 from regnal.cli.ctl.ui.namespace import Namespace
 from regnal.messages.base import Seconds

@@ -11,7 +11,7 @@ import pytest
 from regnal.bridges.dcs.clock import boottime
 from regnal.bridges.dcs.interface import DCSUnavailable
 from regnal.bridges.dcs.raft.membership import send_utility_message
-from regnal.bridges.dcs.raft.settings import raft_settings
+from regnal.bridges.dcs.raft.settings import RaftSettings, raft_settings
 from tests.bridges.dcs.raft.nodes import SharedNode
 from tests.bridges.dcs.raft.test_outages import deadline_in, open_dcs_on, open_observer
 from tests.bridges.dcs.raft.test_voters import all_are_voters
@@ -119,6 +119,32 @@ def test_another_host_is_refused_and_one_line_names_the_remedy(hosts, start, cap
     dcs = open_dcs_on(nodes[0], "a")
     assert dcs.read(deadline_in(), consistent=True).config is None
     assert all_are_voters(*nodes)()
+
+
+@pytest.mark.parametrize("is_upgrade", [True, False])
+def test_node_without_tokens_may_use_a_second_address_only_during_an_upgrade(
+    hosts, start, monkeypatch, caplog, is_upgrade
+):
+    a, b, stranger = hosts
+    for host in (a, b):
+        use_second_address(host)
+    with monkeypatch.context() as patch:
+        # As in release 0.4.0. Each node reads this when it joins.
+        patch.setattr(RaftSettings, "filters_hosts", False)
+        first, second = start(a, b), start(b, a)
+        wait_for("two voters", all_are_voters(first, second))
+    first.shut_down()
+    if not is_upgrade:
+        first._settings.sources_file.write_text("{}")
+
+    first = start(a, b)
+
+    if is_upgrade:
+        wait_for("two voters again", all_are_voters(first, second))
+        assert write_from(b, first, deadline_in())
+    else:
+        wait_for("the refusal", lambda: REMEDY in caplog.text)
+    assert not run_on(stranger, send_utility_message, address_of(a), ["status"], None)
 
 
 def test_password_admits_any_host(hosts, start):
