@@ -28,7 +28,7 @@ class CopyStatus(NamedTuple):
 
 def ask_copy_status(client: CtlMemberClient, member: MemberView) -> CopyStatus | None:
     """Return None if the member is not copying, does not report it, or is unreachable."""
-    if not member.protocol:  # Patroni, or an early release
+    if not member.protocol:  # Patroni
         return None
     try:
         response = client.request(member, "GET", "progress", timeout=REQUEST_TIMEOUT)

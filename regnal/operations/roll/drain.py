@@ -24,7 +24,7 @@ RENEW_INTERVAL: Seconds = 5.0
 POLL_INTERVAL: Seconds = 0.25
 
 _UNSUPPORTED = (HTTPStatus.NOT_FOUND, HTTPStatus.NOT_IMPLEMENTED)
-"""The responses of Patroni and of release 38cfe64."""
+"""The responses of Patroni."""
 
 
 class Drain(NamedTuple):
@@ -78,12 +78,6 @@ class Drain(NamedTuple):
             if response.status in _UNSUPPORTED:
                 return None
             poolers = response.document().get("poolers", ())
-            for pooler in poolers:
-                if pooler["drained"] is None:
-                    print_once(
-                        f"Warning: pooler {pooler['name']} is too old to move its "
-                        f"readers off {self.member}"
-                    )
             if response.status != HTTPStatus.OK:
                 rejection = (
                     f"{self.leader.name} responded with HTTP {response.status}: "
@@ -104,8 +98,6 @@ class Drain(NamedTuple):
 
     def _obstacle(self, pooler: Mapping[str, Any]) -> str | None:
         name, readers = pooler["name"], pooler["readers"]
-        if pooler["drained"] is None:
-            return None
         if pooler["error"]:
             return f"pooler {name} {pooler['error']}"
         if not pooler["drained"]:

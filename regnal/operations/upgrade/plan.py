@@ -337,8 +337,8 @@ def check_member(
         problem = f"HTTP {response.status}: {response.text}"
         if response.status in _UNSUPPORTED:
             problem = (
-                "it runs Patroni or an older Regnal, which cannot take part; install this "
-                "release there, or stop that member and reinitialize it afterward"
+                "it runs Patroni, which cannot take part; install "
+                "Regnal there, or stop that member and reinitialize it afterward"
             )
     except (MemberUnreachable, ValidationError) as error:
         problem = f"could not check it: {error}"

@@ -16,9 +16,6 @@ from regnal.operations.waiting import periodically, wait_while
 
 _COMMIT_PROBLEMS = ("COMMITS_WAIT", "UPGRADE_COMMITS_WAIT", "UPGRADE_COMMITS_ALONE")
 
-COMMIT_STATE_PROTOCOL = 5
-"""First protocol version whose primaries report `UpgradeCheck.commits`."""
-
 POLL_INTERVAL: Seconds = 0.25
 REPORT_INTERVAL: Seconds = 15.0
 
@@ -226,7 +223,7 @@ class UpgradeProgress:
             check = ask(leader, version)
             if check.version != version:
                 return f"{leader.name}: {'; '.join(check.problems)}"
-            if check.commits is None and leader.protocol >= COMMIT_STATE_PROTOCOL:
+            if check.commits is None:
                 return f"{leader.name}: it is unknown whether commits complete"
             if check.commits == "blocked":
                 return f"{leader.name}: commits are blocked, because a synchronous standby is missing"

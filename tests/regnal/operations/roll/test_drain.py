@@ -72,16 +72,6 @@ def test_unfinished_drain_stops_the_roll_only_with_hold_must(
     assert f"Continuing, although pooler {reason}" in continued.output
 
 
-def test_agent_of_an_earlier_release_is_not_waited_for(
-    tmp_path: Path, members: dict[str, FakeMember], dcs: MemoryDCS
-) -> None:
-    respond(members["n1"], drained=None)
-    result = Ctl(tmp_path, dcs)("roll", "restart", "--force")
-    assert result.exit_code == 0
-    assert "pooler app1 is too old to move its readers off n2" in result.output
-    assert "Waiting" not in result.output
-
-
 def test_hold_must_restarts_no_standby_without_a_pooler(
     tmp_path: Path, members: dict[str, FakeMember], dcs: MemoryDCS
 ) -> None:
