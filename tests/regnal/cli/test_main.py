@@ -221,7 +221,14 @@ LOADED = [
             "regnal.cli.ctl.list",
             "regnal.bridges.dcs.etcd3.store",
         ),
-        ("asyncio", "dateutil", "dns", "psycopg2", "pykka", "regnal.cli.ctl.rest"),
+        (
+            "asyncio",
+            "dateutil",
+            "dns",
+            "psycopg2",
+            "pykka",
+            "regnal.operations.member_client",
+        ),
         id="regnalctl list",
     ),
 ]
