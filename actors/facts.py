@@ -42,7 +42,7 @@ from regnal.messages.postgres import (
 )
 from regnal.messages.reasons import Reason, because
 from regnal.messages.settings import Settings
-from regnal.messages.term_record import TERM_PROTOCOL, Term
+from regnal.messages.term_record import Term
 
 ServerRole = Literal["primary", "standby", "absent"]
 
@@ -160,13 +160,8 @@ class Facts:
 
     @property
     def keeps_terms(self) -> bool:
-        """Return False in a standby cluster, where no member accepts writes, and in the journal
-        of an earlier release.
-        """
-        settings = self.settings
-        if settings is None or settings.is_standby_cluster:
-            return False
-        return settings.protocol >= TERM_PROTOCOL
+        """Return False in a standby cluster, where no member accepts writes."""
+        return self.settings is not None and not self.settings.is_standby_cluster
 
     @property
     def term(self) -> Term | None:

@@ -7,6 +7,7 @@ from functools import partial
 from math import inf
 
 from regnal.messages.base import MemberName, Seconds
+from regnal.messages.term_record import Term
 from regnal.replay.fakes.keys import ClusterKeys
 from regnal.replay.fakes.postgres_transitions import after_follow, after_start
 from regnal.replay.simulation.commit_watch import DRILL_SETTINGS
@@ -168,11 +169,30 @@ def _restore_by_hand(
 def _under_patroni(
     cluster: FaultTarget, names: tuple[str, ...], amount: float
 ) -> UndoFault:
-    _replace_daemons(cluster, runs_patroni=True)
-    return lambda: _replace_daemons(cluster, runs_patroni=False)
+    """Run the members as Patroni for a while.
+
+    Regnal's actors stand in for it. They publish no protocol, so they trust no term record, but
+    they still write one. It is removed before Regnal returns, because Patroni would leave none.
+    """
+    left: Term | None = None
+
+    def note_record() -> None:
+        nonlocal left
+        left = cluster.dcs.keys.term
+
+    def remove_later_record() -> None:
+        keys = cluster.dcs.keys
+        if keys.sync is not None and keys.term != left:
+            sync = keys.sync.model_copy(update={"term": None})
+            cluster.dcs.change(keys._replace(sync=sync if sync.leader else None))
+
+    _replace_daemons(cluster, note_record, runs_patroni=True)
+    return lambda: _replace_daemons(cluster, remove_later_record, runs_patroni=False)
 
 
-def _replace_daemons(cluster: FaultTarget, *, runs_patroni: bool) -> None:
+def _replace_daemons(
+    cluster: FaultTarget, after_install: Callable[[], None], *, runs_patroni: bool
+) -> None:
     """Stop all daemons, the leader's last, and start the other software, the leader's first."""
     leader = cluster.dcs.keys.holder
     order = sorted(cluster.members, key=lambda name: name == leader)
@@ -182,6 +202,7 @@ def _replace_daemons(cluster: FaultTarget, *, runs_patroni: bool) -> None:
             cluster.kill_daemon(name)
             cluster.hosts[name].runs_patroni = runs_patroni
             cluster.reload(name)
+        after_install()
 
     _in_steps(
         cluster,

@@ -60,7 +60,7 @@ class SimulatedHost:
     """The member's `fencing.lease`, or None if it is not set."""
 
     runs_patroni: bool = False
-    """True if the daemon keeps no term record, and ignores `regnal.cluster.json`."""
+    """True if the daemon publishes protocol 0, and ignores `regnal.cluster.json`."""
 
     has_failing_hook: bool = False
     """True if the member has a `pre_promote` command that fails."""

@@ -24,7 +24,7 @@ from regnal.messages.postgres import (
     WalReceiver,
     WalSender,
 )
-from regnal.messages.settings import ConfigurationApplied, Settings
+from regnal.messages.settings import PROTOCOL, ConfigurationApplied, Settings
 from regnal.messages.term_record import Term
 from regnal.messages.timers import TimerFired
 
@@ -44,6 +44,7 @@ def settings(name: str = "pg1", **fields: Any) -> Settings:
             "conn_url": f"postgres://{name}:5432/postgres",
             "api_url": f"http://{name}:8008/patroni",
             "version": "4.1.5",
+            "protocol": PROTOCOL,
             **fields,
         }
     )

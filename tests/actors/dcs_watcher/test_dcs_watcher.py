@@ -128,7 +128,7 @@ def test_member_key_of_primary_has_expected_fields() -> None:
         "state": "running",
         "role": "primary",
         "version": "4.1.5",
-        "protocol": 0,
+        "protocol": PROTOCOL,
         "xlog_location": 83886408,
         "timeline": 3,
     }
@@ -147,7 +147,7 @@ def test_the_key_of_a_standby_has_both_positions() -> None:
         "state": "running",
         "role": "replica",
         "version": "4.1.5",
-        "protocol": 0,
+        "protocol": PROTOCOL,
         "tags": {"clonefrom": True},
         "xlog_location": 900,
         "receive_lsn": 900,

@@ -19,6 +19,7 @@ from tests.actors.builders import (
     standby,
     start_actor,
 )
+from tests.actors.election.views import confirm_claim
 
 LOOP_WAIT = 10.0
 OBSERVED = standby(receiver=None)
@@ -41,6 +42,7 @@ def promoting(candidate: str | None) -> ActorHarness[Election]:
         acquired(until=130.0),
         FencingJudged(verdict="stands"),
     )
+    harness = confirm_claim(harness)
     assert harness.of(BecomePrimary), harness.step
     return harness
 

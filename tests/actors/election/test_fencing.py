@@ -35,6 +35,7 @@ from tests.actors.election.views import (
     RuleCase,
     assert_rule_does_not_fire,
     assert_rule_fires,
+    confirm_claim,
     decide,
     with_settings,
 )
@@ -147,7 +148,8 @@ def test_lease_winner_promotes_once_fencing_is_armed() -> None:
     assert result.of(FencingWanted)
     assert not result.of(BecomePrimary)
     assert not result.receive(FencingJudged(verdict="idle")).of(BecomePrimary)
-    assert result.receive(FencingJudged(verdict="stands")).of(BecomePrimary)
+    armed = result.receive(FencingJudged(verdict="stands"))
+    assert confirm_claim(armed).of(BecomePrimary)
     late = result.receive(HEARTBEAT, at=106.0)
     assert late.of(ReleaseLeader)
 

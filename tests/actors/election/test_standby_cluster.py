@@ -35,6 +35,7 @@ from regnal.messages.settings import StandbyCluster
 from tests.actors.builders import member, settings
 from tests.actors.election.views import (
     CHOSEN,
+    CLAIM,
     CRASHED,
     FOUNDER,
     LEADER,
@@ -208,7 +209,7 @@ FIRING_CASES = {
     ),
     "SBY-14: the section is gone, and it becomes a primary": RuleCase(
         promotion.promote_with_the_lease,
-        replace(STANDBY_LEADER, settings=settings()),
+        replace(STANDBY_LEADER, settings=settings(), claim=CLAIM),
         (BecomePrimary,),
     ),
 }

@@ -48,6 +48,7 @@ from tests.actors.election.views import (
     assert_rule_does_not_fire,
     assert_rule_fires,
     decide,
+    first_term,
     posted,
     sync,
     with_cluster,
@@ -100,7 +101,12 @@ FIRING_CASES = {
         TRANSFERRED,
         emitted=(
             TakeOverLeader(
-                member="pg1", leader="pg2", sync_revision=3, ttl=30, deadline=NOW + 10
+                member="pg1",
+                leader="pg2",
+                sync_revision=3,
+                ttl=30,
+                deadline=NOW + 10,
+                term=first_term(OWN_KEY),
             ),
         ),
     ),

@@ -13,21 +13,26 @@ from regnal.actors.election.rules import ELECTION
 from regnal.actors.election.state import Election
 from regnal.actors.election.substates import BootstrapState, FencingState, LeaseState
 from regnal.actors.rule_list import Rule
+from regnal.actors.shared.claim import Claim
 from regnal.actors.step import Step
 from regnal.messages.base import Instant, Message
-from regnal.messages.cluster import FailoverRequest, SyncState
+from regnal.messages.cluster import FailoverRequest, KeyWritten, SyncState
+from regnal.messages.dcs_commands import WriteSync
 from regnal.messages.postgres import ControlData, PostgresStatus, Upstream
 from regnal.messages.probes import PeerStatus
 from regnal.messages.requests import Caller, FailsafePosted
+from regnal.messages.term_record import ReplacedKey, Term, term_id
 from regnal.messages.timers import SetTimer, TimerFired
 from tests.actors.builders import (
     SYSTEM,
+    ActorHarness,
     envelope,
     primary,
     run_step,
     sender,
     settings,
     standby,
+    term,
     view,
 )
 from tests.actors.operator_model import control
@@ -98,8 +103,10 @@ RACER = replace(
 """The leader key of pg2 is gone, pg2 does not respond, and pg3 has less WAL than pg1.
 """
 
-CHOSEN = replace(RACER, lease=replace(RACER.lease, until=NOW + 30))
-"""pg1 holds the lease, and its PostgreSQL is still a standby."""
+CLAIM = Claim(term("pg1", timeline=2), is_confirmed=True)
+
+CHOSEN = replace(RACER, lease=replace(RACER.lease, until=NOW + 30), claim=CLAIM)
+"""pg1 holds the lease and has claimed the term, and its PostgreSQL is still a standby."""
 
 DOWN = PostgresStatus(
     process="absent", data_directory="valid", system_identifier=SYSTEM
@@ -189,6 +196,35 @@ def posted() -> FailsafePosted:
         conn_url="",
         api_url="",
         slots=(),
+    )
+
+
+def confirm_claim(harness: ActorHarness[Election]) -> ActorHarness[Election]:
+    """Return the harness after the DCS has accepted the claim that the actor just made."""
+    (claim,) = harness.of(WriteSync)
+    written = KeyWritten(key="sync", revision=1, request=claim.request)
+    return harness.receive(claim, written)
+
+
+def first_term(before: SyncState) -> Term:
+    """Return the record with which pg1 claims the key `before`, which has no record."""
+    replaced = ReplacedKey(
+        leader=before.leader,
+        standbys=before.standbys,
+        quorum=before.quorum,
+        recovered=False,
+        timeline=1,
+    )
+    return term(
+        "pg1",
+        id=term_id("pg1", 0, NOW),
+        timeline=2,
+        address=settings().conn_url,
+        system=SYSTEM,
+        number=1,
+        lease=30.0,
+        config=1,
+        before=replaced,
     )
 
 

@@ -5,7 +5,6 @@ The safety invariants are checked after every simulated event.
 
 import pytest
 
-from regnal.messages.term_record import TERM_PROTOCOL
 from regnal.replay.simulation.world import SimulatedCluster
 from tests.scenarios.simulated.builders import others, primary_of, run_until, running
 
@@ -50,8 +49,8 @@ def test_restarted_standby_is_elected_because_no_member_has_a_later_term(mode):
 @pytest.mark.slow
 @pytest.mark.parametrize("mode", ["quorum", "on"])
 def test_restarted_standby_waits_until_the_promoted_one_is_stopped(mode: str) -> None:
-    """KNOW-06: without a term record, the DCS may have been restored."""
-    world = running(synchronous_mode=mode, protocol=TERM_PROTOCOL - 1)
+    """KNOW-06: without a trusted term record, the DCS may have been restored."""
+    world = running(synchronous_mode=mode, protocol=0)
     leader, standby, promoted = promote_outside(world)
     world.kill_host(leader)
     world.kill_host(standby)

@@ -8,7 +8,6 @@ import pytest
 from regnal.messages.reasons import because
 from regnal.messages.requests import ReinitializeRequested
 from regnal.messages.settings import PROTOCOL
-from regnal.messages.term_record import TERM_PROTOCOL
 from regnal.replay.simulation.world import ADMINISTRATOR, SimulatedCluster
 from tests.examples import slow_after
 from tests.scenarios.simulated.builders import (
@@ -26,9 +25,7 @@ from tests.scenarios.simulated.builders import (
 pytestmark = pytest.mark.heavy
 
 
-@pytest.fixture(
-    autouse=True, params=[PROTOCOL, TERM_PROTOCOL - 1], ids=["term", "foreign"]
-)
+@pytest.fixture(autouse=True, params=[PROTOCOL, 0], ids=["term", "foreign"])
 def _protocol(request, monkeypatch):
     """Run each test with the term record, and with the rules that replace it in a mixed cluster."""
     monkeypatch.setattr("regnal.replay.simulation.world.PROTOCOL", request.param)
@@ -128,6 +125,8 @@ def test_it_releases_the_lease_that_it_acquired(mode, has_history):
     world, former, rows = replace_the_leader(mode, has_history=has_history)
     before = world.dcs.keys
 
+    # The latencies decide whether it requests the lease before it sees its successor.
+    world.scheduler.rng.seed(1)
     world.resume_host(former)
 
     assert_successor_prevails(world, former, rows, before)

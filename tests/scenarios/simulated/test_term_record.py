@@ -7,7 +7,6 @@ from regnal.actors.election.rules import RULES
 from regnal.actors.foreign import rules as foreign
 from regnal.messages.postgres import PromotePostgres
 from regnal.messages.requests import ReinitializeRequested
-from regnal.messages.term_record import TERM_PROTOCOL
 from regnal.replay.fakes.keys import ClusterKeys
 from regnal.replay.simulation.fault_effects import _bring_dcs_up
 from regnal.replay.simulation.faults import parse_fault, sort_faults
@@ -279,8 +278,8 @@ def test_member_that_missed_a_change_does_not_write_its_settings_back(seed, is_w
 
 @pytest.mark.slow
 def test_restore_of_a_mixed_cluster_leaves_no_member_on_another_branch():
-    earlier = {"d": {"protocol": TERM_PROTOCOL - 1}}
-    world = running(*"abcd", seed=5, overrides=earlier, use_pg_rewind=True, **SETTINGS)
+    patroni = {"d": {"protocol": 0}}
+    world = running(*"abcd", seed=5, overrides=patroni, use_pg_rewind=True, **SETTINGS)
     for name in "ab":
         backup = world.dcs.keys
         world.request_switchover(None, name)
