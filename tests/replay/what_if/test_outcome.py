@@ -204,7 +204,7 @@ def test_replay_ends_if_an_assumed_result_never_satisfies_the_actors(monkeypatch
     monkeypatch.setattr(
         WriteSync,
         "as_written",
-        lambda *given: written(*given).model_copy(update={"first_standbys": None}),
+        lambda *given: written(*given).model_copy(update={"term": None}),
     )
     assert "stable state" in replay_demo()
 
