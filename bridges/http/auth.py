@@ -156,7 +156,7 @@ class AccessControl:
 
     async def is_leading(self, name: MemberName) -> bool:
         """Return True if the member confirms, at its published address, that it leads. Without a
-        snapshot of the DCS, nobody can be asked, but this member cannot be elected either.
+        snapshot of the DCS, no address is known, but this member cannot be elected either.
         """
         view = self._view()
         if view is None or self._inquiry is None:

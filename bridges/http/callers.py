@@ -9,7 +9,7 @@ from urllib.parse import urlsplit
 from regnal.bridges.dns import cached_addresses, is_unknown_name, start_lookup
 from regnal.bridges.schema.addresses import parse_ip_address
 from regnal.messages.base import MemberName, Seconds
-from regnal.messages.cluster import ClusterView, FailsafeMember, KnownMember, MemberView
+from regnal.messages.cluster import ClusterView
 
 
 async def is_listed(address: str, entries: Iterable[str], timeout: Seconds) -> bool:
@@ -40,13 +40,12 @@ def api_urls(view: ClusterView | None, *, with_absent: bool) -> dict[MemberName,
     """
     if view is None:
         return {}
-    roster = view.status.roster if view.status else ()
-    absent = (*roster, *(view.failsafe or ())) if with_absent else ()
-    known: tuple[KnownMember | FailsafeMember | MemberView, ...] = (
-        *absent,
-        *view.members,
-    )
-    return {one.name: one.api_url for one in known if one.api_url}
+    urls = {one.name: one.api_url for one in view.members}
+    if with_absent:
+        roster = view.status.roster if view.status else ()
+        listed = {one.name: one.api_url for one in view.failsafe or ()}
+        urls = {one.name: one.api_url for one in roster} | listed | urls
+    return {name: url for name, url in urls.items() if url}
 
 
 def member_hosts(view: ClusterView | None, *, with_absent: bool) -> Iterator[str]:

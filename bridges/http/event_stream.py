@@ -9,6 +9,7 @@ from typing import Protocol
 from urllib.parse import parse_qs
 
 from regnal.bridges.http.http1 import StreamedResponse
+from regnal.bridges.http.journal_stream import parse_flag
 from regnal.bridges.http.reader_pool import ReaderPool
 from regnal.bridges.http.responses import Response, text
 from regnal.messages.frozen import frozen
@@ -120,15 +121,13 @@ def parse_event_query(query: str, last: str) -> EventQuery:
     for name in parameters:
         if name not in ("since", "follow", "type", "member"):
             raise ValueError(f"unknown parameter {name[:100]!r}")
-    follow = parameters.get("follow", ["true"])[-1].lower()
-    if follow not in ("", "0", "1", "false", "true"):
-        raise ValueError("follow must be true or false")
+    follow = parse_flag("follow", parameters.get("follow", ["true"])[-1])
     if last and not (last.isdecimal() and len(last) < 19):
         raise ValueError("Last-Event-ID must be an event ID issued by this member")
     return EventQuery(
         after=int(last) if last else None,
         since=parameters.get("since", [""])[-1] or None,
-        follow=follow in ("", "1", "true"),
+        follow=follow,
         names=tuple(parameters.get("type", ())),
         members=tuple(parameters.get("member", ())),
     )

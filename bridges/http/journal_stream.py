@@ -5,13 +5,14 @@ Reading the journal blocks, so each client occupies a thread from a small pool.
 """
 
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Protocol
 from urllib.parse import parse_qs
 
 from regnal.bridges.http.http1 import StreamedResponse
 from regnal.bridges.http.reader_pool import ChunkTransfer, ReaderPool
 from regnal.bridges.http.responses import Response, text
+from regnal.messages.booleans import as_boolean
 from regnal.messages.frozen import frozen
 
 
@@ -113,7 +114,10 @@ def parse_journal_query(query: str) -> JournalQuery:
     limit = values.get("limit")
     if limit is not None and not (limit.isdecimal() and 0 < len(limit) < 10):
         raise ValueError("limit must be a number")
-    follow, whole = _parse_flag(values, "follow"), _parse_flag(values, "whole")
+    follow, whole = (
+        parse_flag("follow", values.get("follow", "false")),
+        parse_flag("whole", values.get("whole", "false")),
+    )
     if whole and (follow or limit):
         raise ValueError("whole can be combined only with since and until")
     return JournalQuery(
@@ -125,14 +129,14 @@ def parse_journal_query(query: str) -> JournalQuery:
     )
 
 
-def _parse_flag(values: Mapping[str, str], name: str) -> bool:
+def parse_flag(name: str, text: str) -> bool:
     """Parse a Boolean parameter, which is true if given without a value. Raise
     ValueError if it is invalid.
     """
-    text = values.get(name, "false").lower()
-    if text not in ("", "0", "1", "false", "true"):
+    flag = as_boolean(text or True)
+    if flag is None:
         raise ValueError(f"{name} must be true or false")
-    return text in ("", "1", "true")
+    return flag
 
 
 def journal(reader: JournalReader, query: str) -> StreamedResponse | Response:

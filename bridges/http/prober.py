@@ -127,7 +127,7 @@ class Prober:
             response = await self._call(target, "GET", url, timeout)
             status = parse_status(target.name, response.body)
         except (MemberRequestFailed, ValueError) as error:
-            return PeerStatus(name=target.name, answered=False, error=str(error))
+            return PeerStatus.unanswered(target.name, str(error))
         return status.model_copy(update={"hlc": response.stamp})
 
     async def _request_vote(
