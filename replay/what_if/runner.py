@@ -73,8 +73,6 @@ class WhatIfRunner(ScenarioRun):
         """End the analysis where the control run departs from the recording."""
         control = self._control
         control.finish()
-        if control.baseline_differences:
-            return  # They have another cause, which a warning states.
         departures = [
             one.timestamp
             for rerun in control.reruns.values()

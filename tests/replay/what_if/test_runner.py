@@ -15,6 +15,7 @@ from regnal.replay.what_if.result import WhatIfResult
 from regnal.replay.what_if.runner import WhatIfRunner
 from regnal.replay.what_if.scenario_run import WhatIfScenario
 from tests.actors.builders import view
+from tests.replay.recorded_cluster import RecordedCluster
 from tests.replay.what_if.analysis import (
     DEMO_JOURNALS,
     inferred_consequences,
@@ -114,9 +115,19 @@ def test_change_takes_effect_at_the_given_time(
 
 
 @pytest.mark.slow
-def test_in_synchronous_mode_the_other_standby_is_promoted() -> None:
-    """A real cluster: pg3 would be the synchronous standby, and not pg2."""
-    result = run_what_if(DEMO_JOURNALS, "synchronous_mode=true", incident="reign-10")
+def test_in_synchronous_mode_the_other_standby_is_promoted(tmp_path: Path) -> None:
+    """pg3 joins first, so it would be the synchronous standby, and not pg2."""
+    cluster = RecordedCluster(tmp_path, ("pg1", "pg2", "pg3"), seed=1)
+    cluster.start_traffic()
+    for name in ("pg1", "pg3", "pg2"):
+        cluster.start(name)
+        cluster.run(15)
+    cluster.kill_host("pg1")
+    cluster.run(32)
+    assert cluster.primaries == {"pg2"}
+    cluster.close()
+
+    result = run_what_if(tmp_path, "synchronous_mode=true", incident="latest")
     assert (
         "pg3",
         "leave_the_race_to_a_better_one",
@@ -133,7 +144,6 @@ def test_in_synchronous_mode_the_other_standby_is_promoted() -> None:
     )
     assert result.end is not None
     assert (result.end.member, result.end.command) == ("pg3", "acquire_leader")
-    assert result.end.record == 327
 
 
 @pytest.mark.slow
