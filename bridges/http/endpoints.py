@@ -163,7 +163,12 @@ _GET: Mapping[str, Endpoint] = {
     ),
     "sources": Endpoint(
         "List the addresses from which the member connects to the others",
-        {200: Reply("The IP addresses.", {JSON: array(STRING)})},
+        {
+            200: Reply(
+                "The IP addresses, after the one that received the request.",
+                {JSON: array(STRING)},
+            )
+        },
     ),
     "ui": Endpoint(
         "Get the web interface", {200: Reply("The page.", {"text/html": STRING})}

@@ -52,6 +52,9 @@ class HttpRequest:
     address: str = ""
     """The client's IP address."""
 
+    server_address: str = ""
+    """The local IP address at which the request arrived."""
+
     is_local: bool = False
     """True if the client is on this host."""
 
@@ -114,6 +117,7 @@ class HttpConnection(asyncio.Protocol):
         self._parser = httptools.HttpRequestParser(self)
         self._transport: asyncio.Transport | None = None
         self._address = ""
+        self._server_address = ""
         self._is_local = False
         self._has_certificate = False
         self._request = HttpRequest()
@@ -155,6 +159,7 @@ class HttpConnection(asyncio.Protocol):
         peer = transport.get_extra_info("peername")
         self._address = str(peer[0]) if peer else ""
         own = transport.get_extra_info("sockname")
+        self._server_address = str(own[0]) if own else ""
         # A local client that connects to another of the host's addresses gets it as its own.
         is_same = bool(peer and own and peer[0] == own[0])
         self._is_local = is_same or is_loopback(self._address)
@@ -259,6 +264,7 @@ class HttpConnection(asyncio.Protocol):
         request.target = self._url.decode("latin-1")
         request.body = b"".join(self._body)
         request.address = self._address
+        request.server_address = self._server_address
         request.is_local = self._is_local
         request.has_certificate = self._has_certificate
         request.keep_alive = (

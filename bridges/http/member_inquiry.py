@@ -10,6 +10,7 @@ import json
 import socket
 import time
 from collections.abc import Callable, Collection, Iterable
+from urllib.parse import urlsplit
 
 from regnal.bridges.dns import cached_addresses
 from regnal.bridges.http.member_client import (
@@ -78,11 +79,21 @@ class MemberInquiry:
             url = endpoint_url(api_url, "sources")
             response = await self._client().call("GET", url, REQUEST_TIMEOUT)
             # Patroni responds with 503, as to any unknown path.
-            if response.status == 200 and isinstance(
-                found := json.loads(response.body), list
-            ):
-                self._sources[api_url] = [
-                    one
-                    for one in found
-                    if isinstance(one, str) and parse_ip_address(one)
-                ]
+            if response.status == 200:
+                self._sources[api_url] = _parse_sources(api_url, response.body)
+
+
+def _parse_sources(api_url: str, body: bytes) -> list[str]:
+    """Return a member's addresses, unless it is behind address translation. Its private ones,
+    as on Docker's bridge, can then belong to other machines here. Raise ValueError.
+    """
+    published = cached_addresses(urlsplit(api_url).hostname or "")
+    match json.loads(body):
+        case [str(receiver), *sources] if parse_ip_address(receiver) in map(
+            parse_ip_address, published
+        ):
+            return [
+                one for one in sources if isinstance(one, str) and parse_ip_address(one)
+            ]
+        case _:
+            return []

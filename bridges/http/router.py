@@ -333,7 +333,9 @@ class RestRouter:
             if name in CONSOLE_ENDPOINTS and request.method == "GET":
                 return respond_to_console(self._console, name, query)
             if name == "sources" and request.method == "GET":
-                return json_document(self._access.own_sources())
+                return json_document(
+                    [request.server_address, *self._access.own_sources()]
+                )
             if name == "ui" and request.method == "GET":
                 return PAGE
             if name == "progress" and request.method == "GET":

@@ -1,7 +1,7 @@
 """OpenTelemetry resources, which identify the member that produced the telemetry.
 
 For the attribute names, see https://opentelemetry.io/docs/specs/semconv/resource/ and
-events/spans/semantic_attributes.py.
+regnal/events/spans/semantic_attributes.py.
 """
 
 import importlib.metadata

@@ -357,8 +357,8 @@ def _warn_empty_password(document: Document) -> Iterator[str]:
     pair = document.get("restapi", {}).get("authentication", {})
     if "password" in pair and not pair["password"]:
         yield (
-            "restapi.authentication has no password, so any client that sends an empty "
-            "one can make changes; set a password"
+            "restapi.authentication has no password, and therefore does not count as "
+            "access control; set a password"
         )
 
 

@@ -30,6 +30,7 @@ from regnal.configuration.validation import (
     with_defaults,
 )
 from regnal.messages.base import JsonText
+from regnal.messages.masking import MASK
 
 _Option = tuple[str, ...]
 
@@ -100,7 +101,9 @@ def describe_invalid_values(
     for option, problem in (_invalid_options(repaired.found) | repaired.kept).items():
         value, name = in_effect.get(*option), format_path(option)
         outcome = f"{name} is not set"
-        if value is not None:
+        if MASK in str(value):
+            outcome = f"{name} has a value that is not shown"
+        elif value is not None:
             outcome = f"the value in effect for {name} is {quote_value(value)}"
         if option in repaired.kept:
             warnings.append(f"ignored: {problem}; {outcome}, as before")

@@ -169,7 +169,7 @@ def test_restart_does_not_complete_a_commit_that_no_standby_has_confirmed(
 def test_writes_resume_while_a_primarys_host_is_lost(
     cluster, bank, patroni_groups, number
 ):
-    """Covers requirement P-CITUS-04. A Patroni coordinator would wait for hanging connections."""
+    """P-CITUS-04: A Patroni coordinator would wait for hanging connections."""
     with cluster.groups[number].losing_primary(hangs=0 not in patroni_groups):
         bank.wait_for_commits(100)
         bank.check()
@@ -215,7 +215,7 @@ def test_move_that_subscribes_to_a_former_primary_is_canceled(cluster, bank):
 
 @regnal_only
 def test_row_locks_of_a_lost_coordinator_are_released(cluster, bank):
-    """Covers requirement P-CITUS-04. The workers cannot tell that their client is gone."""
+    """P-CITUS-04: The workers cannot tell that their client is gone."""
     with contextlib.closing(cluster.coordinator.connect()) as connection:
         connection.cursor().execute("UPDATE account SET balance = balance + 1")
         with cluster.coordinator.losing_primary():
@@ -224,7 +224,7 @@ def test_row_locks_of_a_lost_coordinator_are_released(cluster, bank):
 
 @regnal_only
 def test_lost_coordinator_leaves_no_lock_on_a_reference_table(cluster):
-    """Covers requirement P-CITUS-04. The second writer waits before it has a transaction ID."""
+    """P-CITUS-04: The second writer waits before it has a transaction ID."""
     coordinator, update = cluster.coordinator, "UPDATE rate SET value = 1 WHERE id = %s"
     coordinator.sql(
         "CREATE TABLE rate AS SELECT n AS id, 0 AS value FROM generate_series(1, 2) n"
@@ -332,7 +332,7 @@ def test_switchover_works_with_nontransactional_metadata_sync(cluster):
 
 @regnal_only
 def test_commit_record_is_kept_while_a_standby_has_the_address_of_a_primary(cluster):
-    """Covers requirement P-CITUS-06. The standby does not list the prepared transaction."""
+    """P-CITUS-06: The standby does not list the prepared transaction."""
     coordinator, worker = cluster.coordinator, cluster.groups[2]
     assert coordinator.sql("SHOW citus.recover_2pc_interval") == [("-1",)]
     gid = "citus_0_1_0_0"
@@ -348,7 +348,7 @@ def test_commit_record_is_kept_while_a_standby_has_the_address_of_a_primary(clus
 
 @regnal_only
 def test_committed_transaction_survives_a_recovery_at_another_groups_address(cluster):
-    """Covers requirement P-CITUS-06. Citus looks for the record under the row's group."""
+    """P-CITUS-06: Citus looks for the record under the row's group."""
     coordinator, worker, gid = cluster.coordinator, cluster.groups[2], "citus_0_2_0_0"
     coordinator.sql("INSERT INTO pg_dist_transaction VALUES (2, %s)", gid)
     worker.sql(f"BEGIN; CREATE TABLE committed (); PREPARE TRANSACTION '{gid}'")
@@ -359,7 +359,7 @@ def test_committed_transaction_survives_a_recovery_at_another_groups_address(clu
 
 @regnal_only
 def test_commit_record_is_kept_while_a_worker_lacks_the_shards_of_its_group(cluster):
-    """Covers requirement P-CITUS-06. A group that was bootstrapped again has no shards."""
+    """P-CITUS-06: A group that was bootstrapped again has no shards."""
     coordinator, worker = cluster.coordinator, cluster.groups[2]
     coordinator.sql("CREATE TABLE sharded (id int)")
     coordinator.sql(
@@ -441,7 +441,7 @@ def recovered_with_wrong_address(cluster, group, member):
 def test_prepared_transactions_of_a_worker_and_of_another_database_are_resolved(
     cluster,
 ):
-    """Covers requirement P-CITUS-06. Citus's own recovery, which would do this, is off."""
+    """P-CITUS-06: Citus's own recovery, which would do this, is off."""
     worker = cluster.groups[1]
     worker.sql("BEGIN; PREPARE TRANSACTION 'citus_1_1_0_0'")
     worker.sql("CREATE DATABASE other")
@@ -763,7 +763,7 @@ def test_worker_with_a_wrong_group_number_changes_no_row(cluster):
 
 
 def test_new_worker_is_added_and_takes_shards(cluster, bank, patroni_groups):
-    """Covers requirement P-CITUS-02. This is the last test, because the group stays."""
+    """P-CITUS-02: This is the last test, because the group stays."""
     cluster.add_group(3, size=1)
     cluster.wait_until_healthy()
     cluster.coordinator.sql(

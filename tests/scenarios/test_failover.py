@@ -175,7 +175,7 @@ def test_paused_leader_survives_a_dcs_outage(cluster: ScenarioCluster) -> None:
 def test_synchronous_standby_takes_over_without_data_loss(
     cluster: ScenarioCluster,
 ) -> None:
-    """Covers requirement SYNC-01, invariant 4."""
+    """Covers safety invariant 4."""
     victim = cluster.leader()
     cluster.ctl("edit-config", "--force", "-s", "synchronous_mode=true")
     cluster.wait("a synchronous standby", lambda: bool(synchronous_standbys(cluster)))

@@ -9,7 +9,8 @@ also sends a random token to each node's address, and that node returns it on a 
 The source of that connection is accepted from then on, and is stored for the next start.
 
 A node of release 0.4.0 returns no token. On files from that release, a voter that has not
-returned one yet is therefore accepted from the address at which it introduces itself.
+returned one yet is therefore accepted from the address at which it introduces itself, provided
+that it also responds at its own address. Such a node accepts every host anyway.
 """
 
 import contextlib
@@ -18,6 +19,7 @@ import logging
 import secrets
 import threading
 import time
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -76,9 +78,7 @@ class FilteringTransport(RaftTransport):
 
     def _onIncomingMessageReceived(self, connection: Any, message: Any) -> None:  # noqa: N802  # the library's name
         # The filter's messages are tuples, which a node without a filter rejects silently.
-        if source := _source_of(connection):
-            self._record_claim(source, message)
-        match source, message:
+        match _source_of(connection), message:
             case None, _:
                 pass
             case _, tuple(("return_token", str(address), str(token))):
@@ -115,9 +115,10 @@ class FilteringTransport(RaftTransport):
             for address in self._node_addresses()
         )
 
-    def _record_claim(self, source: str, message: Any) -> None:
-        if UPGRADED in self._sources and any(message == one.id for one in self._nodes):
-            self._claimed[message] = source
+    def _verify_claim(self, source: str, address: str) -> None:
+        """Accept `source` for a voter that runs. This blocks."""
+        if send_utility_message(address, ["status"], None):
+            self._claimed[address] = source
 
     def _resolve(self, address: str) -> set[str]:
         """Return the node's last known IP addresses, without waiting for DNS."""
@@ -130,6 +131,9 @@ class FilteringTransport(RaftTransport):
             # This node may be a voter that has lost its files. It must not start a second
             # Raft group, in which its member could become a second primary.
             delay_first_election(self._syncObj)
+        is_voter = any(message == node.id for node in self._nodes)
+        if is_voter and UPGRADED in self._sources and message not in self._sources:
+            self._start(("claim", message), lambda: self._verify_claim(source, message))
         now = time.monotonic()
         if self._refused is None:
             self._refused = source
@@ -163,12 +167,15 @@ class FilteringTransport(RaftTransport):
                 _save_sources(self._settings.sources_file, json.dumps(self._sources))
 
     def _send_in_background(self, address: str, message: tuple[str, ...]) -> None:
-        """Send the message unless the previous one of its kind is still under way."""
-        sender = self._senders.get((message[0], address))
+        self._start(
+            (message[0], address), lambda: send_utility_message(address, message, None)
+        )
+
+    def _start(self, key: tuple[str, str], send: Callable[[], None]) -> None:
+        """Send in a thread, unless the previous message of this kind and node is under way."""
+        sender = self._senders.get(key)
         if sender is None or not sender.is_alive():
-            self._senders[message[0], address] = try_start_thread(
-                "raft-token", lambda: send_utility_message(address, message, None)
-            )
+            self._senders[key] = try_start_thread("raft-token", send)
 
 
 def _source_of(connection: Any) -> str | None:

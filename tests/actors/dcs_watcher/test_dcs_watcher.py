@@ -120,7 +120,7 @@ def shown(harness: ActorHarness[DcsWatcher]) -> dict[str, Any]:
 
 
 def test_member_key_of_primary_has_expected_fields() -> None:
-    """Covers requirement P-NAMES-01; docs/wire-contract.md 2.1, 13."""
+    """Covers docs/wire-contract.md 2.1, 13."""
     harness = LEADER.receive(HEARTBEAT, primary(write_lsn=83886408, timeline=3))
     assert shown(harness) == {
         "conn_url": "postgres://pg1:5432/postgres",

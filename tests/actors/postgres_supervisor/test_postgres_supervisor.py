@@ -745,7 +745,7 @@ def test_a_graceful_stop_is_cut_short_only_where_nothing_can_be_lost(
 
 
 def test_stepping_down_kills_before_the_lease_can_end() -> None:
-    """Covers requirement ELEC-02, invariant 1."""
+    """Covers safety invariant 1."""
     server = machine(PRIMARY, lease_margin=5)
     server.receive(STEP_DOWN)
     stop = only_command(server)

@@ -302,7 +302,7 @@ def test_leader_lsn_is_not_compared_with_stale_local_lsn() -> None:
 
 
 def test_a_leader_is_shown_as_long_as_its_lease_lets_it_write() -> None:
-    """Covers requirement REST-02, invariant 6."""
+    """Covers safety invariant 6."""
     harness = leader()
     assert snapshot(harness).leader_until == 125.0
     assert snapshot(harness).accepts_writes
@@ -336,7 +336,7 @@ def test_a_leader_is_shown_until_it_must_step_down() -> None:
     ],
 )
 def test_the_primary_is_withdrawn_at_once(update: Message) -> None:
-    """Covers requirements REST-26, ELEC-06, invariant 6."""
+    """Covers safety invariant 6."""
     harness = leader().receive(update)
     assert isinstance(harness.emitted[0], WithdrawPrimary)
     shown = snapshot(harness)
@@ -489,7 +489,7 @@ def test_unanimous_failsafe_votes_extend_published_leadership() -> None:
 def test_invalid_failsafe_votes_do_not_extend_lease(
     given: ActorHarness[RestState], response: FailsafeAnswered, at: float
 ) -> None:
-    """Covers requirement P-FSAFE-05, invariant 6."""
+    """Covers safety invariant 6."""
     assert given.receive(response, at=at).state.lease_until == 130.0
 
 

@@ -66,7 +66,7 @@ def test_invalid_value_parses_to_none(text: str) -> None:
 def test_values_are_formatted_and_quoted(
     names: list[str], count: int, uses_quorum: bool, text: str
 ) -> None:
-    """Covers requirements SYNC-09, P-SYNC-13, P-SYNC-16; docs/wire-contract.md 9.5."""
+    """Covers docs/wire-contract.md 9.5."""
     assert standby_names_text(names, count, by_quorum=uses_quorum) == text
 
 

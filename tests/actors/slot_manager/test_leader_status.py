@@ -29,7 +29,7 @@ from tests.actors.slot_manager.scenarios import leader, next_cycle, replica
 
 
 def test_the_leader_publishes_its_position_and_its_slots() -> None:
-    """Covers requirement P-SLOT-03; docs/wire-contract.md 2.5, 13."""
+    """Covers docs/wire-contract.md 2.5, 13."""
     held = (slot("pg2", 83886408), slot("x", active=True))
     harness = next_cycle(
         leader("pg2", held=held), primary(slots=held, write_lsn=83886500)

@@ -37,6 +37,7 @@ from tests.bridges.http.certificates import create_ca
 from tests.bridges.http.test_citus import NOTICE
 from tests.bridges.http.test_requests import FAILSAFE
 from tests.bridges.http.test_tls import certificate
+from tests.servers.http_responder import http_responder
 from tests.servers.network import (
     ADDRESS,
     needs_network_namespace,
@@ -338,6 +339,24 @@ def test_member_may_connect_from_a_second_address(allowlist, path):
             wait_for("the inquiry", lambda: status_for(api, "", path, FAILSAFE) == 200)
             assert api.daemon.emitted.queue[-1].caller.address == LISTED
             assert status_for(api, STRANGER, path, FAILSAFE) == 403
+
+    in_namespace(check)
+
+
+@needs_network_namespace
+@pytest.mark.parametrize(
+    ("receiver", "is_admitted"), [("127.0.0.1", True), (LISTED, False)]
+)
+def test_private_address_of_a_translated_member_admits_no_namesake(
+    receiver, is_admitted
+):
+    body = json.dumps([receiver, STRANGER])
+
+    def check():
+        with http_responder(lambda request: (200, body)) as url:
+            other = member("pg2", api_url=url, conn_url=None)
+            with listening(view=view(other)) as api:
+                assert (status_for(api, STRANGER) == 200) is is_admitted
 
     in_namespace(check)
 

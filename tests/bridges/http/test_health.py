@@ -123,7 +123,7 @@ def test_primary_that_accepts_no_writes_fails_the_primary_checks() -> None:
 
 
 def test_withdrawn_primary_fails_the_checks_despite_its_snapshot() -> None:
-    """Covers requirement REST-26, invariant 6."""
+    """Covers safety invariant 6."""
     withdrawn = HealthContext(PRIMARY, True, NOW)
     assert {name for name in CHECKS if passes_check(name, withdrawn)} == {"health"}
 

@@ -252,7 +252,7 @@ def test_liveness_and_readiness_return_only_a_status_line(
 
 
 def test_withdrawing_acts_at_once_and_until_the_next_snapshot(api: RunningApi) -> None:
-    """Covers requirement REST-26, invariant 6."""
+    """Covers safety invariant 6."""
     api.publish(primary())
     assert api.status("/primary") == 200
     api.withdraw()

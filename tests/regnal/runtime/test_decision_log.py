@@ -100,7 +100,7 @@ def decide(
 def test_heartbeat_line_matches_what_monitoring_expects(
     rule: str, line: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Covers requirements LOG-08, P-LOG-05; docs/contracts.md#log-lines-that-monitoring-matches."""
+    """Covers docs/contracts.md#log-lines-that-monitoring-matches."""
     decide(make_driver(), rule, ObservePostgres())
     (record,) = caplog.records
     assert make_formatter(LogFormatOptions()).format(record).endswith(f"INFO: {line}")

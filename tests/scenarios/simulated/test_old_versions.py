@@ -40,7 +40,7 @@ def test_after_a_switchover_the_third_member_is_started_again(mode: str) -> None
 
 @pytest.mark.parametrize("mode", ["on", "quorum"])
 def test_after_a_failover_the_third_member_is_started_again(mode: str) -> None:
-    """Covers requirement REPL-19, invariant 4."""
+    """Covers safety invariant 4."""
     world = running_before_13(mode)
     old = primary_of(world)
     world.kill_host(old)

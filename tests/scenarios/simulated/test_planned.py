@@ -58,7 +58,7 @@ def test_a_switchover_loses_nothing_in_asynchronous_mode_either() -> None:
 def test_a_pre_promote_that_outlasts_ttl_promotes_only_with_the_lease(
     keeps_lease: bool, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Covers requirement CB-08 and safety invariant 1."""
+    """Covers safety invariant 1."""
     world = running(callbacks={"pre_promote": True})
     monkeypatch.setitem(operation_executor.DURATIONS, RunPrePromote, (45.0, 45.0))
     old = primary_of(world)

@@ -46,7 +46,7 @@ def standbys_of(world: SimulatedCluster) -> tuple[str, ...]:
 @MODES
 @pytest.mark.parametrize("seed", range(3))
 def test_failover_promotes_a_standby_with_all_commits(mode: str, seed: int) -> None:
-    """Covers requirements SYNC-01, SYNC-02, P-QUORUM-03, invariant 4."""
+    """Covers safety invariant 4."""
     world = synchronous(mode, seed=seed)
     old = primary_of(world)
     allowed = standbys_of(world)
@@ -63,7 +63,7 @@ def test_failover_promotes_a_standby_with_all_commits(mode: str, seed: int) -> N
 @pytest.mark.slow
 @MODES
 def test_leader_that_exits_after_a_crash_is_replaced_quickly(mode: str) -> None:
-    """Covers requirement ELEC-16, invariant 4."""
+    """Covers safety invariant 4."""
     world = synchronous(mode, takeover_after=2.0)
     old = primary_of(world)
     world.kill_postgres(old)
@@ -91,7 +91,7 @@ def test_shutdown_during_the_restart_after_a_crash_keeps_commits_synchronous() -
 @pytest.mark.slow
 @MODES
 def test_frozen_primary_is_replaced_quickly(mode: str) -> None:
-    """Covers requirement WAIT-05, invariant 4."""
+    """Covers safety invariant 4."""
     world = synchronous(mode, takeover_after=2.0, frozen_after=2)
     old = primary_of(world)
     INJECTORS["freeze_postgres"](world, (old,), 0)

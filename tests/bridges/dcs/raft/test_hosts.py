@@ -147,6 +147,28 @@ def test_node_without_tokens_may_use_a_second_address_only_during_an_upgrade(
     assert not run_on(stranger, send_utility_message, address_of(a), ["status"], None)
 
 
+def test_another_host_cannot_pose_as_a_voter_that_is_down_since_the_upgrade(
+    hosts, start, monkeypatch, caplog
+):
+    a, b, stranger = hosts
+    with monkeypatch.context() as patch:
+        patch.setattr(RaftSettings, "filters_hosts", False)
+        nodes = start(a, b), start(b, a)
+        wait_for("two voters", all_are_voters(*nodes))
+    for node in nodes:
+        node.shut_down()
+    start(a, b)
+
+    def is_refused():
+        run_on(stranger, send_utility_message, address_of(a), address_of(b), None)
+        assert not run_on(
+            stranger, send_utility_message, address_of(a), ["status"], None
+        )
+        return REMEDY in caplog.text
+
+    wait_for("the warning", is_refused)
+
+
 def test_password_admits_any_host(hosts, start):
     a, b, c = hosts
     nodes = start(a, password="secret"), start(b, a, password="secret")

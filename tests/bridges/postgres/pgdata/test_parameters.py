@@ -44,7 +44,7 @@ def value_of(name: str, value: Any, version: int = 150000) -> str | None:
 
 
 def test_controlled_parameters_have_defaults_and_go_onto_the_command_line() -> None:
-    """Covers requirement CFG-24, docs/wire-contract.md 6.5."""
+    """Covers docs/wire-contract.md 6.5."""
     found = effective({})
     assert set(found.arguments) == {
         "--listen_addresses=127.0.0.1",

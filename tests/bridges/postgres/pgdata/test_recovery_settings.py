@@ -28,7 +28,7 @@ def options_with(**changes: Any) -> PostgresOptions:
 
 
 def test_standby_uses_a_signal_file_and_parameters_from_version_12() -> None:
-    """Covers requirements REPL-22, PG-01, docs/wire-contract.md 9.5."""
+    """Covers docs/wire-contract.md 9.5."""
     found = recovery_for(PLAIN, "standby", LEADER, 150000)
     assert found.signal == "standby"
     assert found.settings["primary_slot_name"] == "pg2"

@@ -55,7 +55,7 @@ def test_malformed_options_are_rejected(given: object) -> None:
 def test_initdb_options_that_break_the_result_are_forbidden(
     name: str, forbidden: bool
 ) -> None:
-    """Covers requirement P-CFG-23, docs/wire-contract.md 6.4."""
+    """Covers docs/wire-contract.md 6.4."""
     assert is_one_of(ToolOption(name, "x"), INITDB_FORBIDDEN) == forbidden
 
 
