@@ -1,6 +1,7 @@
 """Replaying a damaged journal never fails and never reports damage as a difference."""
 
 import contextlib
+import tarfile
 import tempfile
 from pathlib import Path
 
@@ -20,17 +21,23 @@ from tests.journal.corruption import (
     Contents,
     Corruption,
     bit_flips,
-    contents_of,
     cuts,
     forgeries,
     multiple_corruptions,
     write,
 )
 
-SHORT = Contents(
-    (name, b"".join(content.splitlines(keepends=True)[:120]))
-    for name, content in contents_of(RECORDED_JOURNALS / "pg3").items()
-)
+
+def first_records(count: int) -> Contents:
+    with tarfile.open(
+        RECORDED_JOURNALS.with_name("ecd82c45") / "daemon_killed.tar.gz"
+    ) as bundle:
+        name = min(one for one in bundle.getnames() if "/journal-" in one)
+        lines = bundle.extractfile(name).readlines()
+    return Contents({Path(name).name: b"".join(lines[:count])})
+
+
+SHORT = first_records(120)
 """The start of a daemon's run, which replays without differences."""
 
 FEW_EXAMPLES = settings(max_examples=12, deadline=None)
@@ -59,7 +66,7 @@ def test_truncation_or_bit_flip_is_not_a_difference(corruption: Corruption) -> N
 @pytest.mark.slow
 @given(
     corruption=st.one_of(multiple_corruptions(SHORT), forgeries(SHORT)),
-    when=st.none() | st.integers(1, 130) | st.just("2026-11-28T06:42:41"),
+    when=st.none() | st.integers(1, 130) | st.just("2027-01-05T21:38:20"),
 )
 @FEW_EXAMPLES
 def test_no_damage_makes_replay_fail(
