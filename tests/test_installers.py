@@ -79,7 +79,7 @@ def home() -> Iterator[Path]:
             f"{PYTHON} -m venv tools && tools/bin/pip install pipx"
             # pipx would use a uv that is installed next to it.
             " && tools/bin/pip install --target uv uv"
-            f" && {CREATE_REPOSITORY} && uv/bin/uv build --out-dir dist regnal",
+            f" && {CREATE_REPOSITORY} && uv/bin/uv build --python {PYTHON} --out-dir dist regnal",
         )
         yield home
 

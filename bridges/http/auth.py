@@ -12,7 +12,7 @@ import logging
 from collections.abc import Callable, Iterable
 from concurrent.futures import Future
 from enum import Enum, auto
-from typing import Any, Protocol
+from typing import Protocol
 
 from regnal.bridges.dns import start_lookup
 from regnal.bridges.http.browsers import (
@@ -36,7 +36,7 @@ from regnal.messages.cluster import ClusterView
 logger = logging.getLogger(__name__)
 
 LOOKUP_TIMEOUT: Seconds = 2.0
-"""Time for which a request waits for each of DNS, the Citus groups and the members' addresses."""
+"""Time for which a request waits for DNS, or for the DCS to list the Citus groups."""
 
 MEMBER_LOOKUP_TIMEOUT: Seconds = 0.25
 """The same for a request between members, whose sender waits for only 2 s."""
@@ -48,7 +48,7 @@ AUTHENTICATE = (("WWW-Authenticate", 'Basic realm="Patroni"'),)
 
 MEMBERS_ONLY = (
     "restapi has no password, client certificate or allowlist, so it accepts changes and "
-    "requests for the journal only from the members' known addresses"
+    "requests for the journal only from the members' published addresses"
 )
 MEMBERS_ONLY_REMEDY = (
     "set restapi.authentication on every member, or list the client, 127.0.0.1 and the "
@@ -144,15 +144,17 @@ class AccessControl:
         with_absent = is_between_members or options.is_members_only
         if not with_absent and not options.allowlist_include_members:
             return await is_listed(address, options.allowlist, timeout)
-        checked: set[str] = set()
-        for refresh in (None, self._refresh_groups, self._refresh_sources):
-            if refresh and (refreshed := refresh()) is not None:
-                await asyncio.wait([refreshed], timeout=timeout)
-            added = self._allowed_hosts(with_absent=with_absent) - checked
+        hosts = self._allowed_hosts(with_absent=with_absent)
+        if await is_listed(address, hosts, timeout):
+            return True
+        if self.citus_groups is not None:
+            # Only the coordinator's leader reads the groups regularly.
+            refreshed = asyncio.wrap_future(self.citus_groups.refresh())
+            await asyncio.wait([refreshed], timeout=timeout)
+            added = self._allowed_hosts(with_absent=with_absent) - hosts
             if await is_listed(address, added, timeout):
                 return True
-            checked |= added
-        return False
+        return is_between_members and await self._is_second_address(address)
 
     async def is_leading(self, name: MemberName) -> bool:
         """Return True if the member confirms, at its published address, that it leads. Without a
@@ -172,29 +174,25 @@ class AccessControl:
             for host in member_hosts(view, with_absent=True)
         )
 
-    def _refresh_groups(self) -> asyncio.Future[Any] | None:
-        """Only the coordinator's leader reads the Citus groups regularly."""
-        groups = self.citus_groups
-        return asyncio.wrap_future(groups.refresh()) if groups else None
-
-    def _refresh_sources(self) -> asyncio.Future[Any] | None:
-        urls = self._api_urls(with_absent=True)
-        return self._inquiry.refresh(urls) if self._inquiry else None
+    async def _is_second_address(self, address: str) -> bool:
+        """Return True if a member says that it connects from this address. With address
+        translation, another machine can have it here, so this never permits administration.
+        """
+        if self._inquiry is None:
+            return False
+        urls = [
+            url
+            for view in self._views()
+            for url in api_urls(view, with_absent=True).values()
+        ]
+        await asyncio.wait([self._inquiry.refresh(urls)], timeout=MEMBER_LOOKUP_TIMEOUT)
+        return await is_listed(address, self._inquiry.sources(urls), timeout=0.0)
 
     def _views(self) -> tuple[ClusterView | None, ...]:
         return self._view(), *(self.citus_groups.views() if self.citus_groups else ())
 
-    def _api_urls(self, *, with_absent: bool) -> set[str]:
-        return {
-            url
-            for view in self._views()
-            for url in api_urls(view, with_absent=with_absent).values()
-        }
-
     def _allowed_hosts(self, *, with_absent: bool) -> set[str]:
-        urls = self._api_urls(with_absent=with_absent)
         return set(self._options.allowlist).union(
-            self._inquiry.sources(urls) if self._inquiry else (),
             *(member_hosts(view, with_absent=with_absent) for view in self._views()),
         )
 

@@ -40,7 +40,7 @@ def check_access(options: RestOptions) -> Iterator[DoctorFinding]:
             "note",
             "configuration",
             f"{MEMBERS_ONLY}; Patroni accepts them from any host",
-            "for a Kubernetes operator, a pooler agent or regnalctl on another host, "
+            "for a Kubernetes operator, a pooler agent or regnalctl at another address, "
             + MEMBERS_ONLY_REMEDY,
         )
 

@@ -324,21 +324,23 @@ def test_unknown_address_gets_consent_only_for_a_running_leader_and_moves_no_slo
 
 
 @needs_network_namespace
-@pytest.mark.parametrize(
-    ("allowlist", "path"), [((), "/reload"), ((MEMBER,), "/failsafe")]
-)
-def test_member_may_connect_from_a_second_address(allowlist, path):
+def test_second_address_of_a_member_may_send_only_requests_between_members():
     def check():
         route = f"route replace local {ADDRESS} dev lo table local src {LISTED}"
         subprocess.run(["ip", *route.split()], check=True)
         options = replace(PLAIN, listen_host=MEMBER, listen_port=8008)
         with (
             serving(options, view=view(at(ADDRESS, "pg1"))),
-            listening(replace(PLAIN, allowlist=allowlist)) as api,
+            listening(
+                replace(PLAIN, allowlist=(MEMBER,), allowlist_include_members=True)
+            ) as api,
         ):
-            wait_for("the inquiry", lambda: status_for(api, "", path, FAILSAFE) == 200)
+            wait_for(
+                "the inquiry", lambda: status_for(api, "", "/failsafe", FAILSAFE) == 200
+            )
             assert api.daemon.emitted.queue[-1].caller.address == LISTED
-            assert status_for(api, STRANGER, path, FAILSAFE) == 403
+            assert status_for(api, STRANGER, "/failsafe", FAILSAFE) == 403
+            assert status_for(api, LISTED, "/reload") == 403
 
     in_namespace(check)
 
@@ -356,7 +358,13 @@ def test_private_address_of_a_translated_member_admits_no_namesake(
         with http_responder(lambda request: (200, body)) as url:
             other = member("pg2", api_url=url, conn_url=None)
             with listening(view=view(other)) as api:
-                assert (status_for(api, STRANGER) == 200) is is_admitted
+                wait_for(
+                    "the inquiry",
+                    lambda: (
+                        (status_for(api, STRANGER, "/citus", NOTICE) == 200)
+                        is is_admitted
+                    ),
+                )
 
     in_namespace(check)
 
