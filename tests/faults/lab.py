@@ -231,8 +231,10 @@ def running_lab(
         clocks = {name: directory / f"{name}.clock" for name in hosts}
 
         def amend_all(member: DemoMember, document: Document) -> None:
+            # regnalctl and the poolers are on other hosts.
+            document["restapi"]["allowlist"] = ["127.0.0.1", network.subnet]
             if servers is None:
-                document["raft"]["password"] = "secret"  # regnalctl is on another host
+                document["raft"]["password"] = "secret"
             else:
                 del document["raft"]
                 document[servers.section_name] = servers.section(member)

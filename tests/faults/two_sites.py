@@ -197,6 +197,8 @@ class SiteFactory:
 
         def amend_all(member: DemoMember, document: Document) -> None:
             del document["raft"]
+            # regnalctl is on another host.
+            document["restapi"]["allowlist"] = ["127.0.0.1", self.network.subnet]
             document["etcd3"] = {"hosts": self._etcd.urls}
             dcs = document["bootstrap"]["dcs"]
             dcs["slots"] = {SLOT: {"type": "physical", "cluster_type": "primary"}}
