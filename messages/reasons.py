@@ -336,6 +336,23 @@ SENTENCES = {
         "clients cannot use PostgreSQL: {step}; look for a suspended process or a hung "
         "disk, or kill the server with SIGKILL so that it is restarted"
     ),
+    "DATA_DIRECTORY_UNUSABLE": (
+        "PostgreSQL refuses every new session, because it cannot read its data directory: "
+        "{error}; restore the directory's owner and permissions"
+    ),
+    "CRASH_RECOVERY": "PostgreSQL refuses new sessions while it recovers from a crash; see its log",
+    "CONNECTION_LIMIT": (
+        "PostgreSQL refuses new sessions, because max_connections is reached; end idle "
+        "sessions, use a connection pool, or raise the limit"
+    ),
+    "COMMITS_UNCONFIRMED": (
+        "commits wait for {standbys} to confirm WAL; check the standbys and their "
+        "replication connections"
+    ),
+    "PROBE_UNANSWERED": (
+        "PostgreSQL does not answer the daemon in time, so it is unknown whether clients are "
+        "served; check its load, locks, authentication and disks"
+    ),
     "POSTGRES_FROZEN": "clients could not use PostgreSQL for {seconds:.0f} s: {step}",
     "STOP_TIMEOUT": "PostgreSQL did not stop within {seconds:.0f} s",
     "REWIND_BROKE_DIRECTORY": "pg_rewind did not finish, so {directory} is unusable and will be cloned again",
