@@ -117,6 +117,12 @@ class Clients:
         self._waiting = still_waiting
         return done
 
+    def waiting_on(self, name: MemberName) -> frozenset[int]:
+        """Return the rows whose commits wait for the member's standbys."""
+        return frozenset(
+            one.row for one in self._waiting if one.member == name and not one.is_local
+        )
+
     def time_without_writes(self, now: Instant) -> Seconds:
         """Return the time since the last row was acknowledged to an external client, or
         0 before the first row.

@@ -1,5 +1,6 @@
 """The interface of the simulated cluster that the simulated bridges use."""
 
+from collections import ChainMap
 from collections.abc import Callable
 from typing import Any, Protocol
 
@@ -10,6 +11,7 @@ from regnal.messages.envelope import Envelope
 from regnal.messages.postgres import PostgresStatus
 from regnal.messages.requests import FailsafePosted, RequestAnswered
 from regnal.messages.settings import Settings
+from regnal.replay.simulation.clients import Clients
 from regnal.replay.simulation.dcs import SimulatedDCS
 from regnal.replay.simulation.host import SimulatedHost
 from regnal.replay.simulation.network import Network
@@ -24,7 +26,9 @@ class SimulatedEnvironment(Protocol):
     dcs: SimulatedDCS
     hosts: dict[MemberName, SimulatedHost]
     postgres: dict[MemberName, SimulatedPostgres]
+    all_servers: ChainMap[MemberName, SimulatedPostgres]
     replication: Replication
+    clients: Clients
     guards: dict[MemberName, Instant]
     """The deadline of each armed guard. A guard survives its daemon."""
 
@@ -55,6 +59,8 @@ class SimulatedEnvironment(Protocol):
     def settings_of(self, name: MemberName) -> Settings: ...
 
     def observe(self, name: MemberName, cause: Envelope[Any] | None = None) -> None: ...
+
+    def on_server_change(self, name: MemberName) -> None: ...
 
     def kill_postgres(self, name: MemberName, signal: int = 9) -> None:
         """Crash the member's postmaster and notify its daemon."""

@@ -257,6 +257,7 @@ class SimulatedOperationExecutor:
             command
         ):
             self._issue(command, delay)
+            self._cluster.on_server_change(self._member.name)
         elif isinstance(command, CheckpointPostgres):
             self._checkpoint(delay)
         timeout = getattr(command, "timeout", 0.0) or math.inf

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field, replace
 from math import inf
 from typing import Literal
 
+from regnal.actors.shared.service_tracker import Finding
 from regnal.messages.base import (
     LSN,
     Bytes,
@@ -88,6 +89,9 @@ class SimulatedPostgres:
     """True if only the PostgreSQL processes hang, because they are stopped or blocked
     on disk I/O.
     """
+
+    refusal: Finding | None = None
+    """Why new sessions are refused, or None if they are not."""
 
     role: Literal["primary", "standby"] = "standby"
     wal: list[SimulatedWalRecord] = field(default_factory=list)
@@ -253,16 +257,21 @@ class SimulatedPostgres:
         before = self.timeline - 1
         return (HistoryLine(timeline=before, lsn=self.promoted_at, reason="simulated"),)
 
-    def status(self, peers: Mapping[MemberName, SimulatedPostgres]) -> PostgresStatus:
-        """Return the status that the member's monitor observes."""
-        standbys = {
+    def standbys(
+        self, peers: Mapping[MemberName, SimulatedPostgres]
+    ) -> dict[MemberName, SimulatedPostgres]:
+        """Return the peers that have a replication connection to this server."""
+        return {
             name: peer
             for name, peer in peers.items()
             if (peer.streaming or peer.is_reporting)
             and peer.sender == self.member
             and peer.running
         }
-        status = build_status(self, standbys, self._slots(peers))
+
+    def status(self, peers: Mapping[MemberName, SimulatedPostgres]) -> PostgresStatus:
+        """Return the status that the member's monitor observes."""
+        status = build_status(self, self.standbys(peers), self._slots(peers))
         if self.allows_local_commits and self.accepts_writes:
             return status.model_copy(update={"allows_local_commits": True})
         return status

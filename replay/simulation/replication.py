@@ -78,7 +78,7 @@ class Replication:
 
     def _flush(self, source: SimulatedPostgres) -> None:
         for standby in self._all_servers.values():
-            if self._is_attached(standby, source):
+            if self.is_attached(standby, source):
                 standby.stream_from(source)
 
     def has_unresponsive_standby(self, name: MemberName) -> bool:
@@ -92,7 +92,7 @@ class Replication:
             for standby in self._all_servers.values()
         )
 
-    def _is_attached(
+    def is_attached(
         self, standby: SimulatedPostgres, source: SimulatedPostgres
     ) -> bool:
         return (
@@ -155,7 +155,7 @@ class Replication:
         connected = {
             name: standby
             for name, standby in self._all_servers.items()
-            if standby is diverged or self._is_attached(standby, source)
+            if standby is diverged or self.is_attached(standby, source)
         }
         source.confirmed_lsn = compute_confirmed_lsn(source, connected)
 

@@ -93,6 +93,7 @@ from regnal.replay.simulation.prober import SimulatedProber
 from regnal.replay.simulation.recording import VERSIONS, Recorder
 from regnal.replay.simulation.replication import Replication
 from regnal.replay.simulation.scheduler import Scheduler
+from regnal.replay.simulation.service_probe import SimulatedServiceProbe
 from regnal.replay.simulation.sql_executor import SimulatedSQLExecutor
 from regnal.replay.simulation.upgrade_invariants import UpgradeHistory
 from regnal.replay.simulation.upgrade_operator import UpgradeOperator
@@ -238,6 +239,7 @@ class SimulatedCluster:
         self.sql_executors: dict[MemberName, SimulatedSQLExecutor] = {}
         self.dcs_bridges: dict[MemberName, SimulatedDCSBridge] = {}
         self.probers: dict[MemberName, SimulatedProber] = {}
+        self._service_probes: dict[MemberName, SimulatedServiceProbe] = {}
         self.listeners: dict[MemberName, SimulatedListener] = {}
         self.heartbeats = {
             name: SimulatedHeartbeats(
@@ -264,6 +266,7 @@ class SimulatedCluster:
             bridge = SimulatedDCSBridge(self, member, daemon)
             self.dcs_bridges[name] = bridge
             self.probers[name] = SimulatedProber(self, member, daemon)
+            self._service_probes[name] = SimulatedServiceProbe(self, member, daemon)
             self.listeners[name] = SimulatedListener(
                 self, member, daemon, self.listeners
             )
@@ -279,6 +282,7 @@ class SimulatedCluster:
             member.emit(
                 daemon, "monitor", PostgresObserved(status=self.status_of(name))
             )
+            self.on_server_change(name)
             bridge.start()
 
     def isolated_copy(self) -> SimulatedCluster:
@@ -643,6 +647,7 @@ class SimulatedCluster:
             status = self.status_of(name)
             observed = PostgresObserved(status=status)
             member.emit(member.daemon, "monitor", observed, cause)
+            self.on_server_change(name)
             if status.end_is_unknown:
                 self._read_wal_end(name, member.daemon)
 
@@ -811,6 +816,9 @@ class SimulatedCluster:
         invariants.verify_nothing_is_lost(self, leader)
 
     # The simulated bridges call the following methods, mostly to check invariants.
+
+    def on_server_change(self, name: MemberName) -> None:
+        self._service_probes[name].on_server_change()
 
     def on_promoted(self, name: MemberName) -> None:
         named_at = self._manual_failovers.get(name, float("-inf"))

@@ -1,0 +1,106 @@
+"""The simulated probes of a primary, whose results go to the production `ServiceTracker`."""
+
+from collections.abc import Iterator
+
+from regnal.actors.shared.confirmations import ReplicationSample, StandbySample
+from regnal.actors.shared.service_tracker import (
+    ABSENT,
+    PROBE_INTERVAL,
+    SERVING,
+    Finding,
+    ServiceTracker,
+)
+from regnal.messages.application_name import sender_key
+from regnal.messages.base import Instant, MemberName, Seconds
+from regnal.messages.reasons import because
+from regnal.messages.service import Change
+from regnal.replay.fakes.postgres import get_standby_names, reported_lsn
+from regnal.replay.simulation.environment import SimulatedEnvironment
+from regnal.replay.simulation.member import SimulatedDaemon, SimulatedMember
+
+MIN_PROBE_INTERVAL: Seconds = 0.1
+HANG_PROOF_TIME: Seconds = 2.0
+REPORT_INTERVAL: Seconds = 10.0
+"""PostgreSQL's default `wal_receiver_status_interval`."""
+
+RECOVERING = Finding("refusing", "recovery", because("CRASH_RECOVERY"))
+
+
+class SimulatedServiceProbe:
+    def __init__(
+        self,
+        cluster: SimulatedEnvironment,
+        member: SimulatedMember,
+        daemon: SimulatedDaemon,
+    ) -> None:
+        self._cluster, self._member, self._daemon = cluster, member, daemon
+        self._server = cluster.postgres[member.name]
+        self._tracker = ServiceTracker()
+        self._pid = self._server.pid
+        self._due_at: Instant | None = None
+        self._changed_at: Instant = 0.0
+        self._hung_since: Instant | None = None
+        self._reports: dict[MemberName, str] = {}
+
+    def on_server_change(self) -> None:
+        """Probe at once if a primary has appeared or has gone."""
+        if self._has_primary() == (self._tracker.recorded == ABSENT):
+            self._probe_in(0.0)
+
+    def _has_primary(self) -> bool:
+        server = self._server
+        if self._tracker.recorded == ABSENT:
+            return server.accepts_writes
+        return server.running and not server.stopping and server.pid == self._pid
+
+    def _probe_in(self, delay: Seconds) -> None:
+        due_at = self._due_at = self._cluster.scheduler.now + delay
+        self._member.schedule(self._daemon, delay, lambda: self._probe(due_at))
+
+    def _probe(self, due_at: Instant) -> None:
+        if due_at != self._due_at:
+            return
+        now = self._cluster.scheduler.now
+        for change in list(self._examine(now)):
+            self._changed_at = now
+            self._member.emit(self._daemon, "postgres-service", change)
+        delay = PROBE_INTERVAL
+        if self._tracker.recorded.obstacle == "standbys":
+            delay = min(delay, max(MIN_PROBE_INTERVAL, (now - self._changed_at) / 10))
+        if self._server.running and self._server.role == "primary":
+            self._probe_in(delay)
+
+    def _examine(self, now: Instant) -> Iterator[Change]:
+        server, tracker = self._server, self._tracker
+        self._hung_since = (self._hung_since or now) if server.frozen else None
+        if not self._has_primary():
+            yield from tracker.note_absence(now)
+        elif self._hung_since is not None:
+            yield from tracker.note_time(now)
+            if now >= self._hung_since + HANG_PROOF_TIME:
+                yield from tracker.note_hang("connection", self._hung_since, now)
+        elif server.starting:
+            yield from tracker.note_login(RECOVERING, now)
+        else:
+            self._pid = server.pid
+            yield from tracker.note_sample(self._sample(now), now)
+            yield from tracker.note_login(server.refusal or SERVING, now)
+
+    def _sample(self, now: Instant) -> ReplicationSample:
+        server, standbys = self._server, []
+        synchronous = get_standby_names(server).names
+        for name, standby in server.standbys(self._cluster.all_servers).items():
+            if self._cluster.replication.is_attached(standby, server):
+                self._reports[name] = str(now // REPORT_INTERVAL)
+            key, report = sender_key(name), self._reports.get(name)
+            standbys.append(
+                StandbySample(key, key in synchronous, reported_lsn(standby), report)
+            )
+        return ReplicationSample(
+            flushed=server.lsn,
+            synchronous_standby_names=server.synchronous_standby_names,
+            standbys=tuple(standbys),
+            waiting=self._cluster.clients.waiting_on(server.member),
+            allows_local_commits=server.allows_local_commits,
+            report_interval=REPORT_INTERVAL,
+        )
