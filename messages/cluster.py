@@ -20,7 +20,9 @@ from regnal.messages.base import (
     Value,
     WallTime,
 )
+from regnal.messages.contacts import DCSServers, UnreachableMember
 from regnal.messages.released_troubles import find_released_code
+from regnal.messages.service import Obstacle
 from regnal.messages.term_record import Term
 
 Revision = int | str
@@ -28,6 +30,20 @@ Revision = int | str
 
 PRIORITY_TAGS = {"nofailover": "failover_priority", "nosync": "sync_priority"}
 """The flags for which a priority of 0 or less is equivalent. If both are set, the flag wins."""
+
+SERVICE_PROTOCOL = 7
+"""The first protocol in which a primary publishes `obstacle` and `unconfirmed_standbys`."""
+
+_BLOCKING_OBSTACLES: tuple[Obstacle, ...] = (
+    "data_directory",
+    "server_files",
+    "shutdown",
+    "recovery",
+    "login_lock",
+    "standbys",
+    "hang",
+)
+"""The obstacles with which no client can connect or commit. Any other leaves that open."""
 
 
 class Tags(Value):
@@ -122,6 +138,16 @@ class MemberView(Value):
     refuses_clients: bool = False
     """True if the member's PostgreSQL refuses every new session (Regnal extension)."""
 
+    obstacle: str | None = None
+    """On a primary, the lasting `Obstacle` to its clients. None if there is none, or the member's
+    protocol is older than `SERVICE_PROTOCOL` (Regnal extension).
+    """
+
+    unconfirmed_standbys: tuple[MemberName, ...] = ()
+    """On the leader, the members that claim to stream from it, but confirm no WAL to it (Regnal
+    extension).
+    """
+
     disk_full: bool = False
     """True if a volume of the member's PostgreSQL is full (Regnal extension)."""
 
@@ -144,6 +170,12 @@ class MemberView(Value):
 
     risks: tuple[MemberRisk, ...] = ()
     """The results of the member's periodic checks (Regnal extension)."""
+
+    dcs_servers: DCSServers | None = None
+    """The DCS servers as this member finds them, or None if it reports none (Regnal extension)."""
+
+    unreachable: tuple[UnreachableMember, ...] = ()
+    """The members whose REST API this member could not use (Regnal extension)."""
 
     other_collations: str | None = None
     """The names and local versions of the collations whose versions differ from those that the
@@ -239,8 +271,16 @@ class MemberView(Value):
     @property
     def blocks_writes(self) -> bool:
         """Return True if the member reports that its clients cannot connect or commit."""
+        # Before `SERVICE_PROTOCOL`, only the problem showed that commits wait.
         codes = "COMMITS_WAIT", "UPGRADE_COMMITS_WAIT", "CLIENTS_WAIT", "WRAPAROUND"
-        return self.refuses_clients or self.problem in codes
+        is_blocked = self.refuses_clients or self.obstacle in _BLOCKING_OBSTACLES
+        return is_blocked or self.problem in codes
+
+    def cannot_query(self, name: MemberName) -> bool:
+        """Return True if this member would get no status from the other one in an election."""
+        return any(
+            one.name == name and one.failure != "password" for one in self.unreachable
+        )
 
     @property
     def runs_regnal(self) -> bool:

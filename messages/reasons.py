@@ -336,6 +336,9 @@ SENTENCES = {
         "clients cannot use PostgreSQL: {step}; look for a suspended process or a hung "
         "disk, or kill the server with SIGKILL so that it is restarted"
     ),
+    "CLIENTS_DELAYED": (
+        "{what} have waited for PostgreSQL for several seconds; check the host's disks and load"
+    ),
     "DATA_DIRECTORY_UNUSABLE": (
         "PostgreSQL refuses every new session, because it cannot read its data directory: "
         "{error}; restore the directory's owner and permissions"
@@ -344,6 +347,9 @@ SENTENCES = {
     "CONNECTION_LIMIT": (
         "PostgreSQL refuses new sessions, because max_connections is reached; end idle "
         "sessions, use a connection pool, or raise the limit"
+    ),
+    "NO_RESOURCES_FOR_SESSION": (
+        "PostgreSQL refuses new sessions: {error}; end idle sessions, or raise the limit"
     ),
     "COMMITS_UNCONFIRMED": (
         "commits wait for {standbys} to confirm WAL; check the standbys and their "

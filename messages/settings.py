@@ -110,7 +110,7 @@ class Callbacks(Value):
     pre_promote: bool = False
 
 
-PROTOCOL = 6
+PROTOCOL = 7
 """Version of the protocol between Regnal members. Patroni publishes none, which counts as 0.
 Lower versions appear in stored journals (docs/wire-contract.md 2.1)."""
 

@@ -12,6 +12,10 @@ once when anything other than an LSN changes or a new journal head is reported.
 from regnal.actors.dcs_watcher.history_lines import History, merge_history
 from regnal.actors.dcs_watcher.own_lag import measure_the_lag_again, track_lag
 from regnal.actors.dcs_watcher.rules import KEY_MAINTENANCE_RULES, REPORTING_RULES
+from regnal.actors.dcs_watcher.service_reports import (
+    schedule_the_next_report,
+    track_standbys,
+)
 from regnal.actors.dcs_watcher.state import HEARTBEAT, TOUCH_AFTER, DcsWatcher
 from regnal.actors.rule_list import all_that_apply
 from regnal.actors.shared import member_status_update
@@ -36,11 +40,17 @@ from regnal.messages.lease import LeaderAcquired, LeaderRenewed
 from regnal.messages.operations import DemotePostgres
 from regnal.messages.postgres import PostgresObserved, PostgresPromoted
 from regnal.messages.probes import FailsafeAnswered
+from regnal.messages.service import ConfirmationChanged
 from regnal.messages.settings import ConfigurationApplied
 from regnal.messages.timers import TimerFired
 from regnal.messages.upgrade import UpgradeInstalled
 
-RULES = (*REPORTING_RULES, *KEY_MAINTENANCE_RULES, measure_the_lag_again)
+RULES = (
+    *REPORTING_RULES,
+    *KEY_MAINTENANCE_RULES,
+    measure_the_lag_again,
+    schedule_the_next_report,
+)
 
 
 def handle(
@@ -66,8 +76,9 @@ def update(
 ) -> DcsWatcher:
     """Return the state updated for the message, before any rule is evaluated."""
     message = envelope.message
+    updated = member_status_update.update(before, watcher, message, envelope.at)
     updated = replace(
-        member_status_update.update(before, watcher, message),
+        track_standbys(updated, message, envelope.at),
         clock=envelope.hlc,
         away_since=before.store_lost_at if watcher.store_lost_at is None else None,
     )
@@ -215,6 +226,7 @@ DCS_WATCHER = ActorDefinition(
         KeyUnconfirmed,
         TimerFired,
         FailsafeAnswered,
+        ConfirmationChanged,
         JournalKept,
         ShutdownCompleted,
     ),

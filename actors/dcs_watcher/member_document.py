@@ -14,6 +14,7 @@ from regnal.actors.shared.member_problems import (
 from regnal.actors.shared.member_status import MemberStatus
 from regnal.messages.base import JsonText
 from regnal.messages.cluster import ClusterView
+from regnal.messages.contacts import ContactsChecked
 from regnal.messages.postgres import PostgresStatus
 from regnal.messages.risks import RisksChecked
 from regnal.messages.settings import Settings
@@ -78,6 +79,8 @@ def build_member_content(own: MemberStatus) -> dict[str, Any]:
         content["barred"] = True
     if own.refuses_every_client:
         content["refuses_clients"] = True
+    if own.obstacle is not None:
+        content["obstacle"] = own.obstacle
     if own.full_disk is not None:
         content["disk_full"] = True
     if own.is_replay_stalled:
@@ -98,7 +101,7 @@ def build_member_content(own: MemberStatus) -> dict[str, Any]:
         content["slots_at_risk"] = {
             slot.name: str(slot.reason) for slot in own.slots_at_risk
         }
-    return content | _check_results(own.checks)
+    return content | _check_results(own.checks) | _contacts(own.contacts)
 
 
 def compact_json(content: dict[str, Any]) -> JsonText:
@@ -117,6 +120,15 @@ def _check_results(checks: RisksChecked | None) -> dict[str, Any]:
         content["risks"] = [risk.model_dump() for risk in checks.risks]
     if checks is not None and checks.other_collations is not None:
         content["other_collations"] = checks.other_collations
+    return content
+
+
+def _contacts(contacts: ContactsChecked | None) -> dict[str, Any]:
+    content: dict[str, Any] = {}
+    if contacts is not None and contacts.dcs_servers is not None:
+        content["dcs_servers"] = contacts.dcs_servers.model_dump(exclude_defaults=True)
+    if contacts is not None and contacts.unreachable:
+        content["unreachable"] = [one.model_dump() for one in contacts.unreachable]
     return content
 
 

@@ -8,6 +8,7 @@ from regnal.actors.dcs_watcher.member_document import (
     compact_json,
     without_positions,
 )
+from regnal.actors.dcs_watcher.service_reports import unconfirmed_standbys
 from regnal.actors.dcs_watcher.state import DcsWatcher, ReportedCluster
 from regnal.actors.foreign.provisional_lease import may_write_history
 from regnal.actors.rule_list import RuleResult
@@ -351,6 +352,8 @@ def show_our_member(watcher: DcsWatcher, now: Instant) -> OptionalResult:
     if not watcher.is_known or watcher.settings is None:
         return None
     content = build_member_content(watcher)
+    if unconfirmed := unconfirmed_standbys(watcher, now):
+        content["unconfirmed_standbys"] = unconfirmed
     published = compact_json(without_positions(content))
     changed = published != watcher.shown
     if watcher.ended and (not changed or watcher.shown is None):

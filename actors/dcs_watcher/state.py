@@ -63,6 +63,15 @@ class DcsWatcher(MemberStatus):
     lag_poll_at: Instant | None = None
     """Time of the next poll of the lagging standby, or None if none is scheduled."""
 
+    quiet_senders: tuple[str, ...] = ()
+    """The `sender_key` of each standby that the local primary records as silent or disconnected."""
+
+    unconfirmed_at: tuple[tuple[MemberName, Instant], ...] = ()
+    """The members among them that claim to stream, each with the time from which to report it."""
+
+    report_at: Instant | None = None
+    """The time of the last timer for a delayed report, or None if none was set."""
+
     shown: JsonText | None = None
     """The last written member key without its LSNs, or None before the first write."""
 

@@ -58,7 +58,7 @@ def update(
 ) -> RestState:
     """Return the state updated for `envelope`, before any rule is evaluated."""
     message = envelope.message
-    rest = member_status_update.update(before, rest, message)
+    rest = member_status_update.update(before, rest, message, envelope.at)
     if isinstance(message, PostgresObserved) and rest.optime:
         rest = replace(rest, stored_lsn=rest.optime)
     is_cached = isinstance(message, KeyWritten) and message.is_cached

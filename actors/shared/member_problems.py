@@ -11,7 +11,6 @@ from regnal.actors.shared.upgrade import (
     standby_wait,
     stops_the_leader,
 )
-from regnal.messages.application_name import PLACEHOLDER
 from regnal.messages.availability import (
     HANG_DESCRIPTIONS,
 )
@@ -35,6 +34,13 @@ def find_problem(own: MemberStatus) -> Reason | None:
         return because("DISK_FULL", directory=own.full_disk)
     if own.clients_miss is not None:
         return because("CLIENTS_WAIT", step=HANG_DESCRIPTIONS[own.clients_miss])
+    recorded = own.service.obstructed
+    if recorded and recorded.obstacle == "hang":
+        # Other members take `CLIENTS_WAIT` for a failure, which needs longer proof.
+        what = "commits" if recorded.state == "stalled" else "new connections"
+        return because("CLIENTS_DELAYED", what=what)
+    if recorded and recorded.state == "refusing":
+        return recorded.reason
     login_failure = own.login_failure
     is_monitored = own.postgres is not None and own.postgres.is_accepting
     if login_failure and (own.refuses_every_client or not is_monitored):
@@ -65,10 +71,10 @@ def find_problem(own: MemberStatus) -> Reason | None:
         return own.upstream_refusal
     if own.refused_names is not None:
         return because("STANDBY_NAMES_NOT_SET", error=own.refused_names.error)
-    if own.blocks_commits:
-        return because("COMMITS_WAIT")
-    if (unprotected := _missing_upgraded_standby(own)) is not None:
-        return unprotected
+    if (commits := _commit_problem(own)) is not None:
+        return commits
+    if own.obstacle == "no_response":
+        return login_failure or because("PROBE_UNANSWERED")
     if own.phase == "absent" and _has_invalid_data(own):
         return because("DATA_DIRECTORY_INVALID", directory="the data directory")
     return (
@@ -76,6 +82,7 @@ def find_problem(own: MemberStatus) -> Reason | None:
         or _missing_slot(own)
         or own.reload_problem
         or login_failure
+        or (recorded.reason if recorded else None)
         or own.dcs_rejection
         or _takeover_obstacle(own)
     )
@@ -203,20 +210,22 @@ def _archive_problem(own: MemberStatus) -> Reason | None:
     return backup_problem(own)
 
 
-def _missing_upgraded_standby(own: MemberStatus) -> Reason | None:
-    """Return what happens to commits while an upgraded primary has no synchronous
-    standby (UPG-11).
-    """
-    found, cluster = own.postgres, own.cluster
-    if own.phase != "primary" or found is None or cluster is None:
-        return None
-    wait = standby_wait(parse_upgrade(cluster.config), own.member, found)
-    if not wait or not own.is_synchronous:
-        return None
-    if found.synchronous_standby_names == PLACEHOLDER:
+def _commit_problem(own: MemberStatus) -> Reason | None:
+    """Return why commits wait for standbys, or lack one after an upgrade (UPG-11)."""
+    found, cluster, recorded = own.postgres, own.cluster, own.service.obstructed
+    wait = None
+    if own.phase == "primary" and own.is_synchronous and found and cluster:
+        wait = standby_wait(parse_upgrade(cluster.config), own.member, found)
+    if recorded is None or recorded.obstacle != "standbys":
+        is_alone = wait and found and found.synchronous_standby_names == ""
+        return because("UPGRADE_COMMITS_ALONE") if is_alone else None
+    if recorded.standbys:
+        return recorded.reason
+    if own.settings is not None and own.settings.synchronous_mode_strict:
+        return because("COMMITS_WAIT")
+    if wait:
         return because("UPGRADE_COMMITS_WAIT", seconds=round(wait))
-    is_alone = found.synchronous_standby_names == ""
-    return because("UPGRADE_COMMITS_ALONE") if is_alone else None
+    return recorded.reason
 
 
 def _has_invalid_data(own: MemberStatus) -> bool:

@@ -4,15 +4,18 @@ The values of `role` and `state` are those of docs/wire-contract.md, section 1.
 `member_status_update.py` updates the status, and `member_problems.py` derives its problems.
 """
 
+from dataclasses import field
 from typing import Literal
 
 from regnal.actors.facts import Facts
+from regnal.actors.shared.member_service import ServiceReport
 from regnal.messages.availability import (
     ClientOperation,
     LoginChecked,
 )
 from regnal.messages.backups import BackupsObserved
 from regnal.messages.base import Bytes, JsonText, Timeline
+from regnal.messages.contacts import ContactsChecked
 from regnal.messages.frozen import frozen
 from regnal.messages.operations import (
     Phase,
@@ -27,6 +30,7 @@ from regnal.messages.reasons import (
     because,
 )
 from regnal.messages.risks import RisksChecked
+from regnal.messages.service import Obstacle
 from regnal.messages.slots import SlotReadiness
 
 LARGE_REPLAY_BACKLOG: Bytes = 16 << 20
@@ -118,6 +122,9 @@ class MemberStatus(Facts):
     checks: RisksChecked | None = None
     """The results of the periodic checks, or None if they have never found anything."""
 
+    contacts: ContactsChecked | None = None
+    """The DCS servers and the unreachable members, or None if nothing was ever reported."""
+
     citus_problems: tuple[Reason, ...] = ()
     asks_to_be_replaced: bool = False
     """True if this standby is waiting to be replaced as a synchronous standby before it
@@ -133,6 +140,9 @@ class MemberStatus(Facts):
     Other members record the reason, in case this member's journal is lost with its
     host.
     """
+
+    service: ServiceReport = field(default_factory=ServiceReport)
+    """What the clients of the local primary experience. A standby has no such record."""
 
     clients_miss: ClientOperation | None = None
     """The client operation (such as connecting or querying) that hangs on the local
@@ -171,8 +181,26 @@ class MemberStatus(Facts):
     @property
     def refuses_every_client(self) -> bool:
         """Return True if no new client can log in to the running server."""
+        recorded = self.service.obstructed
+        if recorded is not None and recorded.refuses_every_client:
+            return True
+        # A standby has no record, and in that of a primary a stall hides a refusal.
         login = self.login if self.login_failure else None
         return login is not None and login.affects_every_client
+
+    @property
+    def obstacle(self) -> Obstacle | None:
+        """Return why the primary is not known to serve its clients, or None if it is known to,
+        the obstacle is too recent to report, or no primary runs.
+        """
+        if self.service.has_primary:
+            recorded = self.service.obstructed
+            return recorded.obstacle if recorded else None
+        # The record begins with the first query that succeeds.
+        is_silent = (
+            self.postgres is not None and self.postgres.process == "unresponsive"
+        )
+        return "no_response" if self.phase == "primary" and is_silent else None
 
     @property
     def login_failure(self) -> Reason | None:

@@ -3,6 +3,7 @@
 from regnal.actors.facts import Facts
 from regnal.actors.facts_update import as_promoted, as_upgraded
 from regnal.actors.shared.lease import LEASE_OWNERSHIP_MESSAGES
+from regnal.actors.shared.member_service import update_service
 from regnal.actors.shared.member_status import MemberStatus
 from regnal.messages.availability import (
     LoginChecked,
@@ -13,10 +14,11 @@ from regnal.messages.availability import (
     UpstreamLoginChecked,
 )
 from regnal.messages.backups import BackupsNotWatched, BackupsObserved
-from regnal.messages.base import Message
+from regnal.messages.base import Instant, Message
 from regnal.messages.candidacy import CandidacyJudged
 from regnal.messages.citus import CitusProblemsChanged
 from regnal.messages.cluster import KeyWritten
+from regnal.messages.contacts import ContactsChecked
 from regnal.messages.daemon import ShutdownRequested
 from regnal.messages.fencing import FencingJudged
 from regnal.messages.frozen import replace
@@ -54,6 +56,7 @@ from regnal.messages.reasons import (
 )
 from regnal.messages.requests import ScheduledRestartChanged
 from regnal.messages.risks import RisksChecked
+from regnal.messages.service import ServiceChanged
 from regnal.messages.settings import ConfigurationApplied
 from regnal.messages.slots import LogicalSlotsJudged
 from regnal.messages.takeover import TakeoversJudged
@@ -91,6 +94,7 @@ MEMBER_STATUS_MESSAGES: tuple[type[Message], ...] = (
     ShutdownRequested,
     CandidacyJudged,
     LogicalSlotsJudged,
+    ServiceChanged,
     ServiceObserved,
     LoginChecked,
     ReloadChecked,
@@ -100,6 +104,7 @@ MEMBER_STATUS_MESSAGES: tuple[type[Message], ...] = (
     BackupsNotWatched,
     CitusProblemsChanged,
     RisksChecked,
+    ContactsChecked,
 )
 
 TEMPORARY_STOP_INTENTS = ("restart_in_place", "reinitialize_member")
@@ -116,8 +121,10 @@ SERVICE_CRITICAL_INTENTS = (
 """Kinds of the intents whose failure leaves the member out of service."""
 
 
-def update[M: MemberStatus](before: Facts, own: M, message: Message) -> M:
+def update[M: MemberStatus](before: Facts, own: M, message: Message, now: Instant) -> M:
     """Return the member's status updated for `message`."""
+    if (service := update_service(own.service, message, now)) is not own.service:
+        own = replace(own, service=service)
     if before.postmaster.is_stale_exit(message):
         return own
     match message:
@@ -171,6 +178,8 @@ def update[M: MemberStatus](before: Facts, own: M, message: Message) -> M:
             return replace(own, slots_at_risk=at_risk)
         case CitusProblemsChanged(problems=problems):
             return replace(own, citus_problems=problems)
+        case ContactsChecked():
+            return replace(own, contacts=message)
         case RisksChecked():
             return replace(own, checks=message)
         case ServiceObserved(waits_for=waits_for):

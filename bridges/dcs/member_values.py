@@ -4,7 +4,7 @@ The fields are listed in docs/wire-contract.md, section 2.1.
 """
 
 from functools import lru_cache
-from typing import Any
+from typing import Any, cast, get_args
 from urllib.parse import parse_qsl
 
 from regnal.bridges.dcs.json_values import (
@@ -19,6 +19,12 @@ from regnal.bridges.dcs.tags import parse_tags
 from regnal.bridges.schema.addresses import HostPort, postgres_url
 from regnal.messages.base import MemberName
 from regnal.messages.cluster import MemberRisk, MemberView, SlotAtRisk
+from regnal.messages.contacts import (
+    ContactFailure,
+    DCSServer,
+    DCSServers,
+    UnreachableMember,
+)
 
 
 @lru_cache(maxsize=256)  # most keys are unchanged between snapshots
@@ -54,12 +60,16 @@ def parse_member(name: MemberName, text: str) -> MemberView:
         barred=is_true(data.get("barred")),
         replay_stalled=is_true(data.get("replay_stalled")),
         refuses_clients=is_true(data.get("refuses_clients")),
+        obstacle=as_text(data.get("obstacle")),
+        unconfirmed_standbys=_texts(data.get("unconfirmed_standbys")),
         disk_full=is_true(data.get("disk_full")),
         trouble=as_text(data.get("trouble")),
         trouble_code=as_text(data.get("trouble_code")),
         slots_at_risk=_slots_at_risk(data.get("slots_at_risk")),
         local_commits=is_true(data.get("local_commits")),
         risks=_risks(data.get("risks")),
+        dcs_servers=_dcs_servers(data.get("dcs_servers")),
+        unreachable=_unreachable(data.get("unreachable")),
         other_collations=as_text(data.get("other_collations")),
         citus_problems=_texts(data.get("citus_problems")),
         no_takeover=as_text(data.get("no_takeover")),
@@ -117,6 +127,39 @@ def _risks(value: Any) -> tuple[MemberRisk, ...]:
         if isinstance(one, dict)
         and (code := as_text(one.get("code")))
         and (text := as_text(one.get("text")))
+    )
+
+
+def _dcs_servers(value: Any) -> DCSServers | None:
+    """Return None unless every server is valid, because a majority of the rest means nothing."""
+    match value:
+        case {"product": str(product), "servers": [_, *_] as listed}:
+            servers = tuple(
+                DCSServer(
+                    name=name,
+                    host=as_text(one.get("host")),
+                    works=is_true(one.get("works")),
+                    is_local=is_true(one.get("is_local")),
+                )
+                for one in listed
+                if isinstance(one, dict) and (name := as_text(one.get("name")))
+            )
+            if len(servers) == len(listed):
+                return DCSServers(product=replace_surrogates(product), servers=servers)
+    return None
+
+
+def _unreachable(value: Any) -> tuple[UnreachableMember, ...]:
+    return tuple(
+        UnreachableMember(
+            name=name,
+            failure=cast(ContactFailure, one["failure"]),
+            error=as_text(one.get("error")) or "",
+        )
+        for one in (value if isinstance(value, list) else ())
+        if isinstance(one, dict)
+        and (name := as_text(one.get("name")))
+        and one.get("failure") in get_args(ContactFailure)
     )
 
 

@@ -2,7 +2,7 @@
 missing replication, or a leader that is down.
 """
 
-from regnal.actors.shared.stale_status import is_stale
+from regnal.actors.shared.stale_status import is_stale, is_unconfirmed
 from regnal.actors.shared.upgrade import is_switching
 from regnal.bridges.error_text import without_errno
 from regnal.journal.hlc import parse_hlc
@@ -29,6 +29,8 @@ def member_problem(cluster: ClusterView, member: MemberView, now: float) -> str 
     if is_stale(cluster, member):
         return _describe_stale_status(cluster, member, now)
     leader = cluster.leader_member
+    if is_unconfirmed(cluster, member.name):
+        return _describe_unconfirmed(cluster, member)
     if member.trouble is not None:
         return without_errno(member.trouble)
     if leader == member:
@@ -115,6 +117,14 @@ def _describe_lone_leader(
         f"no standby streams from it, so its status may be stale{_age_note(leader, now)}; "
         "check whether its host is running"
     )
+
+
+def _describe_unconfirmed(cluster: ClusterView, member: MemberView) -> str:
+    """Name no cause: it can be on either host, or between them."""
+    text = f"the leader {cluster.leader_name} gets no confirmation of WAL from it"
+    if member.trouble is not None:
+        return f"{text}, and it reports: {without_errno(member.trouble)}"
+    return f"{text}; check both hosts and the replication connection between them"
 
 
 def _describe_stale_status(cluster: ClusterView, member: MemberView, now: float) -> str:

@@ -1,6 +1,6 @@
 """Stand in for the members' responses with what their keys say."""
 
-from regnal.actors.shared.stale_status import is_stale
+from regnal.actors.shared.stale_status import is_stale, is_unconfirmed
 from regnal.messages.cluster import ClusterView, MemberView
 from regnal.messages.probes import PeerStatus
 from regnal.verdict.model import Responses
@@ -14,7 +14,9 @@ def _published_status(member: MemberView, view: ClusterView) -> PeerStatus:
     if is_stale(view, member):
         return PeerStatus.unanswered(member.name)
     position = member.position
-    if member.replication_state == "streaming":
+    if member.replication_state == "streaming" and not is_unconfirmed(
+        view, member.name
+    ):
         # The keys were written at different times, which would look like lag. Regnal
         # publishes a real one in `no_failover`.
         optime = view.status.optime if view.status else 0

@@ -4,11 +4,12 @@ from collections.abc import Iterator
 from functools import lru_cache
 from typing import Literal
 
+from regnal.actors.shared.stale_status import is_unconfirmed
 from regnal.actors.shared.upstreams import configured_upstream
 from regnal.configuration.dynamic import check_dynamic
 from regnal.configuration.problems import ConfigurationError
 from regnal.messages.base import JsonText
-from regnal.messages.cluster import ClusterView, MemberView
+from regnal.messages.cluster import SERVICE_PROTOCOL, ClusterView, MemberView
 from regnal.messages.settings import Settings
 from regnal.verdict.model import CLUSTER, Finding, Responses
 
@@ -30,10 +31,8 @@ def write_availability(view: ClusterView, settings: Settings) -> Writes:
     if leader.blocks_writes or not _runs_primary(leader):
         return "refused"
     # Only some writes fail if the full disk is that of a tablespace.
-    is_disk_full = leader.problem == "DISK_FULL"
-    return (
-        "unknown" if is_disk_full or may_block_commits(view, settings) else "accepted"
-    )
+    is_in_doubt = leader.problem == "DISK_FULL" or leader.obstacle is not None
+    return "unknown" if is_in_doubt or may_block_commits(view, settings) else "accepted"
 
 
 def write_findings(
@@ -110,6 +109,7 @@ def _synchronous_findings(view: ClusterView, settings: Settings) -> Iterator[Fin
         one.name != view.leader_name
         and one.tags.may_be_synchronous
         and one.is_running
+        and not is_unconfirmed(view, one.name)
         and configured_upstream(view, one) in (None, view.leader_name)
         for one in view.members
     )
@@ -117,7 +117,8 @@ def _synchronous_findings(view: ClusterView, settings: Settings) -> Iterator[Fin
         f"{available} of the {required} required synchronous standbys are available"
     )
     if available < required:
-        effect = "are blocked" if is_strict else "have fewer copies than configured"
+        # Only the leader knows whether they wait: a standby confirms without its daemon.
+        effect = "can block" if is_strict else "have fewer copies than configured"
         yield Finding(
             "TOO_FEW_SYNCHRONOUS_STANDBYS",
             "critical" if is_strict else "warning",
@@ -139,13 +140,15 @@ def may_block_commits(view: ClusterView, settings: Settings) -> bool:
     """Return True if strict mode has no running synchronous standby, and the leader's key
     does not show whether commits wait.
 
-    Patroni never reports that, and Regnal reports only one problem at a time. The keys are
-    no proof, because a standby can confirm commits without its daemon.
+    Patroni never reports that, and Regnal 0.4.0 reports only one problem at a time. The keys
+    are no proof, because a standby can confirm commits without its daemon.
     """
     leader, sync = view.leader_member, view.sync
     if not (settings.is_synchronous and settings.synchronous_mode_strict):
         return False
     if leader is None or not _runs_primary(leader):
+        return False
+    if leader.protocol >= SERVICE_PROTOCOL:
         return False
     if leader.runs_regnal and leader.trouble is None:
         return False

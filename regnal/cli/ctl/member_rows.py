@@ -152,7 +152,7 @@ def _row(
         "Member": member.name,
         "Host": _host(member, with_port),
         "Role": role.replace("_", " ").title(),
-        "State": shown.state if is_stale(cluster, member) else _state(member, role),
+        "State": shown.state if is_stale(cluster, member) else _state(shown, role),
         "TL": member.timeline,
     }
     if member.name != cluster.leader_name:

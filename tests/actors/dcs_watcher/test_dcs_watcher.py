@@ -744,9 +744,6 @@ def test_member_key_reports_current_problem() -> None:
     full = because("DISK_FULL", directory="/pgdata")
     harness = LEADER.receive(primary(full_disk="/pgdata"))
     assert problem(harness) == str(full)
-    strict = configured(synchronous_mode="on", synchronous_mode_strict=True)
-    harness = LEADER.receive(strict, primary(synchronous_standby_names=PLACEHOLDER))
-    assert problem(harness) == str(because("COMMITS_WAIT"))
 
 
 def test_primary_key_reports_overridden_standby_names_until_they_take_effect() -> None:

@@ -49,7 +49,9 @@ FULL = DiskSpace(path="/pgdata", free=0, size=1 << 30, free_files=None)
 def after(*messages: Message) -> MemberStatus:
     own = MemberStatus("pg1")
     for message in messages:
-        own = update(own, with_facts(own, update_facts(own, message, 0.0)), message)
+        own = update(
+            own, with_facts(own, update_facts(own, message, 0.0)), message, 0.0
+        )
     return own
 
 
@@ -64,7 +66,7 @@ def test_a_frozen_primary_is_not_taken_for_one_that_has_stopped() -> None:
     own = after(configured(), primary(), phase("primary"), FROZEN)
     assert own.published_state == "running"
     assert describe_problem(own) is not None
-    thawed = update(own, own, ServiceObserved(silent_for=0.0, waits_for=None))
+    thawed = update(own, own, ServiceObserved(silent_for=0.0, waits_for=None), 0.0)
     assert describe_problem(thawed) is None
 
 
@@ -97,7 +99,7 @@ def test_primary_publishes_reason_for_stopping(reason: Message, code: str) -> No
     assert own.last_words is not None
     assert own.last_words.code == code
     started = PostgresStarted(role="primary", postmaster_pid=2)
-    assert update(own, own, started).last_words is None
+    assert update(own, own, started, 0.0).last_words is None
     assert after(configured(), standby(), phase("standby"), reason).last_words is None
 
 
