@@ -14,6 +14,7 @@ from regnal.replay.simulation.commit_watch import DRILL_SETTINGS
 from regnal.replay.simulation.fault_target import (
     FaultTarget,
     InjectFault,
+    Targets,
     UndoFault,
     request_reinitialize,
     start_member,
@@ -38,9 +39,7 @@ def _export(keys: ClusterKeys) -> ClusterKeys:
 def _drill(
     copy_keys: Callable[[ClusterKeys], ClusterKeys], *, uses_snapshot: bool = False
 ) -> InjectFault:
-    def inject(
-        cluster: FaultTarget, names: tuple[str, ...], amount: float
-    ) -> UndoFault:
+    def inject(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
         (name,) = names
         server, disks = cluster.postgres[name], []
 
@@ -102,9 +101,7 @@ def _run_drill(
     return drill.postgres[name].take_snapshot()
 
 
-def _restore_disk(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
+def _restore_disk(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     (name,) = names
     snapshot = cluster.postgres[name].take_snapshot()
 
@@ -118,7 +115,7 @@ def _restore_disk(
 
 
 def _restore_by_hand(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
+    cluster: FaultTarget, names: Targets, amount: float
 ) -> UndoFault | None:
     """Back up the primary. At the end, pause, stop all servers, start the leader's from the backup,
     resume, and reinitialize the others.
@@ -166,9 +163,7 @@ def _restore_by_hand(
     return end
 
 
-def _under_patroni(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
+def _under_patroni(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     """Run the members as Patroni for a while.
 
     Regnal's actors stand in for it. They publish no protocol, so they trust no term record, but

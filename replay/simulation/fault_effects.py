@@ -2,7 +2,7 @@
 effect is undone.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 
 from regnal.messages.base import Command, MemberName
 from regnal.messages.postgres import (
@@ -24,26 +24,52 @@ from regnal.replay.simulation.fault_target import (
     RECHECK_INTERVAL,
     FaultTarget,
     InjectFault,
+    Targets,
     UndoFault,
     request_reinitialize,
     start_member,
 )
 from regnal.replay.simulation.faults import FaultKind
 from regnal.replay.simulation.hang_detector import SimulatedHangDetector
-from regnal.replay.simulation.network import DCS_ENDPOINT, OUTSIDE
+from regnal.replay.simulation.network import DCS_ENDPOINT, OUTSIDE, Network
+
+type FindOwner = Callable[[FaultTarget, Targets], object]
 
 
-def _kill_host(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
-    (name,) = names
-    cluster.kill_host(name)
-    return lambda: start_member(cluster, name)
+def _host(cluster: FaultTarget, names: Targets) -> object:
+    return cluster.hosts[names[0]]
 
 
-def _kill_site(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
+def _server(cluster: FaultTarget, names: Targets) -> object:
+    return cluster.postgres[names[0]]
+
+
+def _set(owner: object, field: str, value: object, *, normal: object) -> UndoFault:
+    setattr(owner, field, value)
+    return lambda: setattr(owner, field, normal)
+
+
+def _set_amount(find: FindOwner, field: str) -> InjectFault:
+    return lambda cluster, names, amount: _set(
+        find(cluster, names), field, amount, normal=0.0
+    )
+
+
+def _set_flag(find: FindOwner, field: str) -> InjectFault:
+    return lambda cluster, names, _: _set(
+        find(cluster, names), field, value=True, normal=False
+    )
+
+
+def _take_down(kill: Callable[[FaultTarget], Callable[[str], None]]) -> InjectFault:
+    def inject(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
+        kill(cluster)(names[0])
+        return lambda: start_member(cluster, names[0])
+
+    return inject
+
+
+def _kill_site(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     lost = cluster.members_at_site_of(names[0])
     for name in lost:
         cluster.kill_host(name)
@@ -55,9 +81,7 @@ def _kill_site(
     return end
 
 
-def _replace_host(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
+def _replace_host(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     (name,) = names
     cluster.kill_host(name)
     cluster.postgres[name].lose_disk()
@@ -65,32 +89,14 @@ def _replace_host(
     return lambda: start_member(cluster, name)
 
 
-def _suspend_host(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
+def _suspend_host(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     (name,) = names
     cluster.suspend_host(name)
     return lambda: cluster.resume_host(name)
 
 
-def _kill_daemon(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
-    (name,) = names
-    cluster.kill_daemon(name)
-    return lambda: start_member(cluster, name)
-
-
-def _kill_daemon_and_guard(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
-    (name,) = names
-    cluster.kill_daemon_and_guard(name)
-    return lambda: start_member(cluster, name)
-
-
 def _kill_container(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
+    cluster: FaultTarget, names: Targets, amount: float
 ) -> UndoFault | None:
     (name,) = names
     if not cluster.hosts[name].is_running:
@@ -99,17 +105,13 @@ def _kill_container(
     return lambda: start_member(cluster, name)
 
 
-def _freeze_daemon(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
+def _freeze_daemon(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     (name,) = names
     cluster.freeze(name)
     return lambda: cluster.thaw(name)
 
 
-def _stop_daemon(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
+def _stop_daemon(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     (name,) = names
     member = cluster.members[name]
     stopped = member.incarnation
@@ -127,18 +129,16 @@ def _stop_daemon(
     return start_again
 
 
-def _kill_postgres(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
+def _kill_postgres(cluster: FaultTarget, names: Targets, amount: float) -> None:
     cluster.hosts[names[0]].postgres_killed_at = cluster.scheduler.now
     cluster.kill_postgres(names[0])
 
 
-def _kill_backend(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
+def _kill_backend(cluster: FaultTarget, names: Targets, amount: float) -> None:
     cluster.kill_backend(names[0])
 
 
-def _freeze_postgres(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
+def _freeze_postgres(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     server, member = cluster.postgres[names[0]], cluster.members[names[0]]
     server.frozen, pid = server.running, server.pid
     SimulatedHangDetector(cluster.scheduler, member, server).poll()
@@ -151,7 +151,7 @@ def _freeze_postgres(
 
 
 def _hold_replay(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
+    cluster: FaultTarget, names: Targets, amount: float
 ) -> UndoFault | None:
     """Block WAL replay on a standby until the conflicting query finishes or the server
     exits.
@@ -169,9 +169,7 @@ def _hold_replay(
     return lambda: cluster.scheduler.after(amount, catch_up)
 
 
-def _hang_replay(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
+def _hang_replay(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     server, host = cluster.postgres[names[0]], cluster.hosts[names[0]]
     host.replay_hangs = True
 
@@ -191,9 +189,7 @@ def _hang_replay(
     return lambda: setattr(host, "replay_hangs", False)
 
 
-def _failing_hook(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
+def _failing_hook(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     def set_hook(*, fails: bool) -> None:
         cluster.hosts[names[0]].has_failing_hook = fails
         cluster.reload(names[0])
@@ -202,16 +198,14 @@ def _failing_hook(
     return lambda: set_hook(fails=False)
 
 
-def _stop_postgres(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
+def _stop_postgres(cluster: FaultTarget, names: Targets, amount: float) -> None:
     cluster.stop_postgres(names[0])
 
 
 def _delay_commands(*commands: type[Command]) -> InjectFault:
     """Return a fault that adds a delay to the given commands."""
 
-    def inject(
-        cluster: FaultTarget, names: tuple[str, ...], amount: float
-    ) -> UndoFault:
+    def inject(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
         extra = cluster.hosts[names[0]].extra_delays
         extra.update(dict.fromkeys(commands, amount))
 
@@ -224,87 +218,26 @@ def _delay_commands(*commands: type[Command]) -> InjectFault:
     return inject
 
 
-def _late_end(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> UndoFault:
-    host = cluster.hosts[names[0]]
-    host.exit_report_delay = amount
-
-    def end() -> None:
-        host.exit_report_delay = 0.0
-
-    return end
-
-
-def _long_recovery(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
-    server = cluster.postgres[names[0]]
-    server.recovery_of_a_crash = amount
-    return lambda: setattr(server, "recovery_of_a_crash", 0.0)
-
-
-def _unreadable_end(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> None:
+def _unreadable_end(cluster: FaultTarget, names: Targets, amount: float) -> None:
     cluster.hosts[names[0]].is_wal_end_readable = False
 
 
-def _unchecked_upstream(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> None:
+def _unchecked_upstream(cluster: FaultTarget, names: Targets, amount: float) -> None:
     cluster.hosts[names[0]].verifies_history = False
 
 
-def _heavy_load(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
-    before = cluster.clients.row_size
-    cluster.clients.row_size = int(amount * 1e6 * WRITE_INTERVAL)
-    return lambda: setattr(cluster.clients, "row_size", before)
+def _heavy_load(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
+    size = int(amount * 1e6 * WRITE_INTERVAL)
+    return _set(cluster.clients, "row_size", size, normal=cluster.clients.row_size)
 
 
-def _bulk_load(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
-    cluster.clients.bulk_size = int(amount * 1e6 * WRITE_INTERVAL)
-    return lambda: setattr(cluster.clients, "bulk_size", 0)
+def _bulk_load(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
+    size = int(amount * 1e6 * WRITE_INTERVAL)
+    return _set(cluster.clients, "bulk_size", size, normal=0)
 
 
-def _local_commits(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
-    cluster.clients.commit_locally = True
-    return lambda: setattr(cluster.clients, "commit_locally", False)
-
-
-def _alter_system(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
-    server = cluster.postgres[names[0]]
-    server.allows_local_commits = True
-    return lambda: setattr(server, "allows_local_commits", False)
-
-
-def _thin_link(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
-    cluster.network.bandwidth[names[0]] = amount * 1e6
-    return lambda: _remove_entry(cluster.network.bandwidth, names[0])
-
-
-def _slow_disk(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
-    host = cluster.hosts[names[0]]
-    host.disk_slowness = max(1.0, amount)
-    return lambda: setattr(host, "disk_slowness", 1.0)
-
-
-def _full_disk(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
-    host = cluster.hosts[names[0]]
-    host.disk_is_full = True
-    return lambda: setattr(host, "disk_is_full", False)
+def _slow_disk(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
+    return _set(cluster.hosts[names[0]], "disk_slowness", max(1.0, amount), normal=1.0)
 
 
 def _cut(cluster: FaultTarget, *pairs: tuple[str, str]) -> UndoFault:
@@ -344,77 +277,59 @@ def _all_endpoints(cluster: FaultTarget, name: str) -> tuple[str, ...]:
     return (*_peers(cluster, name), DCS_ENDPOINT, OUTSIDE)
 
 
-def _cut_from_dcs(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
-    return _cut(cluster, (names[0], DCS_ENDPOINT))
+def _cut_from(find: Callable[[FaultTarget, str], Targets]) -> InjectFault:
+    return lambda cluster, names, _: _cut(
+        cluster, *((names[0], other) for other in find(cluster, names[0]))
+    )
 
 
-def _cut_from_peers(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
-    (name,) = names
-    return _cut(cluster, *((name, other) for other in _peers(cluster, name)))
+def _cut_replication(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
+    cluster.network.without_replication.add(names[0])
+    return lambda: cluster.network.without_replication.discard(names[0])
 
 
-def _cut_off(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> UndoFault:
-    (name,) = names
-    return _cut(cluster, *((name, other) for other in _all_endpoints(cluster, name)))
-
-
-def _cut_off_site(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
+def _cut_off_site(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     inside = cluster.members_at_site_of(names[0])
     outside = [one for one in _all_endpoints(cluster, names[0]) if one not in inside]
     return _cut(cluster, *((name, other) for name in inside for other in outside))
 
 
-def _cut_pair(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> UndoFault:
+def _cut_pair(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     return _cut(cluster, (names[0], names[1]))
 
 
-def _cut_one_way(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
+def _cut_one_way(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     return _cut_directions(cluster, (names[0], names[1]))
 
 
-def _block_outgoing(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
+def _block_outgoing(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     (name,) = names
     directions = ((name, other) for other in _all_endpoints(cluster, name))
     return _cut_directions(cluster, *directions)
 
 
-def _block_incoming(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
+def _block_incoming(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     (name,) = names
     directions = ((other, name) for other in _all_endpoints(cluster, name))
     return _cut_directions(cluster, *directions)
 
 
-def _slow_network(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
-    cluster.network.slow[names[0]] = amount
-    return lambda: _remove_entry(cluster.network.slow, names[0])
+def _impair_links(
+    find: Callable[[Network], dict[str, float]], unit: float = 1
+) -> InjectFault:
+    def inject(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
+        amounts = find(cluster.network)
+        amounts[names[0]] = amount * unit
+
+        def end() -> None:
+            amounts.pop(names[0], None)
+
+        return end
+
+    return inject
 
 
-def _lossy_network(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
-    cluster.network.loss[names[0]] = amount
-    return lambda: _remove_entry(cluster.network.loss, names[0])
-
-
-def _remove_entry(numbers: dict[str, float], name: str) -> None:
-    numbers.pop(name, None)
-
-
-def _dcs_down(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> UndoFault:
+def _dcs_down(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     cluster.dcs.go_down()
 
     def end() -> None:
@@ -424,15 +339,11 @@ def _dcs_down(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> Un
     return end
 
 
-def _dcs_unreachable(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
+def _dcs_unreachable(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     return _cut(cluster, *((name, DCS_ENDPOINT) for name in cluster.members))
 
 
-def _stuck_dcs(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
+def _stuck_dcs(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     """Connect the member to a stalled DCS server, while the other DCS servers elect a
     new leader.
     """
@@ -442,23 +353,12 @@ def _stuck_dcs(
     return lambda: cluster.dcs.stuck_for.discard(name)
 
 
-def _slow_reads(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
-    cluster.dcs.read_lag = amount
-    return lambda: setattr(cluster.dcs, "read_lag", 0.0)
-
-
-def _empty_dcs(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
+def _empty_dcs(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     cluster.dcs.go_down(ClusterKeys())
     return lambda: _bring_dcs_up(cluster)
 
 
-def _restore_dcs(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
+def _restore_dcs(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     """Back up the DCS, and restore it when the fault ends. As the manual requires, a backup
     is discarded if it predates the data from which the latest upgrade began.
     """
@@ -481,72 +381,52 @@ def _bring_dcs_up(cluster: FaultTarget) -> None:
         _reconnect(cluster)
 
 
-def _end_session(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
+def _end_session(cluster: FaultTarget, names: Targets, amount: float) -> None:
     cluster.dcs.end_session(names[0])
 
 
-def _lose_responses(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
-    cluster.lossy = amount
-    return lambda: setattr(cluster, "lossy", 0.0)
-
-
-def _late_request(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
+def _late_request(cluster: FaultTarget, names: Targets, amount: float) -> None:
     bridge = cluster.dcs_bridges.get(names[0])
     if bridge is not None:
         bridge.delay_next_request(amount)
 
 
-def _slow_watch(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
-    cluster.dcs.watch_lag = amount
-    return lambda: setattr(cluster.dcs, "watch_lag", 0.0)
-
-
-def _wipe_dcs(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
+def _wipe_dcs(cluster: FaultTarget, names: Targets, amount: float) -> None:
     cluster.dcs.wipe()
 
 
-def _delete_leader_key(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> None:
+def _delete_leader_key(cluster: FaultTarget, names: Targets, amount: float) -> None:
     cluster.limits.note_deleted_key()
     cluster.dcs.delete_leader_key()
 
 
-def _delete_sync_key(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> None:
+def _delete_sync_key(cluster: FaultTarget, names: Targets, amount: float) -> None:
     cluster.dcs.delete_sync_key()
 
 
-def _set_clock(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
+def _set_clock(cluster: FaultTarget, names: Targets, amount: float) -> None:
     cluster.clocks_differ = True
     cluster.hosts[names[0]].wall_step_us += int(amount * 1e6)
 
 
-def _switchover(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
+def _switchover(cluster: FaultTarget, names: Targets, amount: float) -> None:
     leader = cluster.dcs.keys.holder
     candidate = names[0] if names else None
     if leader is not None and candidate != leader:
         cluster.request_switchover(leader, candidate)
 
 
-def _failover(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
+def _failover(cluster: FaultTarget, names: Targets, amount: float) -> None:
     if not cluster.is_paused:  # a manual failover in pause can cause split-brain
         cluster.request_switchover(None, names[0])
 
 
-def _pause(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> UndoFault:
+def _pause(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     cluster.configure(paused=True)
     return lambda: _resume(cluster)
 
 
-def _careless_pause(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> UndoFault:
+def _careless_pause(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     cluster.edit_configuration(paused=True)
     return lambda: cluster.edit_configuration(paused=False)
 
@@ -576,9 +456,7 @@ def _sees_config_changes(cluster: FaultTarget, name: MemberName) -> bool:
     return cluster.is_daemon_responsive(name) and cluster.can_reach(name, DCS_ENDPOINT)
 
 
-def _restart_postgres(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> None:
+def _restart_postgres(cluster: FaultTarget, names: Targets, amount: float) -> None:
     request = RestartRequested(
         request=cluster.next_request(),
         caller=ADMINISTRATOR,
@@ -592,40 +470,38 @@ def _restart_postgres(
     cluster.deliver(names[0], request)
 
 
-def _reinitialize(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
+def _reinitialize(cluster: FaultTarget, names: Targets, amount: float) -> None:
     request_reinitialize(cluster, names[0])
 
 
-def _set_ttl(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
+def _set_ttl(cluster: FaultTarget, names: Targets, amount: float) -> None:
     cluster.edit_configuration(ttl=amount)
 
 
-def _set_lease(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
+def _set_lease(cluster: FaultTarget, names: Targets, amount: float) -> None:
     cluster.hosts[names[0]].lease = amount
     cluster.reload(names[0])
 
 
-def _upgrade(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
+def _upgrade(cluster: FaultTarget, names: Targets, amount: float) -> None:
     cluster.upgrade_operator.upgrade(holds_back=amount > 0)
 
 
-def _undo_upgrade(cluster: FaultTarget, names: tuple[str, ...], amount: float) -> None:
+def _undo_upgrade(cluster: FaultTarget, names: Targets, amount: float) -> None:
     cluster.upgrade_operator.undo()
 
 
-def _finish_upgrade(
-    cluster: FaultTarget, names: tuple[str, ...], amount: float
-) -> None:
+def _finish_upgrade(cluster: FaultTarget, names: Targets, amount: float) -> None:
     cluster.upgrade_operator.finish()
 
 
 INJECTORS: Mapping[FaultKind, InjectFault] = {
-    "kill_host": _kill_host,
+    "kill_host": _take_down(lambda cluster: cluster.kill_host),
     "kill_site": _kill_site,
     "replace_host": _replace_host,
     "suspend_host": _suspend_host,
-    "kill_daemon": _kill_daemon,
-    "kill_daemon_and_guard": _kill_daemon_and_guard,
+    "kill_daemon": _take_down(lambda cluster: cluster.kill_daemon),
+    "kill_daemon_and_guard": _take_down(lambda cluster: cluster.kill_daemon_and_guard),
     "kill_container": _kill_container,
     "freeze_daemon": _freeze_daemon,
     "kill_postgres": _kill_postgres,
@@ -639,35 +515,38 @@ INJECTORS: Mapping[FaultKind, InjectFault] = {
     "slow_checkpoint": _delay_commands(CheckpointPostgres),
     "slow_follow": _delay_commands(FollowUpstream),
     "late_promotion": _delay_commands(PromotePostgres),
-    "late_end": _late_end,
-    "long_recovery": _long_recovery,
+    "late_end": _set_amount(_host, "exit_report_delay"),
+    "long_recovery": _set_amount(_server, "recovery_of_a_crash"),
     "unreadable_end": _unreadable_end,
     "unchecked_upstream": _unchecked_upstream,
     "heavy_load": _heavy_load,
     "bulk_load": _bulk_load,
-    "local_commits": _local_commits,
-    "alter_system": _alter_system,
-    "thin_link": _thin_link,
+    "local_commits": _set_flag(lambda cluster, _: cluster.clients, "commit_locally"),
+    "alter_system": _set_flag(_server, "allows_local_commits"),
+    "thin_link": _impair_links(lambda network: network.bandwidth, unit=1e6),
+    "refuse_clients": _set_flag(_server, "lacks_files"),
+    "full_connections": _set_flag(_server, "is_full"),
     "slow_rewind": _delay_commands(RewindPostgres, ClonePostgres),
     "slow_disk": _slow_disk,
-    "full_disk": _full_disk,
-    "cut_from_store": _cut_from_dcs,
-    "cut_from_peers": _cut_from_peers,
-    "cut_off": _cut_off,
+    "full_disk": _set_flag(_host, "disk_is_full"),
+    "cut_from_store": _cut_from(lambda *_: (DCS_ENDPOINT,)),
+    "cut_from_peers": _cut_from(_peers),
+    "cut_off": _cut_from(_all_endpoints),
     "cut_off_site": _cut_off_site,
+    "cut_replication": _cut_replication,
     "cut_pair": _cut_pair,
     "cut_one_way": _cut_one_way,
     "mute": _block_outgoing,
     "deafen": _block_incoming,
-    "slow_network": _slow_network,
-    "lossy_network": _lossy_network,
+    "slow_network": _impair_links(lambda network: network.slow),
+    "lossy_network": _impair_links(lambda network: network.loss),
     "store_down": _dcs_down,
     "store_unreachable": _dcs_unreachable,
-    "lose_answers": _lose_responses,
+    "lose_answers": _set_amount(lambda cluster, _: cluster, "lossy"),
     "late_request": _late_request,
     "stuck_store": _stuck_dcs,
-    "slow_watch": _slow_watch,
-    "slow_reads": _slow_reads,
+    "slow_watch": _set_amount(lambda cluster, _: cluster.dcs, "watch_lag"),
+    "slow_reads": _set_amount(lambda cluster, _: cluster.dcs, "read_lag"),
     "wipe_store": _wipe_dcs,
     "empty_store": _empty_dcs,
     "restore_store": _restore_dcs,

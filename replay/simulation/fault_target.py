@@ -94,7 +94,8 @@ a daemon that is still stopping.
 UndoFault = Callable[[], None]
 
 
-InjectFault = Callable[[FaultTarget, tuple[str, ...], float], UndoFault | None]
+Targets = tuple[str, ...]
+InjectFault = Callable[[FaultTarget, Targets, float], UndoFault | None]
 
 
 def start_member(cluster: FaultTarget, name: MemberName) -> None:

@@ -163,6 +163,10 @@ KINDS: dict[FaultKind, FaultSpec] = {
     "local_commits": FaultSpec(
         "clients", "the sessions set synchronous_commit to local", targets=0
     ),
+    "refuse_clients": FaultSpec("clients", "the server refuses every client"),
+    "full_connections": FaultSpec(
+        "clients", "max_connections is reached; open sessions continue"
+    ),
     "slow_disk": FaultSpec("disks", "disk operations take longer", amount="times"),
     "full_disk": FaultSpec("disks", "no space is left: a server that writes crashes"),
     "cut_from_store": FaultSpec("network", "a member is partitioned from the DCS"),
@@ -173,6 +177,7 @@ KINDS: dict[FaultKind, FaultSpec] = {
     "cut_off_site": FaultSpec(
         "network", "the member's site is isolated from other sites, DCS and clients"
     ),
+    "cut_replication": FaultSpec("network", "only a member's replication is dropped"),
     "cut_pair": FaultSpec("network", "two members are partitioned", targets=2),
     "cut_one_way": FaultSpec(
         "network", "packets from the first to the second are dropped", targets=2

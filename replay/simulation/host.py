@@ -80,11 +80,6 @@ class SimulatedHost:
         return f"simulated-{self.name}-{self.boots}"
 
     @property
-    def flush_time(self) -> Seconds:
-        """Return the time that a commit waits for the disk."""
-        return FLUSH_TIME * self.disk_slowness
-
-    @property
     def journal_delay(self) -> Seconds:
         """Return how long a step that decides who may accept writes waits for the
         journal.

@@ -34,6 +34,9 @@ class Network:
         self.one_way: set[tuple[str, str]] = set()
         """One-way partitions, as pairs of sender and receiver."""
 
+        self.without_replication: set[str] = set()
+        """Members whose firewall drops only the connections between PostgreSQL servers."""
+
         self.slow: dict[str, Seconds] = {}
         """Additional latency of messages to or from each endpoint."""
 
@@ -60,6 +63,10 @@ class Network:
         """Return True if packets pass in both directions between the two endpoints."""
         return self.can_deliver(one, other) and self.can_deliver(other, one)
 
+    def can_replicate(self, one: str, other: str) -> bool:
+        is_dropped = not self.without_replication.isdisjoint((one, other))
+        return not is_dropped and self.is_connected(one, other)
+
     def is_healthy_between(self, one: str, other: str) -> bool:
         """Return True if the two endpoints are connected without added latency or
         packet loss.
@@ -80,6 +87,7 @@ class Network:
         """Clear all partitions, delays and packet loss. Hosts that are down stay down."""
         for faults in (self.cut, self.one_way, self.slow, self.loss, self.bandwidth):
             faults.clear()
+        self.without_replication.clear()
 
     def _retransmission_delay(self, sender: str, receiver: str) -> Seconds:
         share = max(self.loss.get(sender, 0.0), self.loss.get(receiver, 0.0))

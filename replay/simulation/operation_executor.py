@@ -590,11 +590,11 @@ class SimulatedOperationExecutor:
         unreachable or does not accept connections.
         """
         source = self._cluster.replication.server_at(get_source_host(command))
-        if source is None or not source.is_open:
+        if source is None or not source.is_open or source.lacks_files:
             return None
         return (
             source
-            if self._cluster.can_reach(self._member.name, source.member)
+            if self._cluster.network.can_replicate(self._member.name, source.member)
             else None
         )
 

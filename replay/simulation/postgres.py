@@ -9,7 +9,6 @@ from dataclasses import dataclass, field, replace
 from math import inf
 from typing import Literal
 
-from regnal.actors.shared.service_tracker import Finding
 from regnal.messages.base import (
     LSN,
     Bytes,
@@ -90,8 +89,11 @@ class SimulatedPostgres:
     on disk I/O.
     """
 
-    refusal: Finding | None = None
-    """Why new sessions are refused, or None if they are not."""
+    lacks_files: bool = False
+    """True if a file that every session needs is missing, so that no client can write."""
+
+    is_full: bool = False
+    """True if `max_connections` is reached. The clients keep their sessions."""
 
     role: Literal["primary", "standby"] = "standby"
     wal: list[SimulatedWalRecord] = field(default_factory=list)

@@ -99,7 +99,7 @@ class Replication:
             standby.streaming
             and standby.is_open
             and standby.sender == source.member
-            and self._network.is_connected(standby.member, source.member)
+            and self._network.can_replicate(standby.member, source.member)
         )
 
     def _stream(
@@ -115,7 +115,7 @@ class Replication:
             or not may_receive(server.promise)
         ):
             return
-        if not self._network.is_connected(name, source.member):
+        if not self._network.can_replicate(name, source.member):
             if server.streaming:
                 self._check_receiver_timeout(name, server, now)
             return

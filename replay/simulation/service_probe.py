@@ -11,6 +11,7 @@ from regnal.actors.shared.service_tracker import (
     ServiceTracker,
 )
 from regnal.messages.application_name import sender_key
+from regnal.messages.availability import LoginChecked
 from regnal.messages.base import Instant, MemberName, Seconds
 from regnal.messages.reasons import because
 from regnal.messages.service import Change
@@ -24,6 +25,11 @@ REPORT_INTERVAL: Seconds = 10.0
 """PostgreSQL's default `wal_receiver_status_interval`."""
 
 RECOVERING = Finding("refusing", "recovery", because("CRASH_RECOVERY"))
+FULL = Finding("refusing", "connection_limit", because("CONNECTION_LIMIT"))
+MISSING_FILE = 'could not open file "global/pg_filenode.map"'
+REFUSING = Finding(
+    "refusing", "server_files", because("NO_CLIENT_CAN_LOG_IN", error=MISSING_FILE)
+)
 
 
 class SimulatedServiceProbe:
@@ -37,6 +43,7 @@ class SimulatedServiceProbe:
         self._server = cluster.postgres[member.name]
         self._tracker = ServiceTracker()
         self._pid = self._server.pid
+        self._refused_by: int | None = None
         self._due_at: Instant | None = None
         self._changed_at: Instant = 0.0
         self._hung_since: Instant | None = None
@@ -84,7 +91,19 @@ class SimulatedServiceProbe:
         else:
             self._pid = server.pid
             yield from tracker.note_sample(self._sample(now), now)
-            yield from tracker.note_login(server.refusal or SERVING, now)
+            yield from tracker.note_login(self._log_in(), now)
+
+    def _log_in(self) -> Finding:
+        server = self._server
+        if server.lacks_files != (self._refused_by == server.pid):
+            self._refused_by = server.pid if server.lacks_files else None
+            checked = LoginChecked(
+                postmaster_pid=server.pid,
+                error=MISSING_FILE if server.lacks_files else None,
+                affects_every_client=server.lacks_files,
+            )
+            self._member.emit(self._daemon, "postgres-service", checked)
+        return REFUSING if server.lacks_files else FULL if server.is_full else SERVING
 
     def _sample(self, now: Instant) -> ReplicationSample:
         server, standbys = self._server, []

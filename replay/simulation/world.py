@@ -1041,7 +1041,7 @@ class SimulatedCluster:
                 self.last_primary = name
                 if self.hosts[name].disk_is_full:
                     self.kill_postgres(name, signal=6)  # PANIC: no space for WAL
-                elif self.clients.is_writing:
+                elif self.clients.is_writing and not server.lacks_files:
                     self.clients.write(server, now)
         self.scheduler.after(REPLICATION_DELAY, self._replicate)
 

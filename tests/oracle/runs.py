@@ -21,13 +21,19 @@ MODES = (
 )
 
 
+SERVICE_FAULTS = ("cut_replication", "refuse_clients", "full_connections")
+FIRST_SERVICE_SEED = 1000
+"""Lower seeds draw none of `SERVICE_FAULTS`, because another choice would change their runs."""
+
+
 def draw_run(seed, most=3):
     """Draw a run with at most that many faults. Nine in ten have one or two."""
     random = Random(seed)
     count = min(most, random.choices((1, 2, 3), (4, 5, 1))[0])
-    kinds = [random.choice(list(KINDS))]
+    known = [k for k in KINDS if seed >= FIRST_SERVICE_SEED or k not in SERVICE_FAULTS]
+    kinds = [random.choice(known)]
     for _ in range(count - 1):
-        kinds.append(random.choice(COMMON if random.random() < 0.8 else list(KINDS)))
+        kinds.append(random.choice(COMMON if random.random() < 0.8 else known))
     if random.random() < 0.3:
         kinds[0] = random.choice(COMMON)
     if random.random() < 0.3:

@@ -43,6 +43,9 @@ def record_of(fault: str) -> list[str]:
         ("freeze_postgres @primary 6", ["hang", "serving"]),
         ("freeze_daemon @primary 5", ["no_response", "serving"]),
         ("cut_from_peers @primary 3", ["standbys", "serving"]),
+        ("cut_replication @primary 3", ["standbys", "serving"]),
+        ("refuse_clients @primary 3", ["server_files", "serving"]),
+        ("full_connections @primary 3", ["connection_limit", "serving"]),
     ],
 )
 def test_primary_records_what_its_clients_experience(
