@@ -26,6 +26,11 @@ HANG_DESCRIPTIONS: Mapping[ClientOperation, str] = {
 }
 """Description of the failure of each operation."""
 
+
+def hang_reason(step: ClientOperation) -> Reason:
+    return because("CLIENTS_WAIT", step=HANG_DESCRIPTIONS[step])
+
+
 REPORT_AFTER: Seconds = 10.0
 """Time for which the server must be unresponsive before this is reported. Failing
 health checks sooner would only make load balancers drop all clients while no other

@@ -38,11 +38,11 @@ type Obstacle = Literal[
 - `server_files` (refusing): A file or library that every session needs is missing.
 - `shutdown` (refusing): The server performs a shutdown that the daemon did not request.
 - `recovery` (refusing): The server recovers from the crash of one of its processes.
-- `connection_limit` (refusing): No connection is left for an ordinary user.
+- `connection_limit` (refusing): No connection, memory or file is left for a new session.
 - `login_lock` (refusing): New sessions wait for a lock.
 - `daemon_login` (unknown): The daemon's own login fails, which says nothing about clients.
 - `standbys` (stalled): Commits wait for synchronous standbys, or would if there were any.
-- `hang` (stalled): The server or its disk is blocked.
+- `hang` (stalled, or refusing if open sessions work): The server or its disk is blocked.
 - `no_response` (unknown): The probe is unanswered, without evidence of a hang.
 """
 

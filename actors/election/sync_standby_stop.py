@@ -3,11 +3,11 @@
 from regnal.actors.election.state import Election, Informed
 from regnal.actors.election.substates import SyncStandbyStop
 from regnal.actors.rule_list import RuleResult, logged_as
-from regnal.actors.shared.synchronous_standby_names import parse_standby_names
 from regnal.messages.application_name import sender_key
 from regnal.messages.base import Instant, Seconds
 from regnal.messages.frozen import replace
 from regnal.messages.operations import LeaveAnnounced
+from regnal.messages.synchronous_standby_names import parse_standby_names
 
 REPLACEMENT_WAIT_CYCLES = 2
 """Number of `loop_wait` cycles to wait for the leader to replace this standby

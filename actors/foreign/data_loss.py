@@ -4,10 +4,10 @@ has rewritten the keys since.
 
 from regnal.actors.shared.dcs_memory import DCSMemory
 from regnal.actors.shared.stale_status import ACTIVE_LEADER_ROLES
-from regnal.actors.shared.synchronous_standby_names import parse_standby_names
 from regnal.actors.shared.upgrade import has_lost_upgrade
 from regnal.messages.base import MemberName
 from regnal.messages.cluster import ClusterView, SyncState
+from regnal.messages.synchronous_standby_names import parse_standby_names
 
 
 def is_outdated(

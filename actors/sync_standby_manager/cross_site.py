@@ -1,16 +1,16 @@
 """Determine and announce whether commits wait for another site."""
 
 from regnal.actors.shared.cross_site import REMOTE_MODES, effective_mode, is_remote
-from regnal.actors.shared.synchronous_standby_names import (
-    BLOCK_COMMITS,
-    StandbyNames,
-    parse_standby_names,
-)
 from regnal.actors.step import Step
 from regnal.actors.sync_standby_manager.spelling import member_spelling
 from regnal.actors.sync_standby_manager.state import SyncManager
 from regnal.messages.application_name import sender_key
 from regnal.messages.frozen import replace
+from regnal.messages.synchronous_standby_names import (
+    BLOCK_COMMITS,
+    StandbyNames,
+    parse_standby_names,
+)
 from regnal.messages.takeover import CrossSiteChanged
 
 

@@ -27,13 +27,13 @@ weaker than the old key: any member that wins under it would also have won befor
 from collections.abc import Iterator, Mapping
 from dataclasses import field, replace
 
-from regnal.actors.shared.synchronous_standby_names import (
+from regnal.messages.frozen import frozen
+from regnal.messages.synchronous_standby_names import (
     BLOCK_COMMITS,
     NO_STANDBYS,
     StandbyNames,
     standby_names,
 )
-from regnal.messages.frozen import frozen
 
 
 @frozen

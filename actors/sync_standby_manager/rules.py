@@ -6,7 +6,6 @@ from collections.abc import Mapping
 from typing import TypeAlias
 
 from regnal.actors.rule_list import RuleResult, known_as
-from regnal.actors.shared.synchronous_standby_names import standby_names
 from regnal.actors.sync_standby_manager.cross_site import (
     expects_remote_standby,
     remote_members,
@@ -47,6 +46,7 @@ from regnal.messages.postgres import (
     ObservePostgres,
     SetSynchronousStandbys,
 )
+from regnal.messages.synchronous_standby_names import standby_names
 from regnal.messages.timers import SetTimer
 
 POLL_INTERVAL: Seconds = 0.5

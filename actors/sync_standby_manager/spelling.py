@@ -1,15 +1,15 @@
 """Spell normalized standby names as the members and PostgreSQL do."""
 
-from regnal.actors.shared.synchronous_standby_names import (
-    StandbyNames,
-    standby_names_text,
-)
 from regnal.actors.sync_standby_manager.state import SyncManager
 from regnal.messages.application_name import (
     sender_key,
     sender_name,
 )
 from regnal.messages.base import MemberName
+from regnal.messages.synchronous_standby_names import (
+    StandbyNames,
+    standby_names_text,
+)
 
 
 def format_value(manager: SyncManager, value: StandbyNames) -> str:

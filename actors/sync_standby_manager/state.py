@@ -6,10 +6,6 @@ from regnal.actors.facts import Facts
 from regnal.actors.shared.cross_site import (
     is_allowed_site,
 )
-from regnal.actors.shared.synchronous_standby_names import (
-    BLOCK_COMMITS,
-    StandbyNames,
-)
 from regnal.actors.shared.upgrade import parse_upgrade, standby_wait
 from regnal.actors.sync_standby_manager.plan import Voters
 from regnal.actors.sync_standby_manager.stalled_standbys import (
@@ -26,6 +22,10 @@ from regnal.messages.application_name import (
 from regnal.messages.base import LSN, Instant, MemberName, Seconds
 from regnal.messages.cluster import SyncState
 from regnal.messages.frozen import frozen
+from regnal.messages.synchronous_standby_names import (
+    BLOCK_COMMITS,
+    StandbyNames,
+)
 from regnal.messages.takeover import TakeoverDue
 from regnal.messages.upgrade import UpgradeRecord
 

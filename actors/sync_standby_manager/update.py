@@ -1,12 +1,6 @@
 """Update the synchronous standby manager's state. This module makes no decisions."""
 
 from regnal.actors.shared.lease import LEASE_CHANGE_MESSAGES, LEASE_OWNERSHIP_MESSAGES
-from regnal.actors.shared.synchronous_standby_names import (
-    BLOCK_COMMITS,
-    NO_STANDBYS,
-    StandbyNames,
-    parse_standby_names,
-)
 from regnal.actors.sync_standby_manager.cross_site import (
     expects_remote_standby,
     wants_remote_standby,
@@ -59,6 +53,12 @@ from regnal.messages.postgres import (
     SynchronousStandbysSet,
 )
 from regnal.messages.settings import ConfigurationApplied, ConfigurationRejected
+from regnal.messages.synchronous_standby_names import (
+    BLOCK_COMMITS,
+    NO_STANDBYS,
+    StandbyNames,
+    parse_standby_names,
+)
 from regnal.messages.takeover import BeatsBegun, StandbysHeard, TakeoverDue
 from regnal.messages.timers import TimerFired
 

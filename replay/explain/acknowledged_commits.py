@@ -11,15 +11,15 @@ from collections.abc import Iterator
 from typing import Literal
 
 from regnal.actors.shared.failover_forecast import UNCONFIRMED_COMMIT_LEVELS
-from regnal.actors.shared.synchronous_standby_names import (
-    StandbyNames,
-    parse_standby_names,
-)
 from regnal.messages.application_name import PLACEHOLDER, sender_key
 from regnal.messages.base import LSN
 from regnal.messages.dcs_commands import WriteSync
 from regnal.messages.frozen import frozen, replace
 from regnal.messages.postgres import DivergenceChecked, PostgresCloned, PostgresRewound
+from regnal.messages.synchronous_standby_names import (
+    StandbyNames,
+    parse_standby_names,
+)
 from regnal.messages.takeover import TakeoverDue
 from regnal.replay.evidence.coverage import MAX_QUIET_TIME
 from regnal.replay.evidence.decoding import is_synchronous

@@ -9,11 +9,6 @@ here.
 from collections.abc import Mapping
 from typing import Literal, NamedTuple, Protocol
 
-from regnal.actors.shared.synchronous_standby_names import (
-    NO_STANDBYS,
-    StandbyNames,
-    parse_standby_names,
-)
 from regnal.messages.base import LSN, MemberName, Timeline
 from regnal.messages.cluster import HistoryLine, Revision
 from regnal.messages.postgres import (
@@ -22,6 +17,11 @@ from regnal.messages.postgres import (
     SlotView,
     WalReceiver,
     WalSender,
+)
+from regnal.messages.synchronous_standby_names import (
+    NO_STANDBYS,
+    StandbyNames,
+    parse_standby_names,
 )
 
 SYSTEM_IDENTIFIER = "7301234567890123456"

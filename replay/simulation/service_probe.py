@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
-from regnal.actors.shared.confirmations import ReplicationSample, StandbySample
-from regnal.actors.shared.service_tracker import (
+from regnal.bridges.service.confirmations import ReplicationSample, StandbySample
+from regnal.bridges.service.tracker import (
     ABSENT,
     PROBE_INTERVAL,
     SERVING,

@@ -21,7 +21,6 @@ from typing import Any
 
 from regnal.actors.shared.authority import Authority
 from regnal.actors.shared.cross_site import REMOTE_MODES, effective_mode
-from regnal.actors.shared.synchronous_standby_names import StandbyNames
 from regnal.actors.shared.upgrade import parse_upgrade
 from regnal.actors.step import ActorDefinition
 from regnal.bridges.dcs.backend import BackendBehavior
@@ -66,6 +65,7 @@ from regnal.messages.settings import (
     Settings,
 )
 from regnal.messages.status import PublishStatus, StatusSnapshot
+from regnal.messages.synchronous_standby_names import StandbyNames
 from regnal.messages.takeover import PromiseFound
 from regnal.replay.fakes.configuration import (
     changed_settings,

@@ -9,7 +9,6 @@ from dataclasses import dataclass, field
 from typing import NamedTuple
 from urllib.parse import urlsplit
 
-from regnal.actors.shared.synchronous_standby_names import parse_standby_names
 from regnal.messages.base import MemberName, Message, Seconds
 from regnal.messages.cluster import (
     ClusterObserved,
@@ -26,6 +25,7 @@ from regnal.messages.probes import (
     PeersProbed,
     PeerStatus,
 )
+from regnal.messages.synchronous_standby_names import parse_standby_names
 from regnal.replay.evidence.evidence import Timestamp
 
 MAX_RESPONSE_AGE: Seconds = 10.0

@@ -11,7 +11,6 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from regnal.actors.shared.synchronous_standby_names import parse_standby_names
 from regnal.bridges.postgres.guc.describe_config import parse_descriptions
 from regnal.bridges.postgres.guc.rules import parse_rules
 from regnal.bridges.postgres.guc.values import parse_number
@@ -49,6 +48,7 @@ from regnal.bridges.postgres.server.monitor_query import (
 )
 from regnal.bridges.postgres.server.pgpass import PassfileEntry, passfile_text
 from regnal.messages.base import format_lsn
+from regnal.messages.synchronous_standby_names import parse_standby_names
 from tests.fuzzing.strategies import (
     NUMBERS,
     TEXTS,

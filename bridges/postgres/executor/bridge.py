@@ -11,11 +11,12 @@ from typing import cast, get_args
 
 from regnal.bridges.interface import Clock, Emitter
 from regnal.bridges.postgres.errors import Cancelled
-from regnal.bridges.postgres.executor.monitor import Monitor, PositionListener
+from regnal.bridges.postgres.executor.monitor import Monitor
 from regnal.bridges.postgres.executor.operation_executor import (
     OperationEnvelope,
     OperationExecutor,
 )
+from regnal.bridges.postgres.executor.primary_polls import PositionListener
 from regnal.bridges.postgres.executor.slow_operations import SlowOperationCheck
 from regnal.bridges.postgres.executor.sql_executor import SqlCommand, SqlExecutor
 from regnal.bridges.postgres.options import PostgresOptions
@@ -87,8 +88,8 @@ class PostgresBridge:
         self._sql_executor = SqlExecutor(self._server, emitter)
         self._callbacks = CallbackRunner(self._server, emitter)
         self._upgrade_tasks = UpgradeTasks(self._server, emitter)
-        self._service = HangDetector(self._server, emitter)
-        self._login_check = LoginCheck(self._server, emitter)
+        self._service = HangDetector(self._server, emitter, self._monitor.record)
+        self._login_check = LoginCheck(self._server, emitter, self._monitor.record)
         self._late_archiver = LateArchiver(self._server)
         self._cache_warmup = CacheWarmup(self._server)
         self._upstream_check = UpstreamLoginCheck(
@@ -128,7 +129,7 @@ class PostgresBridge:
 
     def on_position_due(self, callback: PositionListener) -> None:
         """Register the function that announces a primary's WAL position. Call this before `start`."""
-        self._monitor.on_position_due = callback
+        self._monitor.polls.on_position_due = callback
 
     def set_hold_clients(self, hold_clients: HoldClients) -> None:
         """Register the function that asks the connection poolers to pause their clients

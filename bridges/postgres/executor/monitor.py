@@ -18,6 +18,7 @@ from typing import Any
 
 from regnal.bridges.host.disks import measure_free_space
 from regnal.bridges.interface import Emitter
+from regnal.bridges.postgres.executor.primary_polls import PrimaryPolls
 from regnal.bridges.postgres.executor.status_change import (
     PollSchedule,
     has_status_changed,
@@ -53,7 +54,7 @@ from regnal.bridges.postgres.server.exit_watcher import ExitWatcher
 from regnal.bridges.postgres.server.login_check import LOGIN_TIMEOUT
 from regnal.bridges.postgres.server.login_errors import is_starting
 from regnal.bridges.postgres.server.monitor_query import (
-    POSITION_QUERY,
+    QUERY_TIMEOUT,
     InvalidStatusResult,
     MonitorResult,
     parse_status_result,
@@ -64,6 +65,7 @@ from regnal.bridges.postgres.server.recovery_files import (
     differing_settings,
     read_recovery_conf,
 )
+from regnal.bridges.postgres.server.service_record import ServiceRecord
 from regnal.bridges.postgres.server.shared_state import LocalServer
 from regnal.bridges.postgres.server.slow_login import SlowLogin
 from regnal.bridges.postgres.upgrade.swap import identify_half_replaced_data
@@ -77,15 +79,9 @@ from regnal.messages.postgres import (
     PostgresStatus,
     ReplicationEnded,
 )
-from regnal.messages.takeover import POSITION_INTERVAL
 
 APPLICATION_NAME = "Patroni heartbeat"
 """Patroni's name for the monitoring session, on which existing dashboards rely."""
-
-QUERY_TIMEOUT: Seconds = 2.0
-"""Timeout for the status query, which takes milliseconds unless the server is
-overloaded.
-"""
 
 SETTINGS = "-c lock_timeout=900ms"
 """A query that waits for a locked catalog must fail within `QUERY_TIMEOUT`. The session would
@@ -97,9 +93,6 @@ ROLES_BY_CONTROL_STATE = {"in production": "primary", "in archive recovery": "st
 logger = logging.getLogger(__name__)
 
 Cause = Envelope[Command] | None
-
-PositionListener = Callable[[Callable[[], LSN | None]], None]
-"""A callback that gets a function which queries the primary's WAL position."""
 
 
 @frozen
@@ -152,6 +145,8 @@ class Monitor:
         self._crashes = BackendCrashDetector()
         self._wal_scanner = WalEndScanner(server, self.request_observation)
         self._last = PostgresStatus(process="absent", data_directory="missing")
+        self._observed_changes = 0
+        """The value of `LocalServer.changes` when the latest observation began."""
 
         self.on_accepting: Callable[[], None] = lambda: None
         """Callback for when the monitor has opened a new session, which shows that the
@@ -164,10 +159,8 @@ class Monitor:
         self.on_status: Callable[[PostgresStatus], None] = lambda status: None
         """Callback for each new value of `last_status`."""
 
-        self.on_position_due: PositionListener = lambda read: None
-        """Callback for every `POSITION_INTERVAL` while the server is a primary."""
-
-        self._position_due_at: Instant = 0.0
+        self.record = ServiceRecord(emitter)
+        self.polls = PrimaryPolls(server, self.record)
 
     def start(self) -> None:
         self._wal_scanner.start()
@@ -197,8 +190,7 @@ class Monitor:
                 status = self._handle(requests)
             except Exception:  # the thread must survive any error
                 logger.exception("Could not query the PostgreSQL status.")
-                status = self._last
-                self._reset()
+                status = self._report_failure()
             interval = schedule.next_interval(status, time.monotonic())
         self._reset()
 
@@ -207,7 +199,7 @@ class Monitor:
         poll_at = time.monotonic() + (math.inf if interval is None else interval)
         requests: list[_Request] = []
         while True:
-            wait = min(poll_at, self._offer_position()) - time.monotonic()
+            wait = min(poll_at, self._poll_primary()) - time.monotonic()
             with contextlib.suppress(queue.Empty):
                 requests.append(
                     self._inbox.get(timeout=None if wait == math.inf else max(wait, 0))
@@ -217,27 +209,25 @@ class Monitor:
             if requests or time.monotonic() >= poll_at:
                 return requests
 
-    def _offer_position(self) -> Instant:
-        """Call `on_position_due` if it is due, and return when it is due next."""
-        if not (self._last.is_primary and self._last.is_accepting):
+    def _poll_primary(self) -> Instant:
+        """Run the polls that are due, and return when the next one is."""
+        primary, session = self._state.postmaster, self._state.session
+        is_ready = self._last.is_primary and self._last.process != "starting"
+        if not (primary and session and is_ready):
             return math.inf
-        if time.monotonic() >= self._position_due_at:
-            try:
-                self.on_position_due(self._read_position)
-            except Exception:  # the thread must survive any error
-                logger.exception("Could not announce the WAL position.")
-            self._position_due_at = time.monotonic() + POSITION_INTERVAL
-        return self._position_due_at
+        return self.polls.run_due(primary, session)
 
-    def _read_position(self) -> LSN | None:
-        """Return the flushed LSN, or None. Only an observation reconnects or reports a failure."""
-        session = self._state.session
-        if session is None or not session.is_open:
-            return None
-        try:
-            return int(session.query(POSITION_QUERY, timeout=QUERY_TIMEOUT)[0][0])
-        except StatementFailed, SessionFailed:
-            return None
+    def _report_failure(self) -> PostgresStatus:
+        """Report a server that could not be observed as unresponsive, which polls it again.
+        The session is kept, because the server might refuse a new one.
+        """
+        if self._last.process != "accepting":
+            return self._last
+        status = self._last = self._last.model_copy(update={"process": "unresponsive"})
+        with self._server.report_lock:
+            if self._observed_changes == self._server.changes:
+                self._emitter.emit(PostgresObserved(status=status))
+        return status
 
     def _handle(self, requests: Sequence[_Request]) -> PostgresStatus:
         """Answer all requests with one observation. A crash ends many processes at once."""
@@ -248,7 +238,7 @@ class Monitor:
             exits = []  # expected during a stop; the postmaster's exit is reported
             if not causes:
                 return before
-        changes = self._server.changes
+        self._observed_changes = self._server.changes
         status = self.observe()
         for exited in exits:
             self._state.watched.discard(exited.pid)
@@ -256,7 +246,7 @@ class Monitor:
         cause = next(filter(None, reversed(causes)), None)
         oom_killed = self._was_child_oom_killed(status)
         with self._server.report_lock:
-            if changes != self._server.changes:
+            if self._observed_changes != self._server.changes:
                 self.request_observation(cause)
                 return before
             # Report the result of an unrequested poll only if the status has changed.
@@ -267,7 +257,17 @@ class Monitor:
             self._server.on_login_rejected()  # a rejected replication login shows only in the server log
         self._last = status
         self.on_status(status)
+        self._update_record(before, status)
         return status
+
+    def _update_record(self, before: PostgresStatus, status: PostgresStatus) -> None:
+        postmaster = self._state.postmaster
+        if postmaster is not None and status.process == "starting":
+            self.record.note_recovery(postmaster)
+        elif not status.is_accepting:
+            self.record.note_time()
+        elif has_status_changed(before, status):
+            self.polls.request_sample()
 
     def _was_child_oom_killed(self, status: PostgresStatus) -> bool | None:
         kills = self._watcher.oom_kills
@@ -472,7 +472,9 @@ class Monitor:
 
     def _full_disk(self) -> str | None:
         options = self._server.options
-        directories = (options.data_dir, *data_directory.linked_directories(options))
+        directories = [options.data_dir]
+        with contextlib.suppress(PermissionError):  # the login check reports that
+            directories += data_directory.linked_directories(options)
         usages = measure_free_space(directories)
         return next((usage.path for usage in usages if usage.is_full), None)
 

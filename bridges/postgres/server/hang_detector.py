@@ -22,21 +22,21 @@ from regnal.bridges.postgres.server.hang_evidence import HangEvidence, sample_se
 from regnal.bridges.postgres.server.health_probe import HealthProbe
 from regnal.bridges.postgres.server.periodic_probe import PeriodicProbe
 from regnal.bridges.postgres.server.postmaster import PostmasterHandle
+from regnal.bridges.postgres.server.service_record import ServiceRecord
 from regnal.bridges.postgres.server.shared_state import LocalServer
 from regnal.bridges.postgres.server.storage_watch import (
     SLOW_DISK_THRESHOLD,
     StorageMonitor,
 )
 from regnal.messages.availability import (
-    HANG_DESCRIPTIONS,
     MIN_RECORDED_HANG,
     REPORT_AFTER,
     ClientOperation,
     ServerKilled,
     ServiceObserved,
+    hang_reason,
 )
 from regnal.messages.base import Seconds
-from regnal.messages.reasons import because
 
 PROBE_INTERVAL: Seconds = 2.0
 """Interval between client probes while the server is healthy."""
@@ -44,6 +44,9 @@ PROBE_INTERVAL: Seconds = 2.0
 DISK_PROBE_INTERVAL: Seconds = 10.0
 TICK: Seconds = 1.0
 """Check interval while a probe is pending or no server is running."""
+
+RECORD_AFTER: Seconds = 1.9
+"""Duration of the evidence, two ticks, after which a hang enters the record of the service."""
 
 REPORT_GROWTH_FACTOR = 1.05
 """Factor by which a hang's duration must grow before it is reported again, so that a
@@ -81,9 +84,12 @@ class PostmasterProbe:
 
 
 class HangDetector:
-    def __init__(self, server: LocalServer, emitter: Emitter) -> None:
+    def __init__(
+        self, server: LocalServer, emitter: Emitter, record: ServiceRecord
+    ) -> None:
         self._server = server
         self._emitter = emitter
+        self._record = record
         self._postmaster: PostmasterHandle | None = None
         self._probe: PostmasterProbe | None = None
         """Probe for `_postmaster`, or None while no server is expected to serve
@@ -140,6 +146,7 @@ class HangDetector:
         )
 
     def _check(self, elapsed: Seconds, pace: float) -> None:
+        self._record.note_time()
         postmaster = self._server.postmaster()
         if postmaster is None or postmaster.stop_expected:
             self._stop_probe()
@@ -163,6 +170,10 @@ class HangDetector:
             self._blocked_for(probe, postmaster, elapsed),
             client.pending_step,
         )
+        if blocked_for >= RECORD_AFTER:
+            self._record.note_hang(postmaster, step, blocked_for)
+        else:
+            self._record.end_hang()
         is_blocked = blocked_for >= threshold
         self._log_slowness(runner.pending_for >= threshold and not is_blocked, step)
         if not is_blocked and client.is_standby:
@@ -238,7 +249,7 @@ class HangDetector:
     def _report(self, observed: ServiceObserved) -> None:
         last, step = self._reported, observed.waits_for
         if step is not None and last.waits_for is None:
-            logger.warning("%s.", because("CLIENTS_WAIT", step=HANG_DESCRIPTIONS[step]))
+            logger.warning("%s.", hang_reason(step))
         elif step is None and last.waits_for is not None:
             logger.warning("PostgreSQL no longer hangs, or it has stopped.")
         if _should_report(last.silent_for, observed.silent_for) or _should_report(

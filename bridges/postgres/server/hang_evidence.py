@@ -18,7 +18,11 @@ import re
 from collections.abc import Collection, Iterable, Mapping
 
 from regnal.bridges.postgres.process.process_waits import ProcessWait, Wait, read_wait
-from regnal.bridges.postgres.process.processes import child_pids, inspect_process
+from regnal.bridges.postgres.process.processes import (
+    child_pids,
+    children_of,
+    inspect_process,
+)
 from regnal.messages.base import Seconds
 from regnal.messages.frozen import frozen
 
@@ -29,6 +33,9 @@ LOGIN_TITLE = re.compile(
     r"^(?!postgres: )"  # just forked: it still has the postmaster's title
     r"|(\[local\]|\(\d+\))( (initializing|authentication|startup))?( waiting)?$"
 )
+
+WAITING_LOGIN = re.compile(r"(\[local\]|\(\d+\)) (authentication|startup) waiting\s*$")
+"""Process title of a backend that waits for a lock before its session has started."""
 
 
 @frozen
@@ -62,6 +69,12 @@ def sample_server(
         postmaster=postmaster,
         processes={pid: wait for pid, wait in waits.items() if wait is not None},
         awaited=awaited,
+    )
+
+
+def has_waiting_login(postmaster: int) -> bool:
+    return any(
+        WAITING_LOGIN.search(one.command_line) for one in children_of(postmaster)
     )
 
 

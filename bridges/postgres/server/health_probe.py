@@ -22,6 +22,7 @@ from regnal.bridges.postgres.server.connections import (
     SessionTimeout,
     StatementFailed,
 )
+from regnal.bridges.postgres.server.service_query import WAL_WRITE_EVENTS
 from regnal.bridges.postgres.server.shared_state import SHARED_SETTINGS, LocalServer
 from regnal.bridges.postgres.server.startup_probe import responds_to_connection
 from regnal.messages.availability import ClientOperation
@@ -59,15 +60,14 @@ attempt appears in the server log, but starts short so that a newly started serv
 soon monitored.
 """
 
-PROBE_QUERY = """
+PROBE_QUERY = f"""
 SELECT pg_is_in_recovery(), EXISTS (
   SELECT FROM pg_stat_get_activity(NULL) WHERE lower(wait_event) IN
-  ('walwrite', 'walsync', 'walinitwrite', 'walinitsync', 'walwritelock')), ARRAY(
+  {WAL_WRITE_EVENTS}), ARRAY(
   SELECT pid FROM pg_stat_get_activity(NULL) WHERE state = 'active' AND wait_event IS NULL
-  AND query_start < now() - interval '1 s' ORDER BY query_start DESC LIMIT 8)"""
+  AND query_start < now() - interval '1 s' ORDER BY query_start DESC LIMIT 8)"""  # noqa: S608 - no user input
 """Query for the recovery status, for any process waiting on a WAL write, as commits do, and for
-backends that may be waiting to write to the log, which has no wait event. WALSync was renamed
-WalSync in version 17.
+backends that may be waiting to write to the log, which has no wait event.
 """
 
 PROBE_COMMIT = "SELECT FROM pg_am WHERE amname = 'btree' FOR KEY SHARE"

@@ -2,15 +2,17 @@
 
 Open sessions keep working after a password has changed, a library has been removed or the
 shared memory files have been deleted. Only a login reveals such a fault. The check also
-replaces the shared session if that was closed.
+replaces the shared session if that was closed. A primary is checked every second, unless it
+logs each connection or has hardly any left.
 
-Each new session also asks whether the configuration files could be reloaded. That query marks
+Every `CHECK_INTERVAL`, the new session also asks whether the configuration files could be reloaded. That query marks
 changed parameters as pending in its session, so the monitor cannot run it.
 
 Open sessions also keep working during a smart shutdown, which postmaster.pid reveals.
 """
 
 import logging
+import os
 import re
 import time
 from contextlib import closing, suppress
@@ -19,7 +21,6 @@ from regnal.bridges.interface import Emitter
 from regnal.bridges.postgres.options import PostgresOptions
 from regnal.bridges.postgres.pgdata.config_paths import assigned_values, main_file
 from regnal.bridges.postgres.process.pid_file import ServerPhase, read_pid_file
-from regnal.bridges.postgres.process.processes import children_of
 from regnal.bridges.postgres.server.connections import (
     PostgresSession,
     Row,
@@ -27,28 +28,42 @@ from regnal.bridges.postgres.server.connections import (
     SessionTimeout,
     StatementFailed,
 )
+from regnal.bridges.postgres.server.hang_evidence import has_waiting_login
 from regnal.bridges.postgres.server.login_errors import (
     CANNOT_CONNECT_NOW,
     server_message,
 )
 from regnal.bridges.postgres.server.periodic_check import PeriodicCheck
 from regnal.bridges.postgres.server.postmaster import PostmasterHandle
+from regnal.bridges.postgres.server.service_record import LOCKED, ServiceRecord
 from regnal.bridges.postgres.server.shared_state import APPLICATION_NAME, LocalServer
+from regnal.bridges.service.tracker import (
+    FULL,
+    PROBE_INTERVAL,
+    SERVING,
+    UNANSWERED,
+    Finding,
+)
 from regnal.messages.availability import LoginChecked, ReloadChecked
-from regnal.messages.base import Seconds
+from regnal.messages.base import Instant, Seconds
+from regnal.messages.reasons import because
 
 TICK: Seconds = 2.0
+"""Interval between the checks that need no login, on a server that is not a primary."""
+
 CHECK_INTERVAL: Seconds = 10.0
 LOGIN_TIMEOUT: Seconds = 20.0
 """Timeout for one login. A heavily loaded server can take ten seconds."""
+
+INSUFFICIENT_RESOURCES = "53"
+"""SQLSTATE class of a server that lacks connections, memory, files or space."""
+
+TOO_MANY_CONNECTIONS = "53300"
 
 SERVER_WIDE_FILE = re.compile(r"/PostgreSQL\.\d+|\bglobal/\w+")
 """Name of a shared memory segment or a shared catalog file. Every session needs these,
 whatever its user and database, and the names do not depend on `lc_messages`.
 """
-
-WAITING_LOGIN = re.compile(r"(\[local\]|\(\d+\)) (authentication|startup) waiting\s*$")
-"""Process title of a backend that waits for a lock before its session has started."""
 
 SESSION_LIBRARIES = ("session_preload_libraries", "local_preload_libraries")
 
@@ -67,7 +82,9 @@ logger = logging.getLogger(__name__)
 
 
 class LoginCheck(PeriodicCheck):
-    def __init__(self, server: LocalServer, emitter: Emitter) -> None:
+    def __init__(
+        self, server: LocalServer, emitter: Emitter, record: ServiceRecord
+    ) -> None:
         super().__init__(
             "postgres-login-check",
             logger,
@@ -76,78 +93,116 @@ class LoginCheck(PeriodicCheck):
         self._server = server
         self._emitter = emitter
         self._postmaster: PostmasterHandle | None = None
-        self._due_at = 0.0
-        self._has_failed = False
-        """True if the last login to `_postmaster` failed."""
+        self._record = record
+        self._due_at = self._reload_due_at = 0.0
+        self._failed_at: Instant | None = None
+        """When the logins to `_postmaster` began to fail, or None if the last one worked."""
 
-        self._was_stopping = False
-        """True if the last check found `_postmaster` in a shutdown."""
+        self._stopping_at: Instant | None = None
+        """When `_postmaster` was first found in a shutdown, or None if it is in none."""
+
+        self._is_recorded = False
+        """True if the last login's result has entered the record of a primary."""
 
         self._reload_error: str | None = None
         self._reported: LoginChecked | None = None
         """The failure that was last reported, or None if logins are known to work."""
 
     def _tick(self) -> Seconds:
-        return TICK * self._server.options.pace
+        tick = TICK * self._server.options.pace
+        return min(tick, PROBE_INTERVAL) if self._record.is_primary else tick
 
     def _check_if_due(self) -> None:
         postmaster = self._server.postmaster()
         if postmaster != self._postmaster:
-            self._postmaster, self._due_at = postmaster, 0.0
-            self._has_failed, self._reported = False, None
-            self._was_stopping = False
+            self._postmaster, self._due_at, self._reload_due_at = postmaster, 0.0, 0.0
+            self._failed_at = self._stopping_at = self._reported = None
             self._report_reload_error(None)
         if postmaster is None:
             return
         self._check_for_shutdown(postmaster)
-        if not self._should_accept(postmaster):
-            return
-        needs_session = self._server.shared_session.is_missing and not self._has_failed
-        if needs_session or time.monotonic() >= self._due_at:
+        if self._should_accept(postmaster) and self._is_due(postmaster):
             self._check(postmaster)
+
+    def _is_due(self, postmaster: PostmasterHandle) -> bool:
+        if time.monotonic() >= self._due_at:
+            return True
+        if self._record.is_primary and not self._is_recorded:
+            return True
+        return self._failed_at is None and (
+            self._server.shared_session.is_missing or _is_locked_out(postmaster)
+        )
 
     def _check_for_shutdown(self, postmaster: PostmasterHandle) -> None:
         """Report a shutdown that the daemon did not request, if it outlasts a tick."""
-        is_stopping = self._phase(postmaster) == "stopping"
-        if is_stopping and self._was_stopping:
-            self._report(
-                LoginChecked(
-                    postmaster_pid=postmaster.pid,
-                    error="the database system is shutting down",
-                    affects_every_client=True,
-                    is_shutting_down=True,
-                )
+        if self._phase(postmaster) != "stopping":
+            self._stopping_at = None
+        elif self._stopping_at is None:
+            self._stopping_at = time.monotonic()
+        else:
+            checked = LoginChecked(
+                postmaster_pid=postmaster.pid,
+                error="the database system is shutting down",
+                affects_every_client=True,
+                is_shutting_down=True,
             )
-        self._was_stopping = is_stopping
+            self._report(checked)
+            finding = Finding("refusing", "shutdown", checked.reason)
+            self._note(postmaster, finding, self._stopping_at)
 
     def _check(self, postmaster: PostmasterHandle) -> None:
-        options = self._server.options
-        has_failed_before, self._has_failed = self._has_failed, False
+        started_at = time.monotonic()
         try:
-            self._log_in(LOGIN_TIMEOUT * options.pace)
+            with self._record.logging_in():
+                self._log_in(LOGIN_TIMEOUT * self._server.options.pace)
         except SessionFailed as failure:
-            error = server_message(str(failure))
             is_temporary = failure.sqlstate == CANNOT_CONNECT_NOW
-            if is_temporary or not self._should_accept(postmaster):
-                return
-            self._has_failed = True
-            has_timed_out = isinstance(failure, SessionTimeout)
-            if not has_failed_before and not has_timed_out:
+            if not is_temporary and self._should_accept(postmaster):
+                self._note_failure(postmaster, failure, started_at)
+            return
+        self._failed_at = None
+        if self._reported is not None:
+            self._report(LoginChecked(postmaster_pid=postmaster.pid, error=None))
+        self._note(postmaster, SERVING, None)
+
+    def _note_failure(
+        self, postmaster: PostmasterHandle, failure: SessionFailed, started_at: Instant
+    ) -> None:
+        has_timed_out = isinstance(failure, SessionTimeout)
+        if self._failed_at is None:
+            self._failed_at, self._due_at = started_at, 0.0
+            if not has_timed_out:
                 return  # A single refusal can be transient, so the next tick repeats the check.
-            self._report(
-                LoginChecked(
-                    postmaster_pid=postmaster.pid,
-                    error=error,
-                    affects_every_client=affects_every_client(error, options)
-                    or self._lacks_the_only_locale(error),
-                    waits_for_lock=has_timed_out and _has_waiting_login(postmaster),
-                    lacks_server_error=failure.sqlstate is None,
-                )
-            )
-        else:
-            if self._reported is not None:
-                self._report(LoginChecked(postmaster_pid=postmaster.pid, error=None))
-        self._due_at = time.monotonic() + CHECK_INTERVAL * options.pace
+        error = server_message(str(failure))
+        checked = LoginChecked(
+            postmaster_pid=postmaster.pid,
+            error=error,
+            affects_every_client=affects_every_client(error, self._server.options)
+            or self._lacks_the_only_locale(error),
+            waits_for_lock=has_timed_out and has_waiting_login(postmaster.pid),
+            lacks_server_error=failure.sqlstate is None,
+        )
+        self._report(checked)
+        finding = _classify(checked, failure, postmaster)
+        self._note(postmaster, finding, self._failed_at)
+
+    def _note(
+        self, postmaster: PostmasterHandle, finding: Finding, since: Instant | None
+    ) -> None:
+        """Record a result, and schedule the next login. The end of a refusal must be seen soon,
+        but each rejection of the daemon's own account appears in the server log.
+        """
+        self._is_recorded = self._record.is_primary
+        is_frequent = self._is_recorded and (
+            self._record.is_login_harmless
+            if finding is SERVING
+            else finding.obstacle not in ("daemon_login", "connection_limit")
+        )
+        pause = 0.0 if is_frequent else CHECK_INTERVAL * self._server.options.pace
+        self._due_at = time.monotonic() + pause
+        self._record.note_login(
+            postmaster, finding, since=since, next_in=pause + PROBE_INTERVAL
+        )
 
     def _log_in(self, timeout: Seconds) -> None:
         shared = self._server.shared_session
@@ -163,8 +218,11 @@ class LoginCheck(PeriodicCheck):
             may_repair=False,
         )
         with closing(session), suppress(SessionFailed, StatementFailed):
-            rows = self._query(session, RELOAD_ERROR_QUERY)
-            self._report_reload_error(rows[0][0] if rows else None)
+            if time.monotonic() >= self._reload_due_at:
+                interval = CHECK_INTERVAL * self._server.options.pace
+                self._reload_due_at = time.monotonic() + interval
+                rows = self._query(session, RELOAD_ERROR_QUERY)
+                self._report_reload_error(rows[0][0] if rows else None)
 
     def _lacks_the_only_locale(self, error: str) -> bool:
         """Return True if the error concerns the locale, and all databases have the same."""
@@ -194,8 +252,12 @@ class LoginCheck(PeriodicCheck):
         """Return the status in postmaster.pid, or None if the server is not meant to run."""
         if postmaster.stop_expected or self._server.is_being_created:
             return None
+        if not postmaster.is_running:
+            return None
         file = read_pid_file(postmaster.data_dir)
-        return file.phase if file is not None and postmaster.is_running else None
+        if file is None:
+            return "ready" if _is_locked_out(postmaster) else None
+        return file.phase
 
     def _report(self, checked: LoginChecked) -> None:
         if checked != self._reported:
@@ -203,9 +265,30 @@ class LoginCheck(PeriodicCheck):
         self._reported = checked if checked.error is not None else None
 
 
-def _has_waiting_login(postmaster: PostmasterHandle) -> bool:
-    children = children_of(postmaster.pid)
-    return any(WAITING_LOGIN.search(child.command_line) for child in children)
+def _is_locked_out(postmaster: PostmasterHandle) -> bool:
+    """Return True if the server's user, which is the daemon's, cannot enter the data directory."""
+    return not os.access(postmaster.data_dir, os.X_OK)
+
+
+def _classify(
+    checked: LoginChecked, failure: SessionFailed, postmaster: PostmasterHandle
+) -> Finding:
+    """Return what a failed login of the daemon shows about clients."""
+    if checked.affects_every_client and _is_locked_out(postmaster):
+        reason = because("DATA_DIRECTORY_UNUSABLE", error=checked.error)
+        return Finding("refusing", "data_directory", reason)
+    if checked.affects_every_client:
+        return Finding("refusing", "server_files", checked.reason)
+    if checked.waits_for_lock:
+        return LOCKED
+    if failure.sqlstate == TOO_MANY_CONNECTIONS:
+        return FULL
+    if (failure.sqlstate or "").startswith(INSUFFICIENT_RESOURCES):
+        reason = because("NO_RESOURCES_FOR_SESSION", error=checked.error)
+        return Finding("refusing", "connection_limit", reason)
+    if isinstance(failure, SessionTimeout):
+        return UNANSWERED
+    return Finding("unknown", "daemon_login", checked.reason)
 
 
 def affects_every_client(error: str, options: PostgresOptions) -> bool:

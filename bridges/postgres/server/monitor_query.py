@@ -19,9 +19,12 @@ from regnal.bridges.postgres.server.replication_view import (
     WAL_SENDERS,
     is_other_client,
 )
-from regnal.messages.base import LSN, JsonText
+from regnal.messages.base import LSN, JsonText, Seconds
 from regnal.messages.frozen import frozen
 from regnal.messages.postgres import PostgresStatus, SlotView, WalReceiver, WalSender
+
+QUERY_TIMEOUT: Seconds = 2.0
+"""Timeout for the monitor's queries, which take milliseconds unless the server is overloaded."""
 
 TIMESTAMP_FORMAT = "'YYYY-MM-DD HH24:MI:SS.US\"+00:00\"'"
 """Format in which timestamps such as `postmaster_start_time` are published, in UTC."""

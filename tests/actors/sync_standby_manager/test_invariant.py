@@ -6,7 +6,7 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from regnal.actors.shared.synchronous_standby_names import BLOCK_COMMITS
+from regnal.messages.synchronous_standby_names import BLOCK_COMMITS
 from tests.actors.sync_standby_manager.world import NAMES, World
 from tests.examples import examples
 

@@ -8,12 +8,6 @@ election winners are computed from the model, not from the manager's state.
 
 from dataclasses import dataclass, field, replace
 
-from regnal.actors.shared.synchronous_standby_names import (
-    ANY_STANDBY,
-    NO_STANDBYS,
-    StandbyNames,
-    parse_standby_names,
-)
 from regnal.actors.sync_standby_manager.actor import SYNC_STANDBY_MANAGER
 from regnal.actors.sync_standby_manager.plan import Voters, is_safe
 from regnal.actors.sync_standby_manager.state import SyncManager
@@ -31,6 +25,12 @@ from regnal.messages.postgres import (
     SetSynchronousStandbys,
     SynchronousStandbysRefused,
     SynchronousStandbysSet,
+)
+from regnal.messages.synchronous_standby_names import (
+    ANY_STANDBY,
+    NO_STANDBYS,
+    StandbyNames,
+    parse_standby_names,
 )
 from regnal.messages.timers import SetTimer, TimerFired
 from tests.actors.builders import (

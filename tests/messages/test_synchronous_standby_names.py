@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from regnal.actors.shared.synchronous_standby_names import (
+from regnal.messages.synchronous_standby_names import (
     ANY_STANDBY,
     NO_STANDBYS,
     StandbyNames,

@@ -4,22 +4,26 @@ The PostgreSQL bridge and the simulator both use this module. Logins and commits
 separately, because either can block. A result that is not renewed in time becomes unknown.
 """
 
+from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from regnal.actors.shared.confirmations import (
+from regnal.bridges.service.confirmations import (
     PROOF_TIME,
     Confirmations,
     ReplicationSample,
     Transition,
 )
-from regnal.actors.shared.synchronous_standby_names import parse_standby_names
 from regnal.messages.application_name import PLACEHOLDER
-from regnal.messages.availability import HANG_DESCRIPTIONS, ClientOperation
+from regnal.messages.availability import ClientOperation, hang_reason
 from regnal.messages.base import Instant, Seconds
 from regnal.messages.frozen import frozen
 from regnal.messages.reasons import Reason, because
 from regnal.messages.service import Change, Obstacle, ServiceChanged, ServiceState
+from regnal.messages.synchronous_standby_names import (
+    NO_STANDBYS,
+    parse_standby_names,
+)
 
 PROBE_INTERVAL: Seconds = 1.0
 """Interval between the probes of a primary."""
@@ -41,6 +45,8 @@ class Finding:
 SERVING = Finding("serving")
 ABSENT = Finding("absent")
 UNANSWERED = Finding("unknown", "no_response", because("PROBE_UNANSWERED"))
+FULL = Finding("refusing", "connection_limit", because("CONNECTION_LIMIT"))
+UNFLUSHED = Finding("stalled", "hang", hang_reason("commit"))
 
 _PRECEDENCE: tuple[ServiceState, ...] = ("stalled", "refusing", "unknown", "serving")
 
@@ -52,6 +58,23 @@ class _Result:
     expires_at: Instant
 
 
+class _Persistence:
+    """A condition that counts only if it outlasts `PROOF_TIME` without a change."""
+
+    def __init__(self) -> None:
+        self._members: frozenset[object] = frozenset()
+        self._since: Transition | None = None
+
+    def find_start(
+        self, members: frozenset[object], latest: Transition
+    ) -> Transition | None:
+        """Return since when the same `members` have all been present, if that is long enough."""
+        if not (self._since and self._members and self._members <= members):
+            self._members, self._since = members, latest
+        lasted = latest.first_seen_at - self._since.first_seen_at
+        return self._since if lasted >= PROOF_TIME else None
+
+
 class ServiceTracker:
     """The state of one daemon's record. Each method returns the messages to emit."""
 
@@ -60,9 +83,7 @@ class ServiceTracker:
         self._logins: _Result | None = None
         self._commits: _Result | None = None
         self._confirmations = Confirmations()
-        self._waiting: frozenset[int] = frozenset()
-        self._wait: Transition | None = None
-        """When the commits in `_waiting` began to wait, if there are any."""
+        self._persistence = defaultdict[Obstacle, _Persistence](_Persistence)
 
     def note_login(
         self,
@@ -84,7 +105,7 @@ class ServiceTracker:
         changes = self.note_time(now)
         former_at = _seen_at(self._commits)
         changes += self._confirmations.note_sample(sample, now)
-        finding, transition = self._judge_commits(sample, Transition(former_at, now))
+        finding, transition = self._judge(sample, Transition(former_at, now))
         self._commits = _Result(finding, now, now + PROBE_INTERVAL + GRACE_PERIOD)
         return [*changes, *self._record(transition, now)]
 
@@ -92,11 +113,17 @@ class ServiceTracker:
         self, step: ClientOperation, since: Instant, now: Instant
     ) -> list[Change]:
         """Note evidence that a primary has been blocked since then."""
+        return self.note_outage(
+            Finding("stalled", "hang", hang_reason(step)), since, now
+        )
+
+    def note_outage(
+        self, finding: Finding, since: Instant, now: Instant
+    ) -> list[Change]:
+        """Note why a primary has served no session since then. The next sample ends that."""
         former = self._commits
         if former is None:
             return []
-        reason = because("CLIENTS_WAIT", step=HANG_DESCRIPTIONS[step])
-        finding = Finding("stalled", "hang", reason)
         self._commits = _Result(finding, now, now + PROBE_INTERVAL + GRACE_PERIOD)
         transition = Transition(min(former.seen_at, since), since)
         return [*self._confirmations.forget(now), *self._record(transition, now)]
@@ -104,8 +131,8 @@ class ServiceTracker:
     def note_absence(self, now: Instant) -> list[Change]:
         """Note that no primary runs, or that the daemon is stopping it."""
         former, was_recorded = self._commits, self.recorded != ABSENT
-        self._logins = self._commits = self._wait = None
-        self._waiting = frozenset()
+        self._logins = self._commits = None
+        self._persistence.clear()
         changes: list[Change] = [*self._confirmations.forget(now)]
         if was_recorded:
             transition = Transition(_seen_at(former), now)
@@ -126,35 +153,51 @@ class ServiceTracker:
                 changes += self._record(transition, now)
         return changes
 
-    def _judge_commits(
+    def _judge(
         self, sample: ReplicationSample, latest: Transition
     ) -> tuple[Finding, Transition]:
-        if not (self._waiting and self._waiting <= sample.waiting):
-            self._waiting, self._wait = sample.waiting, latest
-        names = parse_standby_names(sample.synchronous_standby_names)
+        def find_start(obstacle: Obstacle, *members: object) -> Transition | None:
+            return self._persistence[obstacle].find_start(frozenset(members), latest)
+
+        unflushed = find_start(
+            "hang", *((one, sample.flushed) for one in sample.flushing)
+        )
+        full = find_start("connection_limit", *([FULL] if sample.is_full else []))
+        wait = self._find_wait(sample, find_start("standbys", *sample.waiting), latest)
+        finding, start = SERVING, latest
+        if unflushed:
+            finding, start = UNFLUSHED, unflushed
+        elif wait:
+            finding, start = wait
+        elif full:
+            finding, start = FULL, full
+        # A change between two faults must not be dated before the first one.
+        was_serving = self._commits is None or self._commits.finding is SERVING
+        return finding, start if was_serving else latest
+
+    def _find_wait(
+        self, sample: ReplicationSample, waiting: Transition | None, latest: Transition
+    ) -> tuple[Finding, Transition] | None:
+        """Return since when commits have waited for standbys, or would have."""
+        names = parse_standby_names(sample.synchronous_standby_names) or NO_STANDBYS
         silent = self._confirmations.silent()
-        usable = {one.name for one in sample.standbys if one.is_synchronous} - {*silent}
-        is_short = names is not None and len(usable) < names.count
-        starts: list[Transition] = []
+        counted = {one.name for one in sample.standbys if one.is_synchronous}
+        is_short = len(counted - silent.keys()) < names.count
+        starts = [waiting] if waiting else []
         if is_short and not sample.allows_local_commits:
-            blocking = [
-                silent[one.name]
-                for one in sample.standbys
-                if one.is_synchronous and one.name in silent
-            ]
-            starts.append(max(blocking, key=_first_seen, default=latest))
-        wait = self._wait if self._waiting else None
-        if wait and latest.first_seen_at - wait.first_seen_at >= PROOF_TIME:
-            starts.append(wait)
+            silences = [silent[name] for name in counted & silent.keys()]
+            starts.append(max(silences, key=_first_seen, default=latest))
         if not starts:
-            return SERVING, latest
-        listed = [one for one in (names.names if names else ()) if one != PLACEHOLDER]
-        standbys = tuple(one for one in listed if one not in usable or not is_short)
+            return None
+        usable = counted - silent.keys() if is_short else set()
+        standbys = tuple(
+            one for one in names.names if one not in {*usable, PLACEHOLDER}
+        )
         who = " or ".join(standbys) or "a synchronous standby"
         reason = because("COMMITS_UNCONFIRMED", standbys=who)
-        finding = Finding("stalled", "standbys", reason, standbys)
-        is_known = self._commits and self._commits.finding.obstacle == "standbys"
-        return finding, latest if is_known else min(starts, key=_first_seen)
+        return Finding("stalled", "standbys", reason, standbys), min(
+            starts, key=_first_seen
+        )
 
     def _record(self, transition: Transition, now: Instant) -> Iterator[ServiceChanged]:
         if self._commits is None:

@@ -43,6 +43,12 @@ class ReplicationSample:
     waiting: frozenset[int]
     """The transactions whose commits wait for a standby."""
 
+    flushing: frozenset[int] = frozenset()
+    """The transactions that wait for a write to the local WAL."""
+
+    is_full: bool = False
+    """True if only reserved connections are left."""
+
     allows_local_commits: bool = False
     report_interval: Seconds = 0.0
     """The value of `wal_receiver_status_interval`; 0 if idle standbys need not report."""
