@@ -3,6 +3,7 @@ effect is undone.
 """
 
 from collections.abc import Callable, Mapping
+from itertools import product
 
 from regnal.messages.base import Command, MemberName
 from regnal.messages.postgres import (
@@ -134,10 +135,6 @@ def _kill_postgres(cluster: FaultTarget, names: Targets, amount: float) -> None:
     cluster.kill_postgres(names[0])
 
 
-def _kill_backend(cluster: FaultTarget, names: Targets, amount: float) -> None:
-    cluster.kill_backend(names[0])
-
-
 def _freeze_postgres(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     server, member = cluster.postgres[names[0]], cluster.members[names[0]]
     server.frozen, pid = server.running, server.pid
@@ -196,10 +193,6 @@ def _failing_hook(cluster: FaultTarget, names: Targets, amount: float) -> UndoFa
 
     set_hook(fails=True)
     return lambda: set_hook(fails=False)
-
-
-def _stop_postgres(cluster: FaultTarget, names: Targets, amount: float) -> None:
-    cluster.stop_postgres(names[0])
 
 
 def _delay_commands(*commands: type[Command]) -> InjectFault:
@@ -279,7 +272,7 @@ def _all_endpoints(cluster: FaultTarget, name: str) -> tuple[str, ...]:
 
 def _cut_from(find: Callable[[FaultTarget, str], Targets]) -> InjectFault:
     return lambda cluster, names, _: _cut(
-        cluster, *((names[0], other) for other in find(cluster, names[0]))
+        cluster, *product(names, find(cluster, *names))
     )
 
 
@@ -291,11 +284,7 @@ def _cut_replication(cluster: FaultTarget, names: Targets, amount: float) -> Und
 def _cut_off_site(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
     inside = cluster.members_at_site_of(names[0])
     outside = [one for one in _all_endpoints(cluster, names[0]) if one not in inside]
-    return _cut(cluster, *((name, other) for name in inside for other in outside))
-
-
-def _cut_pair(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
-    return _cut(cluster, (names[0], names[1]))
+    return _cut(cluster, *product(inside, outside))
 
 
 def _cut_one_way(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
@@ -303,15 +292,11 @@ def _cut_one_way(cluster: FaultTarget, names: Targets, amount: float) -> UndoFau
 
 
 def _block_outgoing(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
-    (name,) = names
-    directions = ((name, other) for other in _all_endpoints(cluster, name))
-    return _cut_directions(cluster, *directions)
+    return _cut_directions(cluster, *product(names, _all_endpoints(cluster, *names)))
 
 
 def _block_incoming(cluster: FaultTarget, names: Targets, amount: float) -> UndoFault:
-    (name,) = names
-    directions = ((other, name) for other in _all_endpoints(cluster, name))
-    return _cut_directions(cluster, *directions)
+    return _cut_directions(cluster, *product(_all_endpoints(cluster, *names), names))
 
 
 def _impair_links(
@@ -381,27 +366,15 @@ def _bring_dcs_up(cluster: FaultTarget) -> None:
         _reconnect(cluster)
 
 
-def _end_session(cluster: FaultTarget, names: Targets, amount: float) -> None:
-    cluster.dcs.end_session(names[0])
-
-
 def _late_request(cluster: FaultTarget, names: Targets, amount: float) -> None:
     bridge = cluster.dcs_bridges.get(names[0])
     if bridge is not None:
         bridge.delay_next_request(amount)
 
 
-def _wipe_dcs(cluster: FaultTarget, names: Targets, amount: float) -> None:
-    cluster.dcs.wipe()
-
-
 def _delete_leader_key(cluster: FaultTarget, names: Targets, amount: float) -> None:
     cluster.limits.note_deleted_key()
     cluster.dcs.delete_leader_key()
-
-
-def _delete_sync_key(cluster: FaultTarget, names: Targets, amount: float) -> None:
-    cluster.dcs.delete_sync_key()
 
 
 def _set_clock(cluster: FaultTarget, names: Targets, amount: float) -> None:
@@ -470,14 +443,6 @@ def _restart_postgres(cluster: FaultTarget, names: Targets, amount: float) -> No
     cluster.deliver(names[0], request)
 
 
-def _reinitialize(cluster: FaultTarget, names: Targets, amount: float) -> None:
-    request_reinitialize(cluster, names[0])
-
-
-def _set_ttl(cluster: FaultTarget, names: Targets, amount: float) -> None:
-    cluster.edit_configuration(ttl=amount)
-
-
 def _set_lease(cluster: FaultTarget, names: Targets, amount: float) -> None:
     cluster.hosts[names[0]].lease = amount
     cluster.reload(names[0])
@@ -485,14 +450,6 @@ def _set_lease(cluster: FaultTarget, names: Targets, amount: float) -> None:
 
 def _upgrade(cluster: FaultTarget, names: Targets, amount: float) -> None:
     cluster.upgrade_operator.upgrade(holds_back=amount > 0)
-
-
-def _undo_upgrade(cluster: FaultTarget, names: Targets, amount: float) -> None:
-    cluster.upgrade_operator.undo()
-
-
-def _finish_upgrade(cluster: FaultTarget, names: Targets, amount: float) -> None:
-    cluster.upgrade_operator.finish()
 
 
 INJECTORS: Mapping[FaultKind, InjectFault] = {
@@ -505,7 +462,7 @@ INJECTORS: Mapping[FaultKind, InjectFault] = {
     "kill_container": _kill_container,
     "freeze_daemon": _freeze_daemon,
     "kill_postgres": _kill_postgres,
-    "kill_backend": _kill_backend,
+    "kill_backend": lambda cluster, names, _: cluster.kill_backend(*names),
     "freeze_postgres": _freeze_postgres,
     "hold_replay": _hold_replay,
     "hang_replay": _hang_replay,
@@ -534,7 +491,7 @@ INJECTORS: Mapping[FaultKind, InjectFault] = {
     "cut_off": _cut_from(_all_endpoints),
     "cut_off_site": _cut_off_site,
     "cut_replication": _cut_replication,
-    "cut_pair": _cut_pair,
+    "cut_pair": lambda cluster, names, _: _cut(cluster, (names[0], names[1])),
     "cut_one_way": _cut_one_way,
     "mute": _block_outgoing,
     "deafen": _block_incoming,
@@ -547,12 +504,12 @@ INJECTORS: Mapping[FaultKind, InjectFault] = {
     "stuck_store": _stuck_dcs,
     "slow_watch": _set_amount(lambda cluster, _: cluster.dcs, "watch_lag"),
     "slow_reads": _set_amount(lambda cluster, _: cluster.dcs, "read_lag"),
-    "wipe_store": _wipe_dcs,
+    "wipe_store": lambda cluster, *_: cluster.dcs.wipe(),
     "empty_store": _empty_dcs,
     "restore_store": _restore_dcs,
-    "end_session": _end_session,
+    "end_session": lambda cluster, names, _: cluster.dcs.end_session(*names),
     "delete_leader_key": _delete_leader_key,
-    "delete_sync_key": _delete_sync_key,
+    "delete_sync_key": lambda cluster, *_: cluster.dcs.delete_sync_key(),
     "set_clock": _set_clock,
     "switchover": _switchover,
     "failover": _failover,
@@ -560,13 +517,13 @@ INJECTORS: Mapping[FaultKind, InjectFault] = {
     "careless_pause": _careless_pause,
     "set_lease": _set_lease,
     "stop_daemon": _stop_daemon,
-    "stop_postgres": _stop_postgres,
+    "stop_postgres": lambda cluster, names, _: cluster.stop_postgres(*names),
     "restart_postgres": _restart_postgres,
-    "reinitialize": _reinitialize,
-    "set_ttl": _set_ttl,
+    "reinitialize": lambda cluster, names, _: request_reinitialize(cluster, *names),
+    "set_ttl": lambda cluster, _, amount: cluster.edit_configuration(ttl=amount),
     "upgrade": _upgrade,
-    "undo_upgrade": _undo_upgrade,
-    "finish_upgrade": _finish_upgrade,
+    "undo_upgrade": lambda cluster, *_: cluster.upgrade_operator.undo(),
+    "finish_upgrade": lambda cluster, *_: cluster.upgrade_operator.finish(),
     **COPY_INJECTORS,
 }
 """The function that injects each fault kind. It returns a function that ends the fault,

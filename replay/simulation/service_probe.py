@@ -87,7 +87,7 @@ class SimulatedServiceProbe:
             if now >= self._hung_since + HANG_PROOF_TIME:
                 yield from tracker.note_hang("connection", self._hung_since, now)
         elif server.starting:
-            yield from tracker.note_login(RECOVERING, now)
+            yield from tracker.note_outage(RECOVERING, now, now)
         else:
             self._pid = server.pid
             yield from tracker.note_sample(self._sample(now), now)
