@@ -22,6 +22,9 @@ class FaultContext:
     cleanups: list[Callable[[], None]] = field(default_factory=list)
     """Functions that undo additional changes made by a fault."""
 
+    promoted_by_hand: DemoMember | None = None
+    """The standby that this round's fault has made a second primary."""
+
     @property
     def members(self) -> tuple[DemoMember, ...]:
         return self.lab.scenario.members
@@ -82,3 +85,6 @@ class InjectedFault:
     may_rebuild: bool = False
     """Whether a member may need reinitializing afterwards because it cannot be rewound.
     """
+
+    is_risk: bool = False
+    """Whether the verdict must show the fault although the clients can commit."""

@@ -1,8 +1,9 @@
 """A separate disk for each member, which can be filled or frozen.
 
 Pass `disks.prepare` to `running_lab` to put a member's data, journal and log on it. The
-disk is a loop-mounted file. `fsfreeze` blocks all writes like a hung controller, and a
-blocked process cannot be killed even with SIGKILL.
+disk is two loop-mounted files, so that the journal's volume can also fill up alone.
+`fsfreeze` blocks all writes like a hung controller, and a blocked process
+cannot be killed even with SIGKILL.
 """
 
 import contextlib
@@ -29,9 +30,13 @@ class MemberDisks:
 
     def prepare(self, member: DemoMember) -> None:
         """Mount a new disk on the member's directory, keeping its configuration file."""
-        mount_point = member.directory
-        image = mount_point.with_suffix(".disk")
         configuration = member.configuration.read_bytes()
+        self._mount(member.directory, member.directory.with_suffix(".disk"))
+        member.configuration.write_bytes(configuration)
+        member.journal.mkdir()
+        self._mount(member.journal, member.directory.with_suffix(".journal-disk"))
+
+    def _mount(self, mount_point: Path, image: Path) -> None:
         with image.open("wb") as file:
             file.truncate(SIZE)
         _run("mkfs.ext4", "-q", "-m", "0", "-O", "^has_journal", str(image))
@@ -39,19 +44,20 @@ class MemberDisks:
         self._mounted.append(mount_point)
         (mount_point / "lost+found").rmdir()
         mount_point.chmod(0o755)
-        member.configuration.write_bytes(configuration)
 
     def freeze(self, member: DemoMember) -> None:
         """Block all writes to the member's disk."""
-        self._frozen.add(member.directory)
-        _run("fsfreeze", "--freeze", str(member.directory))
+        for mount_point in (member.directory, member.journal):
+            self._frozen.add(mount_point)
+            _run("fsfreeze", "--freeze", str(mount_point))
 
     def fill(self, member: DemoMember) -> None:
         """Leave less free space than the next WAL segment needs."""
-        filler = member.directory / "filler"
-        disk = os.statvfs(member.directory)
-        size = max(1, disk.f_bavail * disk.f_frsize - FREE_WHEN_FULL)
-        _run("fallocate", "-l", str(size), str(filler))
+        for mount_point in (member.directory, member.journal):
+            _fill(mount_point, FREE_WHEN_FULL)
+
+    def fill_journal(self, member: DemoMember) -> None:
+        _fill(member.journal, 0)
 
     def clear_faults(self) -> None:
         for mount_point in self._frozen:
@@ -63,11 +69,11 @@ class MemberDisks:
     def remove(self) -> None:
         with contextlib.suppress(subprocess.CalledProcessError):
             self.clear_faults()
-        for mount_point in self._mounted:
+        for mount_point in reversed(self._mounted):
             subprocess.run(["umount", "-l", mount_point], check=False)
-            if KEEP_VARIABLE not in os.environ:
-                # The lab could not remove its directory while the disks were mounted.
-                shutil.rmtree(mount_point.parent, ignore_errors=True)
+        if self._mounted and KEEP_VARIABLE not in os.environ:
+            # The lab could not remove its directory while the disks were mounted.
+            shutil.rmtree(self._mounted[0].parent, ignore_errors=True)
 
 
 @contextlib.contextmanager
@@ -77,6 +83,16 @@ def member_disks() -> Iterator[MemberDisks]:
         yield disks
     finally:
         disks.remove()
+
+
+def _fill(mount_point: Path, free: int) -> None:
+    disk = os.statvfs(mount_point)
+    size = max(1, disk.f_bavail * disk.f_frsize - free)
+    with (
+        (mount_point / "filler").open("wb") as filler,
+        contextlib.suppress(OSError),  # Another process took the last blocks.
+    ):
+        os.posix_fallocate(filler.fileno(), 0, size)
 
 
 def _run(*command: str) -> str:

@@ -13,7 +13,7 @@ from collections.abc import Callable
 import psycopg2
 
 from regnal.demo.cluster import SCOPE, member_pids
-from tests.faults import host_faults, stalls, successor_faults
+from tests.faults import host_faults, service_faults, stalls, successor_faults
 from tests.faults.context import FaultContext, InjectedFault
 from tests.faults.lab import Lab, hold_for
 from tests.servers.members import postmaster_pid
@@ -414,6 +414,7 @@ FAULTS: tuple[InjectedFault, ...] = (
         "switchover, host killed", switch_over_and(kill_any_host), 28, ANY_CAUSE
     ),
     *host_faults.FAULTS,
+    *service_faults.FAULTS,
     successor_faults.successor_fault("successor killed", Lab.lose_host),
     successor_faults.successor_fault("successor parted", Lab.isolate),
     successor_faults.successor_fault("successor stopped", Lab.suspend_host),

@@ -13,10 +13,11 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Literal, TextIO
 
-OperationKind = Literal["append", "write", "read", "probe"]
+OperationKind = Literal["append", "write", "read", "probe", "login"]
 """`append` inserts a row with a unique number. `write` increments a register, which has
 one writer. `read` reads a register. `probe` commits a row locally, even in synchronous
-mode, to check whether the server accepts writes.
+mode, to check whether the server accepts writes. `login` opens a new session on the
+primary as an ordinary user; it has failed if the server refused it.
 """
 
 OperationResult = Literal["acknowledged", "failed", "unknown"]
@@ -26,7 +27,7 @@ OperationResult = Literal["acknowledged", "failed", "unknown"]
 class ClientOperation:
     kind: OperationKind
     number: int
-    """The row number (append) or register number (write, read). Unused for a probe."""
+    """The row number (append) or register number (write, read). Otherwise unused."""
 
     value: int | None
     """The value written or read, or None if there is none."""

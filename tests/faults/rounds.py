@@ -8,7 +8,8 @@ Example: `python -m tests.faults.rounds --variation all --without dcs-latency`
 
 Each round injects one fault into a healthy cluster, removes it, and waits for recovery.
 The client history, the stored rows, the journals and the server logs are then checked
-against the guarantees. The same seed gives the same sequence of faults. The exit status
+against the guarantees. The reports, the verdicts and the health checks must agree with
+what the clients saw. The same seed gives the same sequence of faults. The exit status
 is 1 if a round failed; its evidence is saved in the directory that is printed.
 """
 
@@ -22,7 +23,8 @@ import signal
 import subprocess
 import sys
 import time
-from collections.abc import Collection, Iterator, Sequence
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from typing import get_args
@@ -38,7 +40,9 @@ from regnal.replay.evidence.write_intervals import (
     find_split_brains as find_journal_split_brains,
 )
 from regnal.replay.explain.investigation import Investigation
+from regnal.replay.explain.report import IncidentTold
 from tests.faults.checkers import (
+    WritableInterval,
     find_split_brains,
     longest_outage,
     lost_rows,
@@ -50,7 +54,7 @@ from tests.faults.checkers import (
 from tests.faults.context import FaultContext, InjectedFault
 from tests.faults.disks import member_disks
 from tests.faults.fault_catalog import FAULTS, fault_by_name
-from tests.faults.history import HistoryFollower
+from tests.faults.history import ClientOperation, HistoryFollower
 from tests.faults.lab import (
     SHORT_TIMINGS,
     DCSName,
@@ -60,8 +64,20 @@ from tests.faults.lab import (
     supports,
 )
 from tests.faults.server_logs import read_writable_intervals
+from tests.faults.service_checkers import (
+    Mismatch,
+    ReportedOutage,
+    check_health,
+    check_reports,
+    check_risk,
+    check_second_primary,
+    check_verdicts,
+    find_outages,
+)
 from tests.faults.stalls import restore_command
+from tests.faults.status_watch import StatusSample, watching_status
 from tests.faults.workload import TABLES
+from tests.oracle.truth import Period
 from tests.servers.variations import Variation
 
 REPOSITORY = Path(__file__).parents[2]
@@ -79,6 +95,8 @@ LOG_TOLERANCE = 0.05
 REBUILD = "postgresql.remove_data_directory_on_diverged_timelines"
 
 ROWS = "SELECT id FROM regnal_rows"
+
+JOURNAL_GAPS = ("JOURNAL_GAP",)
 
 
 @dataclass
@@ -107,11 +125,27 @@ class FaultRound:
     lost: int = 0
     explained: str = ""
     problems: list[str] = field(default_factory=list)
+    """The violations of the guarantees."""
+
+    misreports: list[str] = field(default_factory=list)
+    """The statements of reports, verdicts and health checks that the clients contradict."""
+
+    limits: list[str] = field(default_factory=list)
+    """The names of the documented limits that excuse other such statements."""
+
     remarks: list[str] = field(default_factory=list)
 
     @property
     def passed(self) -> bool:
-        return not self.problems
+        return not self.problems and not self.misreports
+
+    def note(self, mismatches: Iterable[Mismatch]) -> None:
+        for text, limit in mismatches:
+            if limit is None:
+                self.misreports.append(text)
+            elif limit not in self.limits:
+                self.limits.append(limit)
+                self.remarks.append(f"{limit}: {text}")
 
 
 class FaultRun:
@@ -136,6 +170,9 @@ class FaultRun:
         self._keep_all = keep
         self._history = HistoryFollower(lab.directory / "history.jsonl")
         self._known_lost: set[int] = set()
+        self._by_hand: set[WritableInterval] = set()
+        """The intervals of the second primaries that faults have made."""
+
         self._may_rebuild = False
         self.rounds: list[FaultRound] = []
 
@@ -177,10 +214,26 @@ class FaultRun:
         leader = self._lab.scenario.leader()
         one = FaultRound(len(self.rounds) + 1, fault.name, self._mode, leader.name)
         self.rounds.append(one)
+        self._context.promoted_by_hand = None
+        with watching_status(self._lab.cluster) as samples:
+            lasted = Period(started, self._inject_and_recover(one, fault))
+        self._check(one, started, started_wall)
+        if investigation := self._investigate(started_wall):
+            self._check_journals(one, investigation, started_wall, fault.expected)
+            self._check_service(one, investigation, started, samples)
+            if fault.is_risk:
+                one.note(check_risk(lasted, samples))
+        if self._keep_all or not one.passed:
+            self._save_evidence(one, samples)
+        return one
+
+    def _inject_and_recover(self, one: FaultRound, fault: InjectedFault) -> float:
+        """Return the time at which the fault ended."""
         try:
             fault.inject(self._context)
             hold_for(fault.seconds)
         finally:
+            lasted_until = time.monotonic()
             self._context.clear_faults()
         ended, one.load = time.monotonic(), os.getloadavg()[0]
         try:
@@ -194,11 +247,7 @@ class FaultRun:
                 f"the cluster did not recover: {str(error).splitlines()[0]}"
             )
             self._context.clear_faults()
-        self._check(one, started, started_wall)
-        self._check_journals(one, started_wall, fault.expected)
-        if self._keep_all or not one.passed:
-            self._save_evidence(one)
-        return one
+        return lasted_until
 
     def _allow_rebuilding(self, *, is_allowed: bool) -> None:
         if is_allowed != self._may_rebuild:
@@ -219,10 +268,21 @@ class FaultRun:
             for op in recent
         )
 
+    def _recent_history(self, started: float) -> list[ClientOperation]:
+        return [op for op in self._history.catch_up() if op.ended >= started - WARM_UP]
+
     def _check(self, one: FaultRound, started: float, started_wall: float) -> None:
         now = time.monotonic()
         history = self._history.catch_up()
-        recent = [op for op in history if op.ended >= started - WARM_UP]
+        recent = self._recent_history(started)
+        if promoted := self._context.promoted_by_hand:
+            # What it acknowledged is discarded. The guarantees hold for the leader.
+            self._known_lost |= {
+                op.number
+                for op in recent
+                if op.kind == "append" and op.server == promoted.name
+            }
+            recent = [op for op in recent if op.server != promoted.name]
         appends = [op for op in recent if op.kind == "append"]
         one.acknowledged = sum(op.result == "acknowledged" for op in appends)
         one.unknown = sum(op.result == "unknown" for op in appends)
@@ -267,7 +327,13 @@ class FaultRun:
                 member.name, member.directory / "pg_log"
             )
         ]
-        for old, new in overlaps(intervals, LOG_TOLERANCE):
+        if promoted := self._context.promoted_by_hand:
+            self._by_hand |= {
+                interval
+                for interval in intervals
+                if interval.server == promoted.name and interval.since > since
+            }
+        for old, new in overlaps(set(intervals) - self._by_hand, LOG_TOLERANCE):
             if (old.until or 0) < since:
                 continue
             overlap = (old.until or 0) - new.since
@@ -275,20 +341,25 @@ class FaultRun:
                 f"logs: {old.server} and {new.server} were both writable for {overlap:.3f} s"
             )
 
-    def _check_journals(
-        self, one: FaultRound, since: float, expected: frozenset[str]
-    ) -> None:
+    def _investigate(self, since: float) -> Investigation | None:
+        """Return None if the daemon is not Regnal."""
         journals = {
             member.name: member.journal
             for member in self._context.members
             if member.journal.exists() and list_segments(member.journal)
         }
-        if not journals:
-            return  # the daemon is not Regnal
         text = format_wall_time(int((since - 5) * 1e6))
-        investigation = Investigation(journals, since=text)
+        return Investigation(journals, since=text) if journals else None
+
+    def _check_journals(
+        self,
+        one: FaultRound,
+        investigation: Investigation,
+        since: float,
+        expected: frozenset[str],
+    ) -> None:
         for overlap in find_journal_split_brains(investigation.intervals):
-            if overlap.until < since:
+            if overlap.until < since or self._context.promoted_by_hand:
                 continue
             one.problems.append(
                 f"journals: {overlap.members} were both writable for "
@@ -308,7 +379,33 @@ class FaultRun:
         if expected and not expected & {incident.cause for incident in outages}:
             one.remarks.append(f"explain reports {one.explained}, not {min(expected)}")
 
-    def _save_evidence(self, one: FaultRound) -> None:
+    def _check_service(
+        self,
+        one: FaultRound,
+        investigation: Investigation,
+        started: float,
+        samples: Sequence[StatusSample],
+    ) -> None:
+        history, incidents = (
+            self._recent_history(started),
+            investigation.list_incidents(),
+        )
+        outages, offset = find_outages(history), time.time() - time.monotonic()
+        reports = [
+            report
+            for incident in incidents
+            if (report := _reported_outage(incident, offset))
+            and report.period.until > started
+        ]
+        has_gap = any(found.code in JOURNAL_GAPS for found in investigation.problems)
+        one.note(check_reports(outages, reports, has_stopped_journal=has_gap))
+        one.note(check_verdicts(outages, samples, self._lab.timings.ttl))
+        one.note(check_health(history, samples))
+        for interval in self._by_hand:
+            if interval.since > started + offset:
+                one.note(check_second_primary(interval, incidents))
+
+    def _save_evidence(self, one: FaultRound, samples: Sequence[StatusSample]) -> None:
         """Save the round's journals, logs and history for debugging."""
         directory = self._evidence / f"round-{one.number}-{one.fault.replace(' ', '-')}"
         directory.mkdir(parents=True, exist_ok=True)
@@ -324,6 +421,20 @@ class FaultRun:
                 shutil.copy(member.log, kept)
         shutil.copy(self._lab.directory / "history.jsonl", directory)
         (directory / "round.json").write_text(json.dumps(asdict(one), indent=1))
+        lines = (json.dumps(asdict(sample)) + "\n" for sample in samples)
+        (directory / "status.jsonl").write_text("".join(lines))
+
+
+def _reported_outage(incident: IncidentTold, offset: float) -> ReportedOutage | None:
+    """`offset` is the difference between the wall clock and the monotonic clock."""
+    if incident.outage is None or incident.outage_began is None:
+        return None
+    since = incident.outage_began - offset
+    return ReportedOutage(
+        Period(since, since + incident.outage),
+        incident.outage_accuracy or "measured",
+        incident.sentence,
+    )
 
 
 def amend(member: DemoMember, document: Document) -> None:
@@ -434,7 +545,7 @@ def format_round(one: FaultRound) -> str:
         f"{one.outage:>5.1f} s {healed:>7} {one.acknowledged:>6} {one.lost:>5} "
         f"{one.unknown:>4}  {one.explained}"
     )
-    marked = [f"    !!! {problem}" for problem in one.problems]
+    marked = [f"    !!! {problem}" for problem in (*one.problems, *one.misreports)]
     marked += [f"      ? {remark}" for remark in one.remarks]
     return "\n".join([text, *marked])
 
@@ -555,6 +666,8 @@ def main() -> int:
             options.json.write_text(json.dumps(document, indent=1))
     bad = sum(not one.passed for one in run.rounds)
     print(f"{len(run.rounds)} rounds, {bad} with problems")  # noqa: T201
+    for name, count in Counter(n for one in run.rounds for n in one.limits).items():
+        print(f"{count} met the limit {name}")  # noqa: T201
     if bad:
         print(f"The evidence is in {options.evidence}.")  # noqa: T201
     return 1 if bad else 0

@@ -28,6 +28,7 @@ from tests.faults.history import (
     OperationKind,
     OperationResult,
 )
+from tests.servers.connection_filler import CREATE_ROLE, ROLE
 
 CLIENTS, REGISTERS = 3, 2
 WRITE_INTERVAL = 0.02
@@ -35,6 +36,7 @@ WRITE_INTERVAL = 0.02
 
 PROBE_INTERVAL = 0.1
 CONNECT_TIMEOUT, PROBE_TIMEOUT = 1.0, 1.0
+LOGIN_INTERVAL = 0.3
 WRITE_TIMEOUT = 5.0
 """Seconds; in synchronous mode a write waits for standbys."""
 
@@ -56,6 +58,7 @@ CREATE TABLE IF NOT EXISTS regnal_probes (server text PRIMARY KEY, at timestampt
 CREATE TABLE IF NOT EXISTS regnal_registers (id int PRIMARY KEY, value bigint);
 INSERT INTO regnal_registers SELECT n, 0 FROM generate_series(1, {REGISTERS}) AS n
 ON CONFLICT DO NOTHING;
+DO $$ BEGIN {CREATE_ROLE}; EXCEPTION WHEN duplicate_object THEN NULL; END $$;
 """
 
 _deadline = threading.local()
@@ -130,6 +133,7 @@ class Workload:
             threading.Thread(target=self._use_registers, args=(number,))
             for number in range(1, REGISTERS + 1)
         ]
+        threads.append(threading.Thread(target=self._log_in))
         for thread in threads:
             thread.start()
         self._stopping.wait()
@@ -168,6 +172,27 @@ class Workload:
         if done.result == "acknowledged":
             self._primary = server.name
         return done.result == "acknowledged"
+
+    def _log_in(self) -> None:
+        """Open new sessions. The other clients keep theirs, and so miss a refusal."""
+        while not self._stopping.wait(LOGIN_INTERVAL):
+            if (name := self._primary) is None:
+                continue
+            dsn = f"{self._servers[name]} user={ROLE} password={ROLE}"
+            server, began, error = ServerConnection(name, dsn), time.monotonic(), ""
+            result: OperationResult = "acknowledged"
+            try:
+                server.connect()
+            except psycopg2.Error as failure:
+                error = str(failure).strip()[:300]
+                result = "failed" if "FATAL" in error else "unknown"
+            server.close()
+            ended = time.monotonic()
+            self._recorder.record(
+                ClientOperation(
+                    "login", 0, None, name, None, began, ended, result, error
+                )
+            )
 
     def _append(self, number: int) -> None:
         """Insert rows. A row that was not acknowledged is not retried."""

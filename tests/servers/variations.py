@@ -223,20 +223,27 @@ def _limit_cpu(host: Host, document: Document) -> None:
     """Limit the second member's daemon and PostgreSQL to half a CPU together."""
     if not host.member.name.endswith("2"):
         return
+    name = f"regnal-{os.getpid()}-{host.member.postgres_port}"
+    group = create_cpu_group(name, CPU_QUOTA, CPU_PERIOD)
+    host.cleanup.callback(_remove_cgroup, group)
+    processes = str(group / "cgroup.procs")
+    host.launcher = ("sh", "-ec", 'echo $$ >"$0"; exec "$@"', processes)
+
+
+def create_cpu_group(name: str, quota: int, period: int) -> Path:
+    """Create a cgroup that may use `quota` microseconds of CPU time in each `period`."""
     controller = _cpu_controller()
     assert controller is not None, "the cgroup CPU controller is not writable"
-    group = controller / f"regnal-{os.getpid()}-{host.member.postgres_port}"
+    group = controller / name
     group.mkdir()
-    host.cleanup.callback(_remove_cgroup, group)
     if (group / "cpu.max").exists():
-        (group / "cpu.max").write_text(f"{CPU_QUOTA} {CPU_PERIOD}")
+        (group / "cpu.max").write_text(f"{quota} {period}")
         (group / "cpu.weight").write_text(str(100 * CPU_WEIGHT))
     else:
         (group / "cpu.shares").write_text(str(1024 * CPU_WEIGHT))
-        (group / "cpu.cfs_period_us").write_text(str(CPU_PERIOD))
-        (group / "cpu.cfs_quota_us").write_text(str(CPU_QUOTA))
-    processes = str(group / "cgroup.procs")
-    host.launcher = ("sh", "-ec", 'echo $$ >"$0"; exec "$@"', processes)
+        (group / "cpu.cfs_period_us").write_text(str(period))
+        (group / "cpu.cfs_quota_us").write_text(str(quota))
+    return group
 
 
 def _let_name_vanish(host: Host, document: Document) -> None:
