@@ -7,6 +7,7 @@ separately, because either can block. A result that is not renewed in time becom
 from collections import defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass
+from math import inf
 
 from regnal.bridges.service.confirmations import (
     PROOF_TIME,
@@ -80,6 +81,7 @@ class ServiceTracker:
 
     def __init__(self) -> None:
         self.recorded = ABSENT
+        self._recorded_since: Instant = -inf
         self._logins: _Result | None = None
         self._commits: _Result | None = None
         self._confirmations = Confirmations()
@@ -125,7 +127,7 @@ class ServiceTracker:
         if former is None:
             return []
         self._commits = _Result(finding, now, now + PROBE_INTERVAL + GRACE_PERIOD)
-        transition = Transition(min(former.seen_at, since), since)
+        transition = Transition(former.seen_at, since)
         return [*self._confirmations.forget(now), *self._record(transition, now)]
 
     def note_absence(self, now: Instant) -> list[Change]:
@@ -164,16 +166,9 @@ class ServiceTracker:
         )
         full = find_start("connection_limit", *([FULL] if sample.is_full else []))
         wait = self._find_wait(sample, find_start("standbys", *sample.waiting), latest)
-        finding, start = SERVING, latest
         if unflushed:
-            finding, start = UNFLUSHED, unflushed
-        elif wait:
-            finding, start = wait
-        elif full:
-            finding, start = FULL, full
-        # A change between two faults must not be dated before the first one.
-        was_serving = self._commits is None or self._commits.finding is SERVING
-        return finding, start if was_serving else latest
+            return UNFLUSHED, unflushed
+        return wait or ((FULL, full) if full else (SERVING, latest))
 
     def _find_wait(
         self, sample: ReplicationSample, waiting: Transition | None, latest: Transition
@@ -210,7 +205,14 @@ class ServiceTracker:
     def _change_to(
         self, finding: Finding, transition: Transition, now: Instant
     ) -> ServiceChanged:
-        self.recorded = finding
+        # No state is dated before the one that it follows.
+        former, first = transition.former_seen_at, transition.first_seen_at
+        if self.recorded is not ABSENT:
+            former = max(
+                -inf if former is None else min(former, first), self._recorded_since
+            )
+        transition = Transition(former, max(first, self._recorded_since))
+        self.recorded, self._recorded_since = finding, transition.first_seen_at
         return ServiceChanged(
             state=finding.state,
             obstacle=finding.obstacle,
